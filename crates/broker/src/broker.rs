@@ -449,6 +449,12 @@ async fn open_shared(
     store.set_delay_router(Arc::new(move |topic, id, at| {
         routing.topics.lock().route(topic, id, at)
     }));
+    let state = machine.clone();
+    store.retain_transactions(move || {
+        let progress =
+            state.offsets.lock().get(message::topic::TRANS_HALF, message::group::TRANSACTION, 0);
+        progress.map_or(0, |offset| offset.max(0) as u64)
+    });
     store.retain_from(saved.position());
     let startup = Startup {
         wall_ms: clock.now_ms(),

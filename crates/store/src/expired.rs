@@ -7,6 +7,7 @@
 //! applied only to empty queues, so they never hide a stored message.
 
 use std::io;
+use std::ops::Range;
 
 use runtime::Disk;
 use serde::{Deserialize, Serialize};
@@ -73,6 +74,23 @@ impl ExpiredOffsets {
 struct File {
     checksum: u32,
     offsets: ExpiredOffsets,
+    /// The offsets that apply once the first segment is deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    next: Option<Box<File>>,
+}
+
+impl File {
+    fn of(offsets: &ExpiredOffsets) -> io::Result<Self> {
+        Ok(Self { checksum: offsets.checksum()?, offsets: offsets.clone(), next: None })
+    }
+
+    /// Returns the part of the file that applies to a log that starts at `log_start`.
+    fn at(mut self, log_start: u64) -> Self {
+        self.next
+            .take()
+            .filter(|next| next.offsets.position <= log_start)
+            .map_or(self, |next| *next)
+    }
 }
 
 /// The expired offsets of an open store.
@@ -86,6 +104,8 @@ pub(crate) struct ExpiredTable {
 #[derive(Default)]
 struct State {
     offsets: ExpiredOffsets,
+    /// The offsets after the segment that retention deletes next.
+    next: Option<ExpiredOffsets>,
     /// True if the file is outdated.
     is_dirty: bool,
     /// True if the file lacks offsets that the queue files cannot supply either.
@@ -98,9 +118,14 @@ impl ExpiredTable {
     ///
     /// # Errors
     /// Returns an error if the file is unreadable or corrupt.
-    pub(crate) async fn open(disk: &Disk, path: String, queues: &Queues) -> io::Result<Self> {
+    pub(crate) async fn open(
+        disk: &Disk,
+        path: String,
+        queues: &Queues,
+        log_start: u64,
+    ) -> io::Result<Self> {
         let offsets = match disk.read(&path).await {
-            Ok(text) => decode(&text)?,
+            Ok(text) => decode(&text, log_start)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => ExpiredOffsets::default(),
             Err(error) => return Err(error),
         };
@@ -139,6 +164,16 @@ impl ExpiredTable {
         self.write(&mut state).await
     }
 
+    /// Saves the offsets at both ends of the first segment, before retention deletes that segment.
+    pub(crate) async fn save_around(&self, segment: Range<u64>, queues: &Queues) -> io::Result<()> {
+        let mut state = self.state.lock().await;
+        state.advance(segment.start, queues).await?;
+        let mut next = state.offsets.clone();
+        next.advance(segment.end, queues).await?;
+        (state.next, state.is_dirty) = (Some(next), true);
+        self.write(&mut state).await
+    }
+
     /// Durably continues the empty queues at the offsets of another replica.
     pub(crate) async fn adopt(
         &self,
@@ -151,6 +186,7 @@ impl ExpiredTable {
             if log.continue_queue(&queues.get(topic, queue_id), next) {
                 runtime::sometimes!("store: an empty queue adopted the offset of another replica");
                 state.offsets.set(topic, queue_id, next);
+                state.next.iter_mut().for_each(|it| it.set(topic, queue_id, next));
                 (state.is_dirty, state.has_adopted) = (true, true);
             }
         }
@@ -160,7 +196,9 @@ impl ExpiredTable {
 
     async fn write(&self, state: &mut State) -> io::Result<()> {
         if state.is_dirty {
-            let file = File { checksum: state.offsets.checksum()?, offsets: state.offsets.clone() };
+            state.next.take_if(|next| next.position <= state.offsets.position);
+            let next = state.next.as_ref().map(File::of).transpose()?.map(Box::new);
+            let file = File { next, ..File::of(&state.offsets)? };
             self.disk.replace(&self.path, &serde_json::to_vec(&file)?).await?;
             (state.is_dirty, state.has_adopted) = (false, false);
         }
@@ -198,9 +236,11 @@ async fn next_offset_at(queue: &Queue, log_start: u64) -> io::Result<Option<u64>
     Ok(last.is_some_and(|last| !last.is_filler() && last.physical < log_start).then_some(next))
 }
 
-fn decode(text: &[u8]) -> io::Result<ExpiredOffsets> {
-    let cause = match serde_json::from_slice::<File>(text) {
-        Ok(File { checksum, offsets }) if checksum == offsets.checksum()? => return Ok(offsets),
+fn decode(text: &[u8], log_start: u64) -> io::Result<ExpiredOffsets> {
+    let cause = match serde_json::from_slice::<File>(text).map(|file| file.at(log_start)) {
+        Ok(File { checksum, offsets, .. }) if checksum == offsets.checksum()? => {
+            return Ok(offsets);
+        }
         Ok(_) => "checksum mismatch".to_owned(),
         Err(error) => error.to_string(),
     };

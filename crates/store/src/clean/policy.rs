@@ -93,7 +93,7 @@ fn deletes_expired(conditions: &Conditions, policy: &Retention) -> bool {
         || is_above(conditions.space, policy.disk_used_max_percent) == Some(true)
 }
 
-fn forces(space: Option<DiskSpace>, policy: &Retention) -> bool {
+pub(super) fn forces(space: Option<DiskSpace>, policy: &Retention) -> bool {
     policy.forcible && is_above(space, policy.disk_forcible_percent) == Some(true)
 }
 

@@ -9,7 +9,7 @@ use message::record::View;
 use runtime::sync::{Closed, Either, Stop, Watermark, race};
 use runtime::{Clock, Disk, DiskSpace, Monotonic};
 
-use super::policy::{BATCH_MAX, Candidate, Conditions, is_above, is_due, select_segments};
+use super::policy::{BATCH_MAX, Candidate, Conditions, forces, is_above, is_due, select_segments};
 use crate::checkpointer::Checkpointer;
 use crate::commit_log::{CommitLog, Found, next_at};
 use crate::consume_queue::Queues;
@@ -55,6 +55,8 @@ pub(crate) struct CleanerState {
     requested: Watermark,
     /// The log offset after which no segment may be deleted, if there is such a limit.
     retain_from: Mutex<Option<u64>>,
+    /// Returns the offset in the half topic below which all transactions are resolved.
+    pub(crate) transaction_progress: std::sync::OnceLock<Box<dyn Fn() -> u64 + Send + Sync>>,
     /// When an unreadable delayed message first blocked the deletion of a segment, in ms of the
     /// node's monotonic clock. 0 if no deletion is blocked.
     pub(super) unreadable_since: AtomicU64,
@@ -85,6 +87,26 @@ impl Cleaner {
         from.is_some_and(|from| segment.end() > from)
     }
 
+    /// Returns true if `segment` may contain the half message of a pending transaction. Only a leader
+    /// can set that message aside, and there may have been no leader since the message became due.
+    async fn has_pending_transaction(&self, segment: &Segment) -> bool {
+        let progress = self.state.transaction_progress.get().map(|progress| progress());
+        let Some((progress, halves)) =
+            progress.zip(self.queues.find(message::topic::TRANS_HALF, 0))
+        else {
+            return false;
+        };
+        match halves.entry(progress.max(halves.min_offset())).await {
+            // A corrupt half message can never be resolved.
+            Ok(entry) => entry.is_some_and(|it| {
+                !it.is_filler()
+                    && (segment.base..segment.end()).contains(&it.physical)
+                    && self.log.quarantine().end_of(it.physical).is_none()
+            }),
+            Err(_) => true,
+        }
+    }
+
     /// Makes the next passes delete expired segments regardless of the hour. Returns immediately.
     pub(crate) fn delete_expired(&self) {
         self.state.passes.store(MANUAL_PASSES, Ordering::Relaxed);
@@ -96,6 +118,10 @@ impl Cleaner {
     pub(crate) async fn keep_cleaning(self: Arc<Self>, stop: Stop) {
         self.guard(self.space());
         self.guard_elsewhere();
+        // An earlier process may have failed to save the file, or the file may be lost.
+        if let Err(error) = self.expired.save(&self.log, &self.queues).await {
+            tracing::warn!(%error, "failed to save expired.json at startup");
+        }
         let mut began = self.clock.monotonic();
         while self.until_due(began, &stop).await {
             began = self.clock.monotonic();
@@ -151,6 +177,16 @@ impl Cleaner {
         let mut removed = 0;
         for reason in &selected {
             let Some(first) = self.log.segments().first() else { break };
+            if !forces(self.space(), &policy) && self.has_pending_transaction(&first).await {
+                runtime::sometimes!("store: retention waited for a pending transaction");
+                break;
+            }
+            if let Err(error) =
+                self.expired.save_around(first.base..first.end(), &self.queues).await
+            {
+                // A full disk must not prevent the deletion. The queue files have the offsets too.
+                tracing::warn!(%error, "failed to save expired.json before deleting a segment");
+            }
             if let Err(cause) = self.copy_pending_delayed(first.base..first.end()).await {
                 tracing::warn!(
                     base = first.base,

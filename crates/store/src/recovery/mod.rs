@@ -151,7 +151,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     let end =
         walk(context, &segments, (&durability, &quarantine), filled_to..limit, &queues).await?;
     reserve_corrupt_offsets(&segments, &quarantine, &queues, end.offset);
-    let expired = ExpiredTable::open(disk, layout.expired(), &queues).await;
+    let expired = ExpiredTable::open(disk, layout.expired(), &queues, first).await;
     let expired = Arc::new(expired.map_err(|error| OpenError::disk(&layout.expired(), error))?);
     let mut opened =
         log::truncate_and_sync(disk, config, segments, (&durability, &end), quarantine).await?;

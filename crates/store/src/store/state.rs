@@ -50,6 +50,12 @@ impl Store {
         self.0.cleaner.retain_from(offset);
     }
 
+    /// Makes retention by age keep the half messages from the queue offset that `progress` returns.
+    /// Only the first call has an effect.
+    pub fn retain_transactions(&self, progress: impl Fn() -> u64 + Send + Sync + 'static) {
+        self.0.cleaner.state.transaction_progress.get_or_init(|| Box::new(progress));
+    }
+
     /// Returns the first offset that is not deleted for each queue that has deleted messages.
     pub fn deleted_queues(&self) -> QueueStarts {
         self.0.deleter.starts()

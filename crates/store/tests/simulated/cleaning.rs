@@ -279,3 +279,37 @@ fn a_stale_file_is_removed_although_the_next_entry_is_corrupt() {
         assert!(!has_stale_file());
     });
 }
+
+#[test]
+fn retention_waits_for_a_pending_transaction() {
+    for (progress, is_pending) in [(1, true), (2, false)] {
+        let world = World::new(1);
+        let node = world.node("broker");
+        world.block_on(async {
+            let store = open(&world, &node, expiring()).await.unwrap();
+            store.retain_transactions(move || progress);
+            fill(&store, &store.queue(message::topic::TRANS_HALF, 0), 2).await;
+            fill(&store, &store.queue("Orders", 0), 40).await;
+            world.sleep(2 * KEPT).await;
+            assert_eq!(store.min_offset().0 == 0, is_pending);
+        });
+    }
+}
+
+#[test]
+fn queue_offsets_are_durable_before_their_segment_is_deleted() {
+    let world = World::new(1);
+    let node = world.node("broker");
+    world.block_on(async {
+        let store = open(&world, &node, expiring()).await.unwrap();
+        fill(&store, &store.queue("Quiet", 0), 2).await;
+        fill(&store, &store.queue("Orders", 0), 40).await;
+        world.sleep(KEPT).await;
+        while store.min_offset().0 == 0 {
+            world.sleep(Duration::from_millis(10)).await;
+        }
+        let files = world.disk_image(&node).durable;
+        let (_, file) = files.iter().find(|(path, _)| path.ends_with("expired.json")).unwrap();
+        assert!(String::from_utf8_lossy(file).contains(r#""Quiet":{"0":2}"#));
+    });
+}
