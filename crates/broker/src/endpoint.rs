@@ -10,6 +10,7 @@ use grpc::{Host, Leader, Server, ServerConfig};
 use protocol::RemotingCommand;
 use runtime::{Runtime, Stream, Tasks};
 
+use crate::config::limits::Limits;
 use crate::error::StartError;
 use crate::service::BrokerService;
 use crate::state::GrpcStatus;
@@ -78,7 +79,7 @@ impl<A: Fn(Stream, &Tasks) + Send + Sync + 'static> Host for BrokerHost<A> {
     }
 
     fn budget_len(&self) -> usize {
-        self.service.state().config.limits.grpc_budget_len
+        Limits::current().grpc_budget_len
     }
 
     fn body_len_max(&self) -> usize {

@@ -28,3 +28,19 @@ impl Default for Limits {
         }
     }
 }
+
+thread_local! {
+    static SIMULATED: std::cell::Cell<Option<Limits>> = const { std::cell::Cell::new(None) };
+}
+
+impl Limits {
+    /// Applies these limits to the brokers on this thread, which runs a whole simulated cluster.
+    /// Like probes, this has no effect in a release build.
+    pub fn simulate(self) {
+        SIMULATED.set(Some(self));
+    }
+
+    pub(crate) fn current() -> Self {
+        if cfg!(debug_assertions) { SIMULATED.get().unwrap_or_default() } else { Self::default() }
+    }
+}

@@ -221,8 +221,6 @@ pub struct BrokerConfig {
     pub slave_read: bool,
     /// The maximum number of client connections. Further connections are closed immediately.
     pub connections_max: usize,
-    /// The limits that have no setting.
-    pub limits: limits::Limits,
 }
 
 impl BrokerConfig {
@@ -298,7 +296,6 @@ impl BrokerConfig {
             ha_silence_ms_max: 20_000,
             slave_read: false,
             connections_max: 65_536,
-            limits: limits::Limits::default(),
         }
     }
 

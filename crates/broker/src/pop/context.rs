@@ -8,6 +8,7 @@ use store::Store;
 
 use crate::clients::registry::ClientRegistry;
 use crate::config::dynamic::DynamicConfig;
+use crate::config::limits::Limits;
 use crate::consume::new_groups::NewGroups;
 use crate::consume::offsets::Offsets;
 use crate::limiter::Limiter;
@@ -70,7 +71,7 @@ impl GroupQueue<'_> {
         if all.get(&id).is_none_or(|it| it.state().generation != committed.generation) {
             let (now_ms, now) = (cx.clock.now_ms(), cx.clock.monotonic());
             let leases = Leases::restore(committed.clone(), now_ms, now);
-            all.insert(id, leases.limited_to(cx.config.limits.pop_leases_max));
+            all.insert(id, leases.limited_to(Limits::current().pop_leases_max));
         }
         runtime::sim_assert!(
             !cx.log.is_leading() || cx.log.is_ready(),

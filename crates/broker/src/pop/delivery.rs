@@ -14,6 +14,7 @@ use protocol::body::SubscriptionGroupConfig;
 use runtime::Monotonic;
 use store::{GetRequest, GetResult, GetStatus, OnLoss, QueueHandle};
 
+use crate::config::limits::Limits;
 use crate::consume::consumer_offset::is_first_message_recent;
 use crate::consume::filtered_read;
 use crate::consume::new_groups::must_read_all;
@@ -111,7 +112,7 @@ pub(crate) async fn lease_messages(
     // A repeated request must receive the same messages, so other queues must not fill it first.
     queues.sort_by_key(|id| !all.get(id).is_some_and(|leases| leases.is_repeated(pop.mode)));
     let (mut selections, mut count) = (Vec::new(), 0);
-    let mut budget = Budget::new(cx.config.limits.pop_bytes_max);
+    let mut budget = Budget::new(Limits::current().pop_bytes_max);
     for id in queues {
         let Some(leases) = all.get(&id) else {
             found.wakeups.wake_at(Some(cx.clock.monotonic() + RESET_BACKOFF));
@@ -300,9 +301,21 @@ impl Selection {
             match budget.is_exhausted() {
                 true if is_ordered => self.deferred.push((offset, lease)),
                 true => break,
+                // An unreadable message must follow the redelivered ones, even if it is acknowledged.
+                false if is_ordered && result.is_err() => self.deferred.push((offset, lease)),
                 false => {}
             }
         }
+        runtime::sim_assert!(
+            !is_ordered
+                || self.delivered.first().is_none_or(|(first, _)| {
+                    let removed =
+                        self.update.remove.iter().filter(|offset| *offset > first).count();
+                    let handled = self.delivered.len() + self.deferred.len() + removed;
+                    handled == leases.state().leases.range(first..).count()
+                }),
+            "an ordered redelivery omits a message of its batch"
+        );
         result?;
         let capacity = match is_ordered {
             true if is_unblocked && self.deferred.is_empty() => count_max,

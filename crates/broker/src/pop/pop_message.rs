@@ -16,6 +16,7 @@ use runtime::Monotonic;
 use runtime::sync::{Either, Wait, race};
 use store::QueueHandle;
 
+use crate::config::limits::Limits;
 use crate::consume::pull_message::acquire_permit;
 use crate::limiter::Permit;
 use crate::pop::context::PopContext;
@@ -103,7 +104,7 @@ async fn commit_leases(
                 (failed("the connection is closed".into()), Duration::ZERO)
             }
             // Only RocketMQ and older versions store such a message. It must not block the others.
-            Ok(()) if len + HEADER_LEN_MAX > cx.config.limits.pop_frame_len_max => {
+            Ok(()) if len + HEADER_LEN_MAX > Limits::current().pop_frame_len_max => {
                 let remark =
                     format!("failed to deliver a message of {len} bytes: it exceeds a frame");
                 tracing::error!(pop.topic, pop.group, offsets = ?found.offsets, "{remark}");
@@ -251,8 +252,8 @@ async fn peek(
                 let committed = offsets.get(topic, group, *id as i32);
                 let next = committed.map_or(queue.min_offset().0, |offset| offset.max(0) as u64);
                 let state = state.cloned().unwrap_or_else(|| PopState::new(0, next));
-                temporary =
-                    Leases::restore(state, now_ms, now).limited_to(cx.config.limits.pop_leases_max);
+                temporary = Leases::restore(state, now_ms, now)
+                    .limited_to(Limits::current().pop_leases_max);
                 &temporary
             }
         };

@@ -16,6 +16,7 @@ use store::{AppendError, Busy, Store};
 use tokio::sync::Notify;
 
 use crate::config::dynamic::DynamicConfig;
+use crate::config::limits::Limits;
 use crate::replicated::change::{self, Change, GroupOffset};
 use crate::replicated::machine::Machine;
 use crate::response::{RETRY_AFTER_OVERLOAD_MS, Refusal};
@@ -390,7 +391,7 @@ impl StateLog {
             self.machine.lineage.lock().base.is_some() || !self.is_leading(),
             "a leader without a base appends state records"
         );
-        let len_max = self.store.state_len_max().min(self.config.limits.state_record_len_max);
+        let len_max = self.store.state_len_max().min(Limits::current().state_record_len_max);
         while !backlog.queued.is_empty() {
             let (body, count) = change::encode(&backlog.queued, len_max);
             let end = self.store.state_appender().append_state(&body, NO_HOST)?;

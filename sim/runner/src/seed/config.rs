@@ -159,7 +159,7 @@ pub(crate) fn lower_limits(config: &mut BrokerConfig, rng: &Rng) {
         let base = low << rng.below(doublings);
         rng.chance(0.6).then(|| base + rng.below(base))
     };
-    let (limits, segment) = (&mut config.limits, config.store.segment_size);
+    let (mut limits, segment) = (broker::Limits::default(), config.store.segment_size);
     if let Some(bytes) = draw(256, 6) {
         // Every record fits in a segment, so this frame has space for one record and a header.
         limits.pop_frame_len_max = limits.pop_frame_len_max.min(segment as usize + 512);
@@ -172,6 +172,7 @@ pub(crate) fn lower_limits(config: &mut BrokerConfig, rng: &Rng) {
     ] {
         *limit = draw(low, doublings).map_or(*limit, |it| it as usize);
     }
+    limits.simulate();
     for (limit, low, doublings) in
         [(&mut config.pull_count_max, 2, 3), (&mut config.pull_bytes_max, 1 << 10, 4)]
     {
