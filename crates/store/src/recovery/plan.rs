@@ -100,6 +100,8 @@ pub(super) async fn begin_at(
 ) -> Result<(), OpenError> {
     let failed = |error| OpenError::disk(segments.directory(), error);
     if segments.find(at).is_none() {
+        // An empty log can start after `at`, if an earlier leader had deleted more segments.
+        segments.remove_from(disk, at).await.map_err(failed)?;
         let len = (config.segment_size, ALLOCATED_MIN);
         let created = segments.create_durably(disk, at, len).await;
         created.map_err(|error| failed(error.into()))?;

@@ -232,6 +232,22 @@ fn replica_can_discard_an_expired_log_and_start_at_a_later_segment() {
 }
 
 #[test]
+fn empty_replica_can_start_at_an_earlier_segment() {
+    let world = World::new(5);
+    let node = world.node("replica");
+    world.block_on(async {
+        let config = replica_config(&small(FlushMode::Sync));
+        let mut replica = open(&world, &node, config.clone()).await.unwrap();
+        for begin in [5, 2, 1].map(|segments| segments * config.segment_size) {
+            replica.begin_at_next_open(begin).await.unwrap();
+            world.restart(&node);
+            replica = open(&world, &node, config.clone()).await.unwrap();
+            assert_eq!((replica.min_offset().0, replica.copied_to()), (begin, begin));
+        }
+    });
+}
+
+#[test]
 fn replica_rejects_noncontiguous_or_corrupt_data() {
     let world = World::new(4);
     let (one, two) = (world.node("one"), world.node("two"));
