@@ -363,7 +363,7 @@ impl Run {
     pub(crate) fn fault(&mut self, fault: Fault) {
         if matches!(fault, Fault::PowerLoss | Fault::DiskLost) {
             let lost = record(Identity::new(8, 8, 8), 0, 1);
-            self.watch.get_mut().wrote(0, "n", (LOG, 1), &lost.into());
+            self.watch.get_mut().wrote(1, "n", (LOG, 1), &lost.into());
         }
         self.fault_on("n", fault);
     }

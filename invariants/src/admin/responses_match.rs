@@ -79,7 +79,9 @@ fn is_excused(world: &World<'_>, run: &Administered, ended_ms: u64, basis: Basis
     match basis {
         Basis::Request => false,
         Basis::Process => is_disturbed,
-        Basis::Leader => is_disturbed || has_failed_over,
+        Basis::Leader => {
+            is_disturbed || has_failed_over && !world.is_settled((run.started_ms, ended_ms))
+        }
         Basis::Disk => has_lost_files,
         Basis::Tables => has_lost_files || has_failed_over,
     }

@@ -2,7 +2,7 @@
 
 use crate::disk::{Delayed, NodeDisk};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::{Recovery, World};
+use crate::model::Model;
 
 /// Checks invariant Y3; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -21,12 +21,8 @@ impl Invariant for DeliveredUnchanged {
         &CLAIM
     }
 
-    fn on_recovery(&mut self, _world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        check(&recovery.after, found);
-    }
-
-    fn when_quiet(&mut self, _world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        disks.iter().for_each(|disk| check(disk, found));
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        model.logs.iter().for_each(|log| check(&log.complete, found));
     }
 }
 

@@ -4,8 +4,9 @@ use crate::disk::{Delayed, NodeDisk};
 use crate::due::{Delay, LEVEL_MAX, WAIT_MS_MAX, level_ms};
 use crate::history::{Event, Kind, Outcome, What};
 use crate::invariant::{Claim, Found, Invariant};
+use crate::model::Model;
 use crate::outcome::Class;
-use crate::world::{Recovery, World};
+use crate::world::World;
 
 /// The response code `MESSAGE_ILLEGAL`.
 const ILLEGAL: i32 = 13;
@@ -55,12 +56,8 @@ impl Invariant for LevelsAndLimits {
         });
     }
 
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        check(world, &recovery.after, found);
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        disks.iter().for_each(|disk| check(world, disk, found));
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        model.logs.iter().for_each(|log| check(model, &log.complete, found));
     }
 }
 

@@ -4,7 +4,8 @@ use crate::disk::{Delayed, NodeDisk};
 use crate::due::Delay;
 use crate::history::{Event, Kind};
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::{Recovery, World};
+use crate::model::Model;
+use crate::world::World;
 
 /// Checks invariant Y1; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -43,12 +44,8 @@ impl Invariant for NeverEarly {
         }
     }
 
-    fn on_recovery(&mut self, _world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        check(&recovery.after, found);
-    }
-
-    fn when_quiet(&mut self, _world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        disks.iter().for_each(|disk| check(disk, found));
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        model.logs.iter().for_each(|log| check(&log.complete, found));
     }
 }
 

@@ -129,6 +129,9 @@ impl NodeDisk {
         let file = self.image.iter().find(|(path, _)| path.ends_with("/expired.json"));
         let file =
             file.and_then(|(_, bytes)| serde_json::from_slice::<serde_json::Value>(bytes).ok());
+        let is_current =
+            |it: &&serde_json::Value| it["offsets"]["position"].as_u64() <= Some(self.log.start);
+        let file = file.as_ref().map(|file| file.get("next").filter(is_current).unwrap_or(file));
         let expired =
             file.and_then(|it| it["offsets"]["topics"][&key.0][key.1.to_string()].as_u64());
         expired

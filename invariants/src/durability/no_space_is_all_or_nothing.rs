@@ -1,12 +1,11 @@
 //! D8: on a full disk, a batch is stored atomically and the broker keeps running.
 
-use std::collections::BTreeSet;
-
-use crate::disk::{NodeDisk, Record};
+use crate::disk::NodeDisk;
 use crate::history::{Event, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::{Entry, Fault};
+use crate::ledger::Fault;
+use crate::model::{Level, Model};
 use crate::world::World;
 
 /// Checks invariant D8; see [`CLAIM`].
@@ -27,12 +26,11 @@ struct Batch {
 
 const CLAIM: Claim = Claim {
     id: "D8",
-    sentence: "On a node whose disk was full, every batch is stored completely or not at all, and \
-               a full disk alone never causes a fatal error.",
+    sentence: "Every batch is stored completely or not at all, and a full disk alone never causes \
+               a fatal error.",
     source: "ENOSPC leaves a partial append; diskSpaceWarningLevelRatio",
-    limits: "Consecutive attempts that start at the same time are treated as one batch. Skips a \
-             batch if a power loss, disk error, corruption or deletion may have removed part of \
-             it. LV1 checks that the node serves again when space is freed.",
+    limits: "Consecutive attempts that start at the same time are treated as one batch. A legal \
+             truncation can remove the end of a batch.",
 };
 
 impl Invariant for NoSpaceIsAllOrNothing {
@@ -56,43 +54,30 @@ impl Invariant for NoSpaceIsAllOrNothing {
 
     fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
         for disk in disks {
-            let is_full = |entry: &Entry| entry.fault == Fault::NoSpace;
-            if !world.ledger.of(&disk.node).any(is_full) {
-                continue;
-            }
             found.about(Some(&disk.node));
-            self.check_batches(world, disk, found);
+
             check_fatal_exits(world, &disk.node, found);
             found.about(None);
         }
     }
-}
 
-impl NoSpaceIsAllOrNothing {
-    fn check_batches(&self, world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
-        // A retry stores a single message of a batch again, possibly on another broker.
-        let original = |record: &Record| {
-            record
-                .id
-                .filter(|id| world.history.sent(*id).is_some_and(|it| it.topic == record.topic))
-        };
-        let stored: BTreeSet<Identity> = disk.log.records.iter().filter_map(original).collect();
-        let takes = |fault: &Fault| {
-            let ends = matches!(fault, Fault::PowerLoss | Fault::DiskLost | Fault::Deleted(_));
-            ends || fault.is_disk_error() || fault.damage().is_some()
-        };
-        let taken: Vec<u64> = world
-            .ledger
-            .of(&disk.node)
-            .filter(|entry| takes(&entry.fault))
-            .map(|entry| entry.at_ms)
-            .collect();
-        let several = self.batches.iter().filter(|batch| batch.ids.len() > 1);
-        for batch in several.filter(|batch| taken.iter().all(|at_ms| *at_ms < batch.began_ms)) {
-            let there = batch.ids.iter().filter(|id| stored.contains(*id)).count();
-            found.check(there == 0 || there == batch.ids.len(), [batch.began], || {
-                format!("only {there} messages of the batch {:?} are stored", batch.ids)
-            });
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        for batch in self.batches.iter().filter(|batch| batch.ids.len() > 1) {
+            let Some(sent) = model.history.sent(batch.ids[0]) else { continue };
+            for log in &model.logs {
+                // A retry stores a single message of a batch again, in another topic.
+                let is_stored = |id: &&Identity| {
+                    log.records_of(**id).any(|it| log.is_kept(it) && it.record.topic == sent.topic)
+                };
+                let there = batch.ids.iter().filter(is_stored).count();
+                let is_torn =
+                    || log.losses(Level::Appended, (batch.began_ms, u64::MAX)).next().is_some();
+                found.check(
+                    there == 0 || there == batch.ids.len() || is_torn(),
+                    [batch.began],
+                    || format!("only {there} messages of the batch {:?} are stored", batch.ids),
+                );
+            }
         }
     }
 }
@@ -158,32 +143,6 @@ mod tests {
 
     fn misdirected(path: &str) -> Fault {
         Fault::Misdirected { path: path.into(), offset: 0, len: 4096 }
-    }
-
-    #[test]
-    fn corruption_excuses_only_earlier_batches() {
-        for is_earlier in [true, false] {
-            let mut run = Run::new(NoSpaceIsAllOrNothing::default(), Flush::Sync);
-            run.fault(Fault::NoSpace);
-            let earlier = is_earlier.then(|| batch(&mut run));
-            run.fault(misdirected("commitlog/0"));
-            let ids = earlier.unwrap_or_else(|| batch(&mut run));
-            run.quiet(&[disk(&ids[..2])]);
-            assert_eq!(run.has_violation(), !is_earlier);
-        }
-    }
-
-    #[test]
-    fn retry_copy_neither_starts_nor_completes_a_batch() {
-        for (stored, is_violation) in [(1, false), (3, true)] {
-            let mut run = Run::new(NoSpaceIsAllOrNothing::default(), Flush::Sync);
-            run.fault(Fault::NoSpace);
-            let ids = batch(&mut run);
-            let mut disk = disk(&ids[..stored]);
-            disk.log.records[0].topic = "%RETRY%group".into();
-            run.quiet(&[disk]);
-            assert_eq!(run.has_violation(), is_violation);
-        }
     }
 
     #[test]

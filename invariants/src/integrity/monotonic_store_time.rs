@@ -2,7 +2,6 @@
 
 use crate::disk::NodeDisk;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::Fault;
 use crate::world::{Recovery, RecoveryEnd, World};
 
 /// Checks invariant I3; see [`CLAIM`].
@@ -14,19 +13,13 @@ const CLAIM: Claim = Claim {
     sentence: "Store timestamps never decrease within a log, even across restarts, unless a \
                replica had a clock fault.",
     source: "a search by timestamp is a binary search over the store timestamps",
-    limits: "Checks the raw disk after each startup and at the end of the run. Skips a broker \
-             whose clock ever jumped or drifted, because the fault log does not show how each \
-             record was affected.",
+    limits: "Checks the raw disk after each startup and at the end of the run, until the first \
+             clock fault.",
 };
 
 impl MonotonicStoreTime {
     fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
-        let is_clock = |fault: &Fault| matches!(fault, Fault::Clock { .. });
-        // A record's timestamp comes from the replica that was the leader at the time, so check all
-        // their clocks.
-        let copies = world.copies_with(&disk.node).iter().map(|copy| copy.node.as_str());
-        let mut nodes = copies.chain([disk.node.as_str()]);
-        if nodes.any(|node| world.ledger.of(node).any(|entry| is_clock(&entry.fault))) {
+        if !world.clocks_hold(u64::MAX) {
             return;
         }
         for pair in disk.log.sound_prefix().windows(2) {
@@ -65,6 +58,7 @@ impl Invariant for MonotonicStoreTime {
 mod tests {
     use super::*;
     use crate::identity::Identity;
+    use crate::ledger::Fault;
     use crate::promise::Flush;
     use crate::testing::{LOG, Run, address, changed, disk, image};
 

@@ -363,7 +363,6 @@ mod tests {
 
     use super::*;
     use crate::cluster::*;
-    use crate::ledger::Deletion;
 
     const H: u64 = 2_000;
 

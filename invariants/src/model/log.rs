@@ -18,6 +18,8 @@ use crate::world::key_of;
 struct Trimmed {
     at_ms: u64,
     end: u64,
+    /// Whether the disk was too full to keep the segment.
+    is_forced: bool,
 }
 
 /// The log that the replicas of one broker name agree on at the end of a run.
@@ -66,7 +68,13 @@ impl<'a> Log<'a> {
         let mut truncations = truncation::without_records(&kept, broker, ledger);
         truncations.extend(lost.values().flatten());
         let deletions = broker.copies.iter().flat_map(|replica| ledger.deletions(&replica.node));
-        let trims = deletions.map(|it| Trimmed { at_ms: it.at_ms, end: it.end }).collect();
+        let trims = deletions
+            .map(|it| Trimmed {
+                at_ms: it.at_ms,
+                end: it.end,
+                is_forced: it.used_percent >= it.forcible_percent,
+            })
+            .collect();
         let mut complete = NodeDisk::new(name, DiskImage::new());
         complete.log = LogScan {
             records: kept.iter().map(|it| it.record.clone()).collect(),
@@ -144,9 +152,10 @@ impl<'a> Log<'a> {
     /// Returns the record that a client read.
     pub(crate) fn seen(&self, seen: &Seen) -> Option<&'a Written> {
         let read = (seen.address.0, seen.store_timestamp, seen.queue.queue_id, seen.offset.0);
-        self.records_of(seen.id?).find(|Written { record: it, .. }| {
+        let records = self.records_of(seen.id?).filter(|Written { record: it, .. }| {
             (it.address, it.store_timestamp, it.queue_id, it.queue_offset) == read
-        })
+        });
+        records.min_by_key(|it| !self.is_kept(it))
     }
 
     /// Returns when a record of the final log was written, in ms of true time.
@@ -161,6 +170,11 @@ impl<'a> Log<'a> {
     /// Returns the legal truncation that removed a record.
     pub(crate) fn truncation_of(&self, written: &Written) -> Option<Truncated> {
         *self.lost.get(&written.index)?
+    }
+
+    /// Returns true if a fault gave a replica a reason to truncate a record.
+    pub(crate) fn was_truncatable(&self, written: &Written) -> bool {
+        truncation::of_record(written, self.broker, self.ledger).is_some()
     }
 
     /// Returns true if a record is in the final log, or its loss is legal for this guarantee.
@@ -182,6 +196,11 @@ impl<'a> Log<'a> {
     pub(crate) fn is_trimmed(&self, written: &Written, at_ms: u64) -> bool {
         let period = written.at_ms()..=at_ms;
         self.trims.iter().any(|it| written.record.address < it.end && period.contains(&it.at_ms))
+    }
+
+    /// Returns the log offset below which a full disk forced a replica to delete its log.
+    pub(crate) fn forced_start(&self) -> u64 {
+        self.trims.iter().filter(|it| it.is_forced).map(|it| it.end).max().unwrap_or(0)
     }
 
     /// Returns true if a visible record with the same queue offset was legally truncated. A consumer

@@ -12,4 +12,4 @@ mod truncation;
 pub(crate) use log::Log;
 pub use reference::{Losses, Model};
 pub(crate) use tree::{LogTree, Written};
-pub(crate) use truncation::Cause;
+pub(crate) use truncation::{Cause, Level};

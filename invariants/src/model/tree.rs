@@ -68,8 +68,12 @@ impl LogTree {
 
     fn add(&mut self, written_ms: u64, replica: usize, record: Record) {
         let end = record.span().end;
-        let index = self.find(&record).map(|it| it.index).unwrap_or_else(|| {
-            let (index, parent) = (self.records.len(), self.record_before(record.address, replica));
+        let parent = self.record_before(record.address, replica);
+        // Two leaders can create equal records after different parents, but only at the same time.
+        let known = self.equal_to(&record).min_by_key(|it| it.parent != parent);
+        let known = known.filter(|it| it.parent == parent || it.at_ms() + 1 < written_ms);
+        let index = known.map(|it| it.index).unwrap_or_else(|| {
+            let index = self.records.len();
             self.by_address.entry(record.address).or_default().push(index);
             self.records.push(Written { index, parent, record, copies: Vec::new() });
             index
@@ -111,9 +115,12 @@ impl LogTree {
 
     /// Returns the record that has the log offset and the bytes of `record`.
     pub(crate) fn find(&self, record: &Record) -> Option<&Written> {
-        let mut candidates =
-            self.by_address.get(&record.address)?.iter().map(|it| &self.records[*it]);
-        candidates.find(|it| it.record.bytes == record.bytes)
+        self.equal_to(record).max_by_key(|it| it.copies.len())
+    }
+
+    fn equal_to<'a>(&'a self, record: &Record) -> impl Iterator<Item = &'a Written> {
+        let indexes = self.by_address.get(&record.address).into_iter().flatten();
+        indexes.map(|it| &self.records[*it]).filter(|it| it.record.bytes == record.bytes)
     }
 
     /// Returns `last` and its ancestors in log order.

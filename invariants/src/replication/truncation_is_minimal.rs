@@ -6,8 +6,7 @@ use bytes::Bytes;
 
 use crate::disk::NodeDisk;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::ledger::Fault;
-use crate::world::World;
+use crate::model::Model;
 
 /// Checks invariant H4; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -19,10 +18,7 @@ const CLAIM: Claim = Claim {
                and no earlier: the saved tail differs from the data that replaced it.",
     source: "RocketMQ #1155 and kafka#4882: a follower that guesses the truncation point loses \
              data that both replicas had",
-    limits: "Covers only pairs, because a third replica may restore a truncated tail. Skips pairs \
-             with log corruption. Also skips pairs that were down together after a power loss, \
-             because the tail that caused the truncation may then be lost, and slaves that were \
-             promoted before they truncated.",
+    limits: "A record can return after a legal truncation, from a replica that still has it.",
 };
 
 impl Invariant for TruncationIsMinimal {
@@ -30,38 +26,22 @@ impl Invariant for TruncationIsMinimal {
         &CLAIM
     }
 
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        for (name, broker) in world.cluster.iter().filter(|(_, broker)| broker.copies.len() == 2) {
-            if world.has_struck_broker(name, |fault| fault.is_log_damage()) {
-                continue;
-            }
-            let may_come_again = world.lost_together(name);
-            let is_copy = |disk: &&NodeDisk| broker.copies.iter().any(|it| it.node == disk.node);
-            for disk in disks.iter().filter(is_copy) {
-                found.about(Some(&disk.node));
-                for (range, first) in cuts(disk) {
-                    let now = disk.log_bytes(range.clone());
-                    let may_come_again = may_come_again || was_kept(world, &disk.node, range.start);
-                    found.check(may_come_again || now.as_ref() != Some(&first), [], || {
-                        format!(
-                            "the record at {} was truncated and then replicated again unchanged",
-                            range.start
-                        )
-                    });
-                }
-                found.about(None);
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        for log in &model.logs {
+            for (range, first) in log.disks.iter().flat_map(|disk| cuts(disk)) {
+                let again = log
+                    .kept
+                    .iter()
+                    .find(|it| it.record.span() == range && it.record.bytes == first);
+                found.check(again.is_none_or(|it| log.was_truncatable(it)), [], || {
+                    format!(
+                        "the record at {} was truncated and then replicated again unchanged",
+                        range.start
+                    )
+                });
             }
         }
     }
-}
-
-/// Returns true if the replica became leader with the data at `from`. In that case it had only
-/// prepared the truncation when it was promoted.
-fn was_kept(world: &World<'_>, node: &str, from: u64) -> bool {
-    world.ledger.of(node).any(|entry| match entry.fault {
-        Fault::Leads { held_to } => held_to > from && held_to < u64::MAX,
-        _ => false,
-    })
 }
 
 /// Returns the first record of each saved truncated tail, with its former range in the log.
@@ -79,6 +59,7 @@ fn cuts(disk: &NodeDisk) -> impl Iterator<Item = (Range<u64>, Bytes)> {
 mod tests {
     use super::*;
     use crate::identity::Identity;
+    use crate::ledger::Fault;
     use crate::testing::{Run, address, image, record};
 
     /// Returns a finished run whose slave truncated the record `cut` at the third position of its
@@ -108,18 +89,9 @@ mod tests {
     }
 
     #[test]
-    fn promoted_slave_keeps_the_tail_it_was_about_to_truncate() {
+    fn a_tail_that_a_new_leader_lacked_may_return() {
         let mut run = Run::pair(TruncationIsMinimal);
-        run.fault_on("slave", Fault::Leads { held_to: address(3) });
-        cut_off(&mut run, record(Identity::new(0, 2, 0), 2, address(2)));
-        run.assert_green();
-    }
-
-    #[test]
-    fn power_loss_on_all_replicas_may_undo_a_truncation() {
-        let mut run = Run::pair(TruncationIsMinimal);
-        run.fault(Fault::PowerLoss);
-        run.fault_on("slave", Fault::PowerLoss);
+        run.fault(Fault::Leads { held_to: address(2) });
         cut_off(&mut run, record(Identity::new(0, 2, 0), 2, address(2)));
         run.assert_green();
     }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{DEAD, attempts, is_pop_group};
-use crate::disk::{NodeDisk, Record};
+use super::{DEAD, attempts};
+use crate::disk::{NodeDisk, Record, Tables};
 use crate::history::{Event, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::world::{Recovery, World};
+use crate::model::Model;
+use crate::world::World;
 
 /// Checks invariant R3; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -40,12 +41,8 @@ impl Invariant for DeadLetterAfterRetries {
         }
     }
 
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        self.check(world, &recovery.after, found);
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        disks.iter().for_each(|disk| self.check(world, disk, found));
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        model.logs.iter().for_each(|log| self.check(model, &log.complete, found));
     }
 }
 
@@ -57,6 +54,7 @@ impl DeadLetterAfterRetries {
             let Some(id) = record.id else { continue };
             dead.entry((group.to_owned(), id)).or_default().push(record);
         }
+        let tables = std::cell::LazyCell::new(|| Tables::of(disk).unwrap_or_default());
         for ((group, id), letters) in dead {
             let (times, last) = self.given_up.get(&(group.clone(), id)).copied().unwrap_or((0, 0));
             let sent = world.history.sent(id);
@@ -65,7 +63,7 @@ impl DeadLetterAfterRetries {
             });
             let events = sent.into_iter().flat_map(|sent| sent.indices());
             let events = events.chain((times > 0).then_some(last));
-            let is_due = letters.len() <= times || is_pop_group(world, &group);
+            let is_due = letters.len() <= times || tables.pop_groups.contains(&group);
             found.check(is_due && is_same, events, || {
                 let (node, letters) = (&disk.node, letters.len());
                 format!(

@@ -6,9 +6,7 @@ mod retry_backoff;
 mod retry_count_increments;
 mod retry_stays_in_group;
 
-use crate::history::What;
 use crate::invariant::Invariant;
-use crate::world::World;
 
 /// The prefix of a group's retry topic.
 const RETRY: &str = "%RETRY%";
@@ -32,13 +30,6 @@ pub const GROUPS: (&str, &str) = (
 fn attempts(group: &str) -> u32 {
     let (limited, attempts) = LIMITED;
     if group == limited { attempts } else { ATTEMPTS }
-}
-
-/// Returns true if `group` pops its messages. The broker then counts deliveries, including those
-/// whose response was lost, and creates dead letters without a reported failure.
-fn is_pop_group(world: &World<'_>, group: &str) -> bool {
-    let mut events = world.history.events().iter();
-    events.any(|event| matches!(&event.what, What::Leased { group: of, .. } if of == group))
 }
 
 /// Returns a new instance of each invariant in this family.

@@ -11,7 +11,6 @@ use crate::history::{Event, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Invariant};
 use crate::model::Model;
-use crate::world::{Recovery, World};
 
 /// Checks invariant R1; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -75,12 +74,8 @@ impl Invariant for RetryBackoff {
         }
     }
 
-    fn on_recovery(&mut self, _world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        check(&recovery.after, found);
-    }
-
-    fn when_quiet(&mut self, _world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        disks.iter().for_each(|disk| check(disk, found));
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        model.logs.iter().for_each(|log| check(&log.complete, found));
     }
 }
 

@@ -16,7 +16,7 @@ pub(super) struct LockIsExclusive;
 
 const CLAIM: Claim = Claim {
     id: "RS4",
-    sentence: "While a quorum of disks is intact, no lock is granted to a second client within half \
+    sentence: "No lock is granted to a second client within half \
                a lease of a grant or renewal to the first.",
     source: "docs/guarantees.md; RocketMQ's clients trust a lock for 30 s",
     limits: "A legal truncation can remove a change. \

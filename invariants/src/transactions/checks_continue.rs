@@ -1,9 +1,9 @@
 //! T6: the broker keeps sending transaction checks for every pending half message.
 
 use super::due_checks::CheckTracker;
-use crate::disk::NodeDisk;
 use crate::history::Event;
 use crate::invariant::{Claim, Found, Invariant};
+use crate::model::Model;
 use crate::world::World;
 
 /// Checks invariant T6; see [`CLAIM`].
@@ -20,7 +20,7 @@ const CLAIM: Claim = Claim {
     source: "internals.md §9.3; RocketMQ #9500, #11126: one failure stops the checks of all half \
              messages",
     limits: "Checked after all groups have drained, at least 135 s plus one interval after the \
-             last fault. T9 covers brokers with a disk fault, including a corrupt leader.",
+             last fault. T9 covers corrupt logs.",
 };
 
 impl Invariant for ChecksContinue {
@@ -32,14 +32,10 @@ impl Invariant for ChecksContinue {
         self.questions.note(event);
     }
 
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        let is_intact = |disk: &&NodeDisk| {
-            !super::checks_survive_corruption::is_bad(world, disk)
-                && !world.may_have_corrupt_log(&disk.node)
-        };
-        for disk in disks.iter().filter(is_intact) {
-            for (half, is_asked) in self.questions.due(world, disk) {
-                let sent = half.id.and_then(|id| world.history.sent(id));
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        for disk in model.logs.iter().flat_map(|log| &log.disks).filter(|it| it.log.is_valid()) {
+            for (half, is_asked) in self.questions.due(model, disk) {
+                let sent = half.id.and_then(|id| model.history.sent(id));
                 let events = sent.map(|sent| sent.indices()).unwrap_or_default();
                 found.check(is_asked, events, || {
                     format!("{}: the transaction checks for {:?} have stopped", disk.node, half.id)

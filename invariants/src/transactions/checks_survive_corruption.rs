@@ -28,7 +28,7 @@ const CLAIM: Claim = Claim {
 };
 
 /// Returns true if the node's disk had an I/O error or corruption.
-pub(super) fn is_bad(world: &World<'_>, disk: &NodeDisk) -> bool {
+fn is_bad(world: &World<'_>, disk: &NodeDisk) -> bool {
     let mut faults = world.ledger.of(&disk.node).map(|entry| &entry.fault);
     faults.any(|fault| fault.is_disk_error() || fault.damage().is_some())
 }

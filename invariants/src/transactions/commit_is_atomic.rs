@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::disk::{Halves, NodeDisk};
+use crate::disk::Halves;
 use crate::fault_free::Faults;
 use crate::invariant::{Claim, Found, Invariant};
-use crate::model::Model;
+use crate::model::{Level, Log, Model};
 
 /// Checks invariant T11; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -15,7 +15,7 @@ const CLAIM: Claim = Claim {
     id: "T11",
     sentence: "A log contains at most one commit of a half message, after the half message and \
                directly followed by its op record; the op record may follow later only after a \
-               fault.",
+               truncation or a disk error.",
     source: "RocketMQ #5574, #7933: a commit that is sent twice, or checked again after a crash, \
              is delivered twice",
     limits: "Checks the complete log.",
@@ -27,13 +27,14 @@ impl Invariant for CommitIsAtomic {
     }
 
     fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
-        model.logs.iter().for_each(|log| check(model, &log.complete, found));
+        model.logs.iter().for_each(|log| check(model, log, found));
     }
 }
 
-fn check(model: &Model<'_>, disk: &NodeDisk, found: &mut Found) {
+fn check(model: &Model<'_>, broker: &Log<'_>, found: &mut Found) {
+    let disk = &broker.complete;
     let (log, halves) = (&disk.log, Halves::of(&disk.log));
-    let had_fault = !model.is_fault_free(Faults::OnBroker(&disk.node), (0, u64::MAX));
+    let had_fault = !model.is_fault_free(Faults::Disks, (0, u64::MAX));
     let mut committed: BTreeMap<u64, u64> = BTreeMap::new();
     for (of, record) in &halves.committed {
         let half = log.at(*of);
@@ -51,7 +52,10 @@ fn check(model: &Model<'_>, disk: &NodeDisk, found: &mut Found) {
         let ops = halves.ops.get(&half.queue_offset).map_or(&[][..], |ops| ops);
         let next = log.records.iter().find(|next| next.address > record.address);
         let is_next = next.is_some_and(|next| ops.iter().any(|op| op.address == next.address));
-        let holds = is_next || had_fault && !ops.is_empty();
+        let at_ms = broker.written_ms(record);
+        let is_torn =
+            had_fault || broker.losses(Level::Appended, (at_ms, at_ms + 1)).next().is_some();
+        let holds = is_next || is_torn && !ops.is_empty();
         found.check(holds, [], || {
             let (node, id, at) = (&disk.node, record.id, record.address);
             format!("{node}: no op record directly follows the commit of {id:?} at {at}")

@@ -77,6 +77,15 @@ pub(crate) fn strikes(plan: &Plan, rng: &Rng) -> Vec<Strike> {
             8 if target.replication == Replication::Raft => {
                 strikes.push(draw(RestoreGroup, &replicas, at_ms - 2_000))
             }
+            // A clock jump can end the window of deduplication.
+            9 if target.duplicate_window_ms.is_none() => {
+                strikes.push(draw(ClockJump, &replicas, at_ms))
+            }
+            10 => strikes.push(draw(
+                pick(&[SyncError, WriteError, RemoveError, FullDisk], rng),
+                &replicas,
+                at_ms,
+            )),
             _ => {}
         }
     }

@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use crate::search;
 
 /// The number of seeds of a mutant's hinted scenario to search.
-pub(crate) const HINT_SEEDS: u64 = 32;
+pub(crate) const HINT_SEEDS: u64 = 150;
 /// The number of seeds that each mutant runs alone, so that no group contains a mutant that fails
 /// almost every seed.
 const ALONE_SEEDS: u64 = 3;

@@ -44,6 +44,9 @@ pub(super) const WORKLOADS: &[WorkloadRow] = &[
     (Resend, 50, &[DuplicateWindow], Run::Resend),
     (Consume, 45, &[], consume(Consume)),
     (Ordered, 15, &[], consume(Ordered)),
+    (OffsetResets, 8, &[], consume(OffsetResets)),
+    (LateGroup, 6, &[], consume(LateGroup)),
+    (Retry, 3, &[], Run::Retry { groups: exactly(1), members: exactly(1) }),
     (Pop, 40, &[], Run::Pop { groups: exactly(1), members: exactly(2) }),
     (
         Grpc,
@@ -51,7 +54,7 @@ pub(super) const WORKLOADS: &[WorkloadRow] = &[
         &[],
         Run::Grpc { producers: exactly(1), messages: span(20, 40), members: span(1, 2) },
     ),
-    (Admin, 25, &[], Run::Admin { procedures: span(6, 14) }),
+    (Admin, 40, &[], Run::Admin { procedures: span(6, 14) }),
     (Delete, 15, &[], Run::Delete { operators: exactly(1), deletions: span(3, 6) }),
-    (Lookup, 8, &[], Run::Lookup { users: exactly(1), operations: span(15, 40) }),
+    (Lookup, 20, &[], Run::Lookup { users: exactly(1), operations: span(15, 40) }),
 ];

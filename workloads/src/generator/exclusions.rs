@@ -8,15 +8,6 @@ use super::tables::{AnyOf, PAIRS};
 use crate::scenario::NemesisKind as Kind;
 
 const DISK_LOSS: AnyOf = &[Fault(Kind::WipeDisk), Fault(Kind::ReplaceMachine)];
-const POWER_LOSS: AnyOf = &[
-    Fault(Kind::PowerFail),
-    Fault(Kind::PowerFailAmid),
-    Fault(Kind::PowerFailInDanger),
-    Fault(Kind::PowerFailInRecovery),
-    Fault(Kind::Absence),
-    Fault(Kind::AtProbe),
-    Fault(Kind::Promote),
-];
 const WRONG_CLOCK: AnyOf = &[
     Fault(Kind::ClockJump),
     Fault(Kind::ClockSkew),
@@ -54,11 +45,9 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
     // A pair also has no guarantee if the master fails while its slave is on an empty disk.
     Exclusion(&[PAIRS, DISK_LOSS, &[Fault(Kind::Promote)]]),
     // guarantees.md, Deduplication: a resent message is stored again under another broker name, after
-    // the clock has jumped past the window, and if the original was lost or is corrupt.
+    // the clock has jumped past the window, and if the original is corrupt.
     Exclusion(&[&[Resend], &[SecondBroker]]),
     Exclusion(&[&[Resend], WRONG_CLOCK]),
-    Exclusion(&[&[Resend], &[AsyncFlush], POWER_LOSS]),
-    Exclusion(&[&[Resend], DISK_LOSS]),
     Exclusion(&[&[Resend], &[Fault(Kind::BitRot), Fault(Kind::MisdirectedWrite)]]),
 ];
 

@@ -25,7 +25,7 @@ pub(super) type OptionRow = (Feature, u64, AnyOf);
 pub(super) const OPTIONS: &[OptionRow] = &[
     (SecondBroker, 12, &[]),
     (SecondSlave, 30, PAIRS),
-    (Retention, 12, &[]),
+    (Retention, 25, &[]),
     (Pool, 15, &[AsyncFlush]),
     (DuplicateWindow, 25, &[]),
     (PreferredLeader, 30, RAFT),
@@ -65,7 +65,7 @@ pub(super) const OPERATORS: &[WorkloadRow] = &[
     (Create, 6, &[], Run::Create { creators: FEW, creations: span(5, 15) }),
     (Delete, 6, &[], Run::Delete { operators: ONE, deletions: span(2, 5) }),
     (Watch, 6, &[], Run::Watch { watchers: ONE }),
-    (Feature::Admin, 15, &[], Run::Admin { procedures: span(6, 14) }),
+    (Feature::Admin, 40, &[], Run::Admin { procedures: span(6, 14) }),
     (Feature::State, 30, &[], Run::State { rounds: span(4, 9) }),
     (Feature::Grpc, 15, &[], Run::Grpc { producers: FEW, messages: span(15, 40), members: FEW }),
 ];
