@@ -10,10 +10,13 @@ use hotfire_client::{
     PushConfig, PushConsumer, Subscription,
 };
 use message::{Compression, Message, MessageQueue, QueueOffset, topic};
+use protocol::body::LockBatchRequestBody;
+use protocol::{RemotingCommand, RequestCode};
 use runtime::{Boxed, Clock};
 use sim::Node;
 use store::FlushMode;
 
+use crate::reset::{reset, to_time};
 use crate::retry::{all, of_queue};
 use crate::scene::{SECOND, Scene, TOPIC, config, run};
 
@@ -548,5 +551,35 @@ fn popped_message_is_invisible_until_acknowledged_released_or_expired() {
         }
         scene.control.sleep(20 * SECOND).await;
         assert_eq!(told(&pop("*").await), []);
+    });
+}
+
+#[test]
+fn ordered_consumer_that_waited_for_its_lock_during_a_reset_starts_at_the_committed_offset() {
+    run(1, config(FlushMode::Sync), async |scene| {
+        for body in ["a:0", "a:1", "a:2"] {
+            scene.send(body).await;
+        }
+        let queue =
+            MessageQueue { topic: TOPIC.into(), broker_name: "broker-a".into(), queue_id: 0 };
+        let (client_id, consumer_group) = ("previous owner".into(), "CG".into());
+        let body = LockBatchRequestBody { client_id, consumer_group, mq_set: vec![queue] };
+        let lock = RemotingCommand::request_without_header(RequestCode::LOCK_BATCH_MQ);
+        scene.ask(lock.with_body(body.encode())).await;
+        // The lock expires between two of the consumer's periodic renewals.
+        scene.control.sleep(7 * SECOND).await;
+        let (client, notes) = (client(&scene, &scene.control.node("one"), "1"), Notes::default());
+        let config = PushConfig { orderly: true, ..group() };
+        let consumer = PushConsumer::start(&client, config, wanted(), Arc::new(notes.clone()));
+        scene.control.sleep(10 * SECOND).await;
+        assert_eq!(reset(&scene, to_time(0)).await, Ok(vec![0; 4]));
+        // The previous owner consumes two messages, and then its lock expires.
+        scene.pull(0).await;
+        scene.control.sleep(SECOND).await;
+        scene.commit("CG", 2).await;
+        assert_eq!(scene.committed("CG").await, Ok(2));
+        scene.control.sleep(70 * SECOND).await;
+        assert_eq!(notes.of("a"), ["2"]);
+        consumer.expect("it started").shutdown().await;
     });
 }

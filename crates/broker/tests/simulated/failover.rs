@@ -255,3 +255,32 @@ fn a_slave_finds_a_promoted_slave_that_it_has_never_met() {
         assert_eq!(cluster.status(1).await.end, cluster.status(2).await.end);
     });
 }
+
+#[test]
+fn a_slave_truncates_an_epoch_that_its_master_lost_and_replaced_with_older_data() {
+    run(7, async |cluster| {
+        const SEGMENT: &str = "store/commitlog/00000000000000000000";
+        let log = |at| cluster.control.disk_image(&cluster.node(at)).cache[SEGMENT].clone();
+        (0..3).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.control.sleep(10 * SECOND).await;
+        cluster.send(0, "shared").await;
+        cluster.control.sleep(10 * SECOND).await;
+        cluster.control.kill(&cluster.node(2));
+        // Each slave replicates a different message at the same offset, and the master loses both.
+        for (body, running, stopped) in [("<older>", 1, 2), ("<newer>", 2, 1)] {
+            let before = log(0);
+            cluster.send(0, body).await;
+            cluster.control.kill(&cluster.node(0));
+            cluster.control.kill(&cluster.node(running));
+            cluster.control.lay_file(&cluster.node(0), SEGMENT, &before).unwrap();
+            cluster.restart(stopped);
+            cluster.restart(0);
+            cluster.control.sleep(20 * SECOND).await;
+        }
+        cluster.restart(2);
+        cluster.control.sleep(20 * SECOND).await;
+        for (at, name) in NAMES.iter().enumerate() {
+            assert!(String::from_utf8_lossy(&log(at)).contains("<older>"), "{name}");
+        }
+    });
+}

@@ -225,3 +225,24 @@ fn group_resumes_at_its_offsets_after_a_power_failure() {
         });
     }
 }
+
+#[test]
+fn message_that_is_republished_for_its_last_retry_is_redelivered() {
+    run(66, config(FlushMode::Sync), async |scene| {
+        scene.send(&"x".repeat(10_000)).await;
+        let client = client(&scene, &scene.control.node("one"));
+        let listener = Failing { times: u32::MAX, ..Failing::default() };
+        let config =
+            PushConfig { from: ConsumeFrom::First, retries_max: Some(1), ..PushConfig::new("CG") };
+        let wanted = vec![Subscription::all(TOPIC)];
+        let _consumer = PushConsumer::start(&client, config, wanted, Arc::new(listener.clone()));
+        scene.control.sleep(60 * SECOND).await;
+        // The broker rejects the send-back of a corrupt message.
+        let segment = "store/commitlog/00000000000000000000";
+        assert!(sim::fault::bit_rot::flip(&scene.control, &scene.broker, segment, (9_000, 3)));
+        listener.may_end.stop();
+        scene.control.sleep(120 * SECOND).await;
+        assert_eq!(listener.failures(), [0, 1]);
+        assert_eq!(retry::all(&scene, "%DLQ%CG").await.len(), 1);
+    });
+}

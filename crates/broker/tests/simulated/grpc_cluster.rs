@@ -106,3 +106,26 @@ fn entry_node_enforces_the_acl_for_a_broker_that_trusts_its_address() {
         }
     });
 }
+
+#[test]
+fn message_group_does_not_move_while_its_broker_has_no_master() {
+    run(4, async |cluster| {
+        cluster.start_namesrv("namesrv", NamesrvConfig::default()).await;
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        let (name, listen) = ("broker-b".into(), cluster.address(2, 10911));
+        let other = BrokerConfig { name, listen, ..config(FlushMode::Async) };
+        cluster.start(2, with_grpc(&cluster, 2, other));
+        cluster.sleep(20).await;
+        let sdk = Sdk::connect(&cluster.control, &cluster.address(2, 8081), None).await;
+        assert_eq!(sdk.route(TOPIC).await.queues.len(), 8);
+        let of_group = |group: u8| message("a", |it| it.message_group = Some(group.to_string()));
+        let mut group = 0;
+        while sdk.send(of_group(group)).await.broker_name != "broker-a" {
+            group += 1;
+        }
+        cluster.sleep(20).await;
+        cluster.control.kill(&cluster.node(0));
+        cluster.sleep(60).await;
+        assert_ne!(sdk.try_send(of_group(group)).await, Code::OK);
+    });
+}

@@ -12,6 +12,7 @@ use protocol::body::{
 use protocol::header::*;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use sim::World;
+use sim::fault::{bad_sector, slow_disk};
 use store::FlushMode;
 
 use crate::admin::heartbeat;
@@ -584,4 +585,42 @@ fn delivery_that_never_left_the_broker_is_not_an_attempt() {
             assert_eq!(deliveries(&pop(&scene).await), [("b", 0)], "{cause}");
         });
     }
+}
+
+#[test]
+fn lease_survives_a_restart_while_dispatch_has_not_reached_its_message() {
+    let mut config = config(FlushMode::Sync);
+    // Without a checkpoint, the restart dispatches the whole log again.
+    config.store.queue_flush_interval_ms = 3_600_000;
+    config.store.index_entries = 400_000;
+    run(1, config, async |scene| {
+        // These keys fill the index buffer, so dispatch must wait for the slow disk.
+        let keys: String = (0..4_000).map(|key| format!("{key} ")).collect();
+        let mut other_topic = send_header(&format!("KEYS\u{1}{keys}"));
+        other_topic.topic = "Other".into();
+        for _ in 0..75 {
+            scene.send_as(&other_topic, "earlier").await;
+        }
+        scene.send("a").await;
+        assert_eq!(bodies(&pop(&scene).await), ["a"]);
+        scene.control.sleep(11 * SECOND).await;
+        slow_disk::files(&scene.control, &scene.broker, "store/index/", SECOND / 2);
+        let _broker = scene.power_cycle().await;
+        assert_eq!(deliveries(&pop(&scene).await), [("a", 1)]);
+    });
+}
+
+#[test]
+fn ordered_redelivery_invalidates_the_handle_of_an_unreadable_message() {
+    run(1, config(FlushMode::Sync), async |scene| {
+        scene.send("a").await;
+        scene.send(&"b".repeat(20_000)).await;
+        let first = pop_with(&scene, &ordered(2)).await;
+        scene.control.sleep(11 * SECOND).await;
+        let segment = "store/commitlog/00000000000000000000";
+        let offset = first[1].message.physical_offset.0 + 10_000;
+        assert!(bad_sector::page(&scene.control, &scene.broker, segment, offset));
+        assert_eq!(deliveries(&pop_with(&scene, &ordered(2)).await), [("a", 1)]);
+        assert_eq!(try_ack(&scene, &first[1]).await, ResponseCode::NO_MESSAGE);
+    });
 }

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use broker::{BrokerConfig, Role};
+use protocol::body::TransactionList;
 use protocol::header::{
-    DeleteTopicRequestHeader, PullMessageRequestHeader, PullMessageResponseHeader,
-    QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader,
+    DeleteTopicRequestHeader, ListTransactionsRequestHeader, PullMessageRequestHeader,
+    PullMessageResponseHeader, QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader,
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig, Handles};
@@ -476,6 +477,8 @@ fn offsets_committed_on_either_broker_survive_failover() {
             header_of::<QueryConsumerOffsetResponseHeader>(&answer).offset
         };
         assert_eq!(committed(0, "at the slave").await, 5);
+        pair.ask(1, commit("at the master", 3)).await.unwrap();
+        assert_eq!(committed(1, "at the master").await, 7, "a slave ignores a stale commit");
         pair.end(0, true);
         pair.promote(1).await;
         assert_eq!(committed(1, "at the master").await, 7);
@@ -680,5 +683,50 @@ fn a_redirected_pull_keeps_its_offset_and_a_long_poll_is_delayed() {
             assert_eq!(header.suggest_which_broker_id, 0);
             assert_eq!((header.next_begin_offset, header.max_offset), (from, max));
         }
+    });
+}
+
+#[test]
+fn former_master_truncates_only_its_divergent_messages() {
+    run(1, (FlushMode::Sync, Role::SyncMaster), async |pair| {
+        pair.until_in_sync(0, 1).await;
+        assert_eq!(pair.send(0, "<shared>").await.unwrap().code, ResponseCode::SUCCESS);
+        pair.end(1, false);
+        pair.send(0, "<divergent>").await.unwrap();
+        pair.end(0, false);
+        pair.revive(1);
+        pair.control.sleep(SECOND).await;
+        pair.promote(1).await;
+        pair.revive(0);
+        pair.until_in_sync(1, 1).await;
+        let mut files = pair.control.disk_image(&pair.nodes[0]).cache;
+        files.retain(|path, _| path.starts_with("store/cut/"));
+        let removed: String = files.values().map(|it| String::from_utf8_lossy(it)).collect();
+        assert!(removed.contains("<divergent>"));
+        assert!(!removed.contains("<shared>"));
+    });
+}
+
+#[test]
+fn half_message_that_was_corrupt_at_startup_is_pending_after_its_repair() {
+    run(1, (FlushMode::Sync, Role::SyncMaster), async |pair| {
+        let pending = async || {
+            let header = ListTransactionsRequestHeader::default();
+            let request = RemotingCommand::request(RequestCode::LIST_TRANSACTIONS, &header);
+            TransactionList::decode(&pair.ask(0, request).await.unwrap().body).unwrap().total
+        };
+        pair.until_in_sync(0, 1).await;
+        for body in ["<corrupt>", "<intact>"] {
+            pair.ask(0, send_request(&half_header(""), body)).await.unwrap();
+        }
+        pair.control.sleep(30 * SECOND).await;
+        (0..2).for_each(|at| pair.end(at, false));
+        pair.corrupt(0, "<corrupt>");
+        pair.revive(0);
+        pair.control.sleep(30 * SECOND).await;
+        assert_eq!(pending().await, 1);
+        pair.revive(1);
+        pair.control.sleep(100 * SECOND).await;
+        assert_eq!(pending().await, 2);
     });
 }

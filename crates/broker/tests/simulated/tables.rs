@@ -2,10 +2,10 @@
 
 use protocol::body::{DelayOffsetSerializeWrapper, KvTable};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
-use sim::fault::full_disk;
+use sim::fault::{bit_rot, full_disk};
 use store::FlushMode;
 
-use crate::scene::{SECOND, config, run};
+use crate::scene::{SECOND, TOPIC, config, run};
 
 #[test]
 fn delay_progress_from_rocketmq_is_clamped_and_reported() {
@@ -46,5 +46,27 @@ fn broker_starts_on_a_full_disk_and_accepts_sends_once_space_is_freed() {
         full_disk::capacity(&scene.control, &scene.broker, u64::MAX);
         scene.control.sleep(30 * SECOND).await;
         assert_eq!(scene.send("after").await.code, ResponseCode::SUCCESS);
+    });
+}
+
+#[test]
+fn snapshot_is_written_as_soon_as_a_log_range_is_quarantined() {
+    let mut config = config(FlushMode::Sync);
+    config.flush_consumer_offset_interval_ms = 3_600_000;
+    run(43, config, async |scene| {
+        let is_topic_saved = || {
+            let files = scene.control.disk_image(&scene.broker).durable;
+            let topics = files.get("store/config/topics.json");
+            topics.is_some_and(|text| String::from_utf8_lossy(text).contains(TOPIC))
+        };
+        scene.send(&"x".repeat(10_000)).await;
+        scene.send("intact").await;
+        scene.control.sleep(10 * SECOND).await;
+        assert!(!is_topic_saved());
+        let segment = "store/commitlog/00000000000000000000";
+        assert!(bit_rot::flip(&scene.control, &scene.broker, segment, (9_000, 3)));
+        assert_eq!(scene.pull(0).await.bodies(), ["intact"]);
+        scene.control.sleep(SECOND).await;
+        assert!(is_topic_saved());
     });
 }

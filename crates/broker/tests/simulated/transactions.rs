@@ -12,7 +12,7 @@ use protocol::header::{EndTransactionRequestHeader, SendMessageRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use runtime::Boxed;
 use runtime::sync::Stop;
-use sim::fault::slow_disk;
+use sim::fault::{full_disk, slow_disk};
 use store::FlushMode;
 
 use crate::retry::all;
@@ -186,7 +186,8 @@ fn cut_last_record(scene: &Scene) {
 
 #[test]
 fn commit_with_a_lost_op_record_survives_repeated_restarts() {
-    run(7, config(FlushMode::Sync), async |scene| {
+    let config = broker::BrokerConfig { body_size_max: 30_000, ..config(FlushMode::Sync) };
+    run(7, config, async |scene| {
         // While this transaction is pending, every startup scans from here.
         half(&scene, "open").await;
         let asked = ending(&half(&scene, "once").await, COMMIT);
@@ -196,6 +197,12 @@ fn commit_with_a_lost_op_record_survives_repeated_restarts() {
         cut_last_record(&scene);
         scene.control.restart(&scene.broker);
         let _broker = scene.start_broker().await;
+        // Move the committed message out of the log tail that every startup scans.
+        let other_queue = SendMessageRequestHeader { queue_id: 1, ..send_header("") };
+        for _ in 0..16 {
+            let sent = scene.send_as(&other_queue, &"x".repeat(20_000)).await;
+            assert_eq!(sent.code, ResponseCode::SUCCESS);
+        }
         // Wait until the checkpoint passes the committed message, so that the next recovery starts
         // after it.
         scene.control.sleep(60 * SECOND).await;
@@ -431,5 +438,25 @@ fn progress_beyond_the_half_message_queue_hides_no_transaction() {
             end(&scene, &ending(half, COMMIT)).await;
         }
         assert_eq!(bodies(&scene, TOPIC).await, ["b", "a"]);
+    });
+}
+
+#[test]
+fn half_message_is_checked_although_its_send_failed_after_the_append() {
+    run(1, config(FlushMode::Async), async |scene| {
+        end(&scene, &ending(&half(&scene, "creates the topics").await, COMMIT)).await;
+        let listener = Arc::new(Listener::default());
+        let _producer = producer(&scene, &listener).await;
+        // The check task becomes idle, because no transaction is pending.
+        scene.control.sleep(120 * SECOND).await;
+        full_disk::copy_on_write(&scene.control, &scene.broker);
+        full_disk::capacity(&scene.control, &scene.broker, 0);
+        // A send without a queue ID takes the ordinary path.
+        let header = SendMessageRequestHeader { queue_id: -1, ..half_header("") };
+        let body = "x".repeat(5_000);
+        assert_eq!(scene.send_as(&header, &body).await.code, ResponseCode::SYSTEM_ERROR);
+        full_disk::capacity(&scene.control, &scene.broker, 1 << 40);
+        scene.control.sleep(120 * SECOND).await;
+        assert!(listener.asked(&body) > 0);
     });
 }

@@ -263,3 +263,14 @@ fn truncation_is_reported_even_if_the_index_is_corrupt() {
         });
     }
 }
+
+#[test]
+fn message_is_due_again_after_its_delivery_is_truncated() {
+    let index = DelayIndex::new(IN_MEMORY_MAX, 0, true);
+    let entry = Entry { due_ms: 1, physical: 0, kind: 0 };
+    index.apply(&mut vec![Event::Parked(entry)], RECORD_LEN);
+    let take_due = || index.take_due(1, Monotonic(Duration::ZERO), 10);
+    assert_eq!(take_due(), [entry]);
+    index.truncate(RECORD_LEN);
+    assert_eq!(take_due(), [entry]);
+}

@@ -6,7 +6,7 @@ use std::time::Duration;
 use sim::{Node, World, fault};
 use store::{FlushMode, QueueHandle, Store, StoreConfig};
 
-use crate::harness::{append, open, read_all, read_everything, small};
+use crate::harness::{append, open, open_without_catch_up, read_all, read_everything, small};
 
 /// The number of topics and of queues per topic, far more than the three open files that `small`
 /// allows.
@@ -198,5 +198,36 @@ fn startup_after_graceful_shutdown_opens_no_queue_file_unless_saved_offsets_are_
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         store.caught_up().await.unwrap();
         check(&store, 25).await;
+    });
+}
+
+#[test]
+fn checkpoint_flushes_the_entries_that_a_killed_recovery_zeroed() {
+    const FILE: &str = "store/consumequeue/Idle/0/00000000000000000000";
+    let world = World::new(5);
+    let node = world.node("broker");
+    let reopen = async || {
+        world.restart(&node);
+        open_without_catch_up(&world, &node, small(FlushMode::Sync)).await.unwrap()
+    };
+    world.block_on(async {
+        let store = reopen().await;
+        let end = append(&store, &store.queue("Idle", 0), b"kept").await.unwrap().end;
+        world.sleep(Duration::from_secs(60)).await;
+        world.power_fail(&node);
+        // Add a durable entry whose record was lost.
+        let valid = world.disk_image(&node).durable[FILE].clone();
+        let mut stale = valid.to_vec();
+        stale.copy_within(..20, 20);
+        stale[20..28].copy_from_slice(&end.to_be_bytes());
+        world.lay_file(&node, FILE, &stale).unwrap();
+        let _killed = reopen().await;
+        world.kill(&node);
+        assert_eq!(world.disk_image(&node).cache[FILE], valid);
+        let store = reopen().await;
+        assert_eq!(world.disk_image(&node).durable[FILE], stale);
+        append(&store, &store.queue("Busy", 0), b"next").await.unwrap();
+        store.shutdown().await.unwrap();
+        assert_eq!(world.disk_image(&node).durable[FILE], valid);
     });
 }

@@ -558,3 +558,24 @@ fn record_that_dispatch_skipped_is_restored_after_a_reader_repaired_its_predeces
         assert_eq!(master.quarantined(), []);
     });
 }
+
+#[test]
+fn truncation_below_the_checkpoint_survives_an_immediate_crash() {
+    let world = World::new(1);
+    let node = world.node("broker");
+    world.block_on(async {
+        let config = small(FlushMode::Sync);
+        let store = open(&world, &node, config.clone()).await.unwrap();
+        let queue = store.queue("Orders", 0);
+        let common = append(&store, &queue, b"shared").await.unwrap().end;
+        append(&store, &queue, b"divergent").await.unwrap();
+        world.sleep(Duration::from_secs(60)).await;
+        store.cut_at_next_open(common).await.unwrap();
+        for _ in 0..2 {
+            world.power_fail(&node);
+            world.restart(&node);
+            let store = open(&world, &node, replica_config(&config)).await.unwrap();
+            assert_eq!((store.copied_to(), store.quarantined()), (common, vec![]));
+        }
+    });
+}

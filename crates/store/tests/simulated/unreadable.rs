@@ -212,3 +212,20 @@ fn repair_rebuilds_an_unreadable_queue_or_index() {
         });
     }
 }
+
+#[test]
+fn temporary_read_error_does_not_let_a_record_pass_the_filter() {
+    let world = World::new(3);
+    let node = world.node("broker");
+    world.block_on(async {
+        fill(&world, &node).await;
+        let store = reopen(&world, &node).await;
+        let queue = &store.queue("Orders", 0);
+        fault::io_error::reads(&world, &node, 0.2);
+        for from in (0..COUNT).map(QueueOffset) {
+            let request =
+                GetRequest { queue, from, count_max: 1, bytes_max: 1 << 20, filter: &|_| true };
+            assert_eq!(store.get_where(&request, &|_| false).await.count, 0);
+        }
+    });
+}
