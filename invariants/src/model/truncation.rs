@@ -3,7 +3,7 @@
 //! | Cause | Single broker or pair | Replica group |
 //! |---|---|---|
 //! | The writer lost an unflushed record, with SYNC_FLUSH | `Appended` | `Appended` |
-//! | The same with ASYNC_FLUSH, or the writer lost its buffer pool or its disk | `Local` | `Appended` |
+//! | The writer lost an unflushed record with ASYNC_FLUSH, its buffer pool or its disk | `Local` | `Appended` |
 //! | A replica without the record became the leader | `Local` | `Appended` |
 //!
 //! No cause permits the loss of a `Replicated` record within the fault budget.
