@@ -16,11 +16,14 @@ pub(super) const RULES: &[Rule] = &[
     Rule(&RETRY, retry_is_stored),
 ];
 
+/// The event index and the tags of a subscription.
+type Subscription<'a> = (usize, &'a Option<Vec<String>>);
+
 /// The subscriptions of all groups, and the messages that the groups have finished so far.
 #[derive(Default)]
 struct Groups<'a> {
-    /// The index of the first subscription and its tags, by group and topic.
-    subscriptions: BTreeMap<(&'a str, &'a str), (usize, &'a Option<Vec<String>>)>,
+    /// The first subscription, by group and topic.
+    subscriptions: BTreeMap<(&'a str, &'a str), Subscription<'a>>,
     processed: BTreeSet<(&'a str, Identity)>,
     /// The group, message, topic and queue offset of each record that was sent back for a retry.
     sent_back: BTreeSet<(&'a str, Identity, &'a str, u64)>,
