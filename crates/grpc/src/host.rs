@@ -19,6 +19,9 @@ pub enum Leader {
     At(String),
 }
 
+/// The memory that all calls may use for requests and received messages, in bytes.
+pub const BUDGET_LEN: usize = 512 << 20;
+
 /// The broker in whose process the endpoint runs.
 pub trait Host: Send + Sync + 'static {
     /// Serves `stream` as a remoting connection, whose task is spawned on `tasks`.
@@ -38,7 +41,7 @@ pub trait Host: Send + Sync + 'static {
 
     /// Returns the memory that all calls may use, in bytes. It is read once, at startup.
     fn budget_len(&self) -> usize {
-        crate::BUDGET_LEN
+        BUDGET_LEN
     }
 
     /// Adds a denied request to the audit log.

@@ -41,6 +41,6 @@ mod transport;
 
 pub use client::{Client, ClientError, Commands, Responses};
 pub use handles::ReceiptHandle;
-pub use host::{Host, Leader};
+pub use host::{BUDGET_LEN, Host, Leader};
 pub use pipeline::Pipeline;
-pub use server::{BUDGET_LEN, Server, ServerConfig};
+pub use server::{Server, ServerConfig};

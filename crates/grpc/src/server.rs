@@ -20,8 +20,6 @@ use crate::methods::transaction::Checks;
 use crate::routes::Routes;
 use crate::sessions::Sessions;
 
-/// The memory that all calls may use for requests and received messages, in bytes.
-pub const BUDGET_LEN: usize = 512 << 20;
 /// The backoff after a failure to accept a connection.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 

@@ -14,7 +14,7 @@ use super::session::{Failure, Session, Step};
 pub(super) const LONG_MS: u64 = 600_000;
 
 /// The environment of one procedure.
-pub(super) struct Context<'a> {
+pub(crate) struct Context<'a> {
     /// The connection to the leader.
     pub(super) session: &'a Session,
     /// The client library, on which the command-line tools are built.

@@ -37,12 +37,11 @@ pub(crate) use self::context::at_least;
 pub use self::monitoring::METRICS_PORT;
 pub use self::plan::{Op, Plan, Procedure, plan};
 pub(crate) use self::pop::consumer::{Delivery, deliveries, receipt};
+pub use self::pop::lease::POP_LEASES_MIN;
 use self::session::{Failure, Session, Step};
 use crate::smaller::{Number, Planned, remove_ops};
 use crate::stage::{Stage, Workload};
 
-/// The number of unacknowledged messages per group and queue that a broker must allow.
-pub const POP_LEASES_MIN: usize = 6;
 /// The time in which a broker checkpoints the last message, which the final checks require.
 pub(crate) const CHECKPOINT_TIME: Duration = Duration::from_secs(13);
 /// The time that the cluster has to recover before the final operations, in ms.

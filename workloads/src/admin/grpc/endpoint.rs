@@ -9,7 +9,7 @@ use grpc::proto::{
 use grpc::{Client, ClientError, Commands, Responses};
 
 use crate::admin::context::Context;
-use crate::admin::pop::consumer::{Change, Delivery, Pop};
+use crate::admin::pop::lease::{Change, Delivery, Pop};
 use crate::admin::session::{Failure, Step, TIMEOUT};
 
 /// The duration, in ms, from which a call may have repeated a request that is still in flight.
@@ -17,7 +17,7 @@ const REPEATS_AFTER_MS: u64 = 850;
 
 /// One connection to one replica, which clones share. It never reconnects.
 #[derive(Clone)]
-pub(in crate::admin) struct Endpoint<'a> {
+pub(crate) struct Endpoint<'a> {
     cx: &'a Context<'a>,
     client: Client,
 }

@@ -17,7 +17,7 @@ const DELAY_MS: u64 = 3_000;
 
 /// Checks that exactly the committed and the unrecalled messages arrive. The procedure measures
 /// time, so it must run without faults.
-pub(in crate::admin) async fn resolve_pending(cx: &Context<'_>) -> Step {
+pub(crate) async fn resolve_pending(cx: &Context<'_>) -> Step {
     cx.create(1, &GroupChange::default()).await?;
     let endpoint = Endpoint::connect(cx, "producer").await?;
     // This receive ends the procedure if the topic has no route yet.

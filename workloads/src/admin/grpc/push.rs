@@ -20,7 +20,7 @@ const PUSH: Pop = Pop { is_push: true, invisible_ms: 0, ..Pop::ONE };
 /// Consumers keep, return, forward and abandon one message each, and another consumer checks when
 /// each message is redelivered. A fault can prevent a renewal, so the procedure must run without
 /// faults.
-pub(in crate::admin) async fn renew_leases(cx: &Context<'_>) -> Step {
+pub(crate) async fn renew_leases(cx: &Context<'_>) -> Step {
     cx.create(1, &GroupChange::default()).await?;
     for body in ["forwarded", "abandoned", "kept", "returned", "simple", "unprocessed"] {
         cx.send(body, &[]).await?;

@@ -23,7 +23,7 @@ const DELAYS_MS: [u64; 2] = [1_500, 20_000];
 
 /// Checks what the endpoint reports about a topic and a group, before and after both change. The
 /// endpoint uses defaults while a broker is unavailable, so the procedure must run without faults.
-pub(in crate::admin) async fn query_routes(cx: &Context<'_>) -> Step {
+pub(crate) async fn query_routes(cx: &Context<'_>) -> Step {
     let (session, endpoint) = (cx.session, Endpoint::connect(cx, "push").await?);
     let starts_fifo = cx.rng.chance(0.5);
     for (is_fifo, wait_ms) in [(starts_fifo, 500), (!starts_fifo, at_most(CACHE_MS))] {

@@ -14,7 +14,7 @@ use crate::admin::session::{POP_RETRIES_MAX, Step};
 /// Sends messages with and without a message group to two queues, and receives them from one
 /// assigned queue. A send recreates a topic that has no route, so the procedure must run without
 /// faults.
-pub(in crate::admin) async fn send_messages(cx: &Context<'_>) -> Step {
+pub(crate) async fn send_messages(cx: &Context<'_>) -> Step {
     cx.create(2, &GroupChange::default()).await?;
     let endpoint = Endpoint::connect(cx, "producer").await?;
     // This receive also ends the procedure if the topic has no route yet.

@@ -3,22 +3,10 @@
 use protocol::{RequestCode as Code, ResponseCode as Status};
 use serde_json::{Value, json};
 
+pub(crate) use super::lease::{Change, Delivery, Pop};
 use crate::admin::context::{Context, LONG_MS};
 use crate::admin::grpc::endpoint::Endpoint;
 use crate::admin::session::{Failure, POP_RETRIES_MAX, Response, Session, Step, post, with};
-
-/// The parameters of one pop.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Pop {
-    pub(crate) count: usize,
-    pub(crate) invisible_ms: u64,
-    pub(crate) wait_ms: u64,
-    pub(crate) attempt: Option<u64>,
-    /// The type and the expression of the filter.
-    pub(crate) filter: (&'static str, &'static str),
-    /// Whether a gRPC endpoint renews the leases.
-    pub(crate) is_push: bool,
-}
 
 impl Pop {
     /// Leases one available message for the rest of the procedure.
@@ -34,28 +22,6 @@ impl Pop {
     pub(crate) const ALL: Self = Self { count: 32, ..Self::ONE };
 }
 
-/// One delivery of a message.
-#[derive(Clone, Debug)]
-pub(crate) struct Delivery {
-    pub(crate) topic: String,
-    pub(crate) queue_id: u32,
-    pub(crate) offset: u64,
-    pub(crate) body: String,
-    /// The number of earlier deliveries that the broker reported.
-    pub(crate) retries: u32,
-    /// The gRPC receipt handle, or the pop time of a remoting handle.
-    pub(crate) handle: String,
-}
-
-/// A change of a message's invisible time.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Change {
-    pub(crate) invisible_ms: u64,
-    /// Whether the handle stays valid. Over gRPC, it always does.
-    pub(crate) keeps_handle: bool,
-    pub(crate) suspends: bool,
-}
-
 impl Change {
     /// Returns a change that keeps the handle and counts the delivery.
     pub(crate) fn to(invisible_ms: u64) -> Self {
@@ -64,7 +30,7 @@ impl Change {
 }
 
 /// A consumer of the procedure's topic and group.
-pub(in crate::admin) enum Consumer<'a> {
+pub(crate) enum Consumer<'a> {
     Remoting { session: Box<Session>, is_ordered: bool },
     Grpc(Endpoint<'a>),
 }

@@ -16,7 +16,7 @@ const LEN_MAX: usize = 16 << 10;
 
 /// Checks that every message of a large backlog in several queues is delivered and redelivered,
 /// and that a message that does not fit in a response is not counted as delivered.
-pub(in crate::admin) async fn pop_backlog(cx: &Context<'_>) -> Step {
+pub(crate) async fn pop_backlog(cx: &Context<'_>) -> Step {
     let (session, queues) = (cx.session, cx.pick(&[1, 2, MESSAGES]));
     let segment = session.setting("mappedFileSizeCommitLog").await?;
     let len = segment.parse().map_or(LEN_MAX, |segment: usize| LEN_MAX.min(segment / 4));

@@ -18,7 +18,7 @@ const WAKE_MS: u64 = 2_000;
 
 /// Wakes a consumer with a send, a returned message, an expired lease, the end of an ordered batch
 /// and an offset reset. The procedure measures time, so it must run without faults.
-pub(in crate::admin) async fn wake_consumer(cx: &Context<'_>) -> Step {
+pub(crate) async fn wake_consumer(cx: &Context<'_>) -> Step {
     let (session, is_ordered) = (cx.session, cx.rng.chance(0.5));
     cx.create(2, &GroupChange { ordered: Some(is_ordered), ..Default::default() }).await?;
     let consumer = &Consumer::connect(cx, is_ordered).await?;

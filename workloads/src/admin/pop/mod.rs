@@ -2,6 +2,7 @@
 
 pub(super) mod consumer;
 pub(super) mod large;
+pub(crate) mod lease;
 pub(super) mod long_poll;
 mod model;
 pub(super) mod redrive;

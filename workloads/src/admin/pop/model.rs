@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::consumer::{Change, Delivery, Pop};
-use crate::admin::POP_LEASES_MIN;
+use super::lease::POP_LEASES_MIN;
 use crate::admin::context::{at_least, at_most};
 
 /// The earliest and the latest true time of an event, in ms.

@@ -11,7 +11,7 @@ use crate::admin::session::{Failure, Step};
 
 /// Checks the deliveries and the lag after each command. The commands find the broker through the
 /// name servers and retry their sends, so the procedure must run without faults.
-pub(in crate::admin) async fn redrive(cx: &Context<'_>) -> Step {
+pub(crate) async fn redrive(cx: &Context<'_>) -> Step {
     let (session, name, admin) = (cx.session, &cx.session.name, cx.client.admin());
     cx.create(1, &GroupChange::default()).await?;
     let consumer = Consumer::connect(cx, false).await?;

@@ -34,7 +34,7 @@ struct Walk<'a> {
 }
 
 /// Draws the group's settings and the protocol, and runs the steps.
-pub(in crate::admin) async fn walk(cx: &Context<'_>) -> Step {
+pub(crate) async fn walk(cx: &Context<'_>) -> Step {
     let (is_ordered, retries_max) = (cx.rng.chance(0.5), cx.pick(&[0, 1, 1, 2, 3]));
     let [first, later] = DELAYS_MS.map(Duration::from_millis);
     let policies = [
