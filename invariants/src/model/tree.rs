@@ -93,7 +93,7 @@ impl LogTree {
         self.before.get(&(address, replica)).or_else(of_others).copied()
     }
 
-    /// Records a successful fsync of the log `range`, which covers the writes before its start.
+    /// Marks the records in `range` as durable if they were written before this fsync began.
     pub(crate) fn flush(
         &mut self,
         (started_ms, at_ms): (u64, u64),

@@ -50,7 +50,7 @@ impl Director {
         self.operate(async move { workloads::operator::transfer(&stage, &address).await });
     }
 
-    /// Returns true if the fault budget permits `strike`. It may replace the fault with a kill.
+    /// Returns true if the budget permits this fault, which may first be reduced to a kill.
     pub(super) fn fit_to_budget(&self, strike: &mut Strike) -> bool {
         let needs_whole_replicas =
             matches!(strike.kind, NemesisKind::Promote | NemesisKind::RestoreGroup);
