@@ -2,9 +2,9 @@
 //! with reseeded random streams.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
-use runtime::sync::Stop;
+use runtime::sync::{Mutex, Stop};
 
 use crate::env::SimEnv;
 use crate::node::Node;
@@ -31,7 +31,7 @@ struct Branch {
 
 impl Branches {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Counts the probe that the running node has reached, and starts the branches that are due.

@@ -4,9 +4,10 @@
 //! [`crate::fault::clock`]. The monotonic clock never decreases and is unaffected by jumps. It
 //! drifts with the same oscillator, and its origin changes with each process start.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use runtime::sync::Mutex;
 use runtime::{Boxed, ClockBackend, Monotonic};
 
 use crate::env::SimEnv;
@@ -98,7 +99,7 @@ impl NodeClock {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 }
 

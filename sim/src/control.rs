@@ -1,11 +1,12 @@
 //! The control handle for creating, crashing and inspecting the nodes of a world.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use madsim::runtime::{Handle, NodeHandle};
 use madsim::task::NodeId;
+use runtime::sync::Mutex;
 use runtime::{Boxed, Clock, Disk, Net, Runtime, Tasks};
 
 use crate::branch::Branches;
@@ -101,7 +102,7 @@ impl Control {
         let process = self.0.madsim.create_node().name(name).ip(node.ip()).build();
         self.0.hub.add(&node);
         let ids = (process.id(), node.clone());
-        self.0.nodes.lock().unwrap_or_else(PoisonError::into_inner).push(ids);
+        self.0.nodes.lock().push(ids);
         let env = self.0.env.clone();
         let machine = Machine {
             node: node.clone(),
@@ -126,7 +127,7 @@ impl Control {
     /// from within the simulation.
     pub fn here(&self) -> Option<Node> {
         let id = madsim::plugin::node();
-        let nodes = self.0.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let nodes = self.0.nodes.lock();
         nodes.iter().find(|(known, _)| *known == id).map(|(_, node)| node.clone())
     }
 
@@ -455,6 +456,6 @@ impl Control {
     }
 
     fn machines(&self) -> MutexGuard<'_, BTreeMap<u32, Machine>> {
-        self.0.machines.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.machines.lock()
     }
 }

@@ -2,8 +2,10 @@
 //! data loss, so the fault log records incidents, with their time and location.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use runtime::sync::Mutex;
 
 use crate::node::Node;
 
@@ -79,10 +81,10 @@ pub(crate) struct Incidents(Arc<Mutex<Vec<Incident>>>);
 
 impl Incidents {
     pub(crate) fn note(&self, incident: Incident) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(incident);
+        self.0.lock().push(incident);
     }
 
     pub(crate) fn take(&self) -> Vec<Incident> {
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 }

@@ -1,10 +1,11 @@
 //! Records the writes and fsyncs of selected mapped files, so that a model can observe what is stored.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use runtime::sync::Mutex;
 
 use crate::node::Node;
 
@@ -51,11 +52,11 @@ impl Journal {
         if self.0.0.get().is_some_and(|fragment| path.contains(fragment)) {
             let event =
                 FileEvent { at, node: node.clone(), path: path.to_owned(), operation: operation() };
-            self.0.1.lock().unwrap_or_else(PoisonError::into_inner).push(event);
+            self.0.1.lock().push(event);
         }
     }
 
     pub(crate) fn take(&self) -> Vec<FileEvent> {
-        std::mem::take(&mut *self.0.1.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.1.lock())
     }
 }

@@ -1,9 +1,10 @@
 //! Records file removals with their context, so that the invariants can check retention.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use runtime::sync::Mutex;
 
 use crate::node::Node;
 
@@ -32,10 +33,10 @@ pub(crate) struct Removals(Arc<Mutex<Vec<Removal>>>);
 
 impl Removals {
     pub(crate) fn note(&self, removal: Removal) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(removal);
+        self.0.lock().push(removal);
     }
 
     pub(crate) fn take(&self) -> Vec<Removal> {
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 }

@@ -1,11 +1,12 @@
 //! The tasks of a node. They die with the node's process, and a panic in any task fails the run.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 
 use madsim::runtime::{Handle, NodeHandle};
 use madsim::task::JoinHandle;
+use runtime::sync::Mutex;
 use runtime::{Boxed, TaskBackend};
 
 use crate::env::SimEnv;
@@ -98,11 +99,7 @@ async fn watch<T>(watched: Watched, mut task: Boxed<'static, T>, failure: Failur
             Err(payload) => {
                 let message = panic_message(&*payload);
                 let (node, name) = (watched.node.name().to_owned(), watched.name);
-                failure.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(Failure {
-                    node,
-                    task: name,
-                    message,
-                });
+                failure.lock().get_or_insert(Failure { node, task: name, message });
                 resume_unwind(payload)
             }
         }

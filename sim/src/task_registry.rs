@@ -2,8 +2,10 @@
 //! fault delays.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
+
+use runtime::sync::Mutex;
 
 use crate::node::Node;
 
@@ -52,7 +54,7 @@ impl TaskRegistry {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

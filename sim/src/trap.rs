@@ -1,7 +1,6 @@
 //! Traps: notifications that a node has reached a `sometimes!` probe, so that a fault can hit it there.
 
-use std::sync::{Mutex, PoisonError};
-
+use runtime::sync::Mutex;
 use tokio::sync::oneshot;
 
 use crate::node::Node;
@@ -22,13 +21,13 @@ impl Traps {
     pub(crate) fn set(&self, probe: &str, count: u64) -> oneshot::Receiver<Node> {
         let (to, reached) = oneshot::channel();
         let trap = Trap { probe: probe.to_owned(), left: count, to };
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(trap);
+        self.0.lock().push(trap);
         reached
     }
 
     /// Records that the node returned by `node` has reached `probe`.
     pub(crate) fn reached(&self, probe: &str, node: impl Fn() -> Option<Node>) {
-        let mut traps = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut traps = self.0.lock();
         let is_due = |trap: &mut Trap| {
             trap.left = trap.left.saturating_sub(u64::from(trap.probe == probe));
             trap.left == 0

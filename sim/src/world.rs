@@ -3,7 +3,6 @@
 use std::ops::Deref;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::rc::Rc;
-use std::sync::PoisonError;
 
 use madsim::Config;
 use madsim::time::TimeHandle;
@@ -80,7 +79,7 @@ impl World {
         match catch_unwind(AssertUnwindSafe(|| self.madsim.block_on(future))) {
             Ok(output) => output,
             Err(payload) => {
-                let failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let failure = self.failure.lock().clone();
                 let (seed, at) = (self.seed, self.control.elapsed());
                 let words = match failure {
                     Some(failed) => format!(

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use hotfire_client::{
@@ -14,7 +14,7 @@ use hotfire_client::{
 };
 use invariants::history::What;
 use message::{Message, MessageQueue, QueueOffset, property};
-use runtime::sync::{Either, race};
+use runtime::sync::{Either, Mutex, race};
 use runtime::{Boxed, Rng, sometimes};
 use serde::{Deserialize, Serialize};
 
@@ -228,11 +228,11 @@ impl Workload for Delete {
 
 impl Progress {
     fn known(&self) -> MutexGuard<'_, KnownMessages> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     fn committed(&self) -> MutexGuard<'_, BTreeMap<MessageQueue, Option<bool>>> {
-        self.committed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.committed.lock()
     }
 }
 

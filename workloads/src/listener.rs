@@ -1,12 +1,12 @@
 //! A message listener that records each delivery, simulates processing time and sometimes fails.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use hotfire_client::{ConsumeStatus, Delivery, MessageListener};
 use invariants::history::{Seen, What};
 use invariants::identity::Identity;
+use runtime::sync::Mutex;
 use runtime::{Boxed, Clock, Rng, sometimes};
 use serde::{Deserialize, Serialize};
 
@@ -91,7 +91,7 @@ impl Listener {
         let Some(id) = seen.id.filter(|id| seen.failures < failures_of(&self.group, *id)) else {
             return false;
         };
-        let mut counts = self.hard_failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.hard_failures.lock();
         let count = counts.entry(id).or_default();
         *count += 1;
         *count <= HARD_FAILURES_MAX

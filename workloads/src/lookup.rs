@@ -7,15 +7,15 @@
 //! Each user draws from its own random stream. Each operation draws its delay, topic, type and key,
 //! in that order.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use hotfire_client::{Client, KeyQuery, Producer, ProducerConfig};
 use invariants::history::{Queried, Seen, What};
 use invariants::identity::Identity;
 use message::{Message, PhysicalOffset, java_hash};
-use runtime::sync::{Either, race};
+use runtime::sync::{Either, Mutex, race};
 use runtime::{Boxed, Rng, sometimes};
 use serde::{Deserialize, Serialize};
 
@@ -269,7 +269,7 @@ impl Session<'_> {
     }
 
     fn remember(&self, topic: usize, key: String, is_unique: bool) {
-        let mut keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keys = self.keys.lock();
         let known = (topic, key, is_unique);
         if !keys.contains(&known) {
             keys.push(known);
@@ -277,7 +277,7 @@ impl Session<'_> {
     }
 
     async fn query_all_keys(&self) {
-        let keys = self.keys.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let keys = self.keys.lock().clone();
         for (topic, key, is_unique) in keys.iter().rev().take(LAST_KEYS_MAX) {
             self.ask(*topic, key, *is_unique).await;
         }

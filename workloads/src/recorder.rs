@@ -1,9 +1,10 @@
 //! Collects the events that workloads observe. The `invariants` crate checks them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use invariants::history::What;
+use runtime::sync::Mutex;
 
 /// A clock that returns true time in ms.
 type TrueTime = dyn Fn() -> u64 + Send + Sync;
@@ -92,6 +93,6 @@ impl Recorder {
     }
 
     fn notes(&self) -> MutexGuard<'_, Notes> {
-        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.notes.lock()
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ha::{Election, Ha};
 use remoting::{Client, ClientConfig, Handles, Server, ServerConfig};
-use runtime::sync::{Either, Stop, Watermark, race};
+use runtime::sync::{Either, Mutex, Stop, Watermark, race};
 use runtime::{Runtime, Task};
 use store::{Store, StoreHandles};
 
@@ -28,7 +28,6 @@ use crate::security::access::Access;
 use crate::security::audit::Audit;
 use crate::service::BrokerService;
 use crate::state::{Shared, Startup};
-use crate::sync::Locked;
 
 /// Maximum time that startup waits for the first registration. An unreachable name server must not
 /// keep the broker from serving clients that already know its address.
@@ -357,7 +356,7 @@ async fn start_on(
     let started = RunningRole::start(runtime, (&shared, store), role, election.clone()).await?;
     let Some(mut role) = started else { return Ok(None) };
     let state = role.state.clone();
-    let service = Arc::new(BrokerService(Locked::new(state.clone())));
+    let service = Arc::new(BrokerService(Mutex::new(state.clone())));
     let server = match listen(runtime, &state.config, (&shared, &service)).await {
         Ok(server) => server,
         Err(error) => {
@@ -472,7 +471,7 @@ async fn open_shared(
         cursor: tokio::sync::Mutex::new(Cursor::new(store, &machine)),
         machine,
         saved: tokio::sync::Mutex::new(saved),
-        is_new: Locked::new(is_new),
+        is_new: Mutex::new(is_new),
         failure: Watermark::default(),
         access,
         audit: Audit::default(),
@@ -483,9 +482,9 @@ async fn open_shared(
         advertised: OnceLock::new(),
         outbound: OnceLock::new(),
         grpc: OnceLock::new(),
-        statistics: Locked::new(Statistics::new(ends, startup.at)),
+        statistics: Mutex::new(Statistics::new(ends, startup.at)),
         send_times,
-        activity: Locked::default(),
+        activity: Mutex::default(),
         startup,
         stopping: Stop::new(),
     })

@@ -40,7 +40,6 @@ mod send;
 mod service;
 mod state;
 mod supervisor;
-mod sync;
 mod takeover;
 mod transactions;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ha::{Election, Ha, ReplicaState};
 use protocol::body::KvTable;
-use runtime::sync::Stop;
+use runtime::sync::{Mutex, Stop};
 use runtime::{Runtime, Task};
 use store::Store;
 
@@ -30,7 +30,6 @@ use crate::replicated::snapshot::Snapshots;
 use crate::retry::recent::RecentSendBacks;
 use crate::send::deduplication::Deduplicator;
 use crate::state::{Shared, State};
-use crate::sync::Locked;
 use crate::transactions::state::Transactions;
 
 /// The settings of one role.
@@ -203,7 +202,7 @@ async fn new_state(
         },
         log,
         ha,
-        queue_locks: Locked::new(QueueLocks::new(lease, clock.monotonic(), promotions)),
+        queue_locks: Mutex::new(QueueLocks::new(lease, clock.monotonic(), promotions)),
         registered: NameServers::new(runtime.rng.clone()),
         pops: PopTable::default(),
         deduplicator,

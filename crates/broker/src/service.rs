@@ -7,14 +7,14 @@ use protocol::limits::{self, LimitError};
 use protocol::{Frame, RemotingCommand};
 use remoting::{Connection, FastPath, Reply, Service};
 use runtime::Boxed;
+use runtime::sync::Mutex;
 
 use crate::requests;
 use crate::send::fast_path::FastSendPath;
 use crate::state::State;
-use crate::sync::Locked;
 
 /// Connects the remoting server to the broker's fast path and request handlers.
-pub(crate) struct BrokerService(pub(crate) Locked<Arc<State>>);
+pub(crate) struct BrokerService(pub(crate) Mutex<Arc<State>>);
 
 impl BrokerService {
     /// Returns the state of the latest role.

@@ -7,7 +7,7 @@ use std::sync::{Arc, MutexGuard, OnceLock};
 
 use ha::Ha;
 use protocol::body::KvTable;
-use runtime::sync::{Stop, Watermark, race};
+use runtime::sync::{Mutex, Stop, Watermark, race};
 use runtime::{Clock, Disk, Monotonic, Rng};
 use store::Store;
 
@@ -43,7 +43,6 @@ use crate::security::audit::Audit;
 use crate::send::context::SendContext;
 use crate::send::deduplication::Deduplicator;
 use crate::send::writer::Writer;
-use crate::sync::Locked;
 use crate::transactions::context::TransactionContext;
 use crate::transactions::state::Transactions;
 
@@ -60,7 +59,7 @@ pub(crate) struct Shared {
     /// The snapshot on disk.
     pub(crate) saved: tokio::sync::Mutex<Saved>,
     /// True if the store had no topic file. The first role resets it.
-    pub(crate) is_new: Locked<bool>,
+    pub(crate) is_new: Mutex<bool>,
     /// Closed with the reason if a state record cannot be applied.
     pub(crate) failure: Watermark,
     /// The access control state, or `None` if access control is disabled.
@@ -83,11 +82,11 @@ pub(crate) struct Shared {
     /// The gRPC endpoint. It is set once the endpoint listens.
     pub(crate) grpc: OnceLock<GrpcStatus>,
     /// The message counters.
-    pub(crate) statistics: Locked<Statistics>,
+    pub(crate) statistics: Mutex<Statistics>,
     /// The send latency histograms.
     pub(crate) send_times: SendTimes,
     /// The request, message size and transaction metrics.
-    pub(crate) activity: Locked<Activity>,
+    pub(crate) activity: Mutex<Activity>,
     /// The time and the log end at startup.
     pub(crate) startup: Startup,
     /// Signalled when the broker shuts down or restarts.
@@ -120,7 +119,7 @@ pub(crate) struct State {
     /// The replication service, or `None` if replication is disabled.
     pub(crate) ha: Option<Ha>,
     /// The queue locks of ordered consumers.
-    pub(crate) queue_locks: Locked<QueueLocks>,
+    pub(crate) queue_locks: Mutex<QueueLocks>,
     /// The current name servers, and the state of the registration with each.
     pub(crate) registered: NameServers,
     /// The leases on popped messages.

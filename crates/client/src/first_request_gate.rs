@@ -6,8 +6,9 @@
 //! messages.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use runtime::sync::Mutex;
 use tokio::sync::OnceCell;
 
 /// Tracks, for each key with requests in flight, whether the first request has completed.
@@ -28,7 +29,7 @@ impl<K: Ord> FirstRequestGate<K> {
     }
 
     fn join(&self, key: K) -> Arc<OnceCell<()>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
             all.retain(|_, first| first.strong_count() > 0);
             let first = Arc::default();

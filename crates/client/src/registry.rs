@@ -1,12 +1,13 @@
 //! The registry of a client's producer groups and consumers, from which heartbeats are built.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 
 use bytes::Bytes;
 use protocol::RemotingCommand;
 use protocol::body::{ConsumerData, HeartbeatData, ProducerData};
 use runtime::Boxed;
+use runtime::sync::Mutex;
 use tokio::sync::Notify;
 
 use crate::denial::Denial;
@@ -182,6 +183,6 @@ impl Registry {
     }
 
     fn groups(&self) -> MutexGuard<'_, Groups> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use bytes::Bytes;
 use message::{Message, MessageExt, PhysicalOffset, Properties, QueueOffset, SysFlag, property};
 use protocol::RemotingCommand;
 use protocol::header::SendMessageRequestHeader;
+use runtime::sync::Mutex;
 use tokio::sync::oneshot;
 
 use crate::decompress::decompress;
@@ -33,7 +34,7 @@ impl Replies {
 
     /// Locks and returns the map of pending requests.
     pub(crate) fn waiting(&self) -> MutexGuard<'_, BTreeMap<String, oneshot::Sender<MessageExt>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -2,12 +2,13 @@
 //! default).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use message::topic;
 use protocol::body::TopicRouteData;
 use protocol::header::GetRouteInfoRequestHeader;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use runtime::sync::Mutex;
 
 use crate::error::ClientError;
 use crate::route::{MASTER_ID, Route};
@@ -110,7 +111,7 @@ impl RouteCache {
     }
 
     fn routes(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Route>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,11 +3,12 @@
 //! Tracing is best effort and never blocks messaging. Traces are dropped if sending fails or the
 //! buffer is full.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use message::Message;
 use runtime::Clock;
+use runtime::sync::Mutex;
 use tokio::sync::Notify;
 
 use crate::error::ClientError;
@@ -99,7 +100,7 @@ impl TraceBuffer {
     }
 
     fn waiting(&self) -> MutexGuard<'_, Vec<Trace>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }
 

@@ -1,9 +1,9 @@
 //! Limits the rate of log lines that a remote peer can cause.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use runtime::Monotonic;
+use runtime::sync::Mutex;
 
 /// The minimum interval between two log lines.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -15,7 +15,7 @@ pub struct LogThrottle(Mutex<Option<(Monotonic, u64)>>);
 impl LogThrottle {
     /// Returns the number of lines suppressed since the previous line if a line may be logged now.
     pub fn admit(&self, now: Monotonic) -> Option<u64> {
-        let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.0.lock();
         match &mut *last {
             Some((logged_at, suppressed)) if now.since(*logged_at) < INTERVAL => {
                 *suppressed += 1;

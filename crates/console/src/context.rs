@@ -1,9 +1,10 @@
 //! The context that queries, actions and pages receive for each request, and flash messages.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use runtime::Rng;
+use runtime::sync::Mutex;
 use text::Position;
 
 use crate::cluster::Cluster;
@@ -88,7 +89,7 @@ impl FlashMessages {
     /// Stores `message`, and returns `url` with the parameter that displays the message.
     pub(crate) fn attach(&self, url: &str, message: Text) -> String {
         let id = format!("{:016x}", self.rng.next_u64());
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending.lock();
         pending.push_back((id.clone(), message));
         if pending.len() > FLASH_MESSAGES_MAX {
             pending.pop_front();
@@ -98,7 +99,7 @@ impl FlashMessages {
 
     /// Removes and returns the message with this ID.
     pub(crate) fn take(&self, id: &str) -> Option<Text> {
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending.lock();
         let at = pending.iter().position(|(key, _)| key == id)?;
         pending.remove(at).map(|(_, text)| text)
     }

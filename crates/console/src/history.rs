@@ -3,8 +3,10 @@
 //! *Invariant:* an unknown value is recorded as a gap, never as zero.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
+
+use runtime::sync::Mutex;
 
 use crate::cluster::{Broker, Brokers, Groups};
 
@@ -38,7 +40,7 @@ struct Samples {
 
 impl History {
     fn samples(&self) -> MutexGuard<'_, Samples> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records the current produce and consume rates, summed over all masters.

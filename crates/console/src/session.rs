@@ -2,10 +2,11 @@
 //! user's ACL credentials, and the brokers authorize them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use hotfire_client::{ClientConfig, Credentials};
+use runtime::sync::Mutex;
 use runtime::{Monotonic, Rng, Runtime};
 
 use crate::cluster::Cluster;
@@ -65,7 +66,7 @@ impl Sessions {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, Session>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.lock()
     }
 
     /// Returns the session with this cookie value, unless it has expired.

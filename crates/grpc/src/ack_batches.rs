@@ -2,13 +2,12 @@
 //! message in its own call, but one remoting request and one state change can serve many calls.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use protocol::body::{BatchAck, BatchAckMessageRequestBody};
-use runtime::sync::Stop;
+use runtime::sync::{Mutex, Stop};
 
 use crate::renewals::Lease;
-use crate::sync::lock;
 
 /// The maximum number of acknowledgements in a batch.
 const LEASES_MAX: usize = 512;
@@ -34,9 +33,9 @@ impl AckBatches {
     /// Adds `lease` to the newest batch if it fits there, and otherwise to a new batch. Returns the
     /// batch, and true if it is new. The creator of a batch must close it and report its result.
     pub(crate) fn add(&self, lease: &Lease, access_key: Option<&str>) -> (Arc<Batch>, bool) {
-        let mut open = lock(&self.0);
+        let mut open = self.0.lock();
         if let Some(batch) = open.last().filter(|it| it.access_key.as_deref() == access_key) {
-            let mut leases = lock(&batch.leases);
+            let mut leases = batch.leases.lock();
             let fits = |first: &Lease| {
                 (&first.group, &first.topic) == (&lease.group, &lease.topic)
                     && first.handle.broker_name == lease.handle.broker_name
@@ -58,8 +57,8 @@ impl AckBatches {
 
     /// Closes a batch, and returns the body of its request. Returns `None` for a batch of one.
     pub(crate) fn close(&self, batch: &Arc<Batch>) -> Option<BatchAckMessageRequestBody> {
-        lock(&self.0).retain(|other| !Arc::ptr_eq(other, batch));
-        let leases = std::mem::take(&mut *lock(&batch.leases));
+        self.0.lock().retain(|other| !Arc::ptr_eq(other, batch));
+        let leases = std::mem::take(&mut *batch.leases.lock());
         let [first, _, ..] = &leases[..] else { return None };
         let mut offsets: BTreeMap<_, Vec<i64>> = BTreeMap::new();
         for Lease { handle: it, .. } in &leases {

@@ -1,12 +1,11 @@
 //! A short-lived cache of the topic and group settings that a connection has requested.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use runtime::Monotonic;
-
-use crate::sync::lock;
+use runtime::sync::Mutex;
 
 /// The age at which a setting is requested again.
 const AGE_MAX: Duration = Duration::from_secs(5);
@@ -28,14 +27,14 @@ impl<T> Default for Configs<T> {
 impl<T> Configs<T> {
     /// Returns the settings of `name` on `broker`, unless they are missing or too old.
     pub(crate) fn get(&self, name: &str, broker: &str, now: Monotonic) -> Option<Arc<T>> {
-        let all = lock(&self.0);
+        let all = self.0.lock();
         let (config, at) = all.get(name)?.get(broker)?;
         (now.since(*at) < AGE_MAX).then(|| config.clone())
     }
 
     /// Stores settings and returns them.
     pub(crate) fn put(&self, name: &str, broker: &str, now: Monotonic, config: T) -> Arc<T> {
-        let (mut all, config) = (lock(&self.0), Arc::new(config));
+        let (mut all, config) = (self.0.lock(), Arc::new(config));
         if all.len() >= NAMES_MAX {
             all.clear();
         }

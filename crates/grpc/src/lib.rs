@@ -36,7 +36,6 @@ mod responder;
 mod routes;
 mod server;
 mod sessions;
-mod sync;
 mod transport;
 
 pub use client::{Client, ClientError, Commands, Responses};

@@ -6,16 +6,15 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use futures_util::task::AtomicWaker;
+use runtime::sync::Mutex;
 use runtime::{Boxed, TaskBackend, Tasks};
-
-use crate::sync::lock;
 
 /// The maximum number of rounds in one poll before other connections can run.
 const ROUNDS_MAX: usize = 8;
@@ -52,7 +51,7 @@ impl Wake for Shared {
 
 impl TaskBackend for LocalTasks {
     fn spawn(&self, _name: &'static str, task: Boxed<'static, ()>) {
-        lock(&self.0.spawned).push(task);
+        self.0.spawned.lock().push(task);
         self.0.wake_by_ref();
     }
 }
@@ -74,7 +73,7 @@ impl LocalTasks {
             for _ in 0..ROUNDS_MAX {
                 shared.state.swap(POLLING, Ordering::AcqRel);
                 is_main_done = is_main_done || main.as_mut().poll(context).is_ready();
-                running.extend(std::mem::take(&mut *lock(&shared.spawned)));
+                running.extend(std::mem::take(&mut *shared.spawned.lock()));
                 while let Poll::Ready(Some(())) = running.poll_next_unpin(context) {}
                 let (success, failure) = (Ordering::AcqRel, Ordering::Acquire);
                 if shared.state.compare_exchange(POLLING, IDLE, success, failure).is_ok() {

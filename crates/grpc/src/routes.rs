@@ -3,19 +3,18 @@
 //! A cached route is refreshed in the background, so an unreachable name server delays no send.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hotfire_client::route::Route;
 use protocol::body::{QueueData, TopicRouteData};
 use protocol::header::GetRouteInfoRequestHeader;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
-use runtime::sync::Stop;
+use runtime::sync::{Mutex, Stop};
 use runtime::{Clock, Monotonic, Tasks};
 
 use crate::host::Host;
 use crate::proto::{Code, Status};
-use crate::sync::lock;
 
 /// The age at which a route is refreshed when it is used.
 pub(crate) const AGE_MAX: Duration = Duration::from_secs(10);
@@ -114,7 +113,7 @@ impl Routes {
 
     /// Returns the cached route, and starts a refresh if the route is older than `age_max`.
     pub(crate) fn cached(&self, topic: &str, age_max: Duration) -> Option<Arc<TopicRoute>> {
-        let (route, at) = lock(&self.table).routes.get(topic)?.clone();
+        let (route, at) = self.table.lock().routes.get(topic)?.clone();
         if self.clock.monotonic().since(at) >= age_max {
             self.start_query(topic);
         }
@@ -152,7 +151,7 @@ impl Routes {
     }
 
     fn start_query(&self, topic: &str) -> Arc<Query> {
-        let (mut table, now) = (lock(&self.table), self.clock.monotonic());
+        let (mut table, now) = (self.table.lock(), self.clock.monotonic());
         if let Some(query) = table.queries.get(topic) {
             return query.clone();
         }
@@ -168,7 +167,7 @@ impl Routes {
         let (routes, topic, shared) = (self.clone(), topic.to_owned(), query.clone());
         self.tasks.detach("grpc.route", async move {
             let result = routes.look_up(&topic).await;
-            let mut table = lock(&routes.table);
+            let mut table = routes.table.lock();
             table.queries.remove(&topic);
             if let Lookup::Found(route) = &result {
                 table.routes.insert(topic, (route.clone(), now));

@@ -3,19 +3,19 @@
 //! No call requires a session. Sessions serve only to list clients and to deliver transaction checks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use acl::Identity;
 use prost::Message as _;
 use protocol::body::SubscriptionData;
 use runtime::Monotonic;
+use runtime::sync::Mutex;
 use tokio::sync::mpsc;
 
 use crate::proto::Command;
-use crate::sync::lock;
 
 /// The maximum number of sessions on one connection.
 const SESSIONS_MAX: usize = 1_024;
@@ -85,7 +85,7 @@ impl Sessions {
         now: Monotonic,
         change: impl FnOnce(&mut Session) -> T,
     ) -> Option<T> {
-        let mut all = lock(&self.by_client);
+        let mut all = self.by_client.lock();
         if !all.contains_key(client) && all.len() < SESSIONS_MAX {
             all.insert(client.to_owned(), Session::default());
         }
@@ -96,15 +96,15 @@ impl Sessions {
 
     /// Returns a copy of a client's session.
     pub(crate) fn get(&self, client: &str) -> Option<Session> {
-        lock(&self.by_client).get(client).cloned()
+        self.by_client.lock().get(client).cloned()
     }
 
     pub(crate) fn contains(&self, client: &str) -> bool {
-        lock(&self.by_client).contains_key(client)
+        self.by_client.lock().contains_key(client)
     }
 
     pub(crate) fn remove(&self, client: &str) -> Option<Session> {
-        lock(&self.by_client).remove(client)
+        self.by_client.lock().remove(client)
     }
 
     /// Detaches a stream from its session. Returns the session's topics if the stream was current.
@@ -113,7 +113,7 @@ impl Sessions {
         client: &str,
         stream: &Telemetry,
     ) -> Option<BTreeSet<String>> {
-        let mut all = lock(&self.by_client);
+        let mut all = self.by_client.lock();
         let session = all.get_mut(client)?;
         session.telemetry.take_if(|current| current.commands.same_channel(&stream.commands))?;
         Some(session.topics.clone())
@@ -122,12 +122,12 @@ impl Sessions {
     /// Removes the sessions of silent clients that have no Telemetry stream.
     pub(crate) fn expire(&self, now: Monotonic) {
         let is_alive = |it: &Session| it.telemetry.is_some() || now.since(it.seen_at) < SILENCE_MAX;
-        lock(&self.by_client).retain(|_, session| is_alive(session));
+        self.by_client.lock().retain(|_, session| is_alive(session));
     }
 
     /// Returns the Telemetry streams of the clients that send to `topic`.
     pub(crate) fn producers_of(&self, topic: &str) -> Vec<Telemetry> {
-        let all = lock(&self.by_client);
+        let all = self.by_client.lock();
         let producers = all.values().filter(|session| session.topics.contains(topic));
         producers.filter_map(|session| session.telemetry.clone()).collect()
     }

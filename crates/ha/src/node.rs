@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_auth::{ClusterSecret, LogThrottle};
-use runtime::sync::{Stop, race};
+use runtime::sync::{Mutex, Stop, race};
 use runtime::{Boxed, Monotonic, Stream, Task};
 use store::Store;
 
@@ -333,7 +333,7 @@ impl Ha {
 
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let task = self.0.handles.tasks.spawn(name, task);
-        self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner).push(task);
+        self.0.tasks.lock().push(task);
     }
 
     /// Applies election results. Requests a broker restart when this member gains or loses
@@ -523,19 +523,18 @@ impl Ha {
             election.set_candidate(None);
         }
         self.0.ended.stop();
-        let tasks =
-            std::mem::take(&mut *self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        let tasks = std::mem::take(&mut *self.0.tasks.lock());
         for task in tasks {
             task.join().await;
         }
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, ReplicaState> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 
     pub(crate) fn master(&self) -> MutexGuard<'_, MasterLink> {
-        self.0.master.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.master.lock()
     }
 
     /// Updates the replica state. The update is durable and visible on return.
@@ -716,7 +715,7 @@ impl Candidate for Ha {
     fn is_stuck(&self) -> bool {
         let (store, now) = (&self.0.store, self.0.handles.clock.monotonic());
         let held = store.held().reached();
-        let mut disk_progress = self.0.disk_progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut disk_progress = self.0.disk_progress.lock();
         if disk_progress.is_none_or(|(last, _)| last != held) || held >= store.appended().reached()
         {
             *disk_progress = Some((held, now));

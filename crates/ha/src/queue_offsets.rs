@@ -4,7 +4,6 @@
 //! versions did not send them to a new replica.
 
 use std::io;
-use std::sync::PoisonError;
 
 use store::ExpiredOffsets;
 
@@ -17,7 +16,7 @@ impl Ha {
     /// Returns the number of queues with messages that another replica does not serve, because an
     /// older version assigned their offsets twice.
     pub fn conflicting_queues(&self) -> usize {
-        let conflicts = self.0.conflicts.lock().unwrap_or_else(PoisonError::into_inner);
+        let conflicts = self.0.conflicts.lock();
         conflicts.values().copied().max().unwrap_or(0)
     }
 
@@ -36,7 +35,7 @@ impl Ha {
 
     /// Forgets the conflicts with earlier peers, which a follower has no way to compare again.
     pub(crate) fn forget_conflicts(&self) {
-        self.0.conflicts.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.0.conflicts.lock().clear();
     }
 
     /// Compares the offsets of `peer` with the local queues in the background, and reports conflicts.
@@ -66,6 +65,6 @@ impl Ha {
                  see \"Conflicting queue offsets\" in docs/replication.md"
             );
         }
-        self.0.conflicts.lock().unwrap_or_else(PoisonError::into_inner).insert(peer, queues.len());
+        self.0.conflicts.lock().insert(peer, queues.len());
     }
 }

@@ -1,10 +1,11 @@
 //! Tracks the progress of each follower and computes the commit point.
 
 use std::collections::BTreeMap;
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use runtime::sync::Mutex;
 use runtime::{Clock, Monotonic};
 use serde::{Deserialize, Serialize};
 use store::Store;
@@ -149,7 +150,7 @@ impl Replicas {
     }
 
     fn followers(&self) -> MutexGuard<'_, BTreeMap<u64, Follower>> {
-        self.followers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.followers.lock()
     }
 
     /// Records that this member leads `term`, whose epoch starts at `start`. All followers must
@@ -166,7 +167,7 @@ impl Replicas {
     }
 
     fn leadership(&self) -> MutexGuard<'_, Option<Leadership>> {
-        self.lead.lock().unwrap_or_else(PoisonError::into_inner)
+        self.lead.lock()
     }
 
     /// Returns the term that this member leads, if it is an elected leader.

@@ -2,11 +2,12 @@
 //! (330020) and CLUSTER_AUTH_PROOF (330021). The bodies contain the nonces and the proofs.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use cluster_auth::{AuthFailure, Challenge, ClusterSecret, FailureLog, Service, Side, new_nonce};
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::Connection;
+use runtime::sync::Mutex;
 use runtime::{Clock, Rng, Runtime};
 
 use crate::request_error::RequestError;
@@ -104,6 +105,6 @@ impl BrokerAuth {
     }
 
     fn handshakes(&self) -> MutexGuard<'_, BTreeMap<u64, Handshake>> {
-        self.handshakes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.handshakes.lock()
     }
 }

@@ -1,9 +1,10 @@
 //! Persists the key-value configuration. Changes reach the disk before they become visible.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use runtime::Disk;
+use runtime::sync::Mutex;
 
 use crate::kv_config::{KvConfig, KvConfigError};
 
@@ -55,7 +56,7 @@ impl KvStore {
 
     /// Returns a snapshot of the current configuration.
     pub(crate) fn current(&self) -> Arc<KvConfig> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.lock().clone()
     }
 
     /// Applies `change` on disk first and then in memory, so that readers never see a value that a
@@ -69,7 +70,7 @@ impl KvStore {
             self.disk.create_dir(directory).await?;
         }
         self.disk.replace(&self.path, &next.encode()).await?;
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+        *self.current.lock() = Arc::new(next);
         Ok(())
     }
 }

@@ -1,12 +1,12 @@
 //! The state shared by all request handlers.
 
 use std::collections::BTreeMap;
+use std::sync::MutexGuard;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use remoting::Connection;
 use runtime::Clock;
-use runtime::sync::Watermark;
+use runtime::sync::{Mutex, Watermark};
 
 use crate::access::Access;
 use crate::broker_auth::BrokerAuth;
@@ -68,11 +68,11 @@ impl State {
 
     /// Locks the route table. The lock must not be held across a wait.
     pub(crate) fn table(&self) -> MutexGuard<'_, RouteTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     /// Locks the map of broker connections.
     pub(crate) fn registrants(&self) -> MutexGuard<'_, BTreeMap<u64, Connection>> {
-        self.registrants.lock().unwrap_or_else(PoisonError::into_inner)
+        self.registrants.lock()
     }
 }

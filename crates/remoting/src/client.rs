@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use protocol::{RemotingCommand, ResponseCode};
 use runtime::Boxed;
-use runtime::sync::Stop;
+use runtime::sync::{Mutex, Stop};
 
 use crate::config::{BeforeSend, ClientConfig, Limits, ServerConfig};
 use crate::connection::Connection;
@@ -279,7 +279,7 @@ fn close_all(pool: &Mutex<Pool>) -> Vec<Connection> {
 }
 
 fn locked(pool: &Mutex<Pool>) -> MutexGuard<'_, Pool> {
-    pool.lock().unwrap_or_else(PoisonError::into_inner)
+    pool.lock()
 }
 
 /// The default service of a client, which rejects every request as unsupported.

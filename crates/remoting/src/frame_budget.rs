@@ -10,11 +10,12 @@
 //! connection is then closed, and the peer must resend the frame.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
 
 use runtime::Monotonic;
+use runtime::sync::Mutex;
 
 use crate::shared::Shared;
 
@@ -89,7 +90,7 @@ impl FrameBudget {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -3,9 +3,11 @@
 //! A long poll that waits here needs no task of its own, and the responses of all polls that wake
 //! together share one socket write. Each slot has its own waker, so only woken requests are polled.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
+
+use runtime::sync::Mutex;
 
 /// The maximum number of requests in a set, which is one per bit of [`Wakeups::slots`].
 const SLOTS_MAX: usize = u64::BITS as usize;
@@ -47,7 +49,7 @@ impl Wake for SlotWaker {
     fn wake_by_ref(self: &Arc<Self>) {
         // If another bit is set, the task has already been woken.
         if self.wakeups.slots.fetch_or(self.bit, Ordering::AcqRel) == 0 {
-            self.wakeups.task.lock().unwrap_or_else(PoisonError::into_inner).wake_by_ref();
+            self.wakeups.task.lock().wake_by_ref();
         }
     }
 }
@@ -85,7 +87,7 @@ impl<F: Future + Unpin> InlineSet<F> {
     /// Polls the woken futures, and passes the output of each completed future to `complete`.
     pub(crate) fn poll(&mut self, context: &Context<'_>, mut complete: impl FnMut(F::Output)) {
         let task = &self.wakeups.task;
-        task.lock().unwrap_or_else(PoisonError::into_inner).clone_from(context.waker());
+        task.lock().clone_from(context.waker());
         // Finish the previous batch first, so that frequently woken slots cannot starve the others.
         let is_resumed = self.due != 0;
         if !is_resumed {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
-use runtime::sync::{Either, Stop, race};
+use runtime::sync::{Either, Mutex, Stop, race};
 use runtime::{Listener, Stream, Task, Tasks};
 
 use crate::config::{Limits, ServerConfig};
@@ -87,7 +87,7 @@ impl Server {
     }
 
     fn accepting(&self) -> MutexGuard<'_, Vec<Task>> {
-        self.accepting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.accepting.lock()
     }
 
     /// Returns the bound listen address.
@@ -132,7 +132,7 @@ impl Server {
 
 impl Inner {
     fn connections(&self) -> MutexGuard<'_, BTreeMap<u64, Connection>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+        self.connections.lock()
     }
 
     fn start_connection(self: &Arc<Self>, stream: Stream, tasks: &Tasks) {

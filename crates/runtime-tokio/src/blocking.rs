@@ -1,10 +1,11 @@
 //! Runs a short blocking disk operation on a tokio worker without stalling the runtime's other
 //! tasks.
 
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{LazyLock, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use runtime::sync::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// The watchdog's polling interval. It detects an unexpectedly long wait within two intervals.
@@ -28,7 +29,7 @@ struct ShortWait {
 fn short_wait() -> MutexGuard<'static, ShortWait> {
     static WAIT: Mutex<ShortWait> =
         Mutex::new(ShortWait { number: 0, runtime: None, is_watched: false });
-    WAIT.lock().unwrap_or_else(PoisonError::into_inner)
+    WAIT.lock()
 }
 
 /// Runs `work` directly on this worker. `work` should take little longer than handing the worker's

@@ -10,10 +10,11 @@ use std::io::{self, Write};
 use std::ops::Range;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use runtime::sync::Mutex;
 use runtime::{Boxed, DiskBackend, DiskLock, DiskSpace, Entry, SegmentBackend, SegmentFile};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -116,7 +117,7 @@ impl OsDisk {
         let (handle, rings) = (self.handle.clone(), self.rings.clone());
         self.blocking(verb, path, move |path| {
             let segment = open(path)?;
-            let rings = rings.lock().unwrap_or_else(PoisonError::into_inner);
+            let rings = rings.lock();
             let ring = path.parent().and_then(|directory| rings.get(directory)?.upgrade());
             Ok(SegmentFile::new(AsyncSegment::new(segment.with_ring(ring, path), handle.clone())))
         })
@@ -187,10 +188,7 @@ impl DiskBackend for OsDisk {
                         open => open?,
                     };
                 let ring = open.as_ref().map(|open| Arc::downgrade(&open.ring)).unwrap_or_default();
-                rings
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .insert(directory.clone(), ring);
+                rings.lock().insert(directory.clone(), ring);
                 Ok(DiskLock::new(open))
             };
             self.blocking("open the ring", path, open).await
@@ -339,7 +337,7 @@ impl<S: BackingFile> AsyncSegment<S> {
     }
 
     fn pattern(&self) -> MutexGuard<'_, WritePattern> {
-        self.pattern.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pattern.lock()
     }
 
     /// Fsyncs within the calling task, so that its next fsync does not have to wake a thread. The
@@ -368,7 +366,7 @@ impl<S: BackingFile> AsyncSegment<S> {
     /// Starts writing `range` to the device, unless the previous such call is still blocked. A
     /// stalled device would otherwise occupy all blocking threads.
     fn start_write_back(&self, range: Range<u64>) {
-        let mut job = self.write_back.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut job = self.write_back.lock();
         if job.as_ref().is_none_or(JoinHandle::is_finished) {
             let segment = self.segment.clone();
             *job = Some(self.handle.spawn_blocking(move || segment.start_write_back(range)));

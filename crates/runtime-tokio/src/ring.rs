@@ -25,12 +25,13 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
+use std::sync::{Arc, Once, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
 use memmap2::{MmapOptions, MmapRaw, UncheckedAdvice};
+use runtime::sync::Mutex;
 
 use crate::file::{Aligned, ZEROS, allocate, write_parts};
 use crate::sync_thread::ShortSlices;
@@ -121,7 +122,7 @@ impl OpenRing {
 
 impl Drop for OpenRing {
     fn drop(&mut self) {
-        let mut state = locked(&self.ring.state);
+        let mut state = self.ring.state.lock();
         state.seal_last();
         state.writer = None;
         // Release the lock before joining, because the writer thread may need it.
@@ -129,7 +130,10 @@ impl Drop for OpenRing {
         // If the writer panicked, its blocks remain unwritten.
         let _ = self.writer.take().map(JoinHandle::join);
         // Remove the file only if all blocks are written. Otherwise the next startup replays it.
-        if locked(&self.ring.state)
+        if self
+            .ring
+            .state
+            .lock()
             .blocks
             .iter()
             .all(|block| block.is_written.load(Ordering::Acquire))
@@ -202,7 +206,7 @@ impl Ring {
     /// cache, because the store reads the tail of its log without checking whether that would
     /// block.
     fn shrink(&self) {
-        let written: Vec<(PathBuf, Range<usize>)> = (locked(&self.state).blocks.iter())
+        let written: Vec<(PathBuf, Range<usize>)> = (self.state.lock().blocks.iter())
             .filter(|block| block.is_written.load(Ordering::Acquire))
             .map(|it| (it.segment.clone(), it.start as usize..it.start as usize + it.bytes().len()))
             .collect();
@@ -212,12 +216,12 @@ impl Ring {
         }
         // Release one block per lock acquisition, because appends wait for the lock.
         for _ in &written {
-            let mut state = locked(&self.state);
+            let mut state = self.state.lock();
             let Some(number) = state.take_oldest_free() else { break };
             release_block(&self.shared.memory, number);
             state.unused.push(number);
         }
-        for slot in &*locked(&self.shared.free_slots) {
+        for slot in &*self.shared.free_slots.lock() {
             release_block(&self.shared.file, slot + 1);
         }
     }
@@ -242,9 +246,7 @@ impl Ring {
         let block = Arc::new(Block {
             shared: self.shared.clone(),
             number: state.take_free(self.shared.memory.len() / BLOCK_LEN)?,
-            slot: locked(&self.shared.free_slots)
-                .pop()
-                .expect("a free block has released its slot"),
+            slot: self.shared.free_slots.lock().pop().expect("a free block has released its slot"),
             segment: segment.to_owned(),
             start,
             len: AtomicUsize::new(0),
@@ -346,7 +348,7 @@ impl Block {
 impl Block {
     /// Writes the block's unwritten bytes to the segment.
     fn write(&self) -> io::Result<()> {
-        let mut progress = locked(&self.progress);
+        let mut progress = self.progress.lock();
         let (file, written) = match &mut *progress {
             Progress::Open { file, written } => (file, written),
             Progress::Done => return Ok(()),
@@ -365,7 +367,7 @@ impl Block {
         if is_sealed {
             *progress = Progress::Done;
             self.entry().store(0, Ordering::Release);
-            locked(&self.shared.free_slots).push(self.slot);
+            self.shared.free_slots.lock().push(self.slot);
             self.is_written.store(true, Ordering::Release);
         }
         Ok(())
@@ -433,19 +435,19 @@ impl RingView {
         let end = if range.is_empty() { 0 } else { range.end.div_ceil(BLOCK_LEN) };
         (range.start / BLOCK_LEN..end).map(move |at| {
             let piece = range.start.max(at * BLOCK_LEN)..range.end.min((at + 1) * BLOCK_LEN);
-            (piece, locked(&self.blocks[at]).upgrade())
+            (piece, self.blocks[at].lock().upgrade())
         })
     }
 
     /// Appends `bytes` at `offset`. Data for which no block is available is written to `file`.
     pub(crate) fn append(&self, file: &File, offset: usize, bytes: &[u8]) -> io::Result<()> {
-        let mut state = locked(&self.ring.state);
+        let mut state = self.ring.state.lock();
         for (piece, mut block) in self.pieces(offset..offset + bytes.len()) {
             let (bytes, at) =
                 (&bytes[piece.start - offset..piece.end - offset], piece.start % BLOCK_LEN);
             if block.is_none() && at == 0 && state.writer.is_some() {
                 block = self.ring.begin(&mut state, &self.path, piece.start as u64);
-                *locked(&self.blocks[piece.start / BLOCK_LEN]) =
+                *self.blocks[piece.start / BLOCK_LEN].lock() =
                     block.as_ref().map(Arc::downgrade).unwrap_or_default();
             }
             let Some(block) = block else {
@@ -616,10 +618,6 @@ fn appended_before() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, "appended data cannot be overwritten")
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 #[cfg(test)]
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 mod tests {
@@ -691,7 +689,7 @@ mod tests {
         let directory = directory();
         let (open, segment, file) = open(directory.path());
         // Replace the writer with one that never writes.
-        locked(&open.ring.state).writer = Some(mpsc::channel().0);
+        open.ring.state.lock().writer = Some(mpsc::channel().0);
         for at in (0..8).map(|number| number * BLOCK_LEN) {
             segment.append(&file, at, b"message").unwrap();
             assert_eq!(segment.outside(at..at + 7).count(), 0, "at {at}");
@@ -725,7 +723,7 @@ mod tests {
         };
         (0..4).for_each(fill);
         // Wait until the writer has dropped its references to the blocks.
-        while locked(&open.ring.state).blocks.iter().any(|block| Arc::strong_count(block) > 1) {
+        while open.ring.state.lock().blocks.iter().any(|block| Arc::strong_count(block) > 1) {
             std::thread::yield_now();
         }
         let held = from_ring(&segment, block(1));
@@ -733,7 +731,7 @@ mod tests {
         std::thread::scope(|scope| {
             let ring = &open.ring;
             scope.spawn(move || ring.run_writer(&sealed, Duration::from_millis(1)));
-            while locked(&ring.state).unused.is_empty() {
+            while ring.state.lock().unused.is_empty() {
                 std::thread::yield_now();
             }
             drop(sender);
@@ -761,7 +759,7 @@ mod tests {
         let (open, segment, file) = open(directory.path());
         segment.append(&file, 0, b"message").unwrap();
         let read_only = File::open(directory.path().join("0")).unwrap();
-        *locked(&locked(&open.ring.state).blocks[0].progress) =
+        *open.ring.state.lock().blocks[0].progress.lock() =
             Progress::Open { file: read_only, written: 0 };
         for at in (1..8).map(|number| number * BLOCK_LEN) {
             assert!(segment.write(0..7).is_err());

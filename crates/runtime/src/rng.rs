@@ -1,10 +1,12 @@
 //! Randomness: named, independent ChaCha streams.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{RngCore, SeedableRng};
+
+use crate::sync::Mutex;
 
 /// A stream of random numbers. Clones share the stream. [`Rng::stream`] derives an independent
 /// stream, so that adding a draw in one component does not change the numbers of another.
@@ -79,7 +81,7 @@ impl Rng {
     }
 
     fn locked(&self) -> std::sync::MutexGuard<'_, Stream> {
-        let mut stream = self.stream.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut stream = self.stream.lock();
         let salt = stream.salt.load(Ordering::Relaxed);
         if stream.seen_salt != salt {
             stream.seen_salt = salt;

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hotfire_client::{
@@ -16,6 +16,7 @@ use hotfire_client::{
 };
 use message::{Message, MessageExt};
 use runtime::Boxed;
+use runtime::sync::Mutex;
 use runtime_tokio::TokioRuntime;
 
 /// A stand-in for a database that stores each order's state by the unique key of its message.
@@ -31,7 +32,7 @@ impl TransactionListener for Orders {
                 _ => TransactionState::Commit,
             };
             let key = message.unique_key().unwrap_or_default().to_owned();
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key, state);
+            self.0.lock().insert(key, state);
             if number.is_multiple_of(5) { TransactionState::Unknown } else { state }
         })
     }
@@ -39,7 +40,7 @@ impl TransactionListener for Orders {
     fn check<'a>(&'a self, message: &'a MessageExt) -> Boxed<'a, TransactionState> {
         Box::pin(async move {
             let key = message.message.unique_key().unwrap_or_default();
-            let orders = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let orders = self.0.lock();
             // An order that is missing from the database will never be written, so roll it back.
             let state = orders.get(key).copied().unwrap_or(TransactionState::RollBack);
             println!("transaction check for order {}: {state:?}", text(&message.message));

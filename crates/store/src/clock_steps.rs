@@ -7,10 +7,11 @@
 //! assumes that the clock never stepped back.
 
 use std::io;
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use runtime::Disk;
+use runtime::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of steps kept. The oldest are dropped first.
@@ -86,6 +87,6 @@ impl ClockSteps {
     }
 
     fn steps(&self) -> MutexGuard<'_, Vec<u64>> {
-        self.steps.lock().unwrap_or_else(PoisonError::into_inner)
+        self.steps.lock()
     }
 }

@@ -11,9 +11,9 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use runtime::sync::Mutex;
 use runtime::{Clock, Monotonic};
 use tokio::sync::{Notify, Semaphore};
 
@@ -79,7 +79,7 @@ struct PendingLoad<'a> {
 
 impl Drop for PendingLoad<'_> {
     fn drop(&mut self) {
-        let mut loading = self.reads.loading.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loading = self.reads.loading.lock();
         if let Some(at) = loading.iter().position(|range| *range == self.range) {
             loading.swap_remove(at);
         }
@@ -134,8 +134,7 @@ impl ColdReads {
         let start = offset / RESIDENT_LEN * RESIDENT_LEN;
         let range = start.max(segment.base)..segment.end().min(start + RESIDENT_LEN);
         let now = self.clock.monotonic();
-        let mut residency_cache =
-            self.residency_cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut residency_cache = self.residency_cache.lock();
         let known =
             residency_cache.iter().rfind(|(until, asked, _)| *asked == range && now < *until);
         let is_resident = known.map(|(.., is_resident)| *is_resident).unwrap_or_else(|| {
@@ -155,7 +154,7 @@ impl ColdReads {
     /// Requests a prefetch for each reader whose last load had the maximum size and contains
     /// `offset`.
     fn note_read(&self, offset: u64) {
-        let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut readers = self.readers.lock();
         for reader in readers.iter_mut().filter(|reader| reader.step == STEP_MAX) {
             if (reader.at.saturating_sub(STEP_MAX)..reader.at).contains(&offset) {
                 reader.wants_next = true;
@@ -176,7 +175,7 @@ impl ColdReads {
     }
 
     fn take_wanted(&self) -> Option<u64> {
-        let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut readers = self.readers.lock();
         let reader = readers.iter_mut().find(|reader| reader.wants_next)?;
         reader.wants_next = false;
         Some(reader.at)
@@ -219,7 +218,7 @@ impl ColdReads {
     /// Registers a load for `needed` and returns it with the range to release. Returns `None` if
     /// another reader is already loading that offset.
     fn claim(&self, needed: &Range<u64>, ahead_max: u64) -> Option<(PendingLoad<'_>, Range<u64>)> {
-        let mut loading = self.loading.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loading = self.loading.lock();
         if loading.iter().any(|range| range.contains(&needed.start)) {
             return None;
         }
@@ -231,7 +230,7 @@ impl ColdReads {
     /// Advances the reader that requests `needed`. Returns the range to load and the range to
     /// release.
     fn step(&self, needed: &Range<u64>, ahead_max: u64) -> (Range<u64>, Range<u64>) {
-        let mut readers = self.readers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut readers = self.readers.lock();
         let known = readers.iter().position(|reader| reader.is_continued_by(needed));
         let mut reader = match known.and_then(|at| readers.remove(at)) {
             Some(reader) => {
@@ -260,8 +259,7 @@ impl ColdReads {
 
     /// Drops the cached residency checks that overlap `range`.
     fn invalidate_residency(&self, range: &Range<u64>) {
-        let mut residency_cache =
-            self.residency_cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut residency_cache = self.residency_cache.lock();
         residency_cache
             .retain(|(_, asked, _)| asked.end <= range.start || range.end <= asked.start);
     }
@@ -273,7 +271,7 @@ impl ColdReads {
         }
         let price = Duration::from_micros(bytes.saturating_mul(1_000_000) / self.bytes_per_s_max);
         let turn = {
-            let mut budget = self.budget.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut budget = self.budget.lock();
             let turn = budget.free_at.max(self.clock.monotonic());
             budget.free_at = turn + price;
             turn

@@ -10,11 +10,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use runtime::Disk;
-use runtime::sync::Watermark;
+use runtime::sync::{Mutex, Watermark};
 use serde::{Deserialize, Serialize};
 
 use crate::consume_queue::Queue;
@@ -136,14 +136,14 @@ impl Deleter {
 
     /// Returns the current contents of the file.
     pub(crate) fn current(&self) -> Arc<Deleted> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.lock().clone()
     }
 
     /// Durably replaces the contents of the file with `next`.
     async fn write(&self, written: &mut Deleted, next: Deleted) -> io::Result<()> {
         self.disk.replace(&self.path, &next.encode()).await?;
         written.clone_from(&next);
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+        *self.current.lock() = Arc::new(next);
         Ok(())
     }
 
@@ -229,7 +229,7 @@ impl PendingRemovals {
     }
 
     fn locked(&self) -> MutexGuard<'_, Vec<(Arc<Queue>, u64)>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 }
 

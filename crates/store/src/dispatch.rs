@@ -6,14 +6,14 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use message::delay::Levels;
 use message::record::{Checksum, RecordError, View};
 use message::{PhysicalOffset, TransactionType, delay, property, tags_code_of, topic};
-use runtime::sync::{Either, Stop, Watermark, race, yield_now};
+use runtime::sync::{Either, Mutex, Stop, Watermark, race, yield_now};
 use runtime::{Clock, Monotonic};
 
 use crate::checkpoint::IndexMark;
@@ -76,11 +76,11 @@ pub(crate) struct Snapshot {
 impl Progress {
     /// Returns the latest snapshot.
     pub(crate) fn snapshot(&self) -> Snapshot {
-        *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.snapshot.lock()
     }
 
     pub(crate) fn committed_halves(&self) -> BTreeSet<u64> {
-        self.committed.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.committed.lock().clone()
     }
 
     /// Treats the undispatched records before `end` as recovered. The log must not accept appends.
@@ -111,7 +111,7 @@ impl Progress {
     }
 
     fn found_to(&self) -> MutexGuard<'_, Option<u64>> {
-        self.found_to.lock().unwrap_or_else(PoisonError::into_inner)
+        self.found_to.lock()
     }
 
     /// Checks that the undispatched records before `end` are treated as recovered.
@@ -123,7 +123,7 @@ impl Progress {
     }
 
     fn note_committed(&self, half: PhysicalOffset) {
-        self.committed.lock().unwrap_or_else(PoisonError::into_inner).insert(half.0);
+        self.committed.lock().insert(half.0);
     }
 
     fn set(&self, snapshot: Snapshot) {
@@ -131,7 +131,7 @@ impl Progress {
             snapshot.position >= self.position.reached(),
             "dispatch moved backwards"
         );
-        *self.snapshot.lock().unwrap_or_else(PoisonError::into_inner) = snapshot;
+        *self.snapshot.lock() = snapshot;
         self.position.raise_to(snapshot.position);
     }
 }

@@ -7,9 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock};
 
-use runtime::sync::Watermark;
+use runtime::sync::{RwLock, Watermark};
 use runtime::{Clock, Disk};
 use serde::{Deserialize, Serialize};
 
@@ -98,7 +97,7 @@ impl Quarantine {
 
     /// Returns true if no range is quarantined.
     pub(crate) fn is_empty(&self) -> bool {
-        self.ranges.read().unwrap_or_else(PoisonError::into_inner).is_empty()
+        self.ranges.read().is_empty()
     }
 
     /// Returns the end of the quarantined range that contains `offset`, if there is one.
@@ -106,21 +105,21 @@ impl Quarantine {
         if !self.is_used() {
             return None;
         }
-        let ranges = self.ranges.read().unwrap_or_else(PoisonError::into_inner);
+        let ranges = self.ranges.read();
         let (_, range) = ranges.range(..=offset).next_back()?;
         (offset < range.to).then_some(range.to)
     }
 
     /// Returns the start of the first quarantined range after `offset`, if there is one.
     pub(crate) fn next_start(&self, offset: u64) -> Option<u64> {
-        let ranges = self.ranges.read().unwrap_or_else(PoisonError::into_inner);
+        let ranges = self.ranges.read();
         ranges.range(offset + 1..).next().map(|(from, _)| *from)
     }
 
     /// Returns the cause of the quarantined range that contains `offset`, if there is one.
     pub(crate) fn cause_at(&self, offset: u64) -> Option<String> {
         self.end_of(offset)?;
-        let ranges = self.ranges.read().unwrap_or_else(PoisonError::into_inner);
+        let ranges = self.ranges.read();
         ranges.range(..=offset).next_back().map(|(_, range)| range.cause.clone())
     }
 
@@ -130,7 +129,7 @@ impl Quarantine {
             return false;
         }
         let key = (queue.topic().to_owned(), queue.queue_id(), queue_offset);
-        self.corrupt_entries.read().unwrap_or_else(PoisonError::into_inner).contains(&key)
+        self.corrupt_entries.read().contains(&key)
     }
 
     /// Records and logs that the durable entry at `queue_offset` does not point to its message.
@@ -144,8 +143,7 @@ impl Quarantine {
             "a ConsumeQueue entry is corrupt, so its message is skipped; to rebuild the queue \
              from the CommitLog, stop the broker, remove the queue's directory and restart"
         );
-        let mut corrupt_entries =
-            self.corrupt_entries.write().unwrap_or_else(PoisonError::into_inner);
+        let mut corrupt_entries = self.corrupt_entries.write();
         if corrupt_entries.len() >= CORRUPT_ENTRIES_MAX {
             corrupt_entries.pop_first();
         }
@@ -164,7 +162,7 @@ impl Quarantine {
              or replica, or resend its messages"
         );
         let range = Quarantined { from, to, cause: cause.into(), found_at_ms: self.clock.now_ms() };
-        let mut ranges = self.ranges.write().unwrap_or_else(PoisonError::into_inner);
+        let mut ranges = self.ranges.write();
         insert_uncovered(&mut ranges, &range);
         drop(ranges);
         self.is_used.store(true, Ordering::Release);
@@ -173,7 +171,7 @@ impl Quarantine {
 
     /// Removes `repaired`, which is the start or all of a range. Returns the rest of that range.
     pub(crate) fn release(&self, repaired: std::ops::Range<u64>) -> Option<Quarantined> {
-        let mut ranges = self.ranges.write().unwrap_or_else(PoisonError::into_inner);
+        let mut ranges = self.ranges.write();
         let range = ranges.remove(&repaired.start).filter(|range| repaired.end < range.to);
         let rest = range.map(|range| Quarantined { from: repaired.end, ..range });
         ranges.extend(rest.clone().map(|rest| (rest.from, rest)));
@@ -184,15 +182,14 @@ impl Quarantine {
 
     /// Drops the parts of the ranges that retention has deleted or that are after the end of `log`.
     pub(crate) fn keep_within(&self, log: std::ops::Range<u64>) {
-        let mut ranges = self.ranges.write().unwrap_or_else(PoisonError::into_inner);
+        let mut ranges = self.ranges.write();
         if ranges.values().any(|range| range.to > log.end) {
             // The file must change too, because new records will reuse the truncated offsets.
             self.changes.raise_to(self.changes.reached() + 1);
         }
         ranges.retain(|_, range| range.from < log.end && log.start < range.to);
         ranges.values_mut().for_each(|range| range.to = range.to.min(log.end));
-        let has_corrupt_entries =
-            !self.corrupt_entries.read().unwrap_or_else(PoisonError::into_inner).is_empty();
+        let has_corrupt_entries = !self.corrupt_entries.read().is_empty();
         self.is_used.store(has_corrupt_entries || !ranges.is_empty(), Ordering::Release);
     }
 
@@ -208,7 +205,7 @@ impl Quarantine {
 
     /// Returns all quarantined ranges in log order.
     pub(crate) fn all(&self) -> Vec<Quarantined> {
-        let ranges = self.ranges.read().unwrap_or_else(PoisonError::into_inner);
+        let ranges = self.ranges.read();
         ranges.values().cloned().collect()
     }
 

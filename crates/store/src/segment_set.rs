@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
+use runtime::sync::RwLock;
 use runtime::{Disk, EntryKind, SegmentFile};
 
 use crate::layout::{PAGE_LEN, join, segment_base, segment_name};
@@ -278,11 +279,11 @@ impl SegmentSet {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, BTreeMap<u64, SegmentFile>> {
-        self.segments.read().unwrap_or_else(PoisonError::into_inner)
+        self.segments.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, BTreeMap<u64, SegmentFile>> {
-        self.segments.write().unwrap_or_else(PoisonError::into_inner)
+        self.segments.write()
     }
 }
 

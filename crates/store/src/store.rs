@@ -7,14 +7,14 @@ mod state;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use message::delay::Levels;
 use message::record::View;
 use message::{PhysicalOffset, QueueOffset};
-use runtime::sync::{Closed, Either, Stop, Watermark, race};
+use runtime::sync::{Closed, Either, Mutex, Stop, Watermark, race};
 use runtime::{Clock, Disk, DiskLock, DiskSpace, Task, Tasks};
 
 use crate::checkpointer::{CheckpointError, Checkpointer};
@@ -614,7 +614,7 @@ impl Store {
             }
             at = part.next();
         }
-        *self.0.truncate_to.lock().unwrap_or_else(PoisonError::into_inner) = Some(to);
+        *self.0.truncate_to.lock() = Some(to);
         disk.replace(&layout.plan(), Plan::CutTo(to).encode().as_bytes()).await
     }
 
@@ -818,8 +818,7 @@ impl Store {
     /// # Errors
     /// Returns a [`ShutdownError`] if a step fails. The next startup then runs crash recovery.
     pub async fn shutdown(&self) -> Result<(), ShutdownError> {
-        let held_to_the_end =
-            std::mem::take(&mut *self.0.locks.lock().unwrap_or_else(PoisonError::into_inner));
+        let held_to_the_end = std::mem::take(&mut *self.0.locks.lock());
         if held_to_the_end.is_empty() {
             return Ok(());
         }

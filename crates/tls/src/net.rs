@@ -2,9 +2,10 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::sync::RwLock;
 use runtime::{Boxed, Listener, ListenerBackend, Net, NetBackend, Stream};
 use rustls::pki_types::ServerName;
 
@@ -71,7 +72,7 @@ impl Tls {
         options: TlsOptions,
     ) -> Result<(), TlsError> {
         let ready = Arc::new(Prepared::new(server, client, options)?);
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = ready;
+        *self.0.write() = ready;
         Ok(())
     }
 
@@ -82,7 +83,7 @@ impl Tls {
     }
 
     fn ready(&self) -> Arc<Prepared> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 }
 

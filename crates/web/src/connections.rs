@@ -3,10 +3,10 @@
 //! Rejecting the new connection instead would let idle connections block health checks.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use runtime::sync::Stop;
+use runtime::sync::{Mutex, Stop};
 use runtime::{Clock, Monotonic};
 
 /// The time after which a connection without a request in progress is considered idle. Until then,
@@ -59,7 +59,7 @@ impl Connections {
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<u64, Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 }
 

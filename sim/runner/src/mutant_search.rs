@@ -5,7 +5,8 @@
 //! on the number of workers. Mutants are identified by their index.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
+
+use runtime::sync::Mutex;
 
 use crate::search;
 
@@ -63,7 +64,7 @@ struct Executor<'a> {
 
 impl<'a> Executor<'a> {
     fn violation(&self, active: &[usize], run: Run<'a>) -> Option<String> {
-        let results = || self.results.lock().unwrap_or_else(PoisonError::into_inner);
+        let results = || self.results.lock();
         let key = (active.to_vec(), run);
         if let Some(known) = results().get(&key) {
             return known.clone();

@@ -1,8 +1,9 @@
 //! `cargo sim run`: runs seeds in parallel, prints the totals, and exits with 1 on any violation.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use runtime::sync::Mutex;
 
 use crate::cli::{RunOptions, ShrinkLimits};
 use crate::coverage::Floors;
@@ -94,13 +95,13 @@ impl Meter {
     /// Runs the calibration loop before the first seed and periodically after it.
     fn sample(&self) {
         if self.jobs.fetch_add(1, Ordering::Relaxed).is_multiple_of(SEEDS_PER_CALIBRATION) {
-            let mut loops_ns = self.loops_ns.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut loops_ns = self.loops_ns.lock();
             loops_ns.extend(meter::calibrate_ns());
         }
     }
 
     fn add_to(self, report: &mut Report) {
-        let loops_ns = self.loops_ns.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let loops_ns = self.loops_ns.into_inner();
         loops_ns.into_iter().for_each(|cpu_ns| report.totals.calibrated(cpu_ns));
     }
 }

@@ -1,7 +1,9 @@
 //! Runs several searches in parallel. Each search tries its jobs in order until a job returns a
 //! result.
 
-use std::sync::{Mutex, PoisonError, mpsc};
+use std::sync::mpsc;
+
+use runtime::sync::Mutex;
 
 /// The state of one search.
 struct Progress<F> {
@@ -29,7 +31,7 @@ pub(crate) fn search_all<J: Sync, F: Send>(
     let new = |jobs: &Vec<J>| Progress { next: 0, end: jobs.len(), running: 0, found: None };
     let state: Mutex<Vec<Progress<F>>> = Mutex::new(searches.iter().map(new).collect());
     let take = || {
-        let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = state.lock();
         let open = state.iter_mut().enumerate().filter(|(_, one)| one.next < one.end);
         let (at, one) = open.min_by_key(|(_, one)| one.running)?;
         one.running += 1;
@@ -37,7 +39,7 @@ pub(crate) fn search_all<J: Sync, F: Send>(
         Some((at, one.next - 1))
     };
     let finish = |at: usize, job: usize, found: Option<F>| {
-        let one = &mut state.lock().unwrap_or_else(PoisonError::into_inner)[at];
+        let one = &mut state.lock()[at];
         one.running -= 1;
         // A later job may finish after an earlier job has succeeded; the earliest result wins.
         if found.is_some() && job < one.end {

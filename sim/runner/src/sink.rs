@@ -3,7 +3,9 @@
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use runtime::sync::Mutex;
 
 use crate::error::RunnerError;
 use crate::outcome::SeedOutcome;
@@ -73,7 +75,7 @@ impl Sink {
                     if !window.contains(&event.index) {
                         return;
                     }
-                    let mut lines = lines.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut lines = lines.lock();
                     // A write error is reported when the file is flushed at the end.
                     let _ = writeln!(lines, "{event}");
                 });
@@ -89,7 +91,7 @@ impl Sink {
         let written = match &self.form {
             Form::Discard => Ok(()),
             Form::Page(recording) => std::fs::write(&self.path, recording.page(outcome)),
-            Form::Lines(lines) => lines.lock().unwrap_or_else(PoisonError::into_inner).flush(),
+            Form::Lines(lines) => lines.lock().flush(),
         };
         written.map_err(|source| RunnerError::File { path: self.path, source })
     }

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use runtime::Rng;
+use runtime::sync::Mutex;
 
 use super::page::{PAGE, Pages, SECTOR};
 
@@ -34,7 +35,7 @@ impl Inode {
     }
 
     pub(crate) fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
+        self.content.lock()
     }
 
     /// Records that a segment handle was opened.

@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use std::{collections::BTreeMap, io};
 
 use runtime::Rng;
+use runtime::sync::Mutex;
 use tokio::sync::Notify;
 
 use super::crash::Snapshot;
@@ -125,7 +126,7 @@ impl NodeDisk {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 
     /// Returns the epoch of the process that may currently use the disk.

@@ -1,11 +1,12 @@
 //! The procedures that change topics and consumer groups.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use invariants::history::Basis;
 use protocol::{RequestCode as Code, ResponseCode as Status};
 use runtime::sometimes;
+use runtime::sync::Mutex;
 use serde_json::json;
 
 use super::messages::BODIES;
@@ -17,7 +18,7 @@ pub(super) struct ChangedTopics(Mutex<BTreeMap<String, String>>);
 
 impl ChangedTopics {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

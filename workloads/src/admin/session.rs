@@ -1,7 +1,7 @@
 //! The operator's connection to one broker, and the comparison of responses with expected values.
 
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hotfire_client::Credentials;
@@ -9,6 +9,7 @@ use invariants::history::{Basis, Mismatch};
 use protocol::{BodyError, RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply, Service};
 use runtime::Boxed;
+use runtime::sync::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -73,7 +74,7 @@ impl Service for Callbacks {
     fn serve(&self, _: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
         let response = RemotingCommand::response_to(&request, ResponseCode::SUCCESS);
         let reply = (!request.is_oneway()).then(|| response.with_body(CALLBACK_BODY).into());
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(request);
+        self.0.lock().push(request);
         Box::pin(std::future::ready(reply))
     }
 }
@@ -254,7 +255,7 @@ impl Session {
 
     /// Returns the last request with `code` that the broker has sent to the operator.
     pub(crate) fn callback(&self, code: RequestCode) -> Option<RemotingCommand> {
-        let received = self.callbacks.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let received = self.callbacks.0.lock();
         received.iter().rfind(|request| request.request_code() == code).cloned()
     }
 

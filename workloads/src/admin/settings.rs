@@ -1,11 +1,12 @@
 //! The procedure that changes broker settings at runtime.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use invariants::history::{Basis, Mismatch};
 use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
 use runtime::sometimes;
+use runtime::sync::Mutex;
 
 use super::session::{Failure, Session, Step};
 
@@ -22,7 +23,7 @@ struct Region {
 
 impl Regions {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Region>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

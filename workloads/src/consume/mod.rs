@@ -5,15 +5,15 @@ mod plan;
 mod reset;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use hotfire_client::{Client, ConsumeFrom, GroupObserver, PullConsumer, PushConfig, PushConsumer};
 use invariants::history::What;
 use invariants::identity::Identity;
 use message::{MessageExt, MessageQueue, QueueOffset, topic};
-use runtime::sync::{Stop, race};
+use runtime::sync::{Mutex, Stop, race};
 use runtime::{Boxed, Clock, sometimes};
 
 use crate::listener::Listener;
@@ -322,7 +322,7 @@ struct RecordingObserver {
 impl RecordingObserver {
     fn has_written(&self, queue: &MessageQueue, max: QueueOffset) -> bool {
         let Some(written) = &self.written else { return true };
-        let written = written.lock().unwrap_or_else(PoisonError::into_inner);
+        let written = written.lock();
         max == QueueOffset(0) || written.get(queue).is_some_and(|offset| *offset >= max)
     }
 }
@@ -351,7 +351,7 @@ impl GroupObserver for RecordingObserver {
         let Some(written) = &self.written else {
             return self.recorder.record(What::Committed { group, queue, offset });
         };
-        written.lock().unwrap_or_else(PoisonError::into_inner).insert(queue.clone(), offset);
+        written.lock().insert(queue.clone(), offset);
         self.recorder.record(What::WrittenDown { group, queue, offset });
     }
 }

@@ -2,7 +2,7 @@
 //! the group share and that survives their crashes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use hotfire_client::{
     Attempt, AttemptHook, AttemptOutcome, Stored, TransactionState, UndecidedTransaction,
@@ -10,6 +10,7 @@ use hotfire_client::{
 use invariants::history::What;
 use invariants::identity::Identity;
 use message::{Message, MessageQueue, message_id};
+use runtime::sync::Mutex;
 
 use super::plan::{End, Op};
 use crate::attempts::Attempts;
@@ -43,7 +44,7 @@ pub(super) struct TransactionTable(Mutex<BTreeMap<(u32, u32), LocalTransaction>>
 
 impl TransactionTable {
     fn all(&self) -> MutexGuard<'_, BTreeMap<(u32, u32), LocalTransaction>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the half message of the operation that `id` belongs to.

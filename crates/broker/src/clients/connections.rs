@@ -14,11 +14,11 @@ use protocol::header::{
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::Reply;
 use runtime::Clock;
+use runtime::sync::Mutex;
 
 use crate::clients::registry::ClientRegistry;
 use crate::consume::offsets::Offsets;
 use crate::response::{HandlerResult, Refusal, success};
-use crate::sync::Locked;
 
 /// Returns a group's consumers and subscriptions.
 pub(crate) fn consumers(clients: &ClientRegistry, request: &RemotingCommand) -> HandlerResult {
@@ -57,7 +57,7 @@ pub(crate) fn all_producers(
 /// Returns the groups that subscribe to a topic or have committed offsets in it.
 pub(crate) fn groups_of_topic(
     clients: &ClientRegistry,
-    offsets: &Locked<Offsets>,
+    offsets: &Mutex<Offsets>,
     request: &RemotingCommand,
 ) -> HandlerResult {
     let header: TopicRequestHeader = request.header()?;
@@ -69,7 +69,7 @@ pub(crate) fn groups_of_topic(
 
 /// Returns the topics in which a group has committed offsets.
 pub(crate) fn topics_of_group(
-    offsets: &Locked<Offsets>,
+    offsets: &Mutex<Offsets>,
     request: &RemotingCommand,
 ) -> HandlerResult {
     let header: QueryTopicsByConsumerRequestHeader = request.header()?;

@@ -1,7 +1,7 @@
 //! The registry of connected consumers and producers and of their connections.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use protocol::body::{
@@ -10,6 +10,7 @@ use protocol::body::{
 use protocol::header::NotifyConsumerIdsChangedRequestHeader;
 use protocol::{RemotingCommand, RequestCode};
 use remoting::Connection;
+use runtime::sync::Mutex;
 use runtime::{Clock, Monotonic};
 use tokio::sync::Notify;
 
@@ -38,12 +39,12 @@ pub(crate) struct ClientRegistry {
 impl ClientRegistry {
     /// Locks the consumer table.
     pub(crate) fn consumers(&self) -> MutexGuard<'_, Consumers> {
-        self.consumers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.consumers.lock()
     }
 
     /// Locks the producer table.
     pub(crate) fn producers(&self) -> MutexGuard<'_, Producers> {
-        self.producers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.producers.lock()
     }
 
     /// Registers a new connection.
@@ -210,10 +211,10 @@ impl ClientRegistry {
     }
 
     fn deferred(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.deferred.lock().unwrap_or_else(PoisonError::into_inner)
+        self.deferred.lock()
     }
 
     fn connections(&self) -> MutexGuard<'_, BTreeMap<u64, Connection>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
+        self.connections.lock()
     }
 }

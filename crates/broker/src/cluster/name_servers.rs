@@ -5,14 +5,12 @@ use std::sync::Arc;
 use cluster_auth::FailureLog;
 use remoting::Connection;
 use runtime::Rng;
-use runtime::sync::{Stop, Watermark};
+use runtime::sync::{Mutex, Stop, Watermark};
 use tokio::sync::Notify;
-
-use crate::sync::Locked;
 
 /// The name servers that `namesrvAddr` currently resolves to.
 pub(crate) struct NameServers {
-    servers: Locked<Vec<Arc<NameServer>>>,
+    servers: Mutex<Vec<Arc<NameServer>>>,
     /// Signalled once `namesrvAddr` has been resolved for the first time.
     resolved: Stop,
     refresh: Notify,
@@ -27,14 +25,14 @@ pub(crate) struct NameServer {
     pub(crate) topics_version: Watermark,
     pub(crate) auth_failures: FailureLog,
     /// The connection of the latest registration, or `None` if that registration failed.
-    connection: Locked<Option<Connection>>,
+    connection: Mutex<Option<Connection>>,
     /// The id of the connection on which the authentication handshake has been completed.
-    authenticated: Locked<Option<u64>>,
+    authenticated: Mutex<Option<u64>>,
 }
 
 impl NameServers {
     pub(crate) fn new(nonces: Rng) -> Self {
-        Self { servers: Locked::default(), resolved: Stop::new(), refresh: Notify::new(), nonces }
+        Self { servers: Mutex::default(), resolved: Stop::new(), refresh: Notify::new(), nonces }
     }
 
     /// Returns the name servers in their configured order.
@@ -98,8 +96,8 @@ impl NameServer {
             address: address.to_owned(),
             topics_version: Watermark::default(),
             auth_failures: FailureLog::default(),
-            connection: Locked::default(),
-            authenticated: Locked::default(),
+            connection: Mutex::default(),
+            authenticated: Mutex::default(),
         }
     }
 

@@ -16,6 +16,7 @@ use protocol::body::{
 use protocol::header::GetRouteInfoRequestHeader;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::Reply;
+use runtime::sync::Mutex;
 
 use crate::clients::registry::ClientRegistry;
 use crate::config::dynamic::DynamicConfig;
@@ -24,7 +25,6 @@ use crate::metadata::tables::Tables;
 use crate::pop::request_modes::RequestModes;
 use crate::replicated::change::Change;
 use crate::response::{HandlerResult, Refusal, success};
-use crate::sync::Locked;
 
 /// The timeout for a route query to a name server.
 const ROUTE_WAIT_MAX: Duration = Duration::from_secs(3);
@@ -72,7 +72,7 @@ pub(crate) async fn query(cx: &AssignmentContext<'_>, request: &RemotingCommand)
 }
 
 /// Returns the modes of all groups.
-pub(crate) fn all_modes(modes: &Locked<RequestModes>, request: &RemotingCommand) -> Reply {
+pub(crate) fn all_modes(modes: &Mutex<RequestModes>, request: &RemotingCommand) -> Reply {
     success(request).with_body(modes.lock().encode()).into()
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::header::{QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader};
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::{Connection, Reply};
-use runtime::sync::{Either, race};
+use runtime::sync::{Either, Mutex, race};
 use store::{QueueHandle, Store};
 
 use crate::config::dynamic::DynamicConfig;
@@ -17,7 +17,6 @@ use crate::consume::offsets::Offsets;
 use crate::delay::compat_files::CompatFiles;
 use crate::query::queue_offset::{bytes_behind, find_recovered_within};
 use crate::response::{HandlerResult, Refusal, success};
-use crate::sync::Locked;
 
 /// Maximum time that a new group's offset query waits for its queue to be recovered after a
 /// restart. No client waits longer for a response.
@@ -116,7 +115,7 @@ pub(crate) async fn update(committer: &Committer<'_>, request: &RemotingCommand)
 }
 
 /// Returns all committed offsets. Slaves use this request to replicate them.
-pub(crate) fn all(offsets: &Locked<Offsets>, request: &RemotingCommand) -> Reply {
+pub(crate) fn all(offsets: &Mutex<Offsets>, request: &RemotingCommand) -> Reply {
     let table = offsets.lock().to_json();
     success(request).with_body(table).into()
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::OnceLock;
 
 use runtime::Clock;
-use runtime::sync::Stop;
+use runtime::sync::{Mutex, Stop};
 use store::Store;
 
 use crate::clients::registry::ClientRegistry;
@@ -13,7 +13,6 @@ use crate::consume::new_groups::NewGroups;
 use crate::consume::offsets::Offsets;
 use crate::metadata::tables::Tables;
 use crate::metrics::statistics::Statistics;
-use crate::sync::Locked;
 
 /// The parts of the broker's state that are used for offset queries and resets.
 pub(crate) struct OffsetContext<'a> {
@@ -22,9 +21,9 @@ pub(crate) struct OffsetContext<'a> {
     pub(crate) store: &'a Store,
     pub(crate) tables: &'a Tables,
     pub(crate) clients: &'a ClientRegistry,
-    pub(crate) offsets: &'a Locked<Offsets>,
+    pub(crate) offsets: &'a Mutex<Offsets>,
     pub(crate) new_groups: &'a NewGroups,
-    pub(crate) statistics: &'a Locked<Statistics>,
+    pub(crate) statistics: &'a Mutex<Statistics>,
     pub(crate) advertised: &'a OnceLock<SocketAddr>,
     pub(crate) draining: &'a Stop,
 }

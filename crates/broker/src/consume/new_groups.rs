@@ -10,10 +10,10 @@ use std::time::Duration;
 use message::record::View;
 use message::{PhysicalOffset, topic};
 use runtime::Monotonic;
+use runtime::sync::Mutex;
 use store::{GetRequest, QueueHandle, Store};
 
 use crate::consume::offsets::Offsets;
-use crate::sync::Locked;
 
 /// How long a group stays new after its last request without any offset in the topic.
 const NEW_FOR: Duration = Duration::from_secs(600);
@@ -22,7 +22,7 @@ const ENTRIES_MAX: usize = 100_000;
 
 /// The time and the end of the log at which groups were last seen without an offset in a topic.
 #[derive(Default)]
-pub(crate) struct NewGroups(Locked<BTreeMap<(String, String), (Monotonic, u64)>>);
+pub(crate) struct NewGroups(Mutex<BTreeMap<(String, String), (Monotonic, u64)>>);
 
 impl NewGroups {
     /// Returns the log offset before which the group may skip the topic's messages. It is 0 unless
@@ -31,7 +31,7 @@ impl NewGroups {
         &self,
         topic: &str,
         group: &str,
-        offsets: &Locked<Offsets>,
+        offsets: &Mutex<Offsets>,
         store: &Store,
         now: Monotonic,
     ) -> u64 {

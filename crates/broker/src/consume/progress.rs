@@ -15,7 +15,7 @@ use protocol::header::{
     QueryConsumeTimeSpanRequestHeader, QueryCorrectionOffsetRequestHeader, TopicRequestHeader,
 };
 use protocol::{RemotingCommand, ResponseCode};
-use runtime::sync::yield_now;
+use runtime::sync::{Mutex, yield_now};
 use store::{QueueHandle, Store};
 
 use crate::clients::registry::ClientRegistry;
@@ -24,7 +24,6 @@ use crate::consume::context::OffsetContext;
 use crate::consume::offsets::Offsets;
 use crate::metadata::tables::Tables;
 use crate::response::{HandlerResult, Refusal, success};
-use crate::sync::Locked;
 
 /// Returns the offset range and last update time of each queue of a topic.
 pub(crate) async fn topic(cx: &OffsetContext<'_>, request: &RemotingCommand) -> HandlerResult {
@@ -134,7 +133,7 @@ pub(crate) async fn time_span(cx: &OffsetContext<'_>, request: &RemotingCommand)
 
 /// Returns the lowest committed offset of any group for each queue of a topic, or `i64::MAX` where
 /// the comparison group's offset is even lower.
-pub(crate) fn correction(offsets: &Locked<Offsets>, request: &RemotingCommand) -> HandlerResult {
+pub(crate) fn correction(offsets: &Mutex<Offsets>, request: &RemotingCommand) -> HandlerResult {
     let header: QueryCorrectionOffsetRequestHeader = request.header()?;
     let left_out: std::collections::BTreeSet<&str> =
         header.filter_groups.as_deref().unwrap_or("").split(',').map(str::trim).collect();
@@ -215,7 +214,7 @@ async fn progress(
 
 /// Returns a group's committed offset, or 0 if it has none, because the response cannot express an
 /// absent offset.
-fn committed(offsets: &Locked<Offsets>, group: &str, topic: &str, queue_id: u32) -> u64 {
+fn committed(offsets: &Mutex<Offsets>, group: &str, topic: &str, queue_id: u32) -> u64 {
     let id = i32::try_from(queue_id).unwrap_or(i32::MAX);
     let offset = offsets.lock().get(topic, group, id);
     offset.and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0)

@@ -11,7 +11,7 @@ use protocol::header::{PullMessageRequestHeader, PullMessageResponseHeader};
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::{Connection, Reply};
 use runtime::Clock;
-use runtime::sync::{Either, Stop, race};
+use runtime::sync::{Either, Mutex, Stop, race};
 use store::{GetRequest, GetResult, GetStatus, OnLoss, QueueHandle, Store};
 
 use crate::clients::registry::ClientRegistry;
@@ -29,7 +29,6 @@ use crate::query::queue_offset::{
 use crate::replicated::change::{Change, GroupOffset};
 use crate::response::{HandlerResult, RETRY_AFTER_OVERLOAD_MS, Refusal};
 use crate::send::admission::{DELIVERABLE_LEN_MAX, SEE_FAQ};
-use crate::sync::Locked;
 
 /// The `sysFlag` bit that allows the request to be held until a message arrives.
 const SUSPEND: i32 = 2;
@@ -45,8 +44,8 @@ pub(crate) struct PullContext<'a> {
     pub(crate) store: &'a Store,
     pub(crate) tables: &'a Tables,
     pub(crate) clients: &'a ClientRegistry,
-    pub(crate) offsets: &'a Locked<Offsets>,
-    pub(crate) statistics: &'a Locked<Statistics>,
+    pub(crate) offsets: &'a Mutex<Offsets>,
+    pub(crate) statistics: &'a Mutex<Statistics>,
     pub(crate) ha: Option<&'a Ha>,
     pub(crate) pull_limiter: &'a Limiter,
     pub(crate) draining: &'a Stop,
@@ -159,7 +158,7 @@ fn redirect_after_reset(
 
 /// Records the duration of a store read. The statistic has a resolution of 1 ms, so most reads do
 /// not take the lock.
-pub(crate) fn record_read_time(statistics: &Locked<Statistics>, took: Duration) {
+pub(crate) fn record_read_time(statistics: &Mutex<Statistics>, took: Duration) {
     if took >= Duration::from_millis(1) {
         let mut statistics = statistics.lock();
         statistics.read_time_max = statistics.read_time_max.max(took);

@@ -14,13 +14,13 @@ use message::MessageQueue;
 use protocol::RemotingCommand;
 use protocol::body::{LockBatchRequestBody, LockBatchResponseBody, UnlockBatchRequestBody};
 use protocol::limits::{self, LimitError};
+use runtime::sync::Mutex;
 use runtime::{Clock, Monotonic};
 
 use crate::consume::lock_owners::LockOwners;
 use crate::replicated::change::{Change, LockedQueue};
 use crate::replicated::log::{StateLog, Ticket};
 use crate::response::{HandlerResult, Refusal, success};
-use crate::sync::Locked;
 
 /// The maximum number of leases on a broker.
 const LEASES_MAX: usize = 1_000_000;
@@ -214,7 +214,7 @@ fn unlock_change(group: &str, queue: &MessageQueue) -> Change {
 /// which may be none. A lock is listed only once its grant is committed.
 pub(crate) async fn lock(
     (clock, log): (&Clock, &StateLog),
-    queue_locks: &Locked<QueueLocks>,
+    queue_locks: &Mutex<QueueLocks>,
     request: &RemotingCommand,
 ) -> HandlerResult {
     let body = LockBatchRequestBody::decode(&request.body)?;
@@ -237,7 +237,7 @@ pub(crate) async fn lock(
 /// Serves UNLOCK_BATCH_MQ (42), which releases the client's locks on the given queues.
 pub(crate) async fn unlock(
     log: &StateLog,
-    queue_locks: &Locked<QueueLocks>,
+    queue_locks: &Mutex<QueueLocks>,
     request: &RemotingCommand,
 ) -> HandlerResult {
     let body = UnlockBatchRequestBody::decode(&request.body)?;

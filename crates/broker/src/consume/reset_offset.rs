@@ -12,6 +12,7 @@ use message::MessageQueue;
 use protocol::body::ResetOffsetBody;
 use protocol::header::{CloneGroupOffsetRequestHeader, ResetOffsetRequestHeader};
 use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
+use runtime::sync::Mutex;
 use store::Boundary;
 
 use crate::clients::registry::ClientRegistry;
@@ -24,7 +25,6 @@ use crate::query::queue_offset::find_current;
 use crate::replicated::change::{Change, GroupOffset};
 use crate::replicated::log::Ticket;
 use crate::response::{HandlerResult, Refusal, success};
-use crate::sync::Locked;
 
 /// Resets a group's offsets in a topic and notifies its consumers. Responds once the reset is
 /// committed.
@@ -143,7 +143,7 @@ fn error(remark: String) -> Refusal {
 pub(crate) async fn clone(
     tables: &Tables,
     clients: &ClientRegistry,
-    offsets: &Locked<Offsets>,
+    offsets: &Mutex<Offsets>,
     request: &RemotingCommand,
 ) -> HandlerResult {
     let header: CloneGroupOffsetRequestHeader = request.header()?;

@@ -13,11 +13,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use message::QueueOffset;
 use protocol::body::{BodyError, DelayOffsetSerializeWrapper};
 use runtime::Disk;
+use runtime::sync::Mutex;
 use store::DelayProgress;
 
 use crate::config::BrokerConfig;
@@ -72,7 +72,7 @@ impl CompatFiles {
     /// clamping, new messages below the stale offset would be treated as delivered after the next
     /// restart.
     pub(crate) fn lower_to(&self, end_of: impl Fn(u32) -> u64) {
-        let mut delays = self.delays.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut delays = self.delays.lock();
         for (level, at) in &mut delays.offset_table {
             let end = u32::try_from(*level).map_or(0, &end_of);
             *at = (*at).min(i64::try_from(end).unwrap_or(i64::MAX));
@@ -90,12 +90,12 @@ impl CompatFiles {
 
     /// Returns the progress of the delay levels in the file's format.
     pub(crate) fn delays(&self) -> DelayOffsetSerializeWrapper {
-        self.delays.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.delays.lock().clone()
     }
 
     /// Sets the first undelivered offset of these delay levels.
     pub(crate) fn set_progress(&self, progress: &BTreeMap<u32, u64>) {
-        let mut delays = self.delays.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut delays = self.delays.lock();
         delays.offset_table.extend(progress.iter().map(|(level, at)| (*level as i32, *at as i64)));
         self.changes.fetch_add(1, Ordering::Relaxed);
     }
@@ -108,7 +108,7 @@ impl CompatFiles {
     /// Replaces the delay progress with the leader's.
     pub(crate) fn replace_delays(&self, text: &[u8]) -> Result<(), BodyError> {
         let delays = DelayOffsetSerializeWrapper::decode(text)?;
-        *self.delays.lock().unwrap_or_else(PoisonError::into_inner) = delays;
+        *self.delays.lock() = delays;
         Ok(())
     }
 

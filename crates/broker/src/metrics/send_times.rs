@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use runtime::Monotonic;
+use runtime::sync::Mutex;
 use store::{Histogram, Store};
 
 use crate::metrics::names::SEND_TIMES;
@@ -103,7 +103,7 @@ impl SendTimes {
 
     /// Saves a snapshot for [`SendTimes::recent`].
     pub(crate) fn sample(&self, store: &Store, now: Monotonic) {
-        let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut samples = self.samples.lock();
         samples.push_back((now, self.until_now(store)));
         while samples.get(1).is_some_and(|(at, _)| now.since(*at) >= RECENT) {
             samples.pop_front();
@@ -112,7 +112,7 @@ impl SendTimes {
 
     /// Returns the start of a window of about one minute, and the counters within that window.
     pub(crate) fn recent(&self, store: &Store) -> Option<(Monotonic, Sample)> {
-        let samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+        let samples = self.samples.lock();
         let ((since, before), mut recent) = (samples.front()?, self.until_now(store));
         recent.sends.iter_mut().zip(before.sends).for_each(|(sends, before)| *sends -= before);
         for (topic, bytes) in &mut recent.bytes {

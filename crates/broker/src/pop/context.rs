@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use runtime::sync::Stop;
+use runtime::sync::{Mutex, Stop};
 use runtime::{Clock, Rng};
 use store::Store;
 
@@ -21,7 +21,6 @@ use crate::replicated::change::Change;
 use crate::replicated::log::{StateLog, Ticket};
 use crate::response::Refusal;
 use crate::send::writer::Writer;
-use crate::sync::Locked;
 
 /// The parts of the broker's state that are used for pops and acknowledgements.
 pub(crate) struct PopContext<'a> {
@@ -32,9 +31,9 @@ pub(crate) struct PopContext<'a> {
     pub(crate) tables: &'a Tables,
     pub(crate) clients: &'a ClientRegistry,
     pub(crate) log: &'a StateLog,
-    pub(crate) offsets: &'a Locked<Offsets>,
+    pub(crate) offsets: &'a Mutex<Offsets>,
     pub(crate) new_groups: &'a NewGroups,
-    pub(crate) statistics: &'a Locked<Statistics>,
+    pub(crate) statistics: &'a Mutex<Statistics>,
     pub(crate) pops: &'a PopTable,
     pub(crate) pull_limiter: &'a Limiter,
     pub(crate) draining: &'a Stop,

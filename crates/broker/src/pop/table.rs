@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use runtime::sync::Mutex;
 use tokio::sync::Notify;
 
 use crate::consume::offsets::Offsets;
 use crate::pop::leases::Leases;
-use crate::sync::Locked;
 
 /// The pop state of all groups, keyed by topic and group.
 #[derive(Default)]
@@ -37,7 +37,7 @@ pub(crate) struct Waiting<'a> {
 /// from the table.
 pub(crate) struct GroupGuard<'a> {
     table: &'a PopTable,
-    offsets: &'a Locked<Offsets>,
+    offsets: &'a Mutex<Offsets>,
     key: (String, String),
     leases: Arc<GroupLeases>,
 }
@@ -67,7 +67,7 @@ impl PopTable {
         &'a self,
         topic: &str,
         group: &str,
-        offsets: &'a Locked<Offsets>,
+        offsets: &'a Mutex<Offsets>,
     ) -> GroupGuard<'a> {
         let key = (topic.to_owned(), group.to_owned());
         let leases = self.all().entry(key.clone()).or_default().clone();
@@ -76,7 +76,7 @@ impl PopTable {
 
     /// Removes the unused entries whose state has been committed or dropped, for example by a
     /// deletion.
-    pub(crate) fn remove_idle(&self, offsets: &Locked<Offsets>) {
+    pub(crate) fn remove_idle(&self, offsets: &Mutex<Offsets>) {
         self.all().retain(|key, it| Arc::strong_count(it) > 1 || !it.is_idle(key, offsets));
     }
 
@@ -100,13 +100,13 @@ impl PopTable {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<(String, String), Arc<GroupLeases>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
 impl GroupLeases {
     /// Returns true if every queue's view is obsolete, or has no leases and no uncommitted updates.
-    fn is_idle(&self, (topic, group): &(String, String), offsets: &Locked<Offsets>) -> bool {
+    fn is_idle(&self, (topic, group): &(String, String), offsets: &Mutex<Offsets>) -> bool {
         let Ok(queues) = self.queues.try_lock() else { return false };
         let offsets = offsets.lock();
         queues.iter().all(|(id, leases)| {
@@ -123,7 +123,7 @@ impl GroupLeases {
     }
 
     fn waiting(&self) -> MutexGuard<'_, BTreeMap<i32, u32>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }
 
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn entry_is_removed_once_its_updates_are_committed() {
-        let (pops, offsets) = (PopTable::default(), Locked::<Offsets>::default());
+        let (pops, offsets) = (PopTable::default(), Mutex::<Offsets>::default());
         let commit = |action| {
             let (topic, group) = ("T".to_owned(), "g".to_owned());
             offsets.lock().apply_pop(&PopChange {
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn waiting_requests_are_counted_by_queue() {
-        let (pops, offsets) = (PopTable::default(), Locked::<Offsets>::default());
+        let (pops, offsets) = (PopTable::default(), Mutex::<Offsets>::default());
         let popped = pops.of("T", "g", &offsets);
         let (_one, two) = (popped.wait(-1), popped.wait(-1));
         assert_eq!((pops.waiting("T", "g", -1), pops.waiting("T", "g", 0)), (2, 0));

@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use runtime::Clock;
-use runtime::sync::{Either, Stop, race, yield_now};
+use runtime::sync::{Either, Mutex, Stop, race, yield_now};
 use store::{StateEntry, StateReader, Store};
 
 use crate::config::dynamic::DynamicConfig;
 use crate::metrics::statistics::Statistics;
 use crate::replicated::change;
 use crate::replicated::machine::{Effects, Machine, UNKNOWN};
-use crate::sync::Locked;
 
 /// The backoff after an I/O error.
 const BACKOFF: Duration = Duration::from_secs(1);
@@ -83,7 +82,7 @@ pub(crate) struct Applier<'a> {
     pub(crate) store: &'a Store,
     pub(crate) machine: &'a Arc<Machine>,
     pub(crate) cursor: &'a tokio::sync::Mutex<Cursor>,
-    pub(crate) statistics: &'a Locked<Statistics>,
+    pub(crate) statistics: &'a Mutex<Statistics>,
 }
 
 impl Applier<'_> {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use ha::Ha;
 use protocol::ResponseCode;
-use runtime::sync::{Either, Stop, race};
+use runtime::sync::{Either, Mutex, Stop, race};
 use runtime::{Clock, Monotonic};
 use store::{AppendError, Busy, Store};
 use tokio::sync::Notify;
@@ -20,7 +20,6 @@ use crate::config::limits::Limits;
 use crate::replicated::change::{self, Change, GroupOffset};
 use crate::replicated::machine::Machine;
 use crate::response::{RETRY_AFTER_OVERLOAD_MS, Refusal};
-use crate::sync::Locked;
 
 /// The maximum time that a change is queued if no request waits for it.
 pub(crate) const WRITE_DELAY: Duration = Duration::from_millis(200);
@@ -43,7 +42,7 @@ pub(crate) struct StateLog {
     machine: Arc<Machine>,
     /// The end of the log when this role began.
     start: u64,
-    backlog: Locked<Backlog>,
+    backlog: Mutex<Backlog>,
     queued: Notify,
 }
 
@@ -141,7 +140,7 @@ impl StateLog {
         machine: Arc<Machine>,
     ) -> Self {
         let start = store.appended().reached();
-        let backlog = Locked::new(Backlog { applied: (Ticket(0), start), ..Backlog::default() });
+        let backlog = Mutex::new(Backlog { applied: (Ticket(0), start), ..Backlog::default() });
         Self { store, clock, config, ha, machine, start, backlog, queued: Notify::new() }
     }
 

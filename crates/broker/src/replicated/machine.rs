@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::body::TopicConfig;
-use runtime::sync::{Stop, Watermark};
+use runtime::sync::{Mutex, Stop, Watermark};
 use serde::{Deserialize, Serialize};
 use store::QueueStarts;
 
@@ -16,7 +16,6 @@ use crate::metadata::topics::Topics;
 use crate::pop::request_modes::RequestModes;
 use crate::replicated::change::{Change, GroupOffset};
 use crate::replicated::overrides::{Overrides, WrittenOverrides};
-use crate::sync::Locked;
 
 /// The position of a table that was not built from state records, such as one that RocketMQ wrote.
 /// No record applies to such a table until it is adopted or replaced.
@@ -90,16 +89,16 @@ pub(crate) struct Effects {
 /// The committed state of one broker. It is kept for as long as the store is open.
 #[derive(Default)]
 pub(crate) struct Machine {
-    pub(crate) topics: Locked<Arc<Topics>>,
-    pub(crate) groups: Locked<Arc<Groups>>,
-    pub(crate) offsets: Locked<Offsets>,
-    pub(crate) request_modes: Locked<RequestModes>,
+    pub(crate) topics: Mutex<Arc<Topics>>,
+    pub(crate) groups: Mutex<Arc<Groups>>,
+    pub(crate) offsets: Mutex<Offsets>,
+    pub(crate) request_modes: Mutex<RequestModes>,
     /// The number of transaction checks of each pending half message, by queue offset.
-    pub(crate) checks: Locked<BTreeMap<u64, u32>>,
+    pub(crate) checks: Mutex<BTreeMap<u64, u32>>,
     /// The progress of the delay levels.
     pub(crate) compat_files: CompatFiles,
-    pub(crate) extras: Locked<Extras>,
-    pub(crate) lineage: Locked<Lineage>,
+    pub(crate) extras: Mutex<Extras>,
+    pub(crate) lineage: Mutex<Lineage>,
     /// The version of the topic table.
     pub(crate) topics_changed: Watermark,
     /// The version of the group table.

@@ -1,11 +1,11 @@
 //! Deduplication of CONSUMER_SEND_MSG_BACK requests.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use runtime::Monotonic;
-use runtime::sync::Watermark;
+use runtime::sync::{Mutex, Watermark};
 
 /// The maximum number of send-backs that are remembered.
 const REMEMBERED_MAX: usize = 65_536;
@@ -81,7 +81,7 @@ impl Entries {
 
 impl RecentSendBacks {
     fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Claims the send-back of the message at `physical` for this group.

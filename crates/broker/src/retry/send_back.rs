@@ -10,7 +10,7 @@ use message::{PhysicalOffset, TransactionType, message_id, property, topic};
 use protocol::body::SubscriptionGroupConfig;
 use protocol::header::ConsumerSendMsgBackRequestHeader;
 use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
-use runtime::sync::Stop;
+use runtime::sync::{Mutex, Stop};
 use runtime::{Clock, Rng};
 use store::{QueueHandle, Store};
 
@@ -26,7 +26,6 @@ use crate::retry::redelivery;
 use crate::send::put::{self, Put};
 use crate::send::writer::Writer;
 use crate::send::{ack, admission};
-use crate::sync::Locked;
 use crate::{properties, retry};
 
 /// The properties that a retry message does not inherit, because it is not part of a transaction
@@ -49,7 +48,7 @@ pub(crate) struct RetryContext<'a> {
     pub(crate) tables: &'a Tables,
     pub(crate) clients: &'a ClientRegistry,
     pub(crate) pops: &'a PopTable,
-    pub(crate) statistics: &'a Locked<Statistics>,
+    pub(crate) statistics: &'a Mutex<Statistics>,
     pub(crate) recent_send_backs: &'a RecentSendBacks,
     pub(crate) draining: &'a Stop,
     pub(crate) writer: Writer<'a>,

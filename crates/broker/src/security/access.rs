@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use acl::{Acl, AclError, AclFile, AclFiles, EditError};
 use bytes::Bytes;
+use runtime::sync::Mutex;
 use runtime::{Clock, Disk, EntryKind};
 
 use crate::error::StartError;
@@ -151,7 +152,7 @@ impl Access {
     }
 
     fn current(&self) -> MutexGuard<'_, LoadedAcl> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+        self.current.lock()
     }
 
     /// Returns the current accounts.

@@ -8,9 +8,9 @@ use std::time::Duration;
 use acl::Denied;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use runtime::Monotonic;
+use runtime::sync::Mutex;
 
 use crate::security::change_summary::summarize;
-use crate::sync::Locked;
 
 /// The interval to which the line limits apply.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -35,10 +35,10 @@ struct Limits {
 /// unauthenticated requests cannot hide other events.
 #[derive(Default)]
 pub(crate) struct Audit {
-    unauthenticated: Locked<Events>,
-    unauthorized: Locked<Events>,
-    changes: Locked<Events>,
-    failed_changes: Locked<Events>,
+    unauthenticated: Mutex<Events>,
+    unauthorized: Mutex<Events>,
+    changes: Mutex<Events>,
+    failed_changes: Mutex<Events>,
 }
 
 impl Audit {

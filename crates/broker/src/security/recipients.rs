@@ -8,12 +8,11 @@ use std::collections::BTreeMap;
 
 use acl::{Acl, Caller, Identity};
 use remoting::Connection;
-
-use crate::sync::Locked;
+use runtime::sync::Mutex;
 
 /// The sender of the latest authorized heartbeat on each open connection.
 #[derive(Default)]
-pub(crate) struct Recipients(Locked<BTreeMap<u64, Identity>>);
+pub(crate) struct Recipients(Mutex<BTreeMap<u64, Identity>>);
 
 impl Recipients {
     /// Records the sender of a heartbeat.

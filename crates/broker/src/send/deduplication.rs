@@ -10,11 +10,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use md5::{Digest, Md5};
 use message::property;
+use runtime::sync::Mutex;
 use runtime::{Clock, Monotonic};
 use store::{Appended, QueueHandle, Store};
 
@@ -89,7 +89,7 @@ impl Deduplicator {
     /// Returns the queue ID and offsets of the message if it was stored within the window and has
     /// not been deleted.
     pub(crate) fn find(&self, key: Fingerprint) -> Option<(u32, Appended)> {
-        let mut remembered = self.remembered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut remembered = self.remembered.lock();
         let now = self.clock.monotonic();
         while remembered.order.front().is_some_and(|(since, ..)| now.since(*since) > self.window) {
             remembered.forget_oldest();
@@ -100,12 +100,12 @@ impl Deduplicator {
 
     /// Frees the index when its role has ended.
     pub(crate) fn clear(&self) {
-        *self.remembered.lock().unwrap_or_else(PoisonError::into_inner) = Remembered::default();
+        *self.remembered.lock() = Remembered::default();
     }
 
     /// Adds a message that has just been appended.
     pub(crate) fn remember(&self, key: Fingerprint, queue: &QueueHandle, location: Appended) {
-        let mut remembered = self.remembered.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut remembered = self.remembered.lock();
         if remembered.order.len() == REMEMBERED_MAX {
             remembered.forget_oldest();
         }

@@ -3,6 +3,7 @@
 use ha::Ha;
 use protocol::ResponseCode;
 use runtime::Clock;
+use runtime::sync::Mutex;
 use store::Store;
 
 use crate::config::Role;
@@ -11,7 +12,6 @@ use crate::metrics::activity::Activity;
 use crate::metrics::send_times::SendTimes;
 use crate::response::Refusal;
 use crate::send::deduplication::Deduplicator;
-use crate::sync::Locked;
 
 /// The parts of the broker's state that are used for appending and acknowledging messages.
 pub(crate) struct Writer<'a> {
@@ -21,7 +21,7 @@ pub(crate) struct Writer<'a> {
     pub(crate) ha: Option<&'a Ha>,
     pub(crate) deduplicator: Option<&'a Deduplicator>,
     pub(crate) send_times: &'a SendTimes,
-    pub(crate) activity: &'a Locked<Activity>,
+    pub(crate) activity: &'a Mutex<Activity>,
 }
 
 impl Writer<'_> {

@@ -1,11 +1,11 @@
 //! The shared state of a broker's pending transactions. See [`crate::transactions`] for an
 //! overview.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use message::{group, property, topic};
 use runtime::Clock;
-use runtime::sync::Watermark;
+use runtime::sync::{Mutex, Watermark};
 use store::Store;
 
 use crate::config::BrokerConfig;
@@ -64,7 +64,7 @@ impl Transactions {
 
     /// Locks the table of half messages.
     pub(crate) fn half_messages(&self) -> MutexGuard<'_, HalfMessages> {
-        self.half_messages.lock().unwrap_or_else(PoisonError::into_inner)
+        self.half_messages.lock()
     }
 
     /// Triggers the checks that were waiting for a producer of this group.

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use message::{MessageExt, MessageQueue, QueueOffset};
 use runtime::Monotonic;
-use runtime::sync::Stop;
+use runtime::sync::{Mutex, Stop};
 use tokio::sync::{Notify, Semaphore};
 
 use super::listener::{ConsumeStatus, Delivery, MessageListener};
@@ -123,7 +123,7 @@ impl Member {
 
     /// Records the topic's queues if this is the first time the consumer sees the topic.
     pub(crate) fn record_initial_queues(&self, topic: &str, queues: &[MessageQueue]) {
-        let mut seen = self.first_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.first_seen.lock();
         if !seen.contains_key(topic) {
             seen.insert(topic.to_owned(), queues.to_vec());
         }
@@ -131,7 +131,7 @@ impl Member {
 
     /// Returns true if the queue was created after this consumer first saw its topic.
     pub(crate) fn is_new(&self, queue: &MessageQueue) -> bool {
-        let seen = self.first_seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.first_seen.lock();
         seen.get(&queue.topic).is_some_and(|queues| !queues.contains(queue))
     }
 
@@ -230,11 +230,11 @@ impl Member {
     }
 
     fn polled(&self) -> MutexGuard<'_, VecDeque<(Arc<AssignedQueue>, Batch)>> {
-        self.polled.lock().unwrap_or_else(PoisonError::into_inner)
+        self.polled.lock()
     }
 
     fn assigned(&self) -> MutexGuard<'_, BTreeMap<MessageQueue, Arc<AssignedQueue>>> {
-        self.assigned.lock().unwrap_or_else(PoisonError::into_inner)
+        self.assigned.lock()
     }
 }
 
@@ -325,10 +325,10 @@ impl AssignedQueue {
 
     fn settled(&self) -> Option<MutexGuard<'_, Option<QueueOffset>>> {
         let settled = self.settled.as_ref()?;
-        Some(settled.lock().unwrap_or_else(PoisonError::into_inner))
+        Some(settled.lock())
     }
 
     fn progress(&self) -> MutexGuard<'_, Option<Progress>> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        self.progress.lock()
     }
 }

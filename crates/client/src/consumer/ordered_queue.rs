@@ -1,9 +1,10 @@
 //! The pending batches and lock state of a queue that is consumed in order.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use message::MessageExt;
+use runtime::sync::Mutex;
 use runtime::{Clock, Monotonic};
 use tokio::sync::Notify;
 
@@ -77,10 +78,10 @@ impl OrderedQueue {
     }
 
     fn waiting(&self) -> MutexGuard<'_, VecDeque<Batch>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     fn locked_until(&self) -> MutexGuard<'_, Option<Monotonic>> {
-        self.locked_until.lock().unwrap_or_else(PoisonError::into_inner)
+        self.locked_until.lock()
     }
 }

@@ -8,7 +8,7 @@ mod send_all;
 mod sender;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use message::{Message, MessageQueue};
 use protocol::ResponseCode;
@@ -23,6 +23,7 @@ use crate::group;
 use crate::route::Route;
 use payload::Payload;
 pub use result::{SendResult, SendStatus};
+use runtime::sync::Mutex;
 pub use send_all::SendAllError;
 use sender::{AttemptResult, AttemptTarget, Sender};
 
@@ -275,7 +276,7 @@ impl Producer {
     }
 
     fn faults(&self) -> MutexGuard<'_, Faults> {
-        self.0.faults.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.faults.lock()
     }
 }
 

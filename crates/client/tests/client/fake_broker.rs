@@ -1,7 +1,7 @@
 //! An in-memory broker with scriptable failures.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use protocol::header::{
 };
 use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply, Service};
+use runtime::sync::Mutex;
 use runtime::{Boxed, Runtime};
 
 /// How the broker handles the next send.
@@ -289,7 +290,7 @@ fn with_offset(ok: RemotingCommand, offset: u64) -> RemotingCommand {
 }
 
 fn locked(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
+    state.lock()
 }
 
 impl Service for FakeBroker {

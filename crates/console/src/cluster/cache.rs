@@ -1,10 +1,10 @@
 //! A cached value that is refreshed in the background (stale-while-revalidate). A reader waits
 //! briefly for a refresh and then falls back to the last known value.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::sync::race;
+use runtime::sync::{Mutex, race};
 use runtime::{Clock, Monotonic, Tasks};
 use tokio::sync::watch;
 
@@ -53,16 +53,12 @@ impl<T> Clone for Snapshot<T> {
     }
 }
 
-fn lock<T>(of: &Mutex<T>) -> MutexGuard<'_, T> {
-    of.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Clears the in-flight marker of a refresh when dropped.
 struct RefreshGuard<'a>(&'a Mutex<Option<Monotonic>>);
 
 impl Drop for RefreshGuard<'_> {
     fn drop(&mut self) {
-        *lock(self.0) = None;
+        *self.0.lock() = None;
     }
 }
 
@@ -80,7 +76,7 @@ impl<T: Send + Sync + 'static> Cache<T> {
 
     /// Marks a refresh as in flight. Returns false if another refresh is already in flight.
     fn begin_refresh(&self, now: Monotonic) -> bool {
-        let mut started = lock(&self.refresh_started);
+        let mut started = self.refresh_started.lock();
         let is_first = started.is_none();
         started.get_or_insert(now);
         is_first
@@ -89,7 +85,7 @@ impl<T: Send + Sync + 'static> Cache<T> {
     /// Invalidates values whose fetch started before now, so that the next reader waits for a
     /// refresh.
     pub(crate) fn invalidate(&self) {
-        *lock(&self.invalidated_at) = self.clock.monotonic();
+        *self.invalidated_at.lock() = self.clock.monotonic();
     }
 
     /// Returns the cached value. If it is not fresh, starts a refresh with `fetch` and waits
@@ -122,7 +118,7 @@ impl<T: Send + Sync + 'static> Cache<T> {
         loop {
             let snapshot = receiver.borrow_and_update().clone();
             let now = self.clock.monotonic();
-            let invalidated_at = *lock(&self.invalidated_at);
+            let invalidated_at = *self.invalidated_at.lock();
             let timeout = match &snapshot {
                 Some(snapshot)
                     if snapshot.at >= invalidated_at && now.since(snapshot.at) < snapshot.ttl() =>
@@ -142,7 +138,7 @@ impl<T: Send + Sync + 'static> Cache<T> {
             };
             // Measure the wait from the start of the refresh in flight. A page reads several
             // caches, and would otherwise wait repeatedly for the same refresh.
-            let since = lock(&self.refresh_started).map_or(began, |started| started.min(began));
+            let since = self.refresh_started.lock().map_or(began, |started| started.min(began));
             let waited = now.since(since);
             if let Some(fetch) = fetch.take_if(|_| self.begin_refresh(now)) {
                 let (cache, request) =

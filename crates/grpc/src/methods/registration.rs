@@ -18,7 +18,6 @@ use crate::loopback::HOST_ADDRESS;
 use crate::proto::{ClientType, HeartbeatRequest, Status, StatusResponse, TerminationRequest};
 use crate::routes;
 use crate::sessions::TOPICS_MAX;
-use crate::sync::lock;
 
 /// The maximum time that a call waits for the brokers to register its client.
 const WAIT_MAX: Duration = Duration::from_millis(500);
@@ -80,7 +79,7 @@ pub(super) async fn register(call: &Call<'_>) -> Result<(), Status> {
             Leader::At(address) => address,
         };
         let connection = link.upstream.connection(&address).await.ok()?;
-        lock(&link.sessions.brokers).insert(connection.id(), broker.to_owned());
+        link.sessions.brokers.lock().insert(connection.id(), broker.to_owned());
         connection.request(request.clone(), WAIT_MAX).await.ok()
     };
     let registering = async {

@@ -19,7 +19,6 @@ use crate::proto::{
     TransactionSource,
 };
 use crate::sessions::{Sessions, Telemetry};
-use crate::sync::lock;
 
 /// The values of `commitOrRollback`.
 const COMMIT: i32 = 8;
@@ -86,7 +85,7 @@ impl Checks {
         let id = TransactionId {
             queue_offset: header.tran_state_table_offset,
             log_offset: header.commit_log_offset,
-            broker_name: &lock(&self.sessions.brokers).get(&connection.id())?.clone(),
+            broker_name: &self.sessions.brokers.lock().get(&connection.id())?.clone(),
         };
         let check = TransactionCheck {
             message: Some(outbound::convert(&view, &request.body, view.topic)),
@@ -116,6 +115,6 @@ impl Service for Checks {
     }
 
     fn closed(&self, connection: &Connection) {
-        lock(&self.sessions.brokers).remove(&connection.id());
+        self.sessions.brokers.lock().remove(&connection.id());
     }
 }

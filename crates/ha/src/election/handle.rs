@@ -1,10 +1,10 @@
 //! The handle through which the broker queries and controls the election.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use runtime::sync::{Stop, Watermark, race};
+use runtime::sync::{Mutex, Stop, Watermark, race};
 use runtime::{Boxed, Stream, Task};
 use serde::{Deserialize, Serialize};
 use store::RecoveryWatch;
@@ -308,11 +308,11 @@ impl Election {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 
     fn tasks(&self) -> MutexGuard<'_, Vec<Task>> {
-        self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.tasks.lock()
     }
 
     pub(super) fn spawn(

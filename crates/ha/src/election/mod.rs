@@ -37,10 +37,10 @@ mod tests;
 mod waiting;
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use cluster_auth::ClusterSecret;
-use runtime::sync::{Stop, Watermark};
+use runtime::sync::{Mutex, Stop, Watermark};
 use tokio::sync::mpsc;
 
 pub(crate) use decision::LogPosition;

@@ -4,12 +4,14 @@
 //! primitives that it lacks.
 
 mod compat;
+mod lock;
 mod race;
 mod stop;
 mod watermark;
 mod yield_now;
 
 pub use compat::*;
+pub use lock::{Mutex, RwLock};
 pub use race::{Either, race};
 pub use stop::Stop;
 pub use watermark::{Closed, Wait, Watermark};

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
+
+use super::lock::Mutex;
 
 /// The error returned when a watermark is closed before it reaches the awaited offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,7 +111,7 @@ impl Watermark {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 }
 
@@ -163,7 +165,7 @@ mod tests {
 
     impl Wake for Order {
         fn wake(self: Arc<Self>) {
-            self.1.lock().unwrap().push(self.0);
+            self.1.lock().push(self.0);
         }
     }
 
@@ -185,9 +187,9 @@ mod tests {
             assert!(Pin::new(wait).poll(&mut context).is_pending());
         }
         watermark.raise_to(20);
-        assert_eq!(*woken.lock().unwrap(), [1, 3]);
+        assert_eq!(*woken.lock(), [1, 3]);
         watermark.raise_to(u64::MAX);
-        assert_eq!(*woken.lock().unwrap(), [1, 3, 0, 2]);
+        assert_eq!(*woken.lock(), [1, 3, 0, 2]);
     }
 
     #[test]

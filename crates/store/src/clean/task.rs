@@ -1,12 +1,12 @@
 //! The background task that deletes old files and monitors disk usage.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use message::record::View;
-use runtime::sync::{Closed, Either, Stop, Watermark, race};
+use runtime::sync::{Closed, Either, Mutex, Stop, Watermark, race};
 use runtime::{Clock, Disk, DiskSpace, Monotonic};
 
 use super::policy::{BATCH_MAX, Candidate, Conditions, forces, is_above, is_due, select_segments};
@@ -67,23 +67,23 @@ pub(crate) struct CleanerState {
 
 impl Cleaner {
     fn policy(&self) -> Retention {
-        self.policy.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.policy.lock().clone()
     }
 
     /// Replaces the policy from the next pass on. The interval between passes is kept.
     pub(crate) fn set_policy(&self, next: &Retention) {
-        let mut policy = self.policy.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut policy = self.policy.lock();
         *policy = Retention { interval_ms: policy.interval_ms, ..next.clone() };
     }
 
     /// Limits deletion to the segments that end at or before `offset`.
     pub(crate) fn retain_from(&self, offset: u64) {
-        *self.state.retain_from.lock().unwrap_or_else(PoisonError::into_inner) = Some(offset);
+        *self.state.retain_from.lock() = Some(offset);
     }
 
     /// Returns true if [`Cleaner::retain_from`] forbids the deletion of `segment`.
     fn is_retained(&self, segment: &Segment) -> bool {
-        let from = *self.state.retain_from.lock().unwrap_or_else(PoisonError::into_inner);
+        let from = *self.state.retain_from.lock();
         from.is_some_and(|from| segment.end() > from)
     }
 
@@ -266,7 +266,7 @@ impl Cleaner {
     /// Checks that neither recovery, a snapshot nor a delayed message needs `segment`.
     fn check_deletable(&self, segment: &Segment) {
         let (end, index) = (segment.end(), self.delays.index());
-        let retained = *self.state.retain_from.lock().unwrap_or_else(PoisonError::into_inner);
+        let retained = *self.state.retain_from.lock();
         runtime::sim_assert!(
             retained.is_none_or(|from| end <= from),
             "retention passed the snapshot"

@@ -2,8 +2,8 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -110,7 +110,7 @@ impl CommitLog {
 
     /// Acquires the append lock.
     pub(crate) fn appender(&self) -> Appender<'_> {
-        let tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
+        let tail = self.tail.lock();
         let locked_at = self.clock.monotonic();
         self.lock_held.begin(locked_at);
         let start = tail.end;
@@ -453,7 +453,7 @@ impl Appender<'_> {
 
     fn no_next_segment(&self) -> AppendError {
         let failure = &self.log.preparation_failure;
-        match failure.lock().unwrap_or_else(PoisonError::into_inner).clone() {
+        match failure.lock().clone() {
             Some(cause) => AppendError::Busy {
                 cause: Busy::Disk,
                 why: format!(

@@ -2,7 +2,6 @@
 //! deferred records nor read through the fault injector.
 
 use std::ops::Range;
-use std::sync::PoisonError;
 
 use bytes::Bytes;
 use message::record::{Checksum, View};
@@ -20,7 +19,7 @@ const PEEK_LEN_MAX: u64 = 64 << 10;
 impl CommitLog {
     /// Returns the end of the log, including deferred records.
     pub(crate) fn peek_end(&self) -> u64 {
-        self.tail.lock().unwrap_or_else(PoisonError::into_inner).end
+        self.tail.lock().end
     }
 
     /// Returns a prefix of `range` from one segment, unless a fault has affected that segment.

@@ -2,12 +2,11 @@
 //! repair.
 
 use std::ops::Range;
-use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use message::record::{MAGIC_BLANK, View};
-use runtime::sync::Watermark;
+use runtime::sync::{Mutex, Watermark};
 use tokio::sync::{mpsc, oneshot};
 
 use super::read::check;

@@ -7,10 +7,10 @@
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use runtime::sync::{Closed, Stop, Watermark, race};
+use runtime::sync::{Closed, Mutex, Stop, Watermark, race};
 use runtime::{Clock, Disk, Monotonic};
 
 use super::corruption::Repairs;
@@ -378,7 +378,7 @@ impl CommitLog {
 
     /// Acquires the append lock, and writes any deferred records.
     pub(super) fn locked(&self) -> MutexGuard<'_, Tail> {
-        let mut tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tail = self.tail.lock();
         if tail.is_deferred {
             self.finish_append(&mut tail, false);
         }

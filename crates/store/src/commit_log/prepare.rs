@@ -1,6 +1,6 @@
 //! Creates the next segment while the current one fills, so that appends do not wait for it.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use runtime::sync::{Either, Stop, race};
@@ -61,7 +61,7 @@ impl CommitLog {
 
     pub(super) fn preparation_ended(&self, failure: Option<String>) {
         // Hold the lock across the increment, because two tasks call this.
-        let mut slot = self.preparation_failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.preparation_failure.lock();
         *slot = failure;
         self.preparations.raise_to(self.preparations.reached() + 1);
     }

@@ -6,7 +6,6 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -29,7 +28,7 @@ impl CommitLog {
     /// See [`crate::Store::damages`].
     pub(crate) fn damages(&self) -> mpsc::Receiver<Damage> {
         let (reports, damages) = mpsc::channel(1);
-        let mut current = self.repairs.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.repairs.reports.lock();
         if current.as_ref().is_none_or(mpsc::Sender::is_closed) {
             *current = Some(reports);
         }
@@ -38,7 +37,7 @@ impl CommitLog {
 
     /// Returns true if the replication layer accepts repair requests.
     pub(crate) fn can_repair(&self) -> bool {
-        let reports = self.repairs.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let reports = self.repairs.reports.lock();
         reports.as_ref().is_some_and(|reports| !reports.is_closed())
     }
 
@@ -105,7 +104,7 @@ impl CommitLog {
     /// has. Returns the end of the repaired part, or `None` on failure.
     pub(super) async fn repair(&self, segment: &Segment, range: Range<u64>) -> Option<u64> {
         let from = range.start;
-        let reports = self.repairs.reports.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let reports = self.repairs.reports.lock().clone();
         let (answer, answered) = oneshot::channel();
         // If the receiver is gone, the report is dropped, which ends the wait below with an error.
         let _ = reports?.send(Damage { range, segment_end: segment.end(), answer }).await;

@@ -1,7 +1,7 @@
 //! Ends and starts [tenures](super::tenure), and advances the commit point of the current one.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use runtime::sync::{Closed, Watermark};
 
@@ -13,7 +13,7 @@ use crate::disk_guard::Partition;
 impl CommitLog {
     /// Locks and returns the latest tenure. If the append lock is needed too, acquire it first.
     pub(crate) fn tenure(&self) -> MutexGuard<'_, Arc<Tenure>> {
-        self.tenure.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tenure.lock()
     }
 
     /// Returns the watermark that an acknowledgement waits for during `tenure`.

@@ -3,12 +3,12 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use bytes::Bytes;
 use message::record::View;
 use message::{TransactionType, topic};
-use runtime::sync::Watermark;
+use runtime::sync::{Mutex, Watermark};
 
 /// An entry that a [`StateReader`](crate::StateReader) returns.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -111,6 +111,6 @@ impl StateFeed {
     }
 
     pub(super) fn locked(&self) -> MutexGuard<'_, Queued> {
-        self.queued.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queued.lock()
     }
 }

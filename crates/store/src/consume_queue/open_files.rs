@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use runtime::sync::Mutex;
 use runtime::{Disk, SegmentFile};
 
 /// Identifies a file by its queue's process-local number and its starting byte offset.
@@ -131,7 +132,7 @@ impl OpenFiles {
     }
 
     fn open(&self) -> MutexGuard<'_, Open> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 }
 

@@ -9,11 +9,11 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use runtime::SegmentFile;
-use runtime::sync::Watermark;
+use runtime::sync::{Mutex, RwLock, Watermark};
 
 use super::entry::Entry;
 use super::open_files::OpenFiles;
@@ -600,15 +600,15 @@ impl Queue {
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.writer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.writer.lock()
     }
 
     fn read_spans(&self) -> RwLockReadGuard<'_, Vec<Span>> {
-        self.spans.read().unwrap_or_else(PoisonError::into_inner)
+        self.spans.read()
     }
 
     fn write_spans(&self) -> RwLockWriteGuard<'_, Vec<Span>> {
-        self.spans.write().unwrap_or_else(PoisonError::into_inner)
+        self.spans.write()
     }
 }
 

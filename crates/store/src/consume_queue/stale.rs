@@ -6,9 +6,9 @@
 //! take days.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
-use runtime::sync::Watermark;
+use runtime::sync::{Mutex, Watermark};
 
 /// The queues that the cleaner must revisit. Each queue appears at most once.
 #[derive(Default)]
@@ -42,6 +42,6 @@ impl StaleQueues {
     }
 
     fn locked(&self) -> MutexGuard<'_, BTreeSet<(Arc<str>, u32)>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queues.lock()
     }
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, MutexGuard, RwLockReadGuard};
 
 use indexmap::IndexMap;
 use runtime::Disk;
-use runtime::sync::Watermark;
+use runtime::sync::{Mutex, RwLock, Watermark};
 
 use super::open_files::OpenFiles;
 use super::queue::{Common, Queue};
@@ -63,7 +63,7 @@ impl Queues {
         if let Some(queue) = self.find(topic, queue_id) {
             return queue;
         }
-        let mut topics = self.topics.write().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.topics.write();
         // The queues of a topic share its name.
         let topic: Arc<str> = match topics.get_key_value(topic) {
             Some((topic, _)) => topic.clone(),
@@ -196,11 +196,11 @@ impl Queues {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Topics> {
-        self.topics.read().unwrap_or_else(PoisonError::into_inner)
+        self.topics.read()
     }
 
     fn dirty(&self) -> MutexGuard<'_, Vec<Arc<Queue>>> {
-        self.dirty.lock().unwrap_or_else(PoisonError::into_inner)
+        self.dirty.lock()
     }
 }
 

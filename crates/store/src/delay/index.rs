@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use runtime::sync::Watermark;
+use runtime::sync::{Mutex, Watermark};
 use runtime::{Monotonic, SegmentFile};
 
 use super::entry::{Entry, Event, KIND_RECALL, KIND_TIMER};
@@ -216,7 +216,7 @@ impl DelayIndex {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Applies the `events` that dispatch collected, in log order, from records between

@@ -1,10 +1,11 @@
 //! Selects the destination of a delayed message, whose topic may have been deleted or shrunk since
 //! the message was sent.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use message::property;
 use message::record::View;
+use runtime::sync::RwLock;
 
 /// Maps the topic, queue id and log offset of a pending delayed message to its destination queue
 /// id, or to `None` to drop the message. It is called under the append lock, so it must not append.
@@ -28,13 +29,13 @@ pub(crate) struct Router(RwLock<Option<DelayRouter>>);
 impl Router {
     /// Replaces the routing function.
     pub(crate) fn set(&self, router: DelayRouter) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(router);
+        *self.0.write() = Some(router);
     }
 
     /// Returns the route of the pending message `view`.
     pub(crate) fn route<'a>(&self, view: &View<'a>) -> Route<'a> {
         let Some((topic, queue_id)) = destination(view) else { return Route::Missing };
-        let router = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let router = self.0.read().clone();
         let Some(router) = router else { return Route::To(topic, queue_id) };
         router(topic, queue_id, view.physical_offset.0)
             .map_or(Route::Dropped, |queue_id| Route::To(topic, queue_id))

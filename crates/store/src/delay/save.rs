@@ -10,10 +10,10 @@
 
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use runtime::Disk;
-use runtime::sync::{Closed, Either, Stop, Watermark, race, yield_now};
+use runtime::sync::{Closed, Either, Mutex, Stop, Watermark, race, yield_now};
 
 use super::entry::Entry;
 use super::index::{DelayIndex, Scan};
@@ -261,7 +261,7 @@ impl Saver {
     /// delayed messages.
     pub(crate) async fn save(&self) -> Result<Option<Saved>, SaveError> {
         let _one_at_a_time = self.saving.lock().await;
-        let last = *self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = *self.last.lock();
         let is_known = self.index.is_complete() && !self.index.is_damaged();
         if last.position == self.index.position() && is_known {
             return Ok(Some(last));
@@ -286,13 +286,13 @@ impl Saver {
                 self.remove(&run_name(number)).await;
             }
         }
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = saved;
+        *self.last.lock() = saved;
         Ok(Some(saved))
     }
 
     /// Returns the log offset up to which the index has been saved.
     pub(crate) fn saved_to(&self) -> u64 {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner).position
+        self.last.lock().position
     }
 
     async fn write(&self, manifest: &Manifest) -> io::Result<()> {

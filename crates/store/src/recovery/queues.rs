@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use message::record::View;
+use runtime::sync::Mutex;
 use runtime::{Disk, Entry as Found, EntryKind};
 
 use crate::commit_log::{BadRecord, Walk, record_at};
@@ -163,7 +164,7 @@ impl<'a> LogView<'a> {
     /// boundary, and scans each part only once.
     fn is_damaged(&self, offset: u64) -> io::Result<bool> {
         let Some(segment) = self.log.find(offset) else { return Ok(true) };
-        let mut examined = self.examined.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut examined = self.examined.lock();
         let at = examined.entry(segment.base).or_insert(segment.base);
         let mut walk = Walk::new(self.log, self.quarantine, *at..offset + 1);
         loop {

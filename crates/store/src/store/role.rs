@@ -1,7 +1,6 @@
 //! Changes the replication role of an open store.
 
 use std::io;
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use super::{Shared, Store};
@@ -110,7 +109,7 @@ impl Store {
     /// Performs the pending truncation, if any. Returns false if it requires a restart.
     async fn truncate_in_place(&self) -> io::Result<bool> {
         let Shared { disk, layout, log, queues, progress, delays, truncate_to, .. } = &*self.0;
-        let to = truncate_to.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let to = truncate_to.lock().take();
         if let Some(to) = to {
             // Write the plan again, because the first write may have been cancelled. After a crash
             // during the following steps, recovery completes the truncation.

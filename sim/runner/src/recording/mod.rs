@@ -8,10 +8,11 @@ mod build;
 mod frames;
 mod words;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use self::build::RecordBuilder;
 use crate::outcome::SeedOutcome;
+use runtime::sync::Mutex;
 
 /// Records a run as it executes. Clones share the recording.
 #[derive(Clone, Default)]
@@ -31,6 +32,6 @@ impl Recording {
     }
 
     fn build(&self) -> MutexGuard<'_, RecordBuilder> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use runtime::sync::Mutex;
 use sim::Control;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
@@ -34,7 +35,7 @@ impl Log {
 
     /// Returns the last lines of each node, oldest first.
     pub(crate) fn last(&self) -> Vec<String> {
-        let last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = self.last.lock();
         last.values().flatten().cloned().collect()
     }
 }
@@ -61,7 +62,7 @@ impl Subscriber for Log {
         self.control.note_of(node.as_ref(), what, [0, 0], text);
         let at = self.control.elapsed().as_secs_f64();
         let line = format!("{at:>9.3} s  {name:<12} {level} {target}: {message}{fields}");
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         let lines = last.entry(name.to_owned()).or_default();
         if lines.len() == LAST_MAX {
             lines.pop_front();

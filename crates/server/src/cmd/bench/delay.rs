@@ -2,13 +2,14 @@
 //! messages reach a consumer.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use clap::Args;
 use hdrhistogram::Histogram;
 use hotfire_client::{ClientError, PullConsumer, PullOptions};
 use message::{MessageExt, MessageQueue, Properties, QueueOffset, property};
+use runtime::sync::Mutex;
 use runtime::{Clock, Monotonic};
 use serde_json::{Value, json};
 use text::duration;
@@ -217,7 +218,7 @@ impl DeliveryTracker {
     }
 
     fn arrivals(&self) -> MutexGuard<'_, Arrivals> {
-        self.arrivals.lock().unwrap_or_else(PoisonError::into_inner)
+        self.arrivals.lock()
     }
 
     /// Spawns one task per queue, which consumes from the queue's current end until the process

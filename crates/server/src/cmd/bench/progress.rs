@@ -1,12 +1,13 @@
 //! The benchmark progress bar. It is shown only if standard error is a terminal.
 
 use std::io::IsTerminal;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use indicatif::{HumanCount, ProgressBar, ProgressState, ProgressStyle};
+use runtime::sync::Mutex;
 use runtime::{Monotonic, Runtime, Task};
 
 use super::tally::{histogram, percentile_millis};
@@ -50,7 +51,7 @@ impl Counter {
         };
         own.saturating_record(latency.as_micros() as u64);
         if now.since(*handed_over) >= INTERVAL {
-            let mut shown_next = shown_next.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut shown_next = shown_next.lock();
             shown_next.add(&*own).expect("both have the same bounds");
             own.reset();
             *handed_over = now;
@@ -80,7 +81,7 @@ impl Progress {
                 loop {
                     clock.sleep(INTERVAL).await;
                     drawn.set_position(counted.load(Ordering::Relaxed));
-                    let mut latencies = latencies.lock().unwrap_or_else(PoisonError::into_inner);
+                    let mut latencies = latencies.lock();
                     if !latencies.is_empty() {
                         drawn
                             .set_message(format!("P99 {} ms", percentile_millis(&latencies, 99.0)));

@@ -2,12 +2,13 @@
 //! broker checks pending transactions.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use clap::Args;
 use hotfire_client::{ProducerConfig, TransactionListener, TransactionProducer, TransactionState};
 use message::{Message, MessageExt, PhysicalOffset, Properties, property};
+use runtime::sync::Mutex;
 use runtime::{Boxed, Clock, Monotonic};
 use serde_json::{Value, json};
 
@@ -122,7 +123,7 @@ impl CheckListener {
     }
 
     fn checks(&self) -> MutexGuard<'_, Checks> {
-        self.checks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.checks.lock()
     }
 
     /// Joins the producer group, and leaves it after `count` transactions were checked or no check

@@ -1,10 +1,11 @@
 //! The admin client shared by the commands that inspect and change a cluster.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use hotfire_client::route::MASTER_ID;
 use hotfire_client::{Admin, ClientError, Master};
+use runtime::sync::Mutex;
 
 use super::args::NameServers;
 use super::diagnosis::NO_MASTER;
@@ -128,6 +129,6 @@ impl AdminSession {
     }
 
     fn gaps(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.gaps.lock().unwrap_or_else(PoisonError::into_inner)
+        self.gaps.lock()
     }
 }

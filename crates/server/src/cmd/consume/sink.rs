@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
-use std::sync::{Mutex, PoisonError};
 
 use message::MessageExt;
-use runtime::sync::{Stop, race};
+use runtime::sync::{Mutex, Stop, race};
 use runtime_tokio::stop_requested;
 use serde_json::json;
 use text::base64;
@@ -49,7 +48,7 @@ impl Sink {
 
     /// Writes a message. Returns false if the sink is closed and the message was not written.
     pub(crate) fn write(&self, queue: &str, message: &MessageExt) -> bool {
-        let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut left = self.left.lock();
         if *left == 0 {
             return false;
         }
@@ -68,7 +67,7 @@ impl Sink {
         line.push(b'\n');
         let written = output::write_raw(&line);
         if !matches!(written, Ok(true)) {
-            *self.failed.lock().unwrap_or_else(PoisonError::into_inner) = written.err();
+            *self.failed.lock() = written.err();
             *left = 0;
             self.full.stop();
             return false;
@@ -94,7 +93,7 @@ impl Sink {
 
     /// Returns the write error, if the output is incomplete.
     pub(crate) fn result(&self) -> Result<(), Failure> {
-        let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let failed = self.failed.lock().take();
         failed.map_or(Ok(()), Err)
     }
 

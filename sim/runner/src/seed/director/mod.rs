@@ -85,7 +85,7 @@ pub(crate) struct Director {
     /// The clients on each node, usually one.
     clients: BTreeMap<Node, Vec<Client>>,
     /// The names of the clients that have finished their workload.
-    finished: Arc<std::sync::Mutex<BTreeSet<String>>>,
+    finished: Arc<runtime::sync::Mutex<BTreeSet<String>>>,
     /// The servers that have completed startup.
     up: BTreeSet<Node>,
     /// Brokers that stay partitioned after the heal. They are running but exempt from the final
@@ -194,7 +194,7 @@ impl Director {
         let drive = client.workload.drive(client.index, self.stage(&client.node));
         self.control.spawn_on(&client.node, async move {
             drive.await;
-            finished.lock().unwrap_or_else(std::sync::PoisonError::into_inner).insert(name);
+            finished.lock().insert(name);
         });
     }
 
@@ -211,7 +211,7 @@ impl Director {
 
     /// Returns the names of the running clients that have not finished their workload.
     pub(crate) fn busy(&self) -> Vec<String> {
-        let finished = self.finished.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let finished = self.finished.lock();
         let living = self.clients.iter().filter(|(at, _)| self.control.life(at) == Life::Running);
         let names = living.flat_map(|(_, clients)| clients).map(|client| &client.name);
         names.filter(|name| !finished.contains(*name)).cloned().collect()
