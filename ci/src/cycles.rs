@@ -10,7 +10,10 @@ use syn::visit::Visit;
 
 use crate::sources::{Source, is_test};
 
-type Module = Vec<String>;
+pub(crate) type Module = Vec<String>;
+
+/// Maps each module to the modules that it imports.
+pub(crate) type Edges = BTreeMap<Module, BTreeSet<Module>>;
 
 /// Returns one message for each import cycle.
 pub fn violations(sources: &[Source]) -> Vec<String> {
@@ -22,9 +25,20 @@ pub fn violations(sources: &[Source]) -> Vec<String> {
 }
 
 fn cycles_of(package: &str, files: &[&Source]) -> Vec<String> {
+    cycles(&imports(files))
+        .into_iter()
+        .map(|cycle| {
+            let names: Vec<String> = cycle.iter().map(name).collect();
+            format!("{package}: {} files import each other: {}", cycle.len(), names.join(", "))
+        })
+        .collect()
+}
+
+/// Returns the imports between `files`, which are the files in one package's `src`.
+pub(crate) fn imports(files: &[&Source]) -> Edges {
     let modules: BTreeSet<Module> = files.iter().filter_map(|file| file.module.clone()).collect();
     let re_exports = re_exports(files, &modules);
-    let mut edges: BTreeMap<Module, BTreeSet<Module>> = BTreeMap::new();
+    let mut edges = Edges::new();
     for file in files {
         let here = file.module.clone().expect("test files were filtered out");
         let mut imports = Imports { here: here.clone(), modules: &modules, found: BTreeSet::new() };
@@ -32,13 +46,7 @@ fn cycles_of(package: &str, files: &[&Source]) -> Vec<String> {
         let targets = imports.found.iter().map(|path| resolve(path, &modules, &re_exports, 8));
         edges.entry(here.clone()).or_default().extend(targets.filter(|target| *target != here));
     }
-    cycles(&edges)
-        .into_iter()
-        .map(|cycle| {
-            let names: Vec<String> = cycle.iter().map(name).collect();
-            format!("{package}: {} files import each other: {}", cycle.len(), names.join(", "))
-        })
-        .collect()
+    edges
 }
 
 fn name(module: &Module) -> String {
@@ -78,7 +86,10 @@ fn resolve(
     let module = path[..inside.unwrap_or(0)].to_vec();
     let Some(next) = path.get(module.len()) else { return module };
     match re_exports.get(&(module.clone(), next.clone())) {
-        Some(target) if depth > 0 => resolve(target, modules, re_exports, depth - 1),
+        Some(target) if depth > 0 => {
+            let path = [target, &path[module.len() + 1..]].concat();
+            resolve(&path, modules, re_exports, depth - 1)
+        }
         _ => module,
     }
 }
@@ -143,6 +154,9 @@ impl<'ast> Visit<'ast> for Imports<'_> {
         syn::visit::visit_item(self, item);
     }
 
+    // The path in `pub(in crate::a)` is not an import.
+    fn visit_visibility(&mut self, _: &'ast syn::Visibility) {}
+
     fn visit_path(&mut self, path: &'ast syn::Path) {
         let parts: Vec<String> = path.segments.iter().map(|part| part.ident.to_string()).collect();
         if parts.len() > 1 {
@@ -153,7 +167,7 @@ impl<'ast> Visit<'ast> for Imports<'_> {
 }
 
 /// Returns the strongly connected components that contain more than one file.
-fn cycles(edges: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<Vec<Module>> {
+pub(crate) fn cycles(edges: &Edges) -> Vec<Vec<Module>> {
     let reach: BTreeMap<&Module, BTreeSet<&Module>> =
         edges.keys().map(|from| (from, reachable(from, edges))).collect();
     let mut seen: BTreeSet<&Module> = BTreeSet::new();
@@ -173,10 +187,7 @@ fn cycles(edges: &BTreeMap<Module, BTreeSet<Module>>) -> Vec<Vec<Module>> {
     cycles
 }
 
-fn reachable<'a>(
-    from: &'a Module,
-    edges: &'a BTreeMap<Module, BTreeSet<Module>>,
-) -> BTreeSet<&'a Module> {
+fn reachable<'a>(from: &'a Module, edges: &'a Edges) -> BTreeSet<&'a Module> {
     let mut reached = BTreeSet::new();
     let mut open: Vec<&Module> = edges.get(from).into_iter().flatten().collect();
     while let Some(next) = open.pop() {

@@ -7,8 +7,11 @@
 
 pub mod cycles;
 pub mod files;
+pub mod folders;
 pub mod io_crates;
 pub mod layers;
 pub mod links;
 pub mod manifests;
+pub mod pure_crates;
+pub mod selects;
 pub mod sources;

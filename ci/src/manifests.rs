@@ -14,6 +14,8 @@ pub struct Package {
     pub dir: PathBuf,
     /// The enabled features of each entry in `[dependencies]`, keyed by its real package name.
     pub dependencies: BTreeMap<String, Vec<String>>,
+    /// The children of each directory in `[package.metadata.layers]`, lowest first.
+    pub layers: BTreeMap<String, Vec<String>>,
 }
 
 /// The root manifest and all members.
@@ -70,7 +72,9 @@ fn package(dir: &Path) -> Package {
             dependencies.insert(real.to_owned(), features.map(str::to_owned).collect());
         }
     }
-    Package { name, dir: dir.to_owned(), dependencies }
+    let layers = manifest["package"].get("metadata").and_then(|metadata| metadata.get("layers"));
+    let layers = layers.map(|table| table.clone().try_into().expect("layers are lists of names"));
+    Package { name, dir: dir.to_owned(), dependencies, layers: layers.unwrap_or_default() }
 }
 
 fn read(path: &Path) -> Table {

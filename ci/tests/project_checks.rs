@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use ci::manifests::Workspace;
 use ci::sources::{self, Source};
-use ci::{cycles, files, io_crates, layers, links};
+use ci::{cycles, files, folders, io_crates, layers, links, pure_crates, selects};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("ci/ has a parent").to_owned()
@@ -94,6 +94,87 @@ fn cycle_through_a_re_export_is_detected() {
         file("b", "//! .\nuse super::A;\n#[cfg(test)]\nmod tests { use crate::b::*; }"),
     ];
     assert!(cycles::violations(&straight).is_empty());
+}
+
+/// Checks the folders of a package named `store` whose manifest lists `layers`.
+fn folder_violations(layers: &str, files: &[(&str, &str)]) -> Vec<String> {
+    let mut workspace = planted_workspace(&format!("[package.metadata.layers]\n{layers}"));
+    workspace.packages[1].name = "store".into();
+    let source = |&(module, text)| Source { package: "store".into(), ..file(module, text) };
+    folders::violations(&workspace, &files.iter().map(source).collect::<Vec<_>>())
+}
+
+#[test]
+fn folders_have_no_cycle_and_follow_their_layers() {
+    let workspace = Workspace::read(&root());
+    assert_none(folders::violations(&workspace, &sources::all(&workspace)));
+}
+
+#[test]
+fn folder_cycle_without_a_file_cycle_is_detected() {
+    let mut files = [
+        ("", "pub use top::a::low::Low;"),
+        ("top", "use a::A; pub struct Shared;"),
+        ("top::a", "use super::b::B;"),
+        ("top::a::low", "pub struct Low;"),
+        ("top::b", "use crate::Low;"),
+        ("top::b::tests", "use crate::Low;"),
+    ];
+    assert_eq!(
+        folder_violations("", &files),
+        ["store/src/top: import cycle: a -> b (top::a.rs), b -> a (top::b.rs)"]
+    );
+    files[4].1 = "use super::Shared; #[cfg(test)] mod tests;";
+    assert_none(folder_violations("", &files));
+}
+
+#[test]
+fn higher_unlisted_and_missing_layers_are_detected() {
+    let files = [("a", ""), ("b", ""), ("b::x", "use crate::a::A;"), ("b::y", "use super::x::X;")];
+    assert_none(folder_violations("src = ['a', 'b']\n'src/b' = ['x', 'y']", &files));
+    for (layers, expected) in [
+        ("src = ['b', 'a']", "store/src: b imports the higher layer a (b::x.rs)"),
+        ("'src/b' = ['y', 'x']", "store/src/b: y imports the higher layer x (b::y.rs)"),
+        ("src = ['b']", "store/src: a has no layer"),
+        ("'src/c' = ['x']", "store/src/c: x does not exist"),
+    ] {
+        assert_eq!(folder_violations(layers, &files), [expected]);
+    }
+}
+
+#[test]
+fn state_and_election_depend_on_no_runtime() {
+    let lock = std::fs::read_to_string(root().join("Cargo.lock")).expect("the lock file exists");
+    assert_none(pure_crates::violations(&Workspace::read(&root()), &lock));
+}
+
+#[test]
+fn transitive_dependency_on_a_runtime_is_detected() {
+    let check = |low_dependencies| {
+        let mut workspace = planted_workspace(low_dependencies);
+        workspace.packages[0].name = "state".into();
+        let lock = "[[package]]\nname = 'h2'\ndependencies = ['tokio 1.0.0']\n\
+                    [[package]]\nname = 'low'\ndependencies = ['h2']";
+        pure_crates::violations(&workspace, lock)
+    };
+    assert_eq!(check("runtime = '1'"), ["state -> low -> runtime: depends on a runtime"]);
+    assert_eq!(check("h2 = '1'"), ["state -> low -> h2 -> tokio: depends on a runtime"]);
+    assert_none(check("[dev-dependencies]\nh2 = '1'"));
+}
+
+#[test]
+fn every_select_is_biased() {
+    assert_none(selects::violations(&sources::all(&Workspace::read(&root()))));
+}
+
+#[test]
+fn unbiased_select_is_detected() {
+    let text =
+        "// select! {}\nfn f() { select! { biased; a = b =>\ntokio::select! { c = d => {} } } }";
+    assert_eq!(
+        selects::violations(&[file("a", text)]),
+        ["a.rs:3: select! does not start with `biased;`"]
+    );
 }
 
 #[test]
