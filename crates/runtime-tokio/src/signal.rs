@@ -3,7 +3,6 @@
 use std::future::pending;
 use std::io;
 
-use runtime::sync::{Either, race};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
@@ -29,11 +28,11 @@ impl StopSignals {
         };
         let (sender, receiver) = watch::channel(None);
         tokio::spawn(async move {
-            let stop = race(terminate.recv(), interrupt.recv());
-            let name = match race(stop, next(&mut hangup)).await {
-                Either::Left(Either::Left(_)) => "SIGTERM",
-                Either::Left(Either::Right(_)) => "SIGINT",
-                Either::Right(()) => "SIGHUP",
+            let name = tokio::select! {
+                biased;
+                _ = terminate.recv() => "SIGTERM",
+                _ = interrupt.recv() => "SIGINT",
+                () = next(&mut hangup) => "SIGHUP",
             };
             sender.send_replace(Some(name));
             // Keep the handlers installed, so that a second signal cannot interrupt the shutdown.

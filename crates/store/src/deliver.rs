@@ -71,8 +71,12 @@ impl Store {
             let due = self.delays().index().take_due(now_ms.saturating_sub(1), now, BATCH_MAX);
             if due.is_empty() {
                 let earlier = self.delays().index().changed().wait(changed + 1);
-                let woken = race(earlier, self.until_next(now));
-                let Either::Right(_) = race(stop.stopped(), woken).await else { return };
+                tokio::select! {
+                    biased;
+                    () = stop.stopped() => return,
+                    _ = earlier => {}
+                    () = self.until_next(now) => {}
+                }
                 continue;
             }
             // Write a manifest before the first delivery. Without one, the next startup would

@@ -241,9 +241,11 @@ impl Dispatcher {
             let deleter = self.deleter.clone();
             let removals =
                 deleter.removals().requested.wait(deleter.removals().completed().reached() + 1);
-            match race(stop.stopped(), race(more, removals)).await {
-                Either::Right(Either::Left(Ok(())) | Either::Right(Ok(()))) => {}
-                _ => return,
+            tokio::select! {
+                biased;
+                () = stop.stopped() => return,
+                reached = more => if reached.is_err() { return },
+                reached = removals => if reached.is_err() { return },
             }
             if runtime::buggify!("store: dispatch is late") {
                 clock.sleep(WRITE_INTERVAL).await;
@@ -359,10 +361,12 @@ impl Dispatcher {
         // Reuse one timer for all iterations, because setting a timer wakes a thread.
         let mut time_is_up = clock.sleep_until(end);
         while !self.is_buffer_full() {
-            let more = race(log.visible().wait(self.at.position + 1), &mut time_is_up);
-            let Either::Right(Either::Left(Ok(()))) = race(stop.stopped(), more).await else {
-                break;
-            };
+            tokio::select! {
+                biased;
+                () = stop.stopped() => break,
+                more = log.visible().wait(self.at.position + 1) => if more.is_err() { break },
+                () = &mut time_is_up => break,
+            }
             self.buffer_records(stop).await?;
         }
         Ok(())

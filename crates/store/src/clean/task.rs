@@ -144,15 +144,16 @@ impl Cleaner {
         let is_full = self.log.guard().full().is_some();
         let interval = Duration::from_millis(self.policy().interval_ms);
         let pause = if is_full { POLL_WHILE_FULL.min(interval) } else { interval };
-        let mut due = pin!(race(requested, self.clock.sleep_until(began + pause)));
+        let (mut requested, mut due) = (pin!(requested), self.clock.sleep_until(began + pause));
         let stale = self.queues.stale();
         let mut seen = stale.reached();
         loop {
-            let more_stale = stale.wait(seen + 1);
-            match race(stop.stopped(), race(due.as_mut(), more_stale)).await {
-                Either::Left(()) => return false,
-                Either::Right(Either::Left(_)) => return true,
-                Either::Right(Either::Right(_)) => seen = stale.reached(),
+            tokio::select! {
+                biased;
+                () = stop.stopped() => return false,
+                _ = &mut requested => return true,
+                () = &mut due => return true,
+                _ = stale.wait(seen + 1) => seen = stale.reached(),
             }
             if self.log.refusal().is_some() || self.clean_derived().await.is_err() {
                 return false;

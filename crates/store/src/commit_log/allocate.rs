@@ -32,14 +32,15 @@ async fn allocate_ahead(log: &CommitLog, stop: Stop) {
         let (tail, ahead) = (log.appended.reached(), log.allocated_ahead());
         let Some((segment, from)) = log.without_blocks(tail, ahead / 2) else {
             let nearer = log.appended.wait(log.next_check_offset(tail, ahead / 2));
-            let more = race(log.wanted.wait(wanted + 1), log.preparations.wait(preparations + 1));
-            match race(stop.stopped(), race(nearer, more)).await {
-                Either::Right(
-                    Either::Left(Ok(()))
-                    | Either::Right(Either::Left(Ok(())) | Either::Right(Ok(()))),
-                ) => continue,
-                _ => return,
-            }
+            let woken = tokio::select! {
+                biased;
+                () = stop.stopped() => return,
+                woken = nearer => woken,
+                woken = log.wanted.wait(wanted + 1) => woken,
+                woken = log.preparations.wait(preparations + 1) => woken,
+            };
+            let Ok(()) = woken else { return };
+            continue;
         };
         match segment.file.allocate(from + ahead - segment.base).await {
             Ok(()) => log.preparation_ended(None),

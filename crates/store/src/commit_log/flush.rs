@@ -25,10 +25,11 @@ pub(crate) async fn keep_flushing(log: Arc<CommitLog>, stop: Stop) {
     loop {
         // A truncation rewinds the offset that `due` waits for.
         let truncated = log.truncations.wait(log.truncations.reached() + 1);
-        match race(stop.stopped(), race(truncated, log.due())).await {
-            Either::Right(Either::Left(_)) => continue,
-            Either::Right(Either::Right(Ok(()))) => {}
-            _ => return,
+        tokio::select! {
+            biased;
+            () = stop.stopped() => return,
+            _ = truncated => continue,
+            due = log.due() => if due.is_err() { return },
         }
         if log.flush().await.is_err() {
             return;

@@ -22,9 +22,11 @@ pub(crate) async fn keep_prepared(log: Arc<CommitLog>, stop: Stop) {
         // because it was created with a smaller configured size.
         let is_old = last.file.len() < log.config.segment_size;
         let too_short = log.wanted.wait(if is_old { last.file.len() + 1 } else { u64::MAX });
-        match race(stop.stopped(), race(entered, too_short)).await {
-            Either::Right(Either::Left(Ok(())) | Either::Right(Ok(()))) => {}
-            _ => return,
+        tokio::select! {
+            biased;
+            () = stop.stopped() => return,
+            reached = entered => if reached.is_err() { return },
+            reached = too_short => if reached.is_err() { return },
         }
         let len = (log.config.segment_size, log.allocated_ahead());
         match log.segments.create_durably(&log.disk, last.end(), len).await {

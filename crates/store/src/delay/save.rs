@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use runtime::Disk;
-use runtime::sync::{Closed, Either, Mutex, Stop, Watermark, race, yield_now};
+use runtime::sync::{Closed, Mutex, Stop, Watermark, yield_now};
 
 use super::entry::Entry;
 use super::index::{DelayIndex, Scan};
@@ -222,9 +222,12 @@ impl Saver {
         loop {
             let grown = dispatched.wait(dispatched.reached().saturating_add(SAVE_LEN));
             let over_limit = self.index.over_limit().wait(self.index.over_limit().reached() + 1);
-            let Either::Right(_) = race(stop.stopped(), race(grown, over_limit)).await else {
-                return;
-            };
+            tokio::select! {
+                biased;
+                () = stop.stopped() => return,
+                _ = grown => {}
+                _ = over_limit => {}
+            }
             match self.save().await {
                 Ok(_) => {}
                 Err(SaveError::Closed(_)) => return,
