@@ -135,7 +135,7 @@ async fn fill(store: &Store, bytes: u64) -> Result<u64, Failure> {
         }
         rounds += 1;
     }
-    store.promised().wait(end).await?;
+    store.acknowledgeable().wait(end).await?;
     store.dispatched().wait(end).await?;
     Ok(rounds)
 }
@@ -220,7 +220,7 @@ async fn measure_until(
     while !over.load(Ordering::Acquire) {
         let begun = runtime.clock.monotonic();
         let end = append(store, &queue).await?;
-        store.promised().wait(end).await?;
+        store.acknowledgeable().wait(end).await?;
         latencies.push(runtime.clock.monotonic().since(begun));
         runtime.clock.sleep(PAUSE).await;
     }

@@ -251,7 +251,7 @@ async fn write(
         let (appended, end, full) = append(load, &queue, &body)?;
         sent += appended;
         match full {
-            None => load.store.promised().wait(end).await?,
+            None => load.store.acknowledgeable().wait(end).await?,
             Some(AppendError::SegmentNotReady) => load.store.segment_ready().await?,
             Some(AppendError::Busy { .. }) => {
                 refused.fetch_add(1, Ordering::Relaxed);

@@ -135,10 +135,10 @@ pub struct StoreConfig {
     /// Reports the progress of recovery while the store opens.
     pub recovery: RecoveryWatch,
     /// The role of replication in acknowledging messages and making them visible.
-    pub copies: Copies,
+    pub copies: ReplicationMode,
     /// Whether recovered records are visible immediately. Set this to false if another replica may
     /// be elected without them. They then become visible through
-    /// [`Store::agree`](crate::Store::agree).
+    /// [`Store::advance_commit_point`](crate::Store::advance_commit_point).
     pub shows_found: bool,
 }
 
@@ -147,16 +147,16 @@ const STATE_RECORD_LEN_MAX: u64 = 16 << 20;
 
 /// The role of replication in acknowledging messages and making them visible.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Copies {
+pub enum ReplicationMode {
     /// Replicas do not affect acknowledgements or visibility.
     #[default]
     Ignored,
     /// A message is acknowledged and visible only after the flush mode is satisfied and
-    /// [`Store::agree`](crate::Store::agree) has reported that enough replicas have it.
+    /// [`Store::advance_commit_point`](crate::Store::advance_commit_point) has reported that enough replicas have it.
     Counted,
     /// This log is a replica. It accepts only records from
-    /// [`Store::append_copied`](crate::Store::append_copied), and makes them visible up to the
-    /// offset passed to [`Store::agree`](crate::Store::agree).
+    /// [`Store::append_replicated`](crate::Store::append_replicated), and makes them visible up to the
+    /// offset passed to [`Store::advance_commit_point`](crate::Store::advance_commit_point).
     Followed,
 }
 
@@ -194,7 +194,7 @@ impl Default for StoreConfig {
             delay_levels: Levels::default(),
             delays_in_memory_max: 1 << 20,
             recovery: RecoveryWatch::default(),
-            copies: Copies::default(),
+            copies: ReplicationMode::default(),
             shows_found: true,
         }
     }

@@ -35,7 +35,7 @@ impl Store {
     /// Returns true if the log was truncated and may have lost the records of delivered messages.
     /// Those messages are pending again, even if an external offset table marks them as delivered.
     pub fn lost_deliveries(&self) -> bool {
-        self.delays().index().is_cut()
+        self.delays().index().is_truncated()
     }
 
     /// Calls `look` for each pending message that is due at or after `from_ms`, earliest first.
@@ -81,7 +81,7 @@ impl Store {
     }
 
     /// Recalls a delayed message, so that it is never delivered. Returns the end offset of the
-    /// recall record. The recall may be acknowledged once [`Store::promised`] reaches that offset.
+    /// recall record. The recall may be acknowledged once [`Store::acknowledgeable`] reaches that offset.
     /// Returns `None` if the message has been delivered or is being delivered.
     ///
     /// # Errors

@@ -167,7 +167,7 @@ pub(crate) enum DispatchError {
     Unreadable(io::Error),
     /// The log contains no valid record at `offset`.
     #[error("failed to dispatch CommitLog offset {offset}: {cause}")]
-    Damaged { offset: u64, cause: String },
+    Corrupt { offset: u64, cause: String },
 }
 
 /// The only writer of the queues and the key index.
@@ -267,8 +267,8 @@ impl Dispatcher {
                     let pause = clock.sleep(PAUSE_AFTER_FAILURE);
                     let Either::Right(()) = race(stop.stopped(), pause).await else { return };
                 }
-                Err(damage) => {
-                    self.log.poison(&damage.to_string());
+                Err(corruption) => {
+                    self.log.poison(&corruption.to_string());
                     return;
                 }
             }
@@ -335,7 +335,7 @@ impl Dispatcher {
             let buffered = self.chunk(limit);
             self.publish();
             match buffered {
-                Err(DispatchError::Damaged { cause, .. }) if self.is_durable() => {
+                Err(DispatchError::Corrupt { cause, .. }) if self.is_durable() => {
                     if !self.repair_or_quarantine().await {
                         self.skip_corrupt_range(&cause).map_err(DispatchError::Unreadable)?;
                     }
@@ -481,7 +481,7 @@ impl Dispatcher {
             return Ok(());
         }
         let Some(segment) = self.log.segments().find(from) else {
-            return Err(self.damaged("no segment contains the offset"));
+            return Err(self.corrupt("no segment contains the offset"));
         };
         let end = limit.min(segment.end());
         if end - from < BLANK_HEAD_LEN {
@@ -500,7 +500,7 @@ impl Dispatcher {
             }
             match View::parse(&chunk[at..]) {
                 Ok(view) if !is_in_memory && view.checksum(&chunk[at..]) == Checksum::Mismatch => {
-                    return Err(self.damaged("record checksum mismatch"));
+                    return Err(self.corrupt("record checksum mismatch"));
                 }
                 Ok(view) => {
                     let len = u64::from(view.store_size);
@@ -533,7 +533,7 @@ impl Dispatcher {
                     self.at.position = segment.end();
                     return Ok(());
                 }
-                Err(error) => return Err(self.damaged(&error.to_string())),
+                Err(error) => return Err(self.corrupt(&error.to_string())),
             }
         }
         Ok(())
@@ -548,7 +548,7 @@ impl Dispatcher {
         needed: u64,
     ) -> Result<Bytes, DispatchError> {
         if needed > rest.end - rest.start || needed <= chunk.len() as u64 {
-            return Err(self.damaged("the record extends beyond the visible log"));
+            return Err(self.corrupt("the record extends beyond the visible log"));
         }
         segment.slice(rest.start..rest.start + needed).map_err(DispatchError::Unreadable)
     }
@@ -561,7 +561,7 @@ impl Dispatcher {
         );
         if view.physical_offset.0 != self.at.position {
             return Err(
-                self.damaged(&format!("the record's offset field is {}", view.physical_offset))
+                self.corrupt(&format!("the record's offset field is {}", view.physical_offset))
             );
         }
         if !has_queue_offset(view.sys_flag) {
@@ -581,7 +581,7 @@ impl Dispatcher {
         match queue.put(queue_offset, &entry) {
             Put::Done(moved) => self.at.queue_entries += moved,
             Put::Already => {}
-            Put::Gap => return Err(self.damaged("the queue offset is far beyond the queue's end")),
+            Put::Gap => return Err(self.corrupt("the queue offset is far beyond the queue's end")),
         }
         if !queue.mark_unpublished() {
             self.unpublished.push(queue.clone());
@@ -605,7 +605,7 @@ impl Dispatcher {
         tags.map_or(0, tags_code_of)
     }
 
-    fn damaged(&self, cause: &str) -> DispatchError {
-        DispatchError::Damaged { offset: self.at.position, cause: cause.into() }
+    fn corrupt(&self, cause: &str) -> DispatchError {
+        DispatchError::Corrupt { offset: self.at.position, cause: cause.into() }
     }
 }

@@ -93,7 +93,7 @@ impl OpenError {
     }
 
     /// Creates the error for a durable record at `offset` that is no longer readable.
-    pub(crate) fn damaged(offset: u64, durable_to: u64, cause: String) -> Self {
+    pub(crate) fn corrupt(offset: u64, durable_to: u64, cause: String) -> Self {
         let (offset, durable_to) = (PhysicalOffset(offset), PhysicalOffset(durable_to));
         Self::Damaged { offset, durable_to, cause }
     }
@@ -159,7 +159,7 @@ pub enum AppendError {
 
 /// An error from appending data replicated from another broker.
 #[derive(Debug, thiserror::Error)]
-pub enum CopyError {
+pub enum ReplicateError {
     /// The data does not continue this log. Whole records before the mismatch may have been
     /// appended.
     #[error("the replicated data does not continue this log at offset {at}: {cause}")]

@@ -134,7 +134,7 @@ impl Layout {
     }
 
     /// Returns the directory in which truncated records are preserved.
-    pub(crate) fn cut(&self) -> String {
+    pub(crate) fn truncated(&self) -> String {
         join(&self.root, "cut")
     }
 

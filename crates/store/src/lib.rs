@@ -4,16 +4,16 @@
 //! ```text
 //! append ──► appended ──commit──► committed ──flush──► flushed
 //!                     (pool only)     │                   │
-//!                                     └─────────┬─────────┘     promised = flushed (SYNC_FLUSH)
-//!                        dispatch, up to visible                        or appended (ASYNC_FLUSH)
-//!                        │                                      visible  = flushed or committed
+//!                                     └─────────┬─────────┘  acknowledgeable = flushed (SYNC_FLUSH)
+//!                        dispatch, up to visible                            or appended (ASYNC_FLUSH)
+//!                        │                                           visible = flushed or committed
 //!                        ▼
 //!                  ConsumeQueues ──► dispatched, per queue ──► get
 //!                  IndexFiles ─────────────────────────────► query
 //! ```
 //!
 //! *Invariant:* this crate has access to a disk but never to the network. It knows nothing about
-//! clients, requests or topic configuration. A message may be acknowledged once the `promised`
+//! clients, requests or topic configuration. A message may be acknowledged once the `acknowledgeable`
 //! watermark has reached its end. That watermark never decreases, and a failed fsync closes it
 //! permanently.
 //!
@@ -25,6 +25,7 @@ mod clean;
 mod clock_steps;
 mod cold;
 mod commit_log;
+mod compat;
 mod concurrent;
 mod config;
 mod consume_queue;
@@ -55,14 +56,16 @@ mod segment_set;
 mod store;
 mod verify;
 
-pub use commit_log::{Append, Appended, Appender, Damage, Part, StateEntry, StateReader};
-pub use config::{Copies, FlushMode, PoolConfig, StoreConfig};
+pub use commit_log::{Append, Appended, Appender, Corruption, Part, StateEntry, StateReader};
+#[expect(deprecated, reason = "released names stay available")]
+pub use compat::{Copies, CopyError, Damage};
+pub use config::{FlushMode, PoolConfig, ReplicationMode, StoreConfig};
 pub use consume_queue::QueueHandle;
 pub use delay::DelayRouter;
 pub use delayed::Waiting;
 pub use deleted::QueueStarts;
 pub use deliver::DelayProgress;
-pub use error::{AppendError, CopyError, DeleteError, OpenError, ReadError, ShutdownError};
+pub use error::{AppendError, DeleteError, OpenError, ReadError, ReplicateError, ShutdownError};
 pub use expired::ExpiredOffsets;
 pub use flow::Busy;
 pub use get::{BYTES_MAX, COUNT_MAX, GetRequest, GetResult, GetStatus, OnLoss, RecordFilter};

@@ -29,7 +29,7 @@ use crate::delay::{SaveError, Saver};
 use crate::deleted::{Deleted, Deleter};
 use crate::disk_guard::Partition;
 use crate::dispatch::Progress;
-use crate::error::{AppendError, CopyError, DeleteError, OpenError, ReadError, ShutdownError};
+use crate::error::{AppendError, DeleteError, OpenError, ReadError, ReplicateError, ShutdownError};
 use crate::get::{GetRequest, GetResult, OnLoss, RecordFilter, get};
 use crate::histogram::Timings;
 use crate::index::{Index, QueryRequest, QueryResult, query};
@@ -46,7 +46,7 @@ use crate::search::{
 const DISPATCH_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The maximum size of one file of truncated records in `cut/`.
-const CUT_LEN_MAX: u64 = 64 << 20;
+const TRUNCATED_FILE_LEN_MAX: u64 = 64 << 20;
 
 /// The runtime handles that a store needs. It has no network access.
 #[derive(Clone)]
@@ -79,11 +79,11 @@ struct Shared {
     tasks: Tasks,
     /// Serializes role changes.
     role_change: tokio::sync::Mutex<()>,
-    /// Runs after a role change to [`Copies::Ignored`](crate::Copies::Ignored), until the log closes.
-    agreeing: OnceLock<Task>,
+    /// Runs after a role change to [`ReplicationMode::Ignored`](crate::ReplicationMode::Ignored), until the log closes.
+    advancing_commit_point: OnceLock<Task>,
     /// The offset of the pending truncation, once the records after it are saved under `cut/`.
     truncate_to: Mutex<Option<u64>>,
-    /// Set once [`Store::cut_at_next_open`] has been called.
+    /// Set once [`Store::truncate_at_next_open`] has been called.
     truncation_pending: AtomicBool,
     checkpointer: Arc<Checkpointer>,
     cleaner: Arc<Cleaner>,
@@ -209,7 +209,7 @@ impl Store {
                 progress,
                 tasks,
                 role_change: tokio::sync::Mutex::default(),
-                agreeing: OnceLock::new(),
+                advancing_commit_point: OnceLock::new(),
                 truncate_to: Mutex::default(),
                 checkpointer,
                 cleaner,
@@ -387,14 +387,14 @@ impl Store {
     }
 
     /// Returns the watermark that an acknowledgement waits for: `flushed` under `SYNC_FLUSH` and
-    /// `appended` otherwise. If replicas count, it is the commit point set by [`Store::agree`].
-    pub fn promised(&self) -> &Watermark {
-        self.0.log.promised(&self.1)
+    /// `appended` otherwise. If replicas count, it is the commit point set by [`Store::advance_commit_point`].
+    pub fn acknowledgeable(&self) -> &Watermark {
+        self.0.log.acknowledgeable(&self.1)
     }
 
     /// Returns the watermark that limits what consumers see. Under `SYNC_FLUSH` it is `flushed`.
     /// Otherwise it is the end of the records written to the segments, which lags behind
-    /// [`Store::promised`] only with the pool. If replicas count, it is the commit point.
+    /// [`Store::acknowledgeable`] only with the pool. If replicas count, it is the commit point.
     pub fn visible(&self) -> &Watermark {
         self.0.log.visible()
     }
@@ -431,11 +431,11 @@ impl Store {
     /// Subscribes to the corrupt ranges that readers find, so that the caller can repair them from
     /// replicas. A reader waits until its report is repaired or dropped. A new subscriber receives
     /// reports only if the previous receiver is closed.
-    pub fn damages(&self) -> tokio::sync::mpsc::Receiver<crate::Damage> {
-        self.0.log.damages()
+    pub fn corruptions(&self) -> tokio::sync::mpsc::Receiver<crate::Corruption> {
+        self.0.log.corruptions()
     }
 
-    /// Reports every quarantined range through [`Store::damages`] and releases the repaired ones
+    /// Reports every quarantined range through [`Store::corruptions`] and releases the repaired ones
     /// from quarantine. Returns true if the store must be reopened before their messages can be
     /// read.
     ///
@@ -488,9 +488,9 @@ impl Store {
 
     /// Advances the commit point because enough replicas have everything before `to`. Those records
     /// can be acknowledged and become visible, up to [`Store::held`]. Has no effect with
-    /// [`Copies::Ignored`](crate::Copies::Ignored), or after this handle's role has ended.
-    pub fn agree(&self, to: u64) {
-        self.0.log.agree_during(&self.1, to);
+    /// [`ReplicationMode::Ignored`](crate::ReplicationMode::Ignored), or after this handle's role has ended.
+    pub fn advance_commit_point(&self, to: u64) {
+        self.0.log.advance_commit_point_during(&self.1, to);
     }
 
     /// Returns the watermark of records that this replica has stored as its flush mode requires.
@@ -526,12 +526,12 @@ impl Store {
     /// The replicas would confirm the range without storing the record, and the sender would get
     /// SEND_OK. After the restart, no sender waits for the range.
     fn refuse_unacknowledged_gap(&self, part: Option<Part>) -> io::Result<Option<Part>> {
-        let acknowledged_to = self.promised().reached().max(self.found_to());
+        let acknowledged_to = self.acknowledgeable().reached().max(self.found_to());
         match part {
             // No sender is acknowledged after the role has ended.
             part if self.has_role_ended() => Ok(part),
             Some(Part::Damaged { from, to })
-                if self.1.copies == crate::Copies::Counted && to > acknowledged_to =>
+                if self.1.mode == crate::ReplicationMode::Counted && to > acknowledged_to =>
             {
                 let cause = format!("the record at {from} was corrupted before it was replicated");
                 Err(io::Error::other(self.0.log.poison(&cause)))
@@ -561,15 +561,15 @@ impl Store {
     }
 
     /// Returns the offset at which the next replicated part must start.
-    pub fn copied_to(&self) -> u64 {
-        self.0.log.copied_to()
+    pub fn replicated_to(&self) -> u64 {
+        self.0.log.replicated_to()
     }
 
     /// Appends a part of another broker's log. On success, the whole part has been appended.
     ///
     /// # Errors
-    /// Returns a [`CopyError`]. [`Store::copied_to`] then returns how much was appended.
-    pub async fn append_copied(&self, part: &Part) -> Result<(), CopyError> {
+    /// Returns a [`ReplicateError`]. [`Store::replicated_to`] then returns how much was appended.
+    pub async fn append_replicated(&self, part: &Part) -> Result<(), ReplicateError> {
         let log = &self.0.log;
         let (mut from, mut rest) = match part {
             Part::Damaged { from, to } => return log.skip_corrupt_range(&self.1, *from, *to).await,
@@ -578,13 +578,13 @@ impl Store {
         let mut queues = QueueCache::new(self.0.queues.clone());
         while !rest.is_empty() {
             let taken =
-                log.copy_some(&self.1, &mut queues, &self.0.deleter.current(), from, rest)?;
+                log.replicate_records(&self.1, &mut queues, &self.0.deleter.current(), from, rest)?;
             rest = &rest[taken.len..];
-            from = log.copied_to();
-            if let Some(len) = taken.damaged {
+            from = log.replicated_to();
+            if let Some(len) = taken.corrupt {
                 log.skip_corrupt_range(&self.1, from, from + len).await?;
                 rest = &rest[len as usize..];
-                from = log.copied_to();
+                from = log.replicated_to();
             } else if !rest.is_empty() {
                 log.segment_ready().await.map_err(AppendError::Poisoned)?;
             }
@@ -599,14 +599,14 @@ impl Store {
     /// # Errors
     /// Returns an error if an I/O operation fails. The log may still be truncated if only the plan
     /// file could not be written.
-    pub async fn cut_at_next_open(&self, to: u64) -> io::Result<()> {
+    pub async fn truncate_at_next_open(&self, to: u64) -> io::Result<()> {
         let Shared { disk, layout, log, .. } = &*self.0;
         self.0.truncation_pending.store(true, Ordering::Release);
-        let directory = layout.cut();
+        let directory = layout.truncated();
         disk.create_dir(&directory).await?;
         log.drain_pool().await?;
         let mut at = to;
-        while let Some(part) = log.part(at, CUT_LEN_MAX).await? {
+        while let Some(part) = log.part(at, TRUNCATED_FILE_LEN_MAX).await? {
             if let Part::Records { from, bytes, .. } = &part {
                 let path =
                     join(&directory, &format!("{from:020}-{:020}", from + bytes.len() as u64));
@@ -615,10 +615,10 @@ impl Store {
             at = part.next();
         }
         *self.0.truncate_to.lock() = Some(to);
-        disk.replace(&layout.plan(), Plan::CutTo(to).encode().as_bytes()).await
+        disk.replace(&layout.plan(), Plan::TruncateTo(to).encode().as_bytes()).await
     }
 
-    /// Returns true if [`Store::cut_at_next_open`] was called, so the next open may truncate the log.
+    /// Returns true if [`Store::truncate_at_next_open`] was called, so the next open may truncate the log.
     pub fn is_truncation_pending(&self) -> bool {
         self.0.truncation_pending.load(Ordering::Acquire)
     }
@@ -843,8 +843,8 @@ impl Store {
         end(&running.dispatching).await;
         end(&running.checkpointing).await;
         log.close(reason);
-        if let Some(agreeing) = self.0.agreeing.get() {
-            agreeing.join().await;
+        if let Some(advancing_commit_point) = self.0.advancing_commit_point.get() {
+            advancing_commit_point.join().await;
         }
         ended
     }
@@ -859,7 +859,7 @@ impl Store {
         if log.config().shows_found {
             // No consumer reads from here on, and the next startup would make these records visible
             // anyway.
-            log.agree(u64::MAX);
+            log.advance_commit_point(u64::MAX);
         }
         let dispatched = progress.position.wait(log.visible().reached());
         if clock.timeout(DISPATCH_WAIT_MAX, dispatched).await.is_err() {

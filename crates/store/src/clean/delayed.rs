@@ -143,7 +143,7 @@ impl Cleaner {
             return Err("the delay index is still being recovered".into());
         }
         let mut records = Vec::with_capacity(held.entries.len());
-        let mut damaged = Held { entries: Vec::new(), ..*held };
+        let mut corrupt = Held { entries: Vec::new(), ..*held };
         for entry in &held.entries {
             let segment = self.log.segments().find(entry.physical);
             match segment.map(|segment| valid_record_at(&segment, entry.physical)) {
@@ -159,12 +159,12 @@ impl Cleaner {
                         offset = entry.physical,
                         "a delayed message is unreadable and will be deleted with its segment"
                     );
-                    damaged.entries.push(*entry);
+                    corrupt.entries.push(*entry);
                 }
             }
         }
-        held.entries.retain(|entry| !damaged.entries.contains(entry));
-        drop(damaged);
+        held.entries.retain(|entry| !corrupt.entries.contains(entry));
+        drop(corrupt);
         let mut end = 0;
         while !held.entries.is_empty() {
             self.check_not_truncated(held)?;

@@ -52,7 +52,7 @@ pub struct Append<'a> {
 }
 
 /// The location of an appended message. The message must not be acknowledged until
-/// [`Store::promised`](crate::Store::promised) has reached `end`.
+/// [`Store::acknowledgeable`](crate::Store::acknowledgeable) has reached `end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// The CommitLog offset of the record.
@@ -114,7 +114,7 @@ impl CommitLog {
         let locked_at = self.clock.monotonic();
         self.lock_held.begin(locked_at);
         let start = tail.end;
-        let open = tail.refusal.is_none() && !tail.is_copy && self.busy(&tail).is_none();
+        let open = tail.refusal.is_none() && !tail.is_follower && self.busy(&tail).is_none();
         Appender {
             log: self,
             tail,
@@ -131,8 +131,8 @@ impl CommitLog {
     /// disk space.
     pub(crate) fn appender_for_cleaning(&self) -> Appender<'_> {
         let mut appender = self.appender();
-        let Tail { refusal, staged, is_copy, .. } = &*appender.tail;
-        appender.open = refusal.is_none() && !staged.has_backlog() && !is_copy;
+        let Tail { refusal, staged, is_follower, .. } = &*appender.tail;
+        appender.open = refusal.is_none() && !staged.has_backlog() && !is_follower;
         appender
     }
 
@@ -332,7 +332,7 @@ impl Appender<'_> {
     /// Writes a record of `len` bytes at the log tail and sets its physical offset in `fields`.
     #[inline]
     fn write_record(&mut self, fields: &mut Fields<'_>, len: u64) -> Result<(), AppendError> {
-        runtime::sim_assert!(!self.tail.is_copy, "a follower appended its own record");
+        runtime::sim_assert!(!self.tail.is_follower, "a follower appended its own record");
         runtime::sim_assert!(!self.is_stale, "a role appended a record after it had ended");
         runtime::sim_assert!(self.tail.refusal.is_none(), "a failed store appended a record");
         runtime::sim_assert!(
@@ -364,7 +364,7 @@ impl Appender<'_> {
     fn refused(&self) -> AppendError {
         match &self.tail.refusal {
             Some(closed) => AppendError::Poisoned(closed.clone()),
-            None if self.tail.is_copy || self.is_stale => AppendError::IsCopy,
+            None if self.tail.is_follower || self.is_stale => AppendError::IsCopy,
             // The condition may have cleared since the lock was acquired. A retry will then
             // succeed.
             None => self.log.busy(&self.tail).unwrap_or(AppendError::Busy {

@@ -68,8 +68,11 @@ impl CommitLog {
             self.config.flush != FlushMode::Sync || visible <= flushed,
             "SYNC_FLUSH made {visible} visible although the log is flushed to {flushed}"
         );
-        let promised = self.tenure().promised.as_ref().map_or(0, |it| it.reached());
-        sim_assert!(promised <= visible, "the role's commit point {promised} is not visible");
+        let acknowledgeable = self.tenure().acknowledgeable.as_ref().map_or(0, |it| it.reached());
+        sim_assert!(
+            acknowledgeable <= visible,
+            "the role's commit point {acknowledgeable} is not visible"
+        );
     }
 
     /// Checks that the state reader may skip `range`.

@@ -13,15 +13,15 @@ use super::read::check;
 use crate::layout::BLANK_HEAD_LEN;
 
 /// A corrupt range of the log that a reader is waiting for. If this is dropped without a successful
-/// [`Damage::repair`], the range is quarantined.
+/// [`Corruption::repair`], the range is quarantined.
 #[derive(Debug)]
-pub struct Damage {
+pub struct Corruption {
     pub(super) range: Range<u64>,
     pub(super) segment_end: u64,
     pub(super) answer: oneshot::Sender<Bytes>,
 }
 
-impl Damage {
+impl Corruption {
     /// Returns the corrupt range of CommitLog offsets.
     pub fn range(&self) -> Range<u64> {
         self.range.clone()
@@ -64,7 +64,7 @@ impl Damage {
 #[derive(Default)]
 pub(super) struct Repairs {
     /// The channel that reports corrupt ranges to the replication layer.
-    pub(super) reports: Mutex<Option<mpsc::Sender<Damage>>>,
+    pub(super) reports: Mutex<Option<mpsc::Sender<Corruption>>>,
     pub(super) count: AtomicU64,
     /// The number of repair attempts that readers have requested for the quarantined ranges.
     pub(super) requested: Watermark,

@@ -22,7 +22,7 @@ use super::unreadable::UnreadableRanges;
 use super::unsynced_tail::UnsyncedTail;
 use crate::clock_steps::ClockSteps;
 use crate::cold::ColdReads;
-use crate::config::{Copies, FlushMode, StoreConfig};
+use crate::config::{FlushMode, ReplicationMode, StoreConfig};
 use crate::disk_guard::Guard;
 use crate::flow::Stopwatch;
 use crate::histogram::Timings;
@@ -48,7 +48,7 @@ pub(crate) struct CommitLog {
     pub(super) flushed: Watermark,
     /// The commit point: the end offset of the records that enough replicas have. `None` if
     /// replicas do not affect acknowledgements.
-    pub(super) agreed: Option<Watermark>,
+    pub(super) commit_point: Option<Watermark>,
     /// Set once a role change has made the commit point irrelevant for visibility.
     pub(super) ignores_replicas: AtomicBool,
     /// The latest tenure. The lock orders changes of the commit point and the end of a tenure.
@@ -100,7 +100,7 @@ pub(super) struct Tail {
     /// Set once the store has failed or is shutting down. All appends are then rejected.
     pub(super) refusal: Option<Closed>,
     /// Whether the log accepts only replicated records, as a replica or between two tenures.
-    pub(super) is_copy: bool,
+    pub(super) is_follower: bool,
     /// The transient store pool. If present, appends go to it instead of the segment.
     pub(super) pool: Option<Pool>,
     /// Records that have been appended but not yet written to the segment.
@@ -159,9 +159,10 @@ impl CommitLog {
         // visible.
         let found = if config.flush == FlushMode::Sync { flushed } else { end };
         let found = if config.shows_found { found } else { found.min(shown) };
-        let agreed = (config.copies != Copies::Ignored).then(|| Watermark::new(found));
+        let commit_point =
+            (config.copies != ReplicationMode::Ignored).then(|| Watermark::new(found));
         let tenure = Mutex::new(Tenure::new(0, config.copies, end, found));
-        let is_copy = config.copies == Copies::Followed;
+        let is_follower = config.copies == ReplicationMode::Followed;
         let cold = ColdReads::new(clock.clone(), &config, end);
         Self {
             disk,
@@ -174,7 +175,7 @@ impl CommitLog {
                 end,
                 allocated: 0,
                 refusal: None,
-                is_copy,
+                is_follower,
                 pool,
                 staged: Staged::default(),
                 is_deferred: false,
@@ -185,7 +186,7 @@ impl CommitLog {
             committed,
             commit_wanted: Watermark::new(0),
             flushed: Watermark::new(flushed),
-            agreed,
+            commit_point,
             ignores_replicas: AtomicBool::new(false),
             tenure,
             must_reopen: AtomicBool::new(false),
@@ -253,9 +254,9 @@ impl CommitLog {
 
     /// Advances the commit point because enough replicas have everything before `to`. The commit
     /// point never passes what this replica has stored, as its flush mode requires, and can read.
-    pub(crate) fn agree(&self, to: u64) {
-        if let Some(agreed) = &self.agreed {
-            agreed.raise_to(to.min(self.visible_here().reached()));
+    pub(crate) fn advance_commit_point(&self, to: u64) {
+        if let Some(commit_point) = &self.commit_point {
+            commit_point.raise_to(to.min(self.visible_here().reached()));
         }
     }
 
@@ -300,7 +301,7 @@ impl CommitLog {
         if self.ignores_replicas.load(Ordering::Acquire) {
             return self.visible_here();
         }
-        self.agreed.as_ref().unwrap_or(self.visible_here())
+        self.commit_point.as_ref().unwrap_or(self.visible_here())
     }
 
     /// Returns the watermark that would limit visibility if there were no replicas.
@@ -362,8 +363,11 @@ impl CommitLog {
     /// Closes all watermarks, which wakes their waiters with `reason`.
     pub(crate) fn close(&self, reason: &str) {
         self.flushed.close(reason);
-        self.agreed.iter().for_each(|agreed| agreed.close(reason));
-        self.tenure().promised.iter().for_each(|promised| promised.close(reason));
+        self.commit_point.iter().for_each(|commit_point| commit_point.close(reason));
+        self.tenure()
+            .acknowledgeable
+            .iter()
+            .for_each(|acknowledgeable| acknowledgeable.close(reason));
         self.state_feed.changes.close(reason);
         self.committed.close(reason);
         self.appended.close(reason);

@@ -32,7 +32,7 @@ pub(crate) use allocate::{ALLOCATED_MIN, keep_allocated};
 pub(crate) use append::has_queue_offset;
 pub use append::{Append, Appended, Appender};
 pub(crate) use commit::keep_committing;
-pub use corruption::Damage;
+pub use corruption::Corruption;
 pub(crate) use flush::keep_flushing;
 pub(crate) use log::{CommitLog, Opened};
 pub(crate) use prepare::keep_prepared;

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use runtime::sync::Closed;
 use tokio::sync::{mpsc, oneshot};
 
-use super::corruption::Damage;
+use super::corruption::Corruption;
 use super::log::CommitLog;
 use super::read::next_at;
 use crate::segment_set::Segment;
@@ -25,14 +25,14 @@ const REPAIR_LEN_MAX: u64 = 64 << 20;
 const ATTEMPT_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl CommitLog {
-    /// See [`crate::Store::damages`].
-    pub(crate) fn damages(&self) -> mpsc::Receiver<Damage> {
-        let (reports, damages) = mpsc::channel(1);
+    /// See [`crate::Store::corruptions`].
+    pub(crate) fn corruptions(&self) -> mpsc::Receiver<Corruption> {
+        let (reports, corruptions) = mpsc::channel(1);
         let mut current = self.repairs.reports.lock();
         if current.as_ref().is_none_or(mpsc::Sender::is_closed) {
             *current = Some(reports);
         }
-        damages
+        corruptions
     }
 
     /// Returns true if the replication layer accepts repair requests.
@@ -93,11 +93,11 @@ impl CommitLog {
             |segment: &Segment| range.end <= segment.end().min(limit) && self.refusal().is_none();
         let Some(segment) = self.segments.find(range.start).filter(holds) else { return Ok(None) };
         self.load(&segment, range.clone()).await;
-        let is_damaged =
+        let is_corrupt =
             next_at(&segment, range.start).is_err() || segment.slice(range.clone()).is_err();
         let end =
-            if is_damaged { self.repair(&segment, range.clone()).await } else { Some(range.end) };
-        end.map(|end| Ok((segment.slice(range.start..end)?, is_damaged))).transpose()
+            if is_corrupt { self.repair(&segment, range.clone()).await } else { Some(range.end) };
+        end.map(|end| Ok((segment.slice(range.start..end)?, is_corrupt))).transpose()
     }
 
     /// Requests the corrupt `range` from a replica and overwrites it, or the prefix that the replica
@@ -107,7 +107,7 @@ impl CommitLog {
         let reports = self.repairs.reports.lock().clone();
         let (answer, answered) = oneshot::channel();
         // If the receiver is gone, the report is dropped, which ends the wait below with an error.
-        let _ = reports?.send(Damage { range, segment_end: segment.end(), answer }).await;
+        let _ = reports?.send(Corruption { range, segment_end: segment.end(), answer }).await;
         let bytes = answered.await.ok()?;
         let to = from + bytes.len() as u64;
         if let Err(error) = segment.write(from, &[&bytes]) {

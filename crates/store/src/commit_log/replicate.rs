@@ -17,7 +17,7 @@ use super::state_feed::{StateEntry, is_state_record};
 use super::tenure::Tenure;
 use crate::consume_queue::{Queue, QueueCache};
 use crate::deleted::Deleted;
-use crate::error::{AppendError, CopyError};
+use crate::error::{AppendError, ReplicateError};
 use crate::flow::Busy;
 use crate::layout::BLANK_HEAD_LEN;
 use crate::segment_set::Segment;
@@ -69,7 +69,7 @@ pub(crate) struct Taken {
     /// The number of bytes appended.
     pub len: usize,
     /// The length of the next record, if it passes validation but has a corrupt queue offset.
-    pub damaged: Option<u64>,
+    pub corrupt: Option<u64>,
 }
 
 impl CommitLog {
@@ -119,7 +119,8 @@ impl CommitLog {
         // Fast path: a replica that keeps up gets all remaining bytes, which end on a record
         // boundary.
         let is_all = is_recent && end - from <= bytes_max && end + BLANK_HEAD_LEN <= segment.end();
-        let is_all = is_all && !self.quarantine().all().iter().any(|damage| damage.to > from);
+        let is_all =
+            is_all && !self.quarantine().all().iter().any(|corruption| corruption.to > from);
         let (mut at, mut next) = (if is_all { end } else { from }, None);
         while at < end && next.is_none() {
             if segment.end() - at < BLANK_HEAD_LEN || self.quarantine().end_of(at).is_some() {
@@ -164,7 +165,7 @@ impl CommitLog {
     }
 
     /// Returns the offset at which the next replicated part must start.
-    pub(crate) fn copied_to(&self) -> u64 {
+    pub(crate) fn replicated_to(&self) -> u64 {
         let tail = self.locked();
         next_record_offset(&tail.segment, tail.end)
     }
@@ -179,15 +180,15 @@ impl CommitLog {
     /// is the log offset of `bytes`.
     ///
     /// # Errors
-    /// Returns a [`CopyError`]. The records before the one that caused it have been appended.
-    pub(crate) fn copy_some(
+    /// Returns a [`ReplicateError`]. The records before the one that caused it have been appended.
+    pub(crate) fn replicate_records(
         &self,
         tenure: &Tenure,
         queues: &mut QueueCache,
         deleted: &Deleted,
         from: u64,
         bytes: &[u8],
-    ) -> Result<Taken, CopyError> {
+    ) -> Result<Taken, ReplicateError> {
         let mut appender = self.appender();
         if let Some(closed) = &appender.tail.refusal {
             return Err(AppendError::Poisoned(closed.clone()).into());
@@ -207,32 +208,32 @@ impl CommitLog {
                 let why = partition.cause().into();
                 return Err(AppendError::Busy { cause: Busy::Disk, why }.into());
             }
-            let damaged = implausible_record_len(queues, &bytes[len..]);
-            if damaged.is_some() {
-                return Ok(Taken { len, damaged });
+            let corrupt = implausible_record_len(queues, &bytes[len..]);
+            if corrupt.is_some() {
+                return Ok(Taken { len, corrupt });
             }
-            match appender.copy_one(queues, deleted, &bytes[len..]) {
+            match appender.replicate_record(queues, deleted, &bytes[len..]) {
                 Ok(one) => len += one,
-                Err(CopyError::Append(AppendError::SegmentNotReady)) => break,
+                Err(ReplicateError::Append(AppendError::SegmentNotReady)) => break,
                 Err(error) => return Err(error),
             }
         }
-        Ok(Taken { len, damaged: None })
+        Ok(Taken { len, corrupt: None })
     }
 
     /// Skips a range that the master cannot read. `to` must be in the same segment as `from`, or at
     /// its end.
     ///
     /// # Errors
-    /// Returns a [`CopyError`] if the range does not continue this log or cannot be recorded.
+    /// Returns a [`ReplicateError`] if the range does not continue this log or cannot be recorded.
     pub(crate) async fn skip_corrupt_range(
         &self,
         tenure: &Tenure,
         from: u64,
         to: u64,
-    ) -> Result<(), CopyError> {
+    ) -> Result<(), ReplicateError> {
         check_active(tenure)?;
-        let expected = self.copied_to();
+        let expected = self.replicated_to();
         if from != expected || to <= from {
             return Err(misfit(expected, format!("unexpected corrupt range from {from} to {to}")));
         }
@@ -258,12 +259,12 @@ impl CommitLog {
 
 impl Appender<'_> {
     /// Appends the record or blank marker at the start of `bytes`. Returns its length.
-    fn copy_one(
+    fn replicate_record(
         &mut self,
         queues: &mut QueueCache,
         deleted: &Deleted,
         bytes: &[u8],
-    ) -> Result<usize, CopyError> {
+    ) -> Result<usize, ReplicateError> {
         runtime::sim_assert!(
             !self.log.tenure().has_ended(),
             "a record was replicated between two roles"
@@ -321,7 +322,11 @@ impl Appender<'_> {
 
 /// Rejects a record that dispatch would leave out of its queue, because the queue has already used
 /// its offset or cannot reach it. A smaller gap is allowed, because corrupt records leave gaps.
-fn check_queue_offset(queue: &Queue, deleted: &Deleted, view: &View<'_>) -> Result<(), CopyError> {
+fn check_queue_offset(
+    queue: &Queue,
+    deleted: &Deleted,
+    view: &View<'_>,
+) -> Result<(), ReplicateError> {
     let (topic, queue_id) = (view.topic, view.queue_id);
     let (offset, next) = (view.queue_offset.0, queue.next_offset());
     // A replica can know of a deletion before it receives the deleted messages.
@@ -365,6 +370,6 @@ fn record_len(segment: &Segment, at: u64) -> io::Result<Option<u64>> {
     Ok((magic != MAGIC_BLANK.to_be_bytes()).then_some(u64::from(len)))
 }
 
-fn misfit(at: u64, cause: String) -> CopyError {
-    CopyError::Misfit { at: PhysicalOffset(at), cause }
+fn misfit(at: u64, cause: String) -> ReplicateError {
+    ReplicateError::Misfit { at: PhysicalOffset(at), cause }
 }

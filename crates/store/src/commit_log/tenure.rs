@@ -1,6 +1,6 @@
 //! Tenures: the periods during which an open log has one replication role.
 //!
-//! *Invariant:* the `promised` watermark of a tenure never advances after the tenure has ended. A
+//! *Invariant:* the `acknowledgeable` watermark of a tenure never advances after the tenure has ended. A
 //! deposed leader therefore cannot acknowledge a message by the commit point of a later leader.
 
 use std::sync::Arc;
@@ -8,26 +8,32 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use runtime::sync::Watermark;
 
-use crate::config::Copies;
+use crate::config::ReplicationMode;
 
 /// One period during which the log has the same replication role.
 pub(crate) struct Tenure {
     /// The number of role changes before this tenure.
     pub(crate) number: u64,
-    pub(crate) copies: Copies,
+    pub(crate) mode: ReplicationMode,
     /// The end offset of the log when the tenure started. A truncation rewinds it.
     pub(crate) found_to: Watermark,
     /// The commit point as of this tenure. `None` if replicas do not affect acknowledgements.
-    pub(super) promised: Option<Watermark>,
+    pub(super) acknowledgeable: Option<Watermark>,
     pub(super) has_ended: AtomicBool,
 }
 
 impl Tenure {
     /// Creates a tenure for a log that ends at `end` and has the given commit point.
-    pub(super) fn new(number: u64, copies: Copies, end: u64, commit_point: u64) -> Arc<Self> {
-        let promised = (copies != Copies::Ignored).then(|| Watermark::new(commit_point));
+    pub(super) fn new(
+        number: u64,
+        mode: ReplicationMode,
+        end: u64,
+        commit_point: u64,
+    ) -> Arc<Self> {
+        let acknowledgeable =
+            (mode != ReplicationMode::Ignored).then(|| Watermark::new(commit_point));
         let (found_to, has_ended) = (Watermark::new(end), AtomicBool::new(false));
-        Arc::new(Self { number, copies, found_to, promised, has_ended })
+        Arc::new(Self { number, mode, found_to, acknowledgeable, has_ended })
     }
 
     /// Returns true if the tenure has ended. The result is stable under the append lock.

@@ -47,7 +47,7 @@ pub(crate) struct DelayIndex {
     /// The end offset of the log at startup or at the last role change.
     recovered_end: AtomicU64,
     router: Router,
-    is_cut: bool,
+    is_truncated: bool,
 }
 
 #[derive(Default)]
@@ -88,7 +88,7 @@ struct State {
     /// is false until the schedule queues have been read.
     is_complete: bool,
     /// Whether a page of a run is corrupt. The next startup then rebuilds the index from the log.
-    is_damaged: bool,
+    is_corrupt: bool,
     /// Whether the last attempt to read the first entry of some run failed with an I/O error.
     is_unread: bool,
 }
@@ -138,13 +138,13 @@ impl DelayIndex {
             from: position,
             recovered_end: AtomicU64::new(0),
             router: Router::default(),
-            is_cut: false,
+            is_truncated: false,
         }
     }
 
-    /// Returns this index with [`DelayIndex::is_cut`] set to `is_cut`.
-    pub(super) fn of_cut_log(self, is_cut: bool) -> Self {
-        Self { is_cut, ..self }
+    /// Returns this index with [`DelayIndex::is_truncated`] set to `is_truncated`.
+    pub(super) fn of_truncated_log(self, is_truncated: bool) -> Self {
+        Self { is_truncated, ..self }
     }
 
     /// Returns this index for a log that ended at `recovered_end` at startup.
@@ -197,8 +197,8 @@ impl DelayIndex {
 
     /// Returns true if the log was truncated below the position that an earlier process had saved.
     /// Messages that only an external offset table marks as delivered may then need redelivery.
-    pub(crate) fn is_cut(&self) -> bool {
-        self.is_cut
+    pub(crate) fn is_truncated(&self) -> bool {
+        self.is_truncated
     }
 
     /// Restores the state from `manifest`. `runs` are the opened runs that it lists.
@@ -442,7 +442,7 @@ impl DelayIndex {
     /// Records a failed page read. If the page is corrupt, the next startup rebuilds the index from
     /// the log.
     pub(crate) fn unreadable(&self, error: &io::Error) {
-        self.state().is_damaged |= is_damage(error);
+        self.state().is_corrupt |= is_corruption(error);
     }
 
     /// Returns the approximate number of pending messages, for display. Done markers for messages
@@ -485,7 +485,7 @@ impl DelayIndex {
                 Ok(())
             });
             match read {
-                Err(error) if is_damage(&error) => state.is_damaged = true,
+                Err(error) if is_corruption(&error) => state.is_corrupt = true,
                 other => other?,
             }
         }
@@ -515,8 +515,8 @@ impl DelayIndex {
     }
 
     /// Returns true if a corrupt page has been found.
-    pub(super) fn is_damaged(&self) -> bool {
-        self.state().is_damaged
+    pub(super) fn is_corrupt(&self) -> bool {
+        self.state().is_corrupt
     }
 
     /// Returns the number of merges so far.
@@ -545,7 +545,7 @@ impl DelayIndex {
         let state = &mut *self.state();
         // Each run keeps one page in memory, so the memory limit determines the number of runs.
         let max = (self.in_memory_max / PAGE_ENTRIES as usize).clamp(RUNS_LEAST, RUNS_MOST);
-        if state.runs.len() <= max || state.is_damaged {
+        if state.runs.len() <= max || state.is_corrupt {
             return None;
         }
         let mut runs: Vec<&Run> = state.runs.iter().collect();
@@ -677,7 +677,7 @@ impl State {
 
     /// Returns true if the index is complete, is not corrupt, and was readable at the last attempt.
     fn is_known(&self) -> bool {
-        self.is_complete && !self.is_damaged && !self.is_unread
+        self.is_complete && !self.is_corrupt && !self.is_unread
     }
 
     /// Returns the earliest entry, even if it is already done.
@@ -688,7 +688,7 @@ impl State {
             let of_run = loop {
                 match run.first() {
                     Ok(entry) => break entry,
-                    Err(error) if !is_damage(&error) => {
+                    Err(error) if !is_corruption(&error) => {
                         tracing::warn!(
                             run = run.number,
                             %error,
@@ -704,7 +704,7 @@ impl State {
                             "a page of the delay index is corrupt; up to 255 messages stay \
                              undelivered until a restart rebuilds the index from the CommitLog"
                         );
-                        self.is_damaged = true;
+                        self.is_corrupt = true;
                         run.skip_page();
                     }
                 }
@@ -747,7 +747,7 @@ fn due_at(due_ms: u64, from: u64) -> RangeInclusive<Entry> {
 }
 
 /// Returns true if `error` reports a corrupt page, so that a retry would not help.
-fn is_damage(error: &io::Error) -> bool {
+fn is_corruption(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData
 }
 

@@ -46,7 +46,7 @@ impl Manifest {
     }
 
     /// Returns true if this manifest was written for a log that extended beyond `end`.
-    pub(super) fn is_of_cut_log(&self, end: u64) -> bool {
+    pub(super) fn is_of_truncated_log(&self, end: u64) -> bool {
         let noted_to = if self.position == 0 { self.next_run } else { self.position };
         noted_to > end
     }
@@ -115,9 +115,9 @@ mod tests {
         let bytes = manifest.encode();
         assert_eq!(Manifest::decode(&bytes).as_ref(), Some(&manifest));
         for at in 0..bytes.len() {
-            let mut damaged = bytes.clone();
-            damaged[at] ^= 4;
-            assert_eq!(Manifest::decode(&damaged), None, "byte {at}");
+            let mut corrupt = bytes.clone();
+            corrupt[at] ^= 4;
+            assert_eq!(Manifest::decode(&corrupt), None, "byte {at}");
             assert_eq!(Manifest::decode(&bytes[..at]), None, "torn at {at}");
         }
     }

@@ -248,10 +248,10 @@ fn encode_page(entries: &[Entry]) -> Vec<u8> {
 }
 
 fn decode_page(page: &[u8], count: usize) -> io::Result<Vec<Entry>> {
-    let damaged = || io::Error::new(io::ErrorKind::InvalidData, "page checksum mismatch");
-    let (content, crc) = page.split_at_checked(CRC_AT).ok_or_else(damaged)?;
+    let corrupt = || io::Error::new(io::ErrorKind::InvalidData, "page checksum mismatch");
+    let (content, crc) = page.split_at_checked(CRC_AT).ok_or_else(corrupt)?;
     if crc != crc32fast::hash(content).to_be_bytes() {
-        return Err(damaged());
+        return Err(corrupt());
     }
     let (entries, _) = content.as_chunks();
     Ok(entries.iter().take(count).map(Entry::decode).collect())

@@ -101,7 +101,7 @@ pub(crate) async fn open(
         index: DelayIndex::new(in_memory_max, position, is_complete),
         has_manifest: false,
     };
-    let is_damaged = matches!(manifest, Some(None));
+    let is_corrupt = matches!(manifest, Some(None));
     let manifest = match manifest {
         None if has_runs || ever.by_time => None,
         None => return Ok(fresh(dispatched_from, !ever.by_level)),
@@ -109,7 +109,8 @@ pub(crate) async fn open(
     };
     // With a corrupt manifest, assume that the log was truncated. Duplicates are acceptable, but
     // lost messages are not.
-    let is_cut = manifest.as_ref().map_or(is_damaged, |found| found.is_of_cut_log(log.end));
+    let is_truncated =
+        manifest.as_ref().map_or(is_corrupt, |found| found.is_of_truncated_log(log.end));
     if let Some(manifest) = manifest.filter(|manifest| manifest.position <= log.end)
         && let Some(runs) = open_runs(disk, directory, &manifest).await?
     {
@@ -119,7 +120,7 @@ pub(crate) async fn open(
             }
         }
         let from = manifest.position.max(log.start);
-        let index = DelayIndex::new(in_memory_max, from, true).of_cut_log(is_cut);
+        let index = DelayIndex::new(in_memory_max, from, true).of_truncated_log(is_truncated);
         index.restore(manifest.numbered(), runs, log.start);
         return Ok(Found { index, has_manifest: true });
     }
@@ -130,19 +131,19 @@ pub(crate) async fn open(
     // Write a manifest before removing the runs. A startup that finds neither would assume a
     // RocketMQ store and redeliver messages. The manifest also records the truncation for later
     // startups, until the next save.
-    let noted_to = if is_cut { u64::MAX } else { log.end };
+    let noted_to = if is_truncated { u64::MAX } else { log.end };
     write(disk, directory, &Manifest::for_rebuild(noted_to)).await?;
     for file in files.iter().filter(|file| file.name.ends_with(RUN_SUFFIX)) {
         disk.remove_file(&join(directory, &file.name)).await?;
     }
-    let index = DelayIndex::new(in_memory_max, log.start, true).of_cut_log(is_cut);
+    let index = DelayIndex::new(in_memory_max, log.start, true).of_truncated_log(is_truncated);
     Ok(Found { index, has_manifest: true })
 }
 
 /// Ensures that a replica has a manifest, writing one that requests a rebuild if necessary. Without
 /// a manifest, its first startup as a master would assume a RocketMQ store and redeliver the
 /// messages that the previous master had delivered.
-pub(crate) async fn begin_copy(disk: &Disk, directory: &str) -> io::Result<()> {
+pub(crate) async fn prepare_follower(disk: &Disk, directory: &str) -> io::Result<()> {
     match disk.read(&join(directory, MANIFEST)).await {
         Ok(_) => Ok(()),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -265,15 +266,15 @@ impl Saver {
     pub(crate) async fn save(&self) -> Result<Option<Saved>, SaveError> {
         let _one_at_a_time = self.saving.lock().await;
         let last = *self.last.lock();
-        let is_known = self.index.is_complete() && !self.index.is_damaged();
+        let is_known = self.index.is_complete() && !self.index.is_corrupt();
         if last.position == self.index.position() && is_known {
             return Ok(Some(last));
         }
         let mut obsolete = self.merge().await?;
         let Some(frozen) = self.index.freeze() else {
-            if self.index.is_damaged() {
+            if self.index.is_corrupt() {
                 // Make the next startup rebuild the index.
-                let noted_to = if self.index.is_cut() { u64::MAX } else { last.position };
+                let noted_to = if self.index.is_truncated() { u64::MAX } else { last.position };
                 self.write(&Manifest::for_rebuild(noted_to)).await?;
             }
             return Ok(None);

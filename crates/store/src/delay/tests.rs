@@ -209,24 +209,24 @@ fn truncation_is_reported_until_the_index_is_saved() {
             |at: u64| Event::Parked(Entry { due_ms: 1, kind: 1, physical: at * RECORD_LEN });
         let log: Vec<Event> = (0..8).map(parked).collect();
         let mut whole = Model::start(&disk, Vec::new(), 0).await;
-        assert!(!whole.saver.index().is_cut());
+        assert!(!whole.saver.index().is_truncated());
         log.iter().for_each(|event| whole.append(*event));
         whole.dispatch();
         whole.saver.save().await.expect("the disk has space");
-        let cut = log[..5].to_vec();
-        assert!(Model::start(&disk, cut.clone(), 0).await.saver.index().is_cut());
-        let again = Model::start(&disk, cut.clone(), 0).await;
-        assert!(again.saver.index().is_cut(), "the index has not been saved yet");
+        let truncated = log[..5].to_vec();
+        assert!(Model::start(&disk, truncated.clone(), 0).await.saver.index().is_truncated());
+        let again = Model::start(&disk, truncated.clone(), 0).await;
+        assert!(again.saver.index().is_truncated(), "the index has not been saved yet");
         again.saver.save().await.expect("the disk has space");
-        assert!(!Model::start(&disk, cut, 0).await.saver.index().is_cut());
+        assert!(!Model::start(&disk, truncated, 0).await.saver.index().is_truncated());
     });
 }
 
 #[test]
 fn truncation_is_reported_even_if_the_index_is_corrupt() {
     let world = World::new(1);
-    for is_run_damaged in [false, true] {
-        let disk = world.runtime(&world.node(&format!("broker {is_run_damaged}"))).disk;
+    for is_run_corrupt in [false, true] {
+        let disk = world.runtime(&world.node(&format!("broker {is_run_corrupt}"))).disk;
         world.block_on(async {
             let parked = |at: u64| {
                 let physical = at * RECORD_LEN;
@@ -237,29 +237,29 @@ fn truncation_is_reported_even_if_the_index_is_corrupt() {
             log.iter().for_each(|event| whole.append(*event));
             whole.dispatch();
             whole.saver.save().await.expect("the disk has space");
-            let (path, at) = match is_run_damaged {
+            let (path, at) = match is_run_corrupt {
                 true => ("delay/00000000000000000000.run", 4096 + 100),
                 false => ("delay/manifest", 10),
             };
             let mut file = disk.read(path).await.expect("the file exists").to_vec();
             file[at] ^= 1;
             disk.write(path, &file).await.expect("the disk has space");
-            if is_run_damaged {
+            if is_run_corrupt {
                 let again = Model::start(&disk, log.clone(), 1 << 50).await;
                 again.saver.index().take_due(1 << 50, Monotonic(Duration::ZERO), 10_000);
                 assert_eq!(again.saver.save().await.expect("the disk has space"), None);
-                assert!(!again.saver.index().is_cut());
+                assert!(!again.saver.index().is_truncated());
             }
-            let cut = log[..600].to_vec();
+            let truncated = log[..600].to_vec();
             for _ in 0..2 {
-                let start = Model::start(&disk, cut.clone(), 0).await;
-                assert!(start.saver.index().is_cut(), "run: {is_run_damaged}");
+                let start = Model::start(&disk, truncated.clone(), 0).await;
+                assert!(start.saver.index().is_truncated(), "run: {is_run_corrupt}");
                 assert_eq!(start.saver.index().len(), 600);
             }
-            let saved = Model::start(&disk, cut.clone(), 0).await;
+            let saved = Model::start(&disk, truncated.clone(), 0).await;
             saved.saver.save().await.expect("the disk has space");
-            let whole = Model::start(&disk, cut, 0).await;
-            assert!(!whole.saver.index().is_cut());
+            let whole = Model::start(&disk, truncated, 0).await;
+            assert!(!whole.saver.index().is_truncated());
         });
     }
 }

@@ -33,7 +33,7 @@ pub(crate) struct RecoveryInfo<'a> {
     pub(crate) index_timestamp: u64,
     /// Whether the log was truncated below the checkpoint. All files are then discarded, because
     /// they may point to truncated records.
-    pub(crate) is_cut: bool,
+    pub(crate) is_truncated: bool,
     /// Whether the previous process ended without a graceful shutdown.
     pub(crate) unclean: bool,
     /// The log's segments.
@@ -79,7 +79,7 @@ impl Opening<'_> {
     /// Recovers an enabled index. Returns the log offset from which records must be reindexed.
     async fn enabled(&mut self, names: &[u64]) -> io::Result<u64> {
         let first = self.info.log.first().map_or(0, |segment| segment.base);
-        let mut kept = if self.info.is_cut { 0 } else { self.keep(names).await? };
+        let mut kept = if self.info.is_truncated { 0 } else { self.keep(names).await? };
         let checkpointed = self.info.checkpoint.filter(|_| self.is_whole(&names[..kept]));
         let (last, behind) = self.last_end().unwrap_or((first, first));
         let (mut from, mut start) = match checkpointed {

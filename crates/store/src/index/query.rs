@@ -66,7 +66,7 @@ struct Lookup<'a> {
     /// The matching records and their log offsets, newest first.
     found: Vec<(u64, Bytes)>,
     /// The error for the newest candidate record that could not be compared because it is corrupt.
-    damaged: Option<ReadError>,
+    corrupt: Option<ReadError>,
 }
 
 /// Looks up messages by key, newest first. Each candidate record is read and compared with the key,
@@ -79,15 +79,15 @@ pub(crate) async fn query(
     // Read this first, so that the lookup covers everything up to the reported position.
     let (index_timestamp, index_physical) = index.last_update();
     let mut lookup = look(index, log, request, true).await?;
-    if lookup.found.is_empty() && lookup.damaged.is_none() && request.is_bounded() {
+    if lookup.found.is_empty() && lookup.corrupt.is_none() && request.is_bounded() {
         // Retry with born times. A client derives the start time from the message id, which uses
         // the producer's clock. If that clock is ahead, the store time falls before the range.
         lookup = look(index, log, request, false).await?;
     }
     let cut_short = lookup.is_over();
     // The corrupt record may be the requested one, so do not report that nothing was found.
-    if let Some(damaged) = lookup.damaged.filter(|_| lookup.found.is_empty()) {
-        return Err(damaged);
+    if let Some(corrupt) = lookup.corrupt.filter(|_| lookup.found.is_empty()) {
+        return Err(corrupt);
     }
     let mut found = lookup.found;
     found.sort_unstable_by_key(|(physical, _)| *physical);
@@ -105,7 +105,7 @@ async fn look<'a>(
     let hash = key_hash(request.topic, request.key.as_bytes());
     let entries_left = if timed { QUERY_ENTRIES_MAX } else { UNTIMED_ENTRIES_MAX };
     let found = Vec::new();
-    let mut lookup = Lookup { log, request, hash, timed, entries_left, found, damaged: None };
+    let mut lookup = Lookup { log, request, hash, timed, entries_left, found, corrupt: None };
     lookup.take_unwritten(index.unwritten(hash)).await?;
     for head in index.heads(hash) {
         if lookup.is_over() {
@@ -180,8 +180,8 @@ impl Lookup<'_> {
             return Ok(());
         }
         let record = match referenced_record_at(self.log, PhysicalOffset(physical)).await {
-            Err(damaged @ ReadError::Damaged { .. }) => {
-                self.damaged.get_or_insert(damaged);
+            Err(corrupt @ ReadError::Damaged { .. }) => {
+                self.corrupt.get_or_insert(corrupt);
                 return Ok(());
             }
             record => record?,

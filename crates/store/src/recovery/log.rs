@@ -92,7 +92,7 @@ pub(super) fn find_end(
     let last = segments.last().map_or(0, |segment| segment.end());
     if last < durability.durable_to {
         let cause = "the newest segments are missing".to_owned();
-        return Err(OpenError::damaged(last, durability.durable_to, cause));
+        return Err(OpenError::corrupt(last, durability.durable_to, cause));
     }
     let (from, limit) = (range.start, range.end);
     let mut end = walk(segments, durability, quarantine, range, seen)?;
@@ -102,10 +102,10 @@ pub(super) fn find_end(
     }
     if end.offset > limit {
         let cause = "the truncation offset is not a record boundary".to_owned();
-        return Err(OpenError::damaged(limit, durability.durable_to, cause));
+        return Err(OpenError::corrupt(limit, durability.durable_to, cause));
     }
     if end.offset < durability.durable_to {
-        return Err(OpenError::damaged(end.offset, durability.durable_to, end.cause));
+        return Err(OpenError::corrupt(end.offset, durability.durable_to, end.cause));
     }
     let first = segments.first().map_or(0, |segment| segment.base);
     quarantine.keep_within(first..end.offset);
@@ -134,7 +134,7 @@ pub(super) async fn truncate_and_sync(
     let from = durability.durable_to.min(end.offset);
     let tail = match segments.find(end.offset) {
         Some(tail) => {
-            cut(disk, &segments, &tail, end).await.map_err(failed)?;
+            truncate(disk, &segments, &tail, end).await.map_err(failed)?;
             make_room(&tail, end.offset).await.map_err(failed)?;
             clear(&tail, end.offset, durability).await.map_err(failed)?;
             tail
@@ -211,7 +211,7 @@ fn check_chain(
         }
         if end > next || next > durability.known_end {
             let cause = format!("no segment starts here; the next one starts at {next}");
-            return Err(OpenError::damaged(end, durability.durable_to, cause));
+            return Err(OpenError::corrupt(end, durability.durable_to, cause));
         }
         quarantine.add(end, next, "the segment is missing");
     }
@@ -248,7 +248,7 @@ fn walk(
 }
 
 /// Removes the segments after the one in which the log ends.
-async fn cut(disk: &Disk, segments: &SegmentSet, tail: &Segment, end: &End) -> io::Result<()> {
+async fn truncate(disk: &Disk, segments: &SegmentSet, tail: &Segment, end: &End) -> io::Result<()> {
     report_what_is_lost(segments, tail, end);
     segments.remove_from(disk, tail.end()).await
 }

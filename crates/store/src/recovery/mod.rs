@@ -21,7 +21,7 @@ use runtime::{Clock, Disk};
 use crate::checkpoint::{Checkpoint, IndexMark, Times};
 use crate::clock_steps::ClockSteps;
 use crate::commit_log::{CommitLog, has_queue_offset, record_at};
-use crate::config::{Copies, StoreConfig};
+use crate::config::{ReplicationMode, StoreConfig};
 use crate::consume_queue::{EndsStamp, Queues};
 use crate::delay::{self, EverDelayed, Saver};
 use crate::deleted::{Deleted, Deleter};
@@ -90,14 +90,14 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
         plan::remove_derived(disk, layout).await?;
     }
     let (_, mut checkpoint, mut times) = read_checkpoint(disk, layout).await?;
-    let mut is_cut = false;
-    if let (Some(Plan::CutTo(to)), Some(page)) = (plan, &mut checkpoint)
+    let mut is_truncated = false;
+    if let (Some(Plan::TruncateTo(to)), Some(page)) = (plan, &mut checkpoint)
         && page.durable_to > to
     {
         // Discard the checkpoint's timestamps and index state, because they cover truncated
         // records.
         (page.durable_to, page.index, times) = (to, IndexMark::default(), Times::default());
-        is_cut = true;
+        is_truncated = true;
     }
     let durable_to = checkpoint.map_or(0, |checkpoint| checkpoint.durable_to);
     let segments = log::open(disk, &layout.commit_log()).await?;
@@ -133,7 +133,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     });
     let log_view = queues::LogView::new(&segments, &quarantine, checkpointed);
     let whole = queues::restore_offsets(disk, layout, &queues, stamp).await?
-        || queues::cut(&queues, &log_view).await?;
+        || queues::truncate(&queues, &log_view).await?;
     // Repeat this for all queues, including those whose files reappeared after a power loss and
     // have just been truncated.
     queues::remove_deleted(&queues, &deleted, |_| true).await?;
@@ -143,11 +143,11 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
         queue.assign_from(queue.end());
     }
     // After a truncation, the checkpoint's entry count does not apply and cannot be compared.
-    let is_whole = |page: Checkpoint| is_cut || page.queue_entries == queue_entries;
+    let is_whole = |page: Checkpoint| is_truncated || page.queue_entries == queue_entries;
     let whole = whole && !emptied && checkpoint.is_some_and(is_whole);
     let filled_to = if whole { checkpointed } else { first };
 
-    let limit = if let Some(Plan::CutTo(to)) = plan { to } else { u64::MAX };
+    let limit = if let Some(Plan::TruncateTo(to)) = plan { to } else { u64::MAX };
     let end =
         walk(context, &segments, (&durability, &quarantine), filled_to..limit, &queues).await?;
     reserve_corrupt_offsets(&segments, &quarantine, &queues, end.offset);
@@ -163,7 +163,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     let info = index::RecoveryInfo {
         checkpoint: checkpoint.as_ref(),
         index_timestamp: times.index,
-        is_cut,
+        is_truncated,
         unclean,
         log: &opened.segments,
         end,
@@ -172,8 +172,8 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     let (index, indexed) = found.map_err(|error| OpenError::disk(&layout.index(), error))?;
     let from = filled_to.min(indexed);
     let directory = layout.delays();
-    if config.copies == Copies::Followed {
-        let begun = delay::begin_copy(disk, &directory).await;
+    if config.copies == ReplicationMode::Followed {
+        let begun = delay::prepare_follower(disk, &directory).await;
         begun.map_err(|error| OpenError::disk(&directory, error))?;
     }
     let delays = delay::open(
@@ -202,7 +202,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     );
     runtime::sim_assert!(
         config.shows_found
-            || config.copies == Copies::Ignored
+            || config.copies == ReplicationMode::Ignored
             || log.visible().reached() <= checkpointed,
         "recovery made records visible that may not be committed"
     );
@@ -215,7 +215,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     }
     let store_timestamp = times.physic.min(times.logics);
     create_parent(disk, layout, &layout.checkpoint()).await?;
-    if checkpoint.is_none() || is_cut {
+    if checkpoint.is_none() || is_truncated {
         let mark = Checkpoint {
             durable_to: filled_to,
             queue_entries,
@@ -248,7 +248,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     }
     // After a truncation, subtract 1 to force a checkpoint, so that the rebuilt index becomes
     // durable even if nothing is appended.
-    let checkpointed = filled_to.saturating_sub(u64::from(is_cut));
+    let checkpointed = filled_to.saturating_sub(u64::from(is_truncated));
     Ok(Recovered { log, queues, index, delays, deleter, expired, dispatcher, checkpointed })
 }
 

@@ -19,7 +19,7 @@ use super::missing::read;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Plan {
     /// Truncates the log at this offset, which is the start of a record.
-    CutTo(u64),
+    TruncateTo(u64),
     /// Discards the log and starts it at this offset, which is the start of a segment on the master.
     BeginAt(u64),
 }
@@ -28,7 +28,7 @@ impl Plan {
     /// Encodes the contents of the file.
     pub(crate) fn encode(self) -> String {
         match self {
-            Self::CutTo(to) => format!("cut to {to}\n"),
+            Self::TruncateTo(to) => format!("cut to {to}\n"),
             Self::BeginAt(at) => format!("begin at {at}\n"),
         }
     }
@@ -37,7 +37,7 @@ impl Plan {
         let text = std::str::from_utf8(text).ok()?.strip_suffix('\n')?;
         let number = |text: &str| text.parse().ok();
         match text.strip_prefix("cut to ") {
-            Some(to) => number(to).map(Self::CutTo),
+            Some(to) => number(to).map(Self::TruncateTo),
             None => number(text.strip_prefix("begin at ")?).map(Self::BeginAt),
         }
     }
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn plan_round_trips_and_a_torn_one_is_rejected() {
-        for plan in [Plan::CutTo(0), Plan::BeginAt(1 << 40)] {
+        for plan in [Plan::TruncateTo(0), Plan::BeginAt(1 << 40)] {
             let text = plan.encode();
             assert_eq!(Plan::decode(text.as_bytes()), Some(plan));
             assert_eq!(Plan::decode(&text.as_bytes()[..text.len() - 1]), None);

@@ -162,7 +162,7 @@ impl<'a> LogView<'a> {
     /// Returns true if the log is corrupt at the checkpointed `offset`, in which case an entry that
     /// points there may be correct. Scans the segment from byte 0, the only known record
     /// boundary, and scans each part only once.
-    fn is_damaged(&self, offset: u64) -> io::Result<bool> {
+    fn is_corrupt(&self, offset: u64) -> io::Result<bool> {
         let Some(segment) = self.log.find(offset) else { return Ok(true) };
         let mut examined = self.examined.lock();
         let at = examined.entry(segment.base).or_insert(segment.base);
@@ -182,19 +182,23 @@ impl<'a> LogView<'a> {
 
 /// Truncates every queue to the entries of checkpointed records. Returns true if all those entries
 /// were valid. Otherwise the queues must be rebuilt from the start of the log.
-pub(super) async fn cut(queues: &Queues, log_view: &LogView<'_>) -> Result<bool, OpenError> {
+pub(super) async fn truncate(queues: &Queues, log_view: &LogView<'_>) -> Result<bool, OpenError> {
     let valid = &AtomicBool::new(true);
-    let cut = |queue: Arc<Queue>| async move {
-        let is_valid = cut_one(queues, &queue, log_view).await;
+    let truncate = |queue: Arc<Queue>| async move {
+        let is_valid = truncate_queue(queues, &queue, log_view).await;
         let is_valid = is_valid.map_err(|error| OpenError::disk(&queue.directory(), error))?;
         valid.fetch_and(is_valid, Ordering::Relaxed);
         Ok(())
     };
-    run_all(queues.all().into_iter().map(cut)).await?;
+    run_all(queues.all().into_iter().map(truncate)).await?;
     Ok(valid.load(Ordering::Relaxed))
 }
 
-async fn cut_one(queues: &Queues, queue: &Arc<Queue>, log_view: &LogView<'_>) -> io::Result<bool> {
+async fn truncate_queue(
+    queues: &Queues,
+    queue: &Arc<Queue>,
+    log_view: &LogView<'_>,
+) -> io::Result<bool> {
     remove_misaligned_files(queue).await?;
     let scanned = match checkpointed_end(queue, log_view.checkpointed).await? {
         Some(end) => before_fillers(queue, end).await?,
@@ -361,7 +365,7 @@ async fn matches(queue: &Queue, log_view: &LogView<'_>, at: u64) -> io::Result<b
         // A read error must neither truncate a checkpointed entry nor block startup. Every pull
         // verifies the entry again.
         Err(BadRecord::Disk(_)) => return Ok(true),
-        Err(_) => return log_view.is_damaged(entry.physical),
+        Err(_) => return log_view.is_corrupt(entry.physical),
     };
     let is_its_own = View::parse(&record).is_ok_and(|record| {
         record.queue_offset.0 == at
@@ -369,7 +373,7 @@ async fn matches(queue: &Queue, log_view: &LogView<'_>, at: u64) -> io::Result<b
             && record.topic == queue.topic()
             && record.store_size == entry.len
     });
-    Ok(is_its_own || log_view.is_damaged(entry.physical)?)
+    Ok(is_its_own || log_view.is_corrupt(entry.physical)?)
 }
 
 /// Returns the first queue offset before `end` whose record is still in the log, or `end` if there

@@ -23,7 +23,7 @@ impl Store {
     /// # Errors
     /// Returns an error if this log ends before the offsets' position, or if the write fails.
     pub async fn adopt_expired_offsets(&self, theirs: &ExpiredOffsets) -> io::Result<()> {
-        if theirs.position > self.copied_to() {
+        if theirs.position > self.replicated_to() {
             let cause = format!("retention has deleted the other log up to {}", theirs.position);
             return Err(io::Error::other(cause));
         }

@@ -4,18 +4,18 @@ use std::io;
 use std::sync::atomic::Ordering;
 
 use super::{Shared, Store};
-use crate::config::Copies;
+use crate::config::ReplicationMode;
 use crate::delay;
 use crate::layout::parent;
 use crate::recovery::Plan;
 
 impl Store {
     /// Ends the role of this handle and its clones. Their appends then fail with
-    /// [`AppendError::IsCopy`](crate::AppendError::IsCopy), and their [`Store::promised`] watermark
+    /// [`AppendError::IsCopy`](crate::AppendError::IsCopy), and their [`Store::acknowledgeable`] watermark
     /// is closed. Reads keep working. The call is idempotent.
     ///
     /// Returns false, without any effect, if the role cannot change in place: the role is
-    /// [`Copies::Ignored`], the store has failed, or the store must be reopened.
+    /// [`ReplicationMode::Ignored`], the store has failed, or the store must be reopened.
     pub fn end_role(&self) -> bool {
         self.0.log.end_tenure(&self.1)
     }
@@ -26,7 +26,7 @@ impl Store {
     /// # Errors
     /// Returns an error if an I/O operation fails, after which the store must be reopened, or if
     /// this handle's role has already been replaced.
-    pub async fn change_role(&self, copies: Copies) -> io::Result<Option<Store>> {
+    pub async fn change_role(&self, mode: ReplicationMode) -> io::Result<Option<Store>> {
         let Shared { log, role_change, .. } = &*self.0;
         let _exclusive = role_change.lock().await;
         if log.tenure().number != self.1.number {
@@ -35,26 +35,26 @@ impl Store {
         if !self.end_role() {
             return Ok(None);
         }
-        let prepared = self.prepare_role(copies).await;
+        let prepared = self.prepare_role(mode).await;
         if !matches!(prepared, Ok(true)) {
             log.require_reopen();
             return prepared.map(|_| None);
         }
-        let Some(tenure) = log.begin_tenure(copies) else { return Ok(None) };
-        if copies == Copies::Ignored {
+        let Some(tenure) = log.begin_tenure(mode) else { return Ok(None) };
+        if mode == ReplicationMode::Ignored {
             let log = log.clone();
             let task = self.0.tasks.spawn("store.agree", async move {
-                let _closed = log.keep_agreeing().await;
+                let _closed = log.keep_advancing_commit_point().await;
             });
-            self.0.agreeing.get_or_init(|| task);
+            self.0.advancing_commit_point.get_or_init(|| task);
         }
-        runtime::sim_check!(self.check_new_role(copies));
+        runtime::sim_check!(self.check_new_role(mode));
         runtime::sometimes!("store: the role changed without a restart");
         Ok(Some(Store(self.0.clone(), tenure)))
     }
 
     /// Checks that a role change has established the same state as recovery.
-    fn check_new_role(&self, copies: Copies) {
+    fn check_new_role(&self, mode: ReplicationMode) {
         let Shared { log, queues, progress, delays, checkpointer, .. } = &*self.0;
         let (dispatched, end) = (progress.position.reached(), log.peek_end());
         log.check_role_start(queues, dispatched);
@@ -66,7 +66,7 @@ impl Store {
             checkpointer.checkpointed().reached() <= end,
             "the checkpoint is beyond the log"
         );
-        if copies != Copies::Followed {
+        if mode != ReplicationMode::Followed {
             log.check_queue_ends(queues, dispatched);
             progress.check_recovers_to(end);
             delays.index().check_recovers_to(end);
@@ -78,9 +78,9 @@ impl Store {
         self.1.has_ended()
     }
 
-    /// Establishes the state that recovery would establish for `copies`. Returns false if that
+    /// Establishes the state that recovery would establish for `mode`. Returns false if that
     /// requires a restart.
-    async fn prepare_role(&self, copies: Copies) -> io::Result<bool> {
+    async fn prepare_role(&self, mode: ReplicationMode) -> io::Result<bool> {
         let Shared { disk, layout, log, queues, progress, delays, .. } = &*self.0;
         if !self.truncate_in_place().await? {
             return Ok(false);
@@ -91,8 +91,8 @@ impl Store {
         if log.quarantine().all().iter().any(|range| range.to > end) {
             return Ok(false);
         }
-        if copies == Copies::Followed {
-            delay::begin_copy(disk, &layout.delays()).await?;
+        if mode == ReplicationMode::Followed {
+            delay::prepare_follower(disk, &layout.delays()).await?;
             return Ok(true);
         }
         progress.catch_up_to(end, queues);
@@ -101,7 +101,7 @@ impl Store {
             if self.held().reached() < end && self.flush().await.is_err() {
                 return Ok(false);
             }
-            log.agree(u64::MAX);
+            log.advance_commit_point(u64::MAX);
         }
         Ok(true)
     }
@@ -114,7 +114,7 @@ impl Store {
             // Write the plan again, because the first write may have been cancelled. After a crash
             // during the following steps, recovery completes the truncation.
             let plan = layout.plan();
-            disk.replace(&plan, Plan::CutTo(to).encode().as_bytes()).await?;
+            disk.replace(&plan, Plan::TruncateTo(to).encode().as_bytes()).await?;
             if !log.truncate(queues, to).await? {
                 return Ok(false);
             }

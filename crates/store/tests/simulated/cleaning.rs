@@ -29,7 +29,7 @@ fn expiring() -> StoreConfig {
 async fn fill(store: &Store, queue: &QueueHandle, count: usize) {
     for _ in 0..count {
         let appended = append(store, queue, &[1; 4_000]).await.unwrap();
-        store.promised().wait(appended.end).await.unwrap();
+        store.acknowledgeable().wait(appended.end).await.unwrap();
     }
     store.dispatched().wait(store.appended().reached()).await.unwrap();
 }

@@ -21,16 +21,16 @@ fn only_concurrent_appends_are_deferred_and_then_survive_a_kill() {
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         let first = append(&store, &store.queue("Orders", 0), b"first").await.unwrap();
         let alone = append_combining(&store, first.end);
-        assert_eq!(store.promised().reached(), alone.end, "a single writer never waits");
+        assert_eq!(store.acknowledgeable().reached(), alone.end, "a single writer never waits");
         append_combining(&store, 0);
         let last = append_combining(&store, 0);
         assert_eq!(
-            store.promised().reached(),
+            store.acknowledgeable().reached(),
             alone.end,
             "an unwritten record is not acknowledged"
         );
         assert_eq!(store.visible().reached(), alone.end);
-        store.promised().wait(last.end).await.unwrap();
+        store.acknowledgeable().wait(last.end).await.unwrap();
         world.kill(&node);
         world.restart(&node);
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
@@ -46,7 +46,7 @@ fn any_other_use_of_the_log_tail_writes_deferred_records_first() {
         append(&store, &store.queue("Orders", 0), b"first").await.unwrap();
         let deferred = append_combining(&store, 0);
         assert!(store.appended().reached() < deferred.end);
-        assert_eq!(store.copied_to(), deferred.end);
+        assert_eq!(store.replicated_to(), deferred.end);
         assert_eq!(store.appended().reached(), deferred.end);
     });
 }

@@ -59,7 +59,7 @@ fn failed_write_is_completed_when_space_is_freed() {
             world.sleep(WAIT).await;
             assert_rejects_appends(&store).await;
             assert_eq!(store.readable().reached(), before);
-            assert!(config.pool.is_some() || store.promised().reached() == before);
+            assert!(config.pool.is_some() || store.acknowledgeable().reached() == before);
             assert_eq!(read_all(&store, &store.queue("Orders", 0)).await.len(), 1);
             fault::full_disk::capacity(world, node, 1 << 30);
             assert_resumes(world, node, &store, 9).await;
@@ -92,9 +92,9 @@ fn records_are_rewritten_after_a_failed_fsync() {
             world.sleep(WAIT).await;
             fault::sync_error::evict_clean_pages(world, node);
             assert_rejects_appends(&store).await;
-            assert!(store.promised().reached() < end);
+            assert!(store.acknowledgeable().reached() < end);
             fault::sync_error::chance(world, node, 0.0);
-            store.promised().wait(end).await.unwrap();
+            store.acknowledgeable().wait(end).await.unwrap();
             assert_resumes(world, node, &store, 4).await;
         });
     }
@@ -109,7 +109,7 @@ fn store_fails_if_the_records_of_a_failed_fsync_are_already_gone() {
             fault::sync_error::evict_clean_pages(world, node);
             world.sleep(Duration::from_micros(10)).await;
         }
-        store.promised().wait(end).await.unwrap_err();
+        store.acknowledgeable().wait(end).await.unwrap_err();
     });
 }
 

@@ -166,13 +166,13 @@ fn quarantined_record_is_repaired_from_a_replica_even_after_a_queue_rebuild() {
             }
             let mut sound = world.disk_image(&node).durable[&segment_path(1)].to_vec();
             sound[300] ^= 1 << 3;
-            let mut damages = store.damages();
+            let mut corruptions = store.corruptions();
             world.spawn_on(&node, async move {
                 // The replica is unreachable for the first report.
-                drop(damages.recv().await);
-                let damage = damages.recv().await.unwrap();
-                sound.truncate((damage.range().end - SEGMENT) as usize);
-                damage.repair(sound.into()).unwrap();
+                drop(corruptions.recv().await);
+                let corruption = corruptions.recv().await.unwrap();
+                sound.truncate((corruption.range().end - SEGMENT) as usize);
+                corruption.repair(sound.into()).unwrap();
             });
             assert!(!store.repair_quarantined().await.unwrap());
             assert_eq!(store.quarantined().len(), 1);
@@ -374,9 +374,9 @@ fn corrupt_entry_pointing_into_a_quarantined_range_is_rebuilt() {
             let store = store_with_flipped_bit(&world, &node, &segment_path(1), 30).await;
             let (found, skips) = read_skipping_corrupt(&store).await;
             assert_eq!((found.len() as u64, skips), (COUNT - 1, 1));
-            let damaged = store.quarantined()[0].from;
+            let corrupt = store.quarantined()[0].from;
             let (whole, _) = read_skipping_corrupt(&store).await;
-            redirect_entry(&world, &node, at, damaged);
+            redirect_entry(&world, &node, at, corrupt);
             let (found, skips) = read_skipping_corrupt(&store).await;
             assert_eq!((found, skips), (whole, 1), "entry {at}");
         });
@@ -419,7 +419,7 @@ fn corrupt_entry_pointing_beyond_the_checkpoint_is_rebuilt() {
             // Wait for a checkpoint that covers these messages but not the next one.
             world.sleep(std::time::Duration::from_secs(5)).await;
             let last = append(&store, &queue, &[7; 700]).await.unwrap();
-            store.promised().wait(last.end).await.unwrap();
+            store.acknowledgeable().wait(last.end).await.unwrap();
             // The binary search for the queue's end does not probe this entry.
             redirect_entry(&world, &node, COUNT - 4, target.unwrap_or(last.physical.0 + 8));
             world.power_fail(&node);
@@ -595,7 +595,7 @@ fn replica_of_a_corrupt_log_has_all_valid_records() {
             let copy =
                 open(&world, &slave, replica_config(&small(FlushMode::Async))).await.unwrap();
             catch_up(&world, &store, &copy).await;
-            assert_eq!(copy.copied_to(), store.copied_to());
+            assert_eq!(copy.replicated_to(), store.replicated_to());
             let (found, _) = read_skipping_corrupt(&copy).await;
             assert_eq!(found.len() as u64, COUNT - 1, "bit 3 of byte {at}");
             assert_eq!(found, read_skipping_corrupt(&store).await.0);

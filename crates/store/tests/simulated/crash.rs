@@ -30,7 +30,7 @@ async fn live(world: &World, node: &Node, config: &StoreConfig, oracle: &Oracle,
     world.spawn_on(node, oracle.clone().keep_writing(store.clone(), clock.clone(), writer));
     world.spawn_on(node, oracle.clone().keep_reading(store.clone(), clock, reader));
     world.sleep(Duration::from_millis(pace)).await;
-    oracle.note_promised(&store);
+    oracle.note_acknowledgeable(&store);
     match end {
         End::Kill if config.pool_in_use().is_some() => {
             let committed = store.visible().reached();
@@ -45,13 +45,13 @@ async fn live(world: &World, node: &Node, config: &StoreConfig, oracle: &Oracle,
             // All appended records are in the page cache, so all of them must survive.
             world.kill(node);
             let state = &mut *oracle.state();
-            state.promised.clone_from(&state.taken);
+            state.acknowledgeable.clone_from(&state.taken);
         }
         End::PowerFailure => {
             let flushed = store.flushed().reached();
             world.power_fail(node);
             match config.flush {
-                FlushMode::Sync => oracle.forget_unpromised(),
+                FlushMode::Sync => oracle.forget_unacknowledgeable(),
                 FlushMode::Async => oracle.forget_from(flushed),
             }
         }
@@ -60,7 +60,7 @@ async fn live(world: &World, node: &Node, config: &StoreConfig, oracle: &Oracle,
             let closed = world.on(node, async move { closing.shutdown().await }).await;
             closed.expect("the node is running").expect("the shutdown succeeds");
             let state = &mut *oracle.state();
-            state.promised.clone_from(&state.taken);
+            state.acknowledgeable.clone_from(&state.taken);
             drop(store);
             world.kill(node);
         }
@@ -96,7 +96,7 @@ fn histories(seeds: std::ops::Range<u64>, ends: &[End], config: &StoreConfig) {
             live(&world, &node, config, &oracle, End::Shutdown).await;
         });
         let state = oracle.state();
-        assert!(!state.promised.is_empty(), "seed {seed}: the run acknowledged no message");
+        assert!(!state.acknowledgeable.is_empty(), "seed {seed}: the run acknowledged no message");
     }
 }
 

@@ -184,8 +184,8 @@ impl Window<'_> {
         };
         self.starts = starts;
         self.recover(&crashes.killed(at), kept, &format!("{when}, killed")).await;
-        for (cut, wreck) in crashes.prefixes(at).iter().enumerate() {
-            self.recover(wreck, flushed, &format!("{when}, prefix {cut}")).await;
+        for (prefix, wreck) in crashes.prefixes(at).iter().enumerate() {
+            self.recover(wreck, flushed, &format!("{when}, prefix {prefix}")).await;
         }
         let rng = self.world.stream(&format!("samples/{name}/{at}"));
         for sample in 0..SAMPLES {
@@ -308,7 +308,7 @@ fn crash_during_first_startup() {
         window.begin();
         let store = window.open().await;
         window.append(&store, 3, 200).await;
-        store.promised().wait(store.appended().reached()).await.unwrap();
+        store.acknowledgeable().wait(store.appended().reached()).await.unwrap();
     });
 }
 

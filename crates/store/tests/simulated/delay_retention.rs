@@ -44,7 +44,7 @@ async fn put(store: &Store, topic: &str, body: &[u8], properties: &str) {
             appended => break appended.expect("the append succeeds").end,
         }
     };
-    store.promised().wait(end).await.expect("the flush succeeds");
+    store.acknowledgeable().wait(end).await.expect("the flush succeeds");
 }
 
 /// Appends a delayed message for topic `Real` that is due at `due_ms` and has `number` as its body.

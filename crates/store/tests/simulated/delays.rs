@@ -47,7 +47,7 @@ async fn park(store: &Store, number: u32, due_ms: u64) -> PhysicalOffset {
             }
             appended => {
                 let appended = appended.expect("the append succeeds");
-                store.promised().wait(appended.end).await.expect("the flush succeeds");
+                store.acknowledgeable().wait(appended.end).await.expect("the flush succeeds");
                 return appended.physical;
             }
         }
@@ -197,7 +197,7 @@ fn pending_message_survives_the_deletion_of_its_segment() {
                         appended => break appended.expect("the append succeeds"),
                     }
                 };
-                store.promised().wait(appended.end).await.expect("the flush succeeds");
+                store.acknowledgeable().wait(appended.end).await.expect("the flush succeeds");
                 world.control().sleep(HOUR / 2).await;
                 if round == 12 {
                     world.power_fail(&node);

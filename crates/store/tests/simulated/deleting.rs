@@ -15,7 +15,7 @@ use crate::harness::{append, open, read_all, small};
 async fn put(store: &Store, topic: &str, body: &str) -> u64 {
     let queue = store.queue(topic, 0);
     let appended = append(store, &queue, body.as_bytes()).await.expect("the disk has space");
-    store.promised().wait(appended.end).await.expect("no disk fault is injected");
+    store.acknowledgeable().wait(appended.end).await.expect("no disk fault is injected");
     store.dispatched().wait(appended.end).await.expect("no disk fault is injected");
     appended.queue_offset.0
 }

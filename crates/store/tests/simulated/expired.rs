@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use sim::{Node, World};
-use store::{CopyError, FlushMode, Retention, Store, StoreConfig};
+use store::{FlushMode, ReplicateError, Retention, Store, StoreConfig};
 
 use crate::harness::{append, open, read_all, small};
 use crate::replication::{catch_up, replica_config};
@@ -107,9 +107,13 @@ fn reused_offset_stops_a_follower_and_is_reported_as_a_conflict() {
         assert_eq!(send(&new).await, 0);
 
         let old = reopen(&world, &one, old, replica_config(&config())).await;
-        let end = old.copied_to();
-        let error = old.append_copied(&new.part(end, 1).await.unwrap().unwrap()).await.unwrap_err();
-        assert!(matches!(error, CopyError::Misfit { .. }) && old.copied_to() == end, "{error}");
+        let end = old.replicated_to();
+        let error =
+            old.append_replicated(&new.part(end, 1).await.unwrap().unwrap()).await.unwrap_err();
+        assert!(
+            matches!(error, ReplicateError::Misfit { .. }) && old.replicated_to() == end,
+            "{error}"
+        );
 
         new.adopt_expired_offsets(&expired).await.unwrap();
         assert_eq!(new.conflicting_queues(&expired).await.unwrap(), [("Quiet".to_owned(), 0)]);

@@ -21,7 +21,7 @@ fn a_sync_fails(seed: u64) {
         let mut sound = 0;
         for number in 0..rng.below(60) {
             let appended = append(&store, &queue, &number.to_be_bytes()).await.unwrap();
-            store.promised().wait(appended.end).await.unwrap();
+            store.acknowledgeable().wait(appended.end).await.unwrap();
             sound = appended.end;
         }
         store.dispatched().wait(sound).await.unwrap();
@@ -29,7 +29,7 @@ fn a_sync_fails(seed: u64) {
 
         fault::sync_error::next(&world, &node, 1);
         let failed = append(&store, &queue, b"never acknowledged").await.unwrap();
-        let closed = store.promised().wait(failed.end).await.unwrap_err();
+        let closed = store.acknowledgeable().wait(failed.end).await.unwrap_err();
         assert!(closed.reason.contains("failed to fsync"), "seed {seed}: {closed}");
         assert_eq!(store.poisoned(), Some(closed.clone()));
         assert_eq!(store.failed().await, closed);
@@ -47,7 +47,7 @@ fn a_sync_fails(seed: u64) {
         let ended = store.shutdown().await;
         assert!(matches!(ended, Err(ShutdownError::Poisoned(_))), "seed {seed}: {ended:?}");
         let there = read_all(&store, &queue).await;
-        oracle.state().promised.extend(there);
+        oracle.state().acknowledgeable.extend(there);
 
         // The range of the failed fsync must not become a hole before messages that are
         // acknowledged later.
@@ -57,7 +57,7 @@ fn a_sync_fails(seed: u64) {
         oracle.check(&store, &format!("seed {seed}: after the failure")).await;
         let queue = store.queue("Orders", 0);
         let later = append(&store, &queue, b"after the restart").await.unwrap();
-        store.promised().wait(later.end).await.unwrap();
+        store.acknowledgeable().wait(later.end).await.unwrap();
         store.dispatched().wait(later.end).await.unwrap();
         oracle.check(&store, &format!("seed {seed}: after the restart")).await;
         world.power_fail(&node);
@@ -104,7 +104,7 @@ fn intermittent_fsync_failures_lose_no_acknowledged_message() {
                 let draws = rng.stream(&format!("writer {life}"));
                 world.spawn_on(&node, oracle.clone().keep_writing(store.clone(), clock, draws));
                 world.sleep(Duration::from_millis(rng.below(3_000))).await;
-                oracle.note_promised(&store);
+                oracle.note_acknowledgeable(&store);
                 failures += u64::from(store.poisoned().is_some());
                 if rng.chance(0.5) {
                     fault::sync_error::evict_clean_pages(&world, &node);
@@ -114,7 +114,7 @@ fn intermittent_fsync_failures_lose_no_acknowledged_message() {
                 } else {
                     world.kill(&node)
                 }
-                oracle.forget_unpromised();
+                oracle.forget_unacknowledgeable();
                 world.restart(&node);
             }
         });

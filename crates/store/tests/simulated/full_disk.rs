@@ -26,7 +26,7 @@ fn full_disk_rejects_appends_that_need_a_segment_until_space_is_freed() {
             match append(&store, &queue, &[1; 4_000]).await {
                 Ok(appended) => {
                     taken += 1;
-                    store.promised().wait(appended.end).await.unwrap();
+                    store.acknowledgeable().wait(appended.end).await.unwrap();
                 }
                 Err(refused) => break refused,
             }
@@ -39,7 +39,7 @@ fn full_disk_rejects_appends_that_need_a_segment_until_space_is_freed() {
         world.sleep(Duration::from_secs(5)).await;
         let appended = append(&store, &queue, b"room again").await.unwrap();
         assert_eq!(appended.queue_offset.0, taken);
-        store.promised().wait(appended.end).await.unwrap();
+        store.acknowledgeable().wait(appended.end).await.unwrap();
         store.dispatched().wait(appended.end).await.unwrap();
         assert_eq!(read_all(&store, &queue).await.len() as u64, taken + 1);
     });

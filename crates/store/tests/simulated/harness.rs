@@ -162,8 +162,8 @@ pub(crate) struct OracleState {
     pub(crate) taken: BTreeMap<Location, StoredMessage>,
     /// The appended messages that are not known to be acknowledged, in log order.
     waiting: VecDeque<Location>,
-    /// The messages that the `promised` watermark has passed.
-    pub(crate) promised: BTreeMap<Location, StoredMessage>,
+    /// The messages that the `acknowledgeable` watermark has passed.
+    pub(crate) acknowledgeable: BTreeMap<Location, StoredMessage>,
     /// The messages that a reader has seen.
     pub(crate) seen: BTreeMap<Location, Bytes>,
 }
@@ -194,8 +194,8 @@ impl Oracle {
                 last = Some(appended.end);
             }
             if rng.chance(0.5) {
-                let Ok(()) = store.promised().wait(last.unwrap_or(0)).await else { return };
-                self.note_promised(&store);
+                let Ok(()) = store.acknowledgeable().wait(last.unwrap_or(0)).await else { return };
+                self.note_acknowledgeable(&store);
             }
             clock.sleep(Duration::from_micros(rng.below(20_000))).await;
         }
@@ -222,34 +222,34 @@ impl Oracle {
         }
     }
 
-    /// Marks all appended messages below the `promised` watermark as acknowledged.
-    pub(crate) fn note_promised(&self, store: &Store) {
-        let limit = store.promised().reached();
+    /// Marks all appended messages below the `acknowledgeable` watermark as acknowledged.
+    pub(crate) fn note_acknowledgeable(&self, store: &Store) {
+        let limit = store.acknowledgeable().reached();
         let state = &mut *self.state();
         while let Some(taken) = state.waiting.front().map(|location| &state.taken[location])
             && taken.end <= limit
         {
             let taken = taken.clone();
             let location = state.waiting.pop_front().expect("it was at the front");
-            state.promised.insert(location, taken);
+            state.acknowledgeable.insert(location, taken);
         }
     }
 
     /// Drops the guarantees for messages after log offset `limit`, which a crash may have lost.
     pub(crate) fn forget_from(&self, limit: u64) {
         let state = &mut *self.state();
-        state.promised.retain(|_, taken| taken.end <= limit);
-        let promised = &state.promised;
-        state.seen.retain(|location, _| promised.contains_key(location));
-        state.taken.clone_from(&state.promised);
+        state.acknowledgeable.retain(|_, taken| taken.end <= limit);
+        let acknowledgeable = &state.acknowledgeable;
+        state.seen.retain(|location, _| acknowledgeable.contains_key(location));
+        state.taken.clone_from(&state.acknowledgeable);
         state.waiting.clear();
     }
 
     /// Forgets the unacknowledged messages after a crash. They may be lost, and their offsets may
     /// be reused.
-    pub(crate) fn forget_unpromised(&self) {
+    pub(crate) fn forget_unacknowledgeable(&self) {
         let state = &mut *self.state();
-        state.taken.clone_from(&state.promised);
+        state.taken.clone_from(&state.acknowledgeable);
         state.waiting.clear();
     }
 
@@ -259,8 +259,8 @@ impl Oracle {
         let there: BTreeMap<Location, StoredMessage> =
             read_everything(store).await.into_iter().collect();
         // Clone the map so that the lock is not held across an await.
-        let promised = self.state().promised.clone();
-        for (location, expected) in &promised {
+        let acknowledgeable = self.state().acknowledgeable.clone();
+        for (location, expected) in &acknowledgeable {
             let found = there.get(location);
             assert_eq!(found, Some(expected), "{when}: {location:?} must survive");
             let record = store.message_at(PhysicalOffset(expected.physical)).await.unwrap();
@@ -273,7 +273,7 @@ impl Oracle {
             let found = there.get(location).map(|taken| &taken.body);
             assert_eq!(found, Some(seen), "{when}: {location:?} had been seen");
         }
-        state.promised.clone_from(&there);
+        state.acknowledgeable.clone_from(&there);
         state.taken = there;
         state.waiting.clear();
     }

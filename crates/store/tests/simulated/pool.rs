@@ -33,7 +33,7 @@ fn kill_loses_only_uncommitted_messages_which_were_never_visible() {
         let (node, store) = ready(&world, pooled()).await;
         let queue = store.queue("Orders", 0);
         let appended = append(&store, &queue, b"in a buffer").await.unwrap();
-        store.promised().wait(appended.end).await.unwrap();
+        store.acknowledgeable().wait(appended.end).await.unwrap();
         assert!(store.visible().reached() < appended.end, "it is acknowledged, not committed");
         assert_eq!(store.message_at(appended.physical).await.unwrap(), None);
         world.sleep(Duration::from_millis(150)).await;
@@ -211,7 +211,7 @@ fn acknowledged_messages_reach_the_page_cache_after_a_failed_fsync() {
         fault::sync_error::chance(&world, &node, 1.0);
         let failed = loop {
             match append(&store, &queue, b"acknowledged").await {
-                Ok(appended) => store.promised().wait(appended.end).await.unwrap(),
+                Ok(appended) => store.acknowledgeable().wait(appended.end).await.unwrap(),
                 Err(error) => break error,
             }
             world.sleep(Duration::from_millis(100)).await;
@@ -239,7 +239,7 @@ fn failed_commit_fails_the_store() {
         assert!(closed.reason.contains("failed to write"), "{closed}");
         let refused = append(&store, &queue, b"refused").await;
         assert!(matches!(refused, Err(AppendError::Poisoned(_))));
-        assert!(store.visible().closed().is_some() && store.promised().closed().is_some());
+        assert!(store.visible().closed().is_some() && store.acknowledgeable().closed().is_some());
         assert!(store.shutdown().await.is_err());
     });
 }
@@ -252,7 +252,7 @@ fn sync_flush_ignores_the_pool() {
         let (node, store) = ready(&world, config.clone()).await;
         let queue = store.queue("Orders", 0);
         let appended = append(&store, &queue, b"durable").await.unwrap();
-        store.promised().wait(appended.end).await.unwrap();
+        store.acknowledgeable().wait(appended.end).await.unwrap();
         world.power_fail(&node);
         assert_eq!(left(&world, &node, config).await, 2);
     });
@@ -295,7 +295,7 @@ fn truncation_saves_buffered_records() {
     world.block_on(async {
         let (node, store) = ready(&world, pooled()).await;
         let last = append(&store, &store.queue("Orders", 0), b"in a buffer").await.unwrap();
-        store.cut_at_next_open(last.physical.0).await.unwrap();
+        store.truncate_at_next_open(last.physical.0).await.unwrap();
         let name = format!("cut/{:020}-{:020}", last.physical.0, last.end);
         assert!(world.disk_image(&node).cache.keys().any(|path| path.ends_with(&name)));
     });

@@ -21,7 +21,7 @@ fn handles(store: &Store) -> Vec<QueueHandle> {
 async fn append_to_each(store: &Store, rounds: usize) {
     for queue in handles(store).iter().cycle().take(rounds * (TOPICS as usize * QUEUES as usize)) {
         let appended = append(store, queue, &[3; 50]).await.unwrap();
-        store.promised().wait(appended.end).await.unwrap();
+        store.acknowledgeable().wait(appended.end).await.unwrap();
     }
     store.dispatched().wait(store.appended().reached()).await.unwrap();
 }
@@ -87,7 +87,7 @@ fn full_disk_delays_queue_entries_without_losing_them() {
                 let queue = &queues[rng.below(queues.len() as u64) as usize];
                 let Ok(appended) = append(&store, queue, b"x").await else { break };
                 taken += 1;
-                store.promised().wait(appended.end).await.unwrap();
+                store.acknowledgeable().wait(appended.end).await.unwrap();
             }
             world.sleep(Duration::from_secs(5)).await;
             assert_eq!(store.poisoned(), None, "seed {seed}: a full disk does not fail the store");

@@ -2,7 +2,7 @@
 
 use message::QueueOffset;
 use sim::{Node, World};
-use store::{CopyError, FlushMode, GetRequest, Part, Store};
+use store::{FlushMode, GetRequest, Part, ReplicateError, Store};
 
 use crate::harness::{append_plain, open, small};
 use crate::replication::replica_config;
@@ -69,10 +69,13 @@ fn replica_rejects_a_record_with_a_flipped_topic() {
     let (one, two) = (world.node("one"), world.node("two"));
     world.block_on(async {
         let master = corrupted(&world, &one, |log| log[PROPERTIES_AT - 3] ^= 1).await;
-        let next = master.copied_to();
+        let next = master.replicated_to();
         let part = Part::Records { from: 0, bytes: master.unchecked(0..next).await.unwrap(), next };
         let replica = open(&world, &two, replica_config(&small(FlushMode::Sync))).await.unwrap();
-        assert!(matches!(replica.append_copied(&part).await, Err(CopyError::Misfit { .. })));
-        assert_eq!(replica.copied_to(), 0);
+        assert!(matches!(
+            replica.append_replicated(&part).await,
+            Err(ReplicateError::Misfit { .. })
+        ));
+        assert_eq!(replica.replicated_to(), 0);
     });
 }

@@ -17,14 +17,14 @@ async fn broken(world: &World, node: &Node, oracle: &Oracle, rng: &Rng) {
     let clock = world.runtime(node).clock;
     world.spawn_on(node, oracle.clone().keep_writing(store.clone(), clock, rng.stream("writer")));
     world.sleep(Duration::from_millis(200 + rng.below(3_000))).await;
-    oracle.note_promised(&store);
+    oracle.note_acknowledgeable(&store);
     world.power_fail(node);
-    oracle.forget_unpromised();
+    oracle.forget_unacknowledgeable();
     world.restart(node);
 }
 
-/// Starts opening the store, then kills the process or cuts the power after `patience`.
-async fn interrupted(world: &World, node: &Node, patience: Duration, rng: &Rng) {
+/// Starts opening the store, then kills the process or cuts the power after `delay`.
+async fn interrupted(world: &World, node: &Node, delay: Duration, rng: &Rng) {
     let runtime = world.runtime(node);
     let (disk, clock, tasks) = (runtime.disk, runtime.clock, runtime.tasks);
     let handles = store::StoreHandles { disk, clock, tasks };
@@ -34,7 +34,7 @@ async fn interrupted(world: &World, node: &Node, patience: Duration, rng: &Rng) 
         let _held = opened.expect("recovery succeeds");
         std::future::pending::<()>().await;
     });
-    world.sleep(patience).await;
+    world.sleep(delay).await;
     if rng.chance(0.5) {
         world.power_fail(node)
     } else {
@@ -54,8 +54,8 @@ fn recovery_that_is_killed_anywhere_can_be_run_again() {
             for round in 0..2 {
                 broken(&world, &node, &oracle, &rng.stream(&format!("round {round}"))).await;
                 for _ in 0..rng.below(6) {
-                    let patience = Duration::from_micros(rng.below(1 << (10 + rng.below(8))));
-                    interrupted(&world, &node, patience, &rng).await;
+                    let delay = Duration::from_micros(rng.below(1 << (10 + rng.below(8))));
+                    interrupted(&world, &node, delay, &rng).await;
                 }
             }
             let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();

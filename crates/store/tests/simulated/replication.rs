@@ -7,33 +7,35 @@ use std::time::Duration;
 use bytes::Bytes;
 use sim::{Node, World};
 use store::{
-    AppendError, Copies, CopyError, FlushMode, GetRequest, GetStatus, Part, Store, StoreConfig,
+    AppendError, FlushMode, GetRequest, GetStatus, Part, ReplicateError, ReplicationMode, Store,
+    StoreConfig,
 };
 
 use crate::harness::{Oracle, append, open, read_everything, small};
 
 pub(crate) fn replica_config(config: &StoreConfig) -> StoreConfig {
-    StoreConfig { copies: Copies::Followed, ..config.clone() }
+    StoreConfig { copies: ReplicationMode::Followed, ..config.clone() }
 }
 
 /// Replicates the missing records in parts of random length and makes them visible.
 pub(crate) async fn catch_up(world: &World, master: &Store, copy: &Store) {
-    let rng = world.stream(&format!("parts/{}", copy.copied_to()));
-    while let Some(part) = master.part(copy.copied_to(), 1 + rng.below(100_000)).await.unwrap() {
+    let rng = world.stream(&format!("parts/{}", copy.replicated_to()));
+    while let Some(part) = master.part(copy.replicated_to(), 1 + rng.below(100_000)).await.unwrap()
+    {
         loop {
-            match copy.append_copied(&part).await {
+            match copy.append_replicated(&part).await {
                 Ok(()) => break,
-                Err(CopyError::Append(AppendError::Busy { .. })) => {
+                Err(ReplicateError::Append(AppendError::Busy { .. })) => {
                     world.sleep(Duration::from_millis(50)).await;
                 }
                 Err(error) => panic!("{error}"),
             }
         }
-        assert_eq!(copy.copied_to(), part.next());
+        assert_eq!(copy.replicated_to(), part.next());
     }
     let end = copy.appended().reached();
     copy.held().wait(end).await.unwrap();
-    copy.agree(end);
+    copy.advance_commit_point(end);
     copy.dispatched().wait(end).await.unwrap();
 }
 
@@ -44,7 +46,7 @@ async fn write(world: &World, node: &Node, store: &Store, for_ms: u64) {
     let writing = Oracle::default().keep_writing(store.clone(), clock.clone(), rng);
     let _ = clock.timeout(Duration::from_millis(for_ms), writing).await;
     let end = store.appended().reached();
-    store.agree(end);
+    store.advance_commit_point(end);
     store.dispatched().wait(end).await.unwrap();
 }
 
@@ -108,24 +110,24 @@ fn nothing_is_acknowledged_or_visible_before_the_commit_point() {
         let world = World::new(1);
         let node = world.node("broker");
         world.block_on(async {
-            let config = StoreConfig { copies: Copies::Counted, ..small(flush) };
+            let config = StoreConfig { copies: ReplicationMode::Counted, ..small(flush) };
             let store = open(&world, &node, config).await.unwrap();
             let queue = store.queue("Orders", 0);
             let first = append(&store, &queue, b"first").await.unwrap();
             let second = append(&store, &queue, b"second").await.unwrap();
             store.held().wait(second.end).await.unwrap();
             world.sleep(Duration::from_secs(1)).await;
-            assert_eq!((store.promised().reached(), store.dispatched().reached()), (0, 0));
-            store.agree(first.end);
+            assert_eq!((store.acknowledgeable().reached(), store.dispatched().reached()), (0, 0));
+            store.advance_commit_point(first.end);
             store.dispatched().wait(first.end).await.unwrap();
             world.sleep(Duration::from_secs(1)).await;
-            assert_eq!(store.promised().reached(), first.end);
+            assert_eq!(store.acknowledgeable().reached(), first.end);
             assert_eq!(read_everything(&store).await.len(), 1);
             let third = append(&store, &queue, b"third").await.unwrap();
-            store.agree(u64::MAX);
+            store.advance_commit_point(u64::MAX);
             let held = store.held().reached();
             assert!(
-                store.promised().reached() <= held,
+                store.acknowledgeable().reached() <= held,
                 "the commit point is capped by the local log"
             );
             store.held().wait(third.end).await.unwrap();
@@ -145,7 +147,7 @@ fn diverged_log_is_truncated_and_the_removed_records_are_preserved() {
             let copy = open(&world, &two, replica_config(&config)).await.unwrap();
             write(&world, &one, &master, 300).await;
             catch_up(&world, &master, &copy).await;
-            let common = copy.copied_to();
+            let common = copy.replicated_to();
             world.on(&two, async move { copy.shutdown().await }).await.unwrap().unwrap();
             world.kill(&two);
             world.restart(&two);
@@ -155,8 +157,9 @@ fn diverged_log_is_truncated_and_the_removed_records_are_preserved() {
             write(&world, &one, &master, 300).await;
             let end = other.appended().reached();
             assert!(end > common && log(&world, &one) != log(&world, &two));
-            let cutting = other.clone();
-            let planned = world.on(&two, async move { cutting.cut_at_next_open(common).await });
+            let truncating = other.clone();
+            let planned =
+                world.on(&two, async move { truncating.truncate_at_next_open(common).await });
             planned.await.unwrap().unwrap();
             world.power_fail(&two);
             world.restart(&two);
@@ -169,13 +172,16 @@ fn diverged_log_is_truncated_and_the_removed_records_are_preserved() {
             world.power_fail(&two);
             world.restart(&two);
             let copy = open(&world, &two, replica_config(&config)).await.unwrap();
-            assert!(copy.copied_to() <= common);
+            assert!(copy.replicated_to() <= common);
             catch_up(&world, &master, &copy).await;
             assert_eq!(log(&world, &two), log(&world, &one), "seed {seed}");
             assert_eq!(read_everything(&copy).await, read_everything(&master).await);
             let files = world.disk_image(&two).cache;
-            let cut = files.keys().filter(|path| path.starts_with("store/cut/")).count();
-            assert!(cut > 0 && !files.contains_key("store/cut-to"), "seed {seed}: {cut} files");
+            let truncated = files.keys().filter(|path| path.starts_with("store/cut/")).count();
+            assert!(
+                truncated > 0 && !files.contains_key("store/cut-to"),
+                "seed {seed}: {truncated} files"
+            );
         });
     }
 }
@@ -195,7 +201,7 @@ fn empty_replica_can_start_at_a_segment_of_the_master() {
         world.power_fail(&two);
         world.restart(&two);
         let copy = open(&world, &two, replica_config(&config)).await.unwrap();
-        assert_eq!((copy.min_offset().0, copy.copied_to()), (begin, begin));
+        assert_eq!((copy.min_offset().0, copy.replicated_to()), (begin, begin));
         catch_up(&world, &master, &copy).await;
         let there = read_everything(&copy).await;
         let expected = read_everything(&master).await.into_iter();
@@ -217,13 +223,13 @@ fn replica_can_discard_an_expired_log_and_start_at_a_later_segment() {
         write(&world, &one, &master, 50).await;
         catch_up(&world, &master, &copy).await;
         write(&world, &one, &master, 900).await;
-        let begin = (copy.copied_to() / config.segment_size + 2) * config.segment_size;
+        let begin = (copy.replicated_to() / config.segment_size + 2) * config.segment_size;
         assert!(master.appended().reached() > begin);
         copy.begin_at_next_open(begin).await.unwrap();
         world.power_fail(&two);
         world.restart(&two);
         let copy = open(&world, &two, replica_config(&config)).await.unwrap();
-        assert_eq!((copy.min_offset().0, copy.copied_to()), (begin, begin));
+        assert_eq!((copy.min_offset().0, copy.replicated_to()), (begin, begin));
         catch_up(&world, &master, &copy).await;
         let expected = read_everything(&master).await.into_iter();
         let expected: Vec<_> = expected.filter(|(_, taken)| taken.physical >= begin).collect();
@@ -242,7 +248,7 @@ fn empty_replica_can_start_at_an_earlier_segment() {
             replica.begin_at_next_open(begin).await.unwrap();
             world.restart(&node);
             replica = open(&world, &node, config.clone()).await.unwrap();
-            assert_eq!((replica.min_offset().0, replica.copied_to()), (begin, begin));
+            assert_eq!((replica.min_offset().0, replica.replicated_to()), (begin, begin));
         }
     });
 }
@@ -258,8 +264,8 @@ fn replica_rejects_noncontiguous_or_corrupt_data() {
         let ends = [append(&master, &queue, b"one").await, append(&master, &queue, b"two").await];
         let [first, second] = ends.map(|appended| appended.unwrap().end);
         let later = master.part(first, 1 << 20).await.unwrap().unwrap();
-        let refused = copy.append_copied(&later).await;
-        assert!(matches!(refused, Err(CopyError::Misfit { .. })), "{refused:?}");
+        let refused = copy.append_replicated(&later).await;
+        assert!(matches!(refused, Err(ReplicateError::Misfit { .. })), "{refused:?}");
         let Some(Part::Records { from, bytes, next }) = master.part(0, 1 << 20).await.unwrap()
         else {
             panic!("there are records");
@@ -269,11 +275,11 @@ fn replica_rejects_noncontiguous_or_corrupt_data() {
         let mut turned = bytes.to_vec();
         turned[first as usize + 90] ^= 1;
         let part = Part::Records { from, bytes: turned.into(), next };
-        let refused = copy.append_copied(&part).await;
-        assert!(matches!(refused, Err(CopyError::Misfit { .. })), "{refused:?}");
-        assert_eq!(copy.copied_to(), first);
-        copy.append_copied(&later).await.unwrap();
-        assert_eq!(copy.copied_to(), second);
+        let refused = copy.append_replicated(&part).await;
+        assert!(matches!(refused, Err(ReplicateError::Misfit { .. })), "{refused:?}");
+        assert_eq!(copy.replicated_to(), first);
+        copy.append_replicated(&later).await.unwrap();
+        assert_eq!(copy.replicated_to(), second);
     });
 }
 
@@ -282,7 +288,7 @@ fn corrupt_record_that_awaits_the_replicas_is_never_acknowledged() {
     let world = World::new(6);
     let one = world.node("one");
     world.block_on(async {
-        let config = StoreConfig { copies: Copies::Counted, ..small(FlushMode::Sync) };
+        let config = StoreConfig { copies: ReplicationMode::Counted, ..small(FlushMode::Sync) };
         let master = open(&world, &one, config.clone()).await.unwrap();
         let queue = master.queue("Orders", 0);
         let end = append(&master, &queue, b"one").await.unwrap().end;
@@ -290,7 +296,7 @@ fn corrupt_record_that_awaits_the_replicas_is_never_acknowledged() {
         let path = "store/commitlog/00000000000000000000";
         assert!(sim::fault::bit_rot::flip(&world.control(), &one, path, (89, 0)));
         assert!(master.checked_part(0, 1 << 20).await.is_err(), "the replica would skip it");
-        assert!(master.promised().wait(end).await.is_err());
+        assert!(master.acknowledgeable().wait(end).await.is_err());
     });
 }
 
@@ -325,11 +331,11 @@ fn log_can_be_truncated_at_the_start_of_a_quarantined_range() {
         assert!(sim::fault::bit_rot::flip(&world.control(), &one, path, (kept + 89, 0)));
         let part = store.checked_part(kept, 1 << 20).await.unwrap();
         assert!(matches!(part, Some(Part::Damaged { .. })), "{part:?}");
-        store.cut_at_next_open(kept).await.unwrap();
+        store.truncate_at_next_open(kept).await.unwrap();
         world.power_fail(&one);
         world.restart(&one);
         let store = open(&world, &one, config.clone()).await.unwrap();
-        assert_eq!((store.copied_to(), store.quarantined().len()), (kept, 0));
+        assert_eq!((store.replicated_to(), store.quarantined().len()), (kept, 0));
 
         // The range must not return and hide the record that reuses its offset.
         append(&store, &store.queue("Orders", 0), b"new").await.unwrap();
@@ -358,12 +364,12 @@ fn log_can_be_truncated_inside_a_quarantined_range() {
         }
         let part = store.checked_part(from, 1 << 20).await.unwrap();
         assert_eq!(part, Some(Part::Damaged { from, to }));
-        store.cut_at_next_open(kept).await.unwrap();
+        store.truncate_at_next_open(kept).await.unwrap();
         for _ in 0..2 {
             world.restart(&one);
             let store = open(&world, &one, config.clone()).await.unwrap();
             let ranges: Vec<_> = store.quarantined().iter().map(|it| (it.from, it.to)).collect();
-            assert_eq!((store.copied_to(), ranges), (kept, vec![(from, kept)]));
+            assert_eq!((store.replicated_to(), ranges), (kept, vec![(from, kept)]));
         }
     });
 }
@@ -371,7 +377,7 @@ fn log_can_be_truncated_inside_a_quarantined_range() {
 /// Replicates `valid` messages, and then alternating runs of corrupt and valid messages with the
 /// lengths in `runs`. Then truncates those runs, reopens the store as `copies`, and replicates the
 /// same messages again.
-fn assert_truncated_fillers_are_dropped(copies: Copies, valid: u64, runs: &[u64]) {
+fn assert_truncated_fillers_are_dropped(copies: ReplicationMode, valid: u64, runs: &[u64]) {
     let world = World::new(9);
     let (one, two) = (world.node("one"), world.node("two"));
     world.block_on(async {
@@ -394,7 +400,7 @@ fn assert_truncated_fillers_are_dropped(copies: Copies, valid: u64, runs: &[u64]
             master.flush().await.unwrap();
             if number % 2 == 0 {
                 let to = master.appended().reached();
-                copy.append_copied(&Part::Damaged { from, to }).await.unwrap();
+                copy.append_replicated(&Part::Damaged { from, to }).await.unwrap();
             } else {
                 catch_up(&world, &master, &copy).await;
             }
@@ -402,7 +408,7 @@ fn assert_truncated_fillers_are_dropped(copies: Copies, valid: u64, runs: &[u64]
         // Wait for a checkpoint that covers the fillers.
         world.sleep(Duration::from_secs(5)).await;
 
-        copy.cut_at_next_open(from).await.unwrap();
+        copy.truncate_at_next_open(from).await.unwrap();
         world.restart(&two);
         let copy = open(&world, &two, StoreConfig { copies, ..config }).await.unwrap();
         assert_eq!(copy.queue("Orders", 0).max_offset().0, valid, "{copies:?}");
@@ -416,25 +422,25 @@ fn assert_truncated_fillers_are_dropped(copies: Copies, valid: u64, runs: &[u64]
 /// replicates, when it recovers its log tail from a slave.
 #[test]
 fn fillers_of_a_truncated_corrupt_range_are_dropped_in_every_role() {
-    for copies in [Copies::Followed, Copies::Counted, Copies::Ignored] {
+    for copies in [ReplicationMode::Followed, ReplicationMode::Counted, ReplicationMode::Ignored] {
         assert_truncated_fillers_are_dropped(copies, 1, &[1, 1]);
     }
 }
 
 #[test]
 fn fillers_of_a_truncated_corrupt_range_are_dropped_at_the_start_of_a_queue() {
-    assert_truncated_fillers_are_dropped(Copies::Followed, 0, &[1, 1]);
+    assert_truncated_fillers_are_dropped(ReplicationMode::Followed, 0, &[1, 1]);
 }
 
 #[test]
 fn fillers_of_a_long_truncated_corrupt_range_are_dropped() {
-    assert_truncated_fillers_are_dropped(Copies::Followed, 1, &[600, 1]);
+    assert_truncated_fillers_are_dropped(ReplicationMode::Followed, 1, &[600, 1]);
 }
 
 /// The second filler starts a queue file, which makes the whole previous file appear checkpointed.
 #[test]
 fn fillers_of_two_truncated_corrupt_ranges_are_dropped() {
-    assert_truncated_fillers_are_dropped(Copies::Followed, 1, &[1, 18, 1, 1]);
+    assert_truncated_fillers_are_dropped(ReplicationMode::Followed, 1, &[1, 18, 1, 1]);
 }
 
 /// Opens a master with three flushed messages, of which the first is dispatched. Then corrupts the
@@ -444,14 +450,14 @@ async fn corrupt_before_dispatch(
     node: &Node,
     corrupts_first: bool,
 ) -> (Store, Bytes) {
-    let config = StoreConfig { copies: Copies::Counted, ..small(FlushMode::Sync) };
+    let config = StoreConfig { copies: ReplicationMode::Counted, ..small(FlushMode::Sync) };
     let master = open(world, node, config).await.unwrap();
     let queue = master.queue("Orders", 0);
     let second = append(&master, &queue, b"one").await.unwrap().end;
     append(&master, &queue, b"two").await.unwrap();
     append(&master, &queue, b"three").await.unwrap();
     master.flush().await.unwrap();
-    master.agree(second);
+    master.advance_commit_point(second);
     master.dispatched().wait(second).await.unwrap();
     let (path, valid) = log(world, node).pop_first().unwrap();
     for record in [second].into_iter().chain(corrupts_first.then_some(0)) {
@@ -463,11 +469,11 @@ async fn corrupt_before_dispatch(
 
 /// Responds to the repair requests of `store` like a replica whose first segment is `valid`.
 fn serve_repairs(world: &World, node: &Node, store: &Store, valid: Bytes) {
-    let mut damages = store.damages();
+    let mut corruptions = store.corruptions();
     world.spawn_on(node, async move {
-        while let Some(damage) = damages.recv().await {
-            let range = damage.range();
-            damage.repair(valid.slice(range.start as usize..range.end as usize)).unwrap();
+        while let Some(corruption) = corruptions.recv().await {
+            let range = corruption.range();
+            corruption.repair(valid.slice(range.start as usize..range.end as usize)).unwrap();
         }
     });
 }
@@ -475,7 +481,7 @@ fn serve_repairs(world: &World, node: &Node, store: &Store, valid: Bytes) {
 /// Commits the whole log and waits until it is dispatched.
 async fn dispatch_all(store: &Store) {
     let end = store.appended().reached();
-    store.agree(end);
+    store.advance_commit_point(end);
     store.dispatched().wait(end).await.unwrap();
 }
 
@@ -500,13 +506,13 @@ fn range_is_repaired_as_far_as_a_replica_has_it() {
         world.block_on(async {
             let (master, valid) = corrupt_before_dispatch(&world, &node, true).await;
             let second = message::record::View::parse(&valid).unwrap().store_size as usize;
-            let mut damages = master.damages();
+            let mut corruptions = master.corruptions();
             world.spawn_on(&node, async move {
                 if is_quarantined {
                     // The replica is unreachable for the first report.
-                    drop(damages.recv().await);
+                    drop(corruptions.recv().await);
                 }
-                damages.recv().await.unwrap().repair(valid.slice(..second)).unwrap();
+                corruptions.recv().await.unwrap().repair(valid.slice(..second)).unwrap();
             });
             dispatch_all(&master).await;
             if is_quarantined {
@@ -570,12 +576,12 @@ fn truncation_below_the_checkpoint_survives_an_immediate_crash() {
         let common = append(&store, &queue, b"shared").await.unwrap().end;
         append(&store, &queue, b"divergent").await.unwrap();
         world.sleep(Duration::from_secs(60)).await;
-        store.cut_at_next_open(common).await.unwrap();
+        store.truncate_at_next_open(common).await.unwrap();
         for _ in 0..2 {
             world.power_fail(&node);
             world.restart(&node);
             let store = open(&world, &node, replica_config(&config)).await.unwrap();
-            assert_eq!((store.copied_to(), store.quarantined()), (common, vec![]));
+            assert_eq!((store.replicated_to(), store.quarantined()), (common, vec![]));
         }
     });
 }

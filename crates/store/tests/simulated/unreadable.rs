@@ -101,11 +101,11 @@ fn unreadable_page_is_repaired_from_a_replica_at_the_first_read() {
         with_bad_page(async |world, node, Filled { offsets, lost }| {
             let replica = world.disk_image(node).durable[FIRST_SEGMENT].clone();
             let store = reopen(world, node).await;
-            let mut damages = store.damages();
+            let mut corruptions = store.corruptions();
             world.spawn_on(node, async move {
-                let damage = damages.recv().await.unwrap();
-                let range = damage.range();
-                damage.repair(replica.slice(range.start as usize..range.end as usize)).unwrap();
+                let corruption = corruptions.recv().await.unwrap();
+                let range = corruption.range();
+                corruption.repair(replica.slice(range.start as usize..range.end as usize)).unwrap();
             });
             if !is_pulled {
                 let offset = PhysicalOffset(offsets[lost.start as usize]);

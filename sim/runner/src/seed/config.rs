@@ -5,7 +5,7 @@ use hotfire_client::Credentials;
 use runtime::Rng;
 use sim::Node;
 use sim_capsule::{BrokerPlan, Flush, Replication};
-use store::{Copies, FlushMode, Hours, PoolConfig, Retention, StoreConfig};
+use store::{FlushMode, Hours, PoolConfig, ReplicationMode, Retention, StoreConfig};
 use workloads::admin::{METRICS_PORT, POP_LEASES_MIN};
 
 /// The port of every name server.
@@ -107,9 +107,9 @@ pub(crate) fn broker_config(
         _ => broker::Role::Slave,
     };
     let copies = match role {
-        broker::Role::AsyncMaster => Copies::Ignored,
-        broker::Role::SyncMaster => Copies::Counted,
-        broker::Role::Slave => Copies::Followed,
+        broker::Role::AsyncMaster => ReplicationMode::Ignored,
+        broker::Role::SyncMaster => ReplicationMode::Counted,
+        broker::Role::Slave => ReplicationMode::Followed,
     };
     BrokerConfig {
         store: StoreConfig { copies, ..usual.store.clone() },

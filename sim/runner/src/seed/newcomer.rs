@@ -19,7 +19,7 @@ use runtime::sync::{Either, race};
 use runtime::{Boxed, Rng, Runtime, Stream};
 use serde_json::json;
 use sim::{Control, Node};
-use store::{Copies, StoreConfig};
+use store::{ReplicationMode, StoreConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::config::{BROKER_PORT, SLAVES_PORT, secret};
@@ -72,7 +72,7 @@ pub(super) async fn join(director: &Director) -> Option<BrokenInvariant> {
 
 /// Returns the configuration of a slave on `node` that has the name and file sizes of `master`.
 fn slave_config(node: &Node, master: &BrokerConfig) -> BrokerConfig {
-    let (copies, retention) = (Copies::Followed, Default::default());
+    let (copies, retention) = (ReplicationMode::Followed, Default::default());
     let store = StoreConfig { copies, retention, pool: None, ..master.store.clone() };
     BrokerConfig {
         role: Role::Slave,
@@ -205,7 +205,7 @@ async fn replicate(runtime: Runtime, config: BrokerConfig, end: u64) -> Result<(
     loop {
         let broker = Broker::start(&runtime, config.clone()).await.map_err(|it| it.to_string())?;
         let caught_up = async {
-            while broker.store().copied_to() < end {
+            while broker.store().replicated_to() < end {
                 runtime.clock.sleep(Duration::from_millis(100)).await;
             }
         };

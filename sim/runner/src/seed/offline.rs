@@ -17,7 +17,7 @@ use sim::{Control, Node};
 use store::inspect::{
     self, CheckOptions, DumpRequest, Dumped, Kind, Plan, Report, Severity, Survey,
 };
-use store::{Copies, Store, StoreConfig, StoreHandles};
+use store::{ReplicationMode, Store, StoreConfig, StoreHandles};
 
 use super::corruption::{self, Corruption, Outcome, pick};
 use super::director::Director;
@@ -46,8 +46,11 @@ pub(super) async fn inspect(director: &Director) -> Option<BrokenInvariant> {
         control.lay_file(&node, path, bytes).expect("the path is from another simulated disk");
     }
     // Without retention and replicas, the copy changes only through the steps below.
-    let config =
-        StoreConfig { copies: Copies::Ignored, retention: Default::default(), ..config.clone() };
+    let config = StoreConfig {
+        copies: ReplicationMode::Ignored,
+        retention: Default::default(),
+        ..config.clone()
+    };
     let runtime = control.runtime(&node);
     let copy = Inspector { control: control.clone(), node: node.clone(), runtime, config, rng };
     let steps = control.on(&node, async move { copy.run().await });

@@ -104,7 +104,7 @@ impl Director {
         {
             let id = others.len() as i64 + 1;
             (config.role, config.id, config.configured_id) = (broker::Role::Slave, id, id);
-            config.store.copies = store::Copies::Followed;
+            config.store.copies = store::ReplicationMode::Followed;
         } else if !self.leading.contains_key(node) {
             return;
         }

@@ -9,7 +9,7 @@ mod target;
 use std::time::Duration;
 
 use runtime::sync::{Either, race};
-use store::{Copies, StoreConfig};
+use store::{ReplicationMode, StoreConfig};
 
 use self::target::Target;
 use super::director::Director;
@@ -26,7 +26,7 @@ pub(super) async fn migrate(director: &Director) -> Option<BrokenInvariant> {
     let (control, rng) = (&director.control, director.control.stream("migration"));
     let (source, broker) = pick_broker(director, SHARE, &rng)?;
     let files = control.disk_image(source).cache;
-    let (copies, retention) = (Copies::Ignored, Default::default());
+    let (copies, retention) = (ReplicationMode::Ignored, Default::default());
     let config = StoreConfig { copies, retention, ..broker.store.clone() };
     let target = Target { control: control.clone(), node: control.node("migration"), config, rng };
     let steps = async {
