@@ -6,13 +6,15 @@
 //! broker runs on the store in between, the mark therefore becomes invalid instead of silently
 //! stale.
 
+use crate::layout::{u32_at, u64_at};
+
 /// The length of the checkpoint file in bytes.
 const LEN: usize = 4096;
 /// The length of RocketMQ's timestamps: `physicMsgTimestamp`, `logicsMsgTimestamp` and
 /// `indexMsgTimestamp`.
 const TIMES_LEN: usize = 24;
 /// The byte at which hotfire's section starts.
-const MARK_AT: usize = 64;
+pub(crate) const MARK_AT: usize = 64;
 /// The first bytes of hotfire's section.
 const MAGIC: [u8; 8] = *b"hotfire2";
 /// The section's length before its CRC: magic, offset, entries, index file, index count, reserved.
@@ -91,6 +93,7 @@ impl Checkpoint {
             MAGIC_1 => MARK_LEN_1,
             _ => return None,
         };
+        // The checksum directly follows the bytes that it covers, whose length depends on the version.
         let covered = page.get(..MARK_AT + mark_len)?;
         let crc = page.get(MARK_AT + mark_len..)?.first_chunk()?;
         if u32::from_be_bytes(*crc) != crc32fast::hash(covered) {
@@ -98,15 +101,15 @@ impl Checkpoint {
         }
         let mut index = IndexMark::default();
         if mark_len == MARK_LEN {
-            index.file = word(page, MARK_AT + 24)?;
-            index.count = u32::try_from(word(page, MARK_AT + 32)? >> 32).ok()?;
-            index.timestamp = word(page, 16)?;
+            index.file = u64_at(page, MARK_AT + 24);
+            index.count = u32_at(page, MARK_AT + 32);
+            index.timestamp = u64_at(page, 16);
         }
         Some(Self {
-            durable_to: word(page, MARK_AT + 8)?,
-            queue_entries: word(page, MARK_AT + 16)?,
+            durable_to: u64_at(page, MARK_AT + 8),
+            queue_entries: u64_at(page, MARK_AT + 16),
             index,
-            store_timestamp: word(page, 0)?,
+            store_timestamp: u64_at(page, 0),
         })
     }
 }
@@ -115,14 +118,9 @@ impl Times {
     /// Decodes RocketMQ's timestamps. Returns zeros, which cover no data, if `page` is too short.
     pub(crate) fn decode(page: &[u8]) -> Self {
         let Some(times) = page.get(..TIMES_LEN) else { return Self::default() };
-        let time = |at| word(times, at).unwrap_or(0);
+        let time = |at| u64_at(times, at);
         Self { physic: time(0), logics: time(8), index: time(16) }
     }
-}
-
-/// Reads the big-endian `u64` at byte `at`.
-fn word(page: &[u8], at: usize) -> Option<u64> {
-    Some(u64::from_be_bytes(*page.get(at..)?.first_chunk()?))
 }
 
 #[cfg(test)]

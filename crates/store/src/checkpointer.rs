@@ -12,8 +12,9 @@ use crate::checkpoint::{Checkpoint, IndexMark};
 use crate::commit_log::CommitLog;
 use crate::consume_queue::Queues;
 use crate::dispatch::Progress;
-use crate::index::{Index, SyncError};
+use crate::index::Index;
 use crate::layout::Layout;
+use crate::segment_set::FileError;
 
 /// Makes dispatched data durable and then records it in the checkpoint file.
 pub(crate) struct Checkpointer {
@@ -68,11 +69,6 @@ impl Checkpointer {
         }
     }
 
-    /// Returns the watermark up to which the checkpoint on disk covers the log and the queues.
-    pub(crate) fn checkpointed(&self) -> &Watermark {
-        &self.checkpointed
-    }
-
     /// Waits until a checkpoint is due: one interval after new records are dispatched, or sooner if
     /// there are many.
     async fn due(&self, checkpointed: u64) -> Result<(), Closed> {
@@ -110,19 +106,19 @@ impl Checkpointer {
             // this position.
             return Ok(now.position);
         }
-        self.log.flushed().wait(now.position).await?;
+        self.log.flushed.wait(now.position).await?;
         if let Err(error) = self.queues.sync().await {
             return Err(self.log.poison(&error.to_string()).into());
         }
         let timestamp = self.index.sync().await.map_err(|error| match error {
-            SyncError::Write(error) => CheckpointError::Index(error),
-            SyncError::Sync(error) => {
+            FileError::Change(error) => CheckpointError::Index(error),
+            FileError::Sync(error) => {
                 self.log.poison(&format!("failed to fsync an IndexFile: {error}")).into()
             }
         })?;
         runtime::sometimes!("store: the queues were fsynced for a checkpoint");
         runtime::always!(
-            now.position <= self.log.flushed().reached(),
+            now.position <= self.log.flushed.reached(),
             "a checkpoint covers log data that is not durable"
         );
         let index = IndexMark { timestamp, ..now.index };
@@ -133,8 +129,8 @@ impl Checkpointer {
             store_timestamp: now.store_timestamp,
         };
         // Persist the quarantined ranges and clock steps before the checkpoint that covers them.
-        self.log.quarantine().write(&self.disk).await.map_err(CheckpointError::Checkpoint)?;
-        self.log.clock_steps().write(&self.disk).await.map_err(CheckpointError::Checkpoint)?;
+        self.log.quarantine.write(&self.disk).await.map_err(CheckpointError::Checkpoint)?;
+        self.log.clock_steps.write(&self.disk).await.map_err(CheckpointError::Checkpoint)?;
         let written = self.disk.replace(&self.layout.checkpoint(), &page.encode()).await;
         written.map_err(CheckpointError::Checkpoint)?;
         runtime::sim_assert!(

@@ -7,12 +7,13 @@
 //! assumes that the clock never stepped back.
 
 use std::io;
-use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use runtime::Disk;
 use runtime::sync::Mutex;
 use serde::{Deserialize, Serialize};
+
+use crate::error::if_exists;
 
 /// The maximum number of steps kept. The oldest are dropped first.
 const STEPS_MAX: usize = 256;
@@ -39,8 +40,8 @@ impl ClockSteps {
     /// # Errors
     /// Returns an error if the file exists but cannot be read.
     pub(crate) async fn open(disk: &Disk, path: String) -> io::Result<Self> {
-        let page = match disk.read(&path).await {
-            Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
+        let page = match if_exists(disk.read(&path).await)? {
+            Some(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
                 tracing::warn!(
                     path,
                     %error,
@@ -48,15 +49,14 @@ impl ClockSteps {
                 );
                 Page::default()
             }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Page::default(),
-            Err(error) => return Err(error),
+            None => Page::default(),
         };
         Ok(Self { path, steps: Mutex::new(page.steps), ..Self::default() })
     }
 
     /// Records that the record at `offset` has an earlier store time than its predecessor.
     pub(crate) fn note(&self, offset: u64) {
-        let mut steps = self.steps();
+        let mut steps = self.steps.lock();
         let Err(at) = steps.binary_search(&offset) else { return };
         steps.insert(at, offset);
         if steps.len() > STEPS_MAX {
@@ -67,7 +67,7 @@ impl ClockSteps {
 
     /// Returns the steps after `first`, the start of the log.
     pub(crate) fn after(&self, first: u64) -> Vec<u64> {
-        let steps = self.steps();
+        let steps = self.steps.lock();
         steps[steps.partition_point(|step| *step <= first)..].to_vec()
     }
 
@@ -80,13 +80,9 @@ impl ClockSteps {
         if self.written.load(Ordering::Relaxed) == changes {
             return Ok(());
         }
-        let json = serde_json::to_vec(&Page { steps: self.steps().clone() });
+        let json = serde_json::to_vec(&Page { steps: self.steps.lock().clone() });
         disk.replace(&self.path, &json.map_err(io::Error::other)?).await?;
         self.written.store(changes, Ordering::Relaxed);
         Ok(())
-    }
-
-    fn steps(&self) -> MutexGuard<'_, Vec<u64>> {
-        self.steps.lock()
     }
 }

@@ -49,7 +49,8 @@ pub(crate) struct ColdReads {
     permits: Semaphore,
     /// The rate limit for loads. 0 means unlimited.
     bytes_per_s_max: u64,
-    budget: Mutex<Budget>,
+    /// The state of the rate limiter: the earliest time at which the next load may start.
+    budget_free_at: Mutex<Monotonic>,
     /// See [`StoreConfig::unbudgeted_len`].
     unbudgeted_len: u64,
     /// [`RECENT_MAX`], or less with a small ring.
@@ -63,12 +64,6 @@ pub(crate) struct ColdReads {
     wanted_ahead: Notify,
     /// Cached residency checks, oldest first, as (expiry time, range, whether it is in memory).
     residency_cache: Mutex<VecDeque<(Monotonic, Range<u64>, bool)>>,
-}
-
-/// The state of the rate limiter: the earliest time at which the next load may start.
-#[derive(Default)]
-struct Budget {
-    free_at: Monotonic,
 }
 
 /// A load in flight. Dropping it unregisters the load, even if the reader was cancelled.
@@ -108,7 +103,7 @@ impl ColdReads {
             opened_at,
             permits: Semaphore::new(config.cold_reads_max.max(1)),
             bytes_per_s_max: config.cold_read_bytes_per_s_max,
-            budget: Mutex::default(),
+            budget_free_at: Mutex::default(),
             unbudgeted_len: config.unbudgeted_len,
             recent_max: if config.ring_len > 0 {
                 RECENT_MAX.min(config.ring_len / 2)
@@ -271,9 +266,9 @@ impl ColdReads {
         }
         let price = Duration::from_micros(bytes.saturating_mul(1_000_000) / self.bytes_per_s_max);
         let turn = {
-            let mut budget = self.budget.lock();
-            let turn = budget.free_at.max(self.clock.monotonic());
-            budget.free_at = turn + price;
+            let mut free_at = self.budget_free_at.lock();
+            let turn = (*free_at).max(self.clock.monotonic());
+            *free_at = turn + price;
             turn
         };
         self.clock.sleep_until(turn).await;

@@ -152,7 +152,8 @@ pub enum ReplicationMode {
     #[default]
     Ignored,
     /// A message is acknowledged and visible only after the flush mode is satisfied and
-    /// [`Store::advance_commit_point`](crate::Store::advance_commit_point) has reported that enough replicas have it.
+    /// [`Store::advance_commit_point`](crate::Store::advance_commit_point) has reported that enough
+    /// replicas have it.
     Counted,
     /// This log is a replica. It accepts only records from
     /// [`Store::append_replicated`](crate::Store::append_replicated), and makes them visible up to the
@@ -236,27 +237,20 @@ impl StoreConfig {
 
     /// Rejects settings with which the store could not work.
     pub(crate) fn check(&self) -> Result<(), OpenError> {
-        if self.segment_size < SEGMENT_SIZE_MIN {
-            return Err(OpenError::Config {
-                setting: "segment_size",
-                value: self.segment_size,
-                least: SEGMENT_SIZE_MIN,
-            });
-        }
-        if let Some(pool) = self.pool_in_use().filter(|pool| pool.buffers < POOL_BUFFERS_MIN) {
-            let (setting, least) = ("pool.buffers", POOL_BUFFERS_MIN);
-            return Err(OpenError::Config { setting, value: pool.buffers, least });
-        }
-        if self.queue_segment_entries == 0 {
-            return Err(OpenError::Config { setting: "queue_segment_entries", value: 0, least: 1 });
-        }
-        let (slots, entries) = (u64::from(self.index_slots), u64::from(self.index_entries));
-        for (setting, value, least) in [("index_slots", slots, 1), ("index_entries", entries, 2)] {
+        let buffers = self.pool_in_use().map_or(POOL_BUFFERS_MIN, |pool| pool.buffers);
+        for (setting, value, least) in [
+            ("segment_size", self.segment_size, SEGMENT_SIZE_MIN),
+            ("pool.buffers", buffers, POOL_BUFFERS_MIN),
+            ("queue_segment_entries", self.queue_segment_entries, 1),
+            ("index_slots", self.index_slots.into(), 1),
+            ("index_entries", self.index_entries.into(), 2),
+            ("retention.interval_ms", self.retention.interval_ms, 1),
+        ] {
             if value < least {
                 return Err(OpenError::Config { setting, value, least });
             }
         }
-        self.retention.check()
+        Ok(())
     }
 }
 

@@ -81,8 +81,8 @@ impl Store {
     }
 
     /// Recalls a delayed message, so that it is never delivered. Returns the end offset of the
-    /// recall record. The recall may be acknowledged once [`Store::acknowledgeable`] reaches that offset.
-    /// Returns `None` if the message has been delivered or is being delivered.
+    /// recall record. The recall may be acknowledged once [`Store::acknowledgeable`] reaches that
+    /// offset. Returns `None` if the message has been delivered or is being delivered.
     ///
     /// # Errors
     /// Returns an error if the store rejects the recall record. The message stays pending.

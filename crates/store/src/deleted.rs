@@ -10,14 +10,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
-use bytes::Bytes;
 use runtime::Disk;
 use runtime::sync::{Mutex, Watermark};
 use serde::{Deserialize, Serialize};
 
 use crate::consume_queue::Queue;
+use crate::error::if_exists;
 
 /// The first offset that is not deleted, by topic and queue id.
 pub type QueueStarts = BTreeMap<String, BTreeMap<u32, u64>>;
@@ -36,8 +36,8 @@ impl Deleted {
     /// # Errors
     /// Returns an error if the file exists but cannot be read.
     pub(crate) async fn read(disk: &Disk, path: &str) -> io::Result<Self> {
-        match disk.read(path).await {
-            Ok(bytes) => Ok(serde_json::from_slice(&bytes).unwrap_or_else(|error| {
+        match if_exists(disk.read(path).await)? {
+            Some(bytes) => Ok(serde_json::from_slice(&bytes).unwrap_or_else(|error| {
                 let consequence = "messages of deleted topics may reappear";
                 tracing::error!(
                     path,
@@ -47,8 +47,7 @@ impl Deleted {
                 );
                 Self::default()
             })),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
-            Err(error) => Err(error),
+            None => Ok(Self::default()),
         }
     }
 
@@ -77,7 +76,7 @@ impl Deleted {
         serde_json::from_slice(text).map_err(io::Error::from)
     }
 
-    fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("string and integer keys always serialize")
     }
 }
@@ -116,16 +115,6 @@ impl Deleter {
         let current = Mutex::new(Arc::new(written.clone()));
         let written = tokio::sync::Mutex::new(written);
         Self { disk, path, written, current, removals: PendingRemovals::default() }
-    }
-
-    /// Returns the current contents of the file as JSON.
-    pub(crate) fn text(&self) -> Bytes {
-        self.current().encode().into()
-    }
-
-    /// Returns the first offset that is not deleted for each queue that has deleted messages.
-    pub(crate) fn starts(&self) -> QueueStarts {
-        self.current().topics.clone()
     }
 
     /// Returns the entries of `starts` that delete more messages than the file does.
@@ -203,7 +192,7 @@ impl Deleter {
 
 impl PendingRemovals {
     fn request(&self, queues: Vec<(Arc<Queue>, u64)>) -> u64 {
-        let mut waiting = self.locked();
+        let mut waiting = self.queues.lock();
         waiting.extend(queues);
         let number = self.requested.reached() + 1;
         self.requested.raise_to(number);
@@ -212,24 +201,20 @@ impl PendingRemovals {
 
     /// Returns the queues whose files must still be removed, and the number of the latest request.
     pub(crate) fn all(&self) -> (Vec<(Arc<Queue>, u64)>, u64) {
-        let waiting = self.locked();
+        let waiting = self.queues.lock();
         (waiting.clone(), self.requested.reached())
     }
 
     /// Records that the files of the first `count` queues are removed, which completes all requests
     /// up to `number`.
     pub(crate) fn complete(&self, count: usize, number: u64) {
-        self.locked().drain(..count);
+        self.queues.lock().drain(..count);
         self.done.raise_to(number);
     }
 
     /// Returns a watermark that advances to a request's number once its files are removed.
     pub(crate) fn completed(&self) -> &Watermark {
         &self.done
-    }
-
-    fn locked(&self) -> MutexGuard<'_, Vec<(Arc<Queue>, u64)>> {
-        self.queues.lock()
     }
 }
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use message::record::View;
-use message::{PhysicalOffset, QueueOffset, TransactionType, delay, topic};
+use message::{PhysicalOffset, QueueOffset, delay, topic};
 use runtime::Monotonic;
 use runtime::sync::{Either, Stop, race};
 
-use crate::commit_log::{Append, Appender};
+use crate::commit_log::Appender;
 use crate::consume_queue::{Entry as QueueEntry, QueueHandle};
-use crate::delay::{Entry, Event, Next, Route, SaveError, Saved, cause_field, note};
+use crate::delay::{Entry, Event, Next, Route, SaveError, Saved, note};
 use crate::error::AppendError;
 use crate::store::Store;
 
@@ -320,14 +320,15 @@ impl Store {
         record: &Bytes,
         expected: Option<&QueueHandle>,
     ) -> Result<bool, AppendError> {
-        let route = View::parse(record).map(|view| self.delays().index().router().route(&view));
-        let Ok(Route::To(topic, queue_id)) = route else {
+        // This cannot fail, because the record was validated when it was read.
+        let Ok(view) = View::parse(record) else { return Err(AppendError::ZeroByte) };
+        let Route::To(topic, queue_id) = self.delays().index().router().route(&view) else {
             return self.append_recall(appender, entry, record).map(|_| false);
         };
         match expected.filter(|queue| queue.queue_id() == queue_id) {
-            Some(queue) => append_copy(appender, entry, record, queue)?,
-            None => append_copy(appender, entry, record, &self.queue(topic, queue_id))?,
-        }
+            Some(queue) => appender.append(&entry.copy(&view, queue))?,
+            None => appender.append(&entry.copy(&view, &self.queue(topic, queue_id)))?,
+        };
         Ok(true)
     }
 
@@ -367,29 +368,4 @@ impl Store {
             ),
         }
     }
-}
-
-/// Appends the copy of a due message to its destination queue.
-fn append_copy(
-    appender: &mut Appender<'_>,
-    entry: &Entry,
-    record: &Bytes,
-    queue: &QueueHandle,
-) -> Result<(), AppendError> {
-    // This cannot fail, because the record was validated when it was read.
-    let Ok(view) = View::parse(record) else { return Err(AppendError::ZeroByte) };
-    appender.append(&Append {
-        queue,
-        flag: view.flag,
-        sys_flag: view.sys_flag.with_transaction(TransactionType::None),
-        born_timestamp: view.born_timestamp,
-        born_host: view.born_host,
-        store_host: view.store_host,
-        reconsume_times: view.reconsume_times,
-        prepared_transaction_offset: cause_field(entry.physical),
-        body: view.body,
-        body_crc: view.body_crc,
-        properties: &[view.properties],
-    })?;
-    Ok(())
 }

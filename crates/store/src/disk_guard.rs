@@ -35,15 +35,7 @@ impl Partition {
     ];
 
     fn bit(self) -> u32 {
-        match self {
-            Self::Log => 1,
-            Self::Queues => 2,
-            Self::Elsewhere => 4,
-            Self::LogWrite => 8,
-            Self::LogSync => 16,
-            Self::Reserve => 32,
-            Self::Replicas => 64,
-        }
+        1 << self as u32
     }
 
     /// Returns the reason that is reported to producers.

@@ -6,11 +6,10 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use message::delay::Levels;
 use message::record::{Checksum, RecordError, View};
 use message::{PhysicalOffset, TransactionType, delay, property, tags_code_of, topic};
 use runtime::sync::{Either, Mutex, Stop, Watermark, race, yield_now};
@@ -85,7 +84,7 @@ impl Progress {
 
     /// Treats the undispatched records before `end` as recovered. The log must not accept appends.
     pub(crate) fn catch_up_to(&self, end: u64, queues: &Queues) {
-        let mut found_to = self.found_to();
+        let mut found_to = self.found_to.lock();
         queues.all().iter().for_each(|queue| queue.prepare_for_writes());
         *found_to = Some(end);
         drop(found_to);
@@ -94,7 +93,7 @@ impl Progress {
 
     /// Excludes the records after `to` from the recovered records, because they were truncated.
     pub(crate) fn truncate(&self, to: u64, queues: &Queues) {
-        if let Some(found_to) = self.found_to().as_mut() {
+        if let Some(found_to) = self.found_to.lock().as_mut() {
             *found_to = to.min(*found_to);
         }
         self.finish_catch_up(queues);
@@ -102,7 +101,7 @@ impl Progress {
 
     /// Notifies the queues and returns true if the last recovered record has just been dispatched.
     fn finish_catch_up(&self, queues: &Queues) -> bool {
-        let mut found_to = self.found_to();
+        let mut found_to = self.found_to.lock();
         let is_finished = found_to.take_if(|end| self.position.reached() >= *end).is_some();
         if is_finished {
             queues.all().iter().for_each(|queue| queue.caught_up());
@@ -110,14 +109,10 @@ impl Progress {
         is_finished
     }
 
-    fn found_to(&self) -> MutexGuard<'_, Option<u64>> {
-        self.found_to.lock()
-    }
-
     /// Checks that the undispatched records before `end` are treated as recovered.
     pub(crate) fn check_recovers_to(&self, end: u64) {
         runtime::sim_assert!(
-            self.position.reached() >= end || *self.found_to() == Some(end),
+            self.position.reached() >= end || *self.found_to.lock() == Some(end),
             "a new leader does not wait for dispatch to reach {end}"
         );
     }
@@ -176,12 +171,11 @@ pub(crate) struct Dispatcher {
     queues: Arc<Queues>,
     deleter: Arc<Deleter>,
     index: KeyCollector,
-    levels: Levels,
     delays: Arc<DelayIndex>,
     /// The effects of the buffered records on the delay index.
     delay_events: Vec<delayed::Event>,
     rocketmq_timers: RocketmqTimers,
-    progress: Arc<Progress>,
+    pub(crate) progress: Arc<Progress>,
     at: Snapshot,
     /// Queues with entries that are not visible yet.
     unpublished: Vec<Arc<Queue>>,
@@ -200,19 +194,18 @@ impl Dispatcher {
     pub(crate) fn new(
         log: Arc<CommitLog>,
         (queues, index, deleter): (Arc<Queues>, Arc<Index>, Arc<Deleter>),
-        (delays, levels): (Arc<DelayIndex>, Levels),
+        delays: Arc<DelayIndex>,
         at: Snapshot,
     ) -> Self {
         let progress = Arc::new(Progress::default());
         progress.set(at);
-        *progress.found_to() = Some(log.appended().reached());
+        *progress.found_to.lock() = Some(log.appended.reached());
         Self {
             log,
             queue_cache: QueueCache::new(queues.clone()),
             queues,
             deleter,
             index: KeyCollector::new(index),
-            levels,
             rocketmq_timers: RocketmqTimers::new(delays.clone()),
             delays,
             delay_events: Vec::new(),
@@ -223,11 +216,6 @@ impl Dispatcher {
             is_writing: false,
             written_at: None,
         }
-    }
-
-    /// Returns the shared progress of this dispatcher.
-    pub(crate) fn progress(&self) -> &Arc<Progress> {
-        &self.progress
     }
 
     /// Dispatches records as they become visible, until `stop` is raised or the log is closed.
@@ -255,14 +243,14 @@ impl Dispatcher {
                 Err(error) => Err(error.into()),
             };
             match caught_up {
-                Ok(()) => self.log.guard().set(Partition::Queues, false),
+                Ok(()) => self.log.guard.set(Partition::Queues, false),
                 Err(DispatchError::Unreadable(error)) => {
                     let handled = self.handle_unreadable(&error, &clock);
                     let Either::Right(()) = race(stop.stopped(), handled).await else { return };
                 }
                 Err(DispatchError::Disk(error)) => {
                     let is_full = error.kind() == io::ErrorKind::StorageFull;
-                    self.log.guard().set(Partition::Queues, is_full);
+                    self.log.guard.set(Partition::Queues, is_full);
                     tracing::error!(%error, "dispatch failed; retrying");
                     let pause = clock.sleep(PAUSE_AFTER_FAILURE);
                     let Either::Right(()) = race(stop.stopped(), pause).await else { return };
@@ -397,7 +385,7 @@ impl Dispatcher {
     /// Returns true if the current position is durable. Invalid data there is corruption, not the
     /// result of a failed fsync.
     fn is_durable(&self) -> bool {
-        self.at.position < self.log.flushed().reached()
+        self.at.position < self.log.flushed.reached()
     }
 
     /// Requests the corrupt range at the current position from a replica, because consumers never
@@ -411,9 +399,9 @@ impl Dispatcher {
 
     /// Quarantines the corrupt range at the current position and skips it.
     fn skip_corrupt_range(&mut self, cause: &str) -> io::Result<()> {
-        let (from, durable_to) = (self.at.position, self.log.flushed().reached());
-        let to = next_valid_offset(self.log.segments(), from + 1, durable_to)?;
-        self.log.quarantine().add(from, to, cause);
+        let (from, durable_to) = (self.at.position, self.log.flushed.reached());
+        let to = next_valid_offset(&self.log.segments, from + 1, durable_to)?;
+        self.log.quarantine.add(from, to, cause);
         self.at.position = to;
         Ok(())
     }
@@ -476,11 +464,11 @@ impl Dispatcher {
     /// Buffers the entries for one chunk of records from one segment, stopping at `limit`.
     fn chunk(&mut self, limit: u64) -> Result<(), DispatchError> {
         let from = self.at.position;
-        if let Some(to) = self.log.quarantine().end_of(from) {
+        if let Some(to) = self.log.quarantine.end_of(from) {
             self.at.position = to.min(limit);
             return Ok(());
         }
-        let Some(segment) = self.log.segments().find(from) else {
+        let Some(segment) = self.log.segments.find(from) else {
             return Err(self.corrupt("no segment contains the offset"));
         };
         let end = limit.min(segment.end());
@@ -494,7 +482,7 @@ impl Dispatcher {
         // Other records may come from the device, and a corrupt field would select the wrong queue.
         let is_in_memory = from >= self.log.recent().start;
         while !self.is_buffer_full() {
-            if let Some(to) = self.log.quarantine().end_of(self.at.position) {
+            if let Some(to) = self.log.quarantine.end_of(self.at.position) {
                 self.at.position = to.min(limit);
                 return Ok(());
             }
@@ -507,21 +495,21 @@ impl Dispatcher {
                     prefetch_ahead(&segment, self.at.position, len, end);
                     let [tags, dequeued, keys @ ..] =
                         property::find_all(view.properties, LOOKED_UP);
-                    let (log, events) = (self.log.segments(), &mut self.delay_events);
+                    let (log, events) = (&self.log.segments, &mut self.delay_events);
                     self.rocketmq_timers.note(log, (&view, dequeued.is_some()), events)?;
                     self.record(&view, tags)?;
                     self.index.put(&view, keys);
                     let is_commit = view.sys_flag.transaction() == TransactionType::Commit;
-                    if is_commit && self.progress.found_to().is_some() {
+                    if is_commit && self.progress.found_to.lock().is_some() {
                         self.progress.note_committed(view.prepared_transaction_offset);
                     }
                     if view.physical_offset.0 >= self.delays.from() {
-                        delayed::note(&view, &self.levels, &mut self.delay_events);
+                        delayed::note(&view, &self.log.config.delay_levels, &mut self.delay_events);
                     }
                     at += len as usize;
                     self.at.position += len;
                     if view.store_timestamp < self.at.store_timestamp {
-                        self.log.clock_steps().note(view.physical_offset.0);
+                        self.log.clock_steps.note(view.physical_offset.0);
                     }
                     self.at.store_timestamp = view.store_timestamp;
                 }
@@ -598,7 +586,7 @@ impl Dispatcher {
         if view.topic == topic::SCHEDULE
             && let Some(level) = view.property(property::DELAY)
             && let Some(level) = std::str::from_utf8(level).ok().and_then(delay::level)
-            && let Some(delay_ms) = self.levels.delay_ms(level)
+            && let Some(delay_ms) = self.log.config.delay_levels.delay_ms(level)
         {
             return view.store_timestamp.saturating_add(delay_ms) as i64;
         }

@@ -216,3 +216,11 @@ pub enum ShutdownError {
         source: io::Error,
     },
 }
+
+/// Converts a `NotFound` error to `None`, for operations on files that may not exist.
+pub(crate) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}

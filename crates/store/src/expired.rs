@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::commit_log::CommitLog;
 use crate::consume_queue::{Queue, Queues};
 use crate::deleted::{QueueStarts, entries};
+use crate::error::if_exists;
 
 /// The queue offsets that the messages before a log offset have used.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,10 +125,9 @@ impl ExpiredTable {
         queues: &Queues,
         log_start: u64,
     ) -> io::Result<Self> {
-        let offsets = match disk.read(&path).await {
-            Ok(text) => decode(&text, log_start)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => ExpiredOffsets::default(),
-            Err(error) => return Err(error),
+        let offsets = match if_exists(disk.read(&path).await)? {
+            Some(text) => decode(&text, log_start)?,
+            None => ExpiredOffsets::default(),
         };
         for (topic, queue_id, next) in entries(&offsets.topics) {
             queues.get(topic, queue_id).continue_at(next);

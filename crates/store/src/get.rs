@@ -109,7 +109,7 @@ pub(crate) async fn get(
     wants: Option<RecordFilter<'_>>,
     on_loss: OnLoss,
 ) -> GetResult {
-    if on_loss == OnLoss::Skip && log.quarantine().is_used() && log.can_repair() {
+    if on_loss == OnLoss::Skip && log.quarantine.is_used() && log.can_repair() {
         return Box::pin(read_or_repair(log, request, wants)).await;
     }
     read(log, request, wants, on_loss).await
@@ -238,12 +238,12 @@ async fn resolve_corruption(
         return Ok(false);
     };
     // The log is valid at that offset or ends before it, so the queue entry must be corrupt.
-    let is_conclusive = *at < log.flushed().reached() || *at >= log.appended().reached();
+    let is_conclusive = *at < log.flushed.reached() || *at >= log.appended.reached();
     if !is_conclusive || log.refusal().is_some() || !queue.is_durable(*queue_offset) {
         return Ok(false);
     }
     if !rebuild_entry(log, queue, *queue_offset).await? {
-        log.quarantine().note_corrupt_entry(queue, *queue_offset, cause);
+        log.quarantine.note_corrupt_entry(queue, *queue_offset, cause);
     }
     Ok(true)
 }
@@ -406,7 +406,7 @@ impl<'a> Batch<'a> {
         for bytes in entries.chunks_exact(ENTRY_LEN as usize) {
             let entry = bytes.first_chunk().and_then(Entry::decode);
             let lost = entry.is_some_and(|entry| entry.is_filler());
-            if lost || self.log.quarantine().is_corrupt_entry(queue, next) {
+            if lost || self.log.quarantine.is_corrupt_entry(queue, next) {
                 if !self.skip() {
                     break;
                 }
@@ -427,7 +427,7 @@ impl<'a> Batch<'a> {
     /// must stop before this entry.
     async fn offer(&mut self, entry: &Entry, queue_offset: u64) -> Result<bool, ScanError> {
         let mut entry = *entry;
-        if self.log.quarantine().end_of(entry.physical).is_some() {
+        if self.log.quarantine.end_of(entry.physical).is_some() {
             let Some(rebuilt_entry) = Box::pin(self.rebuilt_entry(&entry, queue_offset)).await?
             else {
                 return Ok(self.skip());
@@ -506,7 +506,7 @@ impl<'a> Batch<'a> {
             return queue.entry(queue_offset).await;
         }
         let cause = "the entry is out of order and points into a corrupt range of the log";
-        self.log.quarantine().note_corrupt_entry(queue, queue_offset, cause);
+        self.log.quarantine.note_corrupt_entry(queue, queue_offset, cause);
         Ok(None)
     }
 
@@ -514,7 +514,7 @@ impl<'a> Batch<'a> {
     /// the log, and the previous entry does not point into the log. If the previous entry does,
     /// this entry is out of order and therefore corrupt.
     async fn is_gone(&self, entry: &Entry, queue_offset: u64) -> io::Result<bool> {
-        let Some(first) = self.log.segments().first() else { return Ok(true) };
+        let Some(first) = self.log.segments.first() else { return Ok(true) };
         if entry.physical >= first.base {
             return Ok(false);
         }
@@ -540,7 +540,7 @@ impl<'a> Batch<'a> {
     fn segment_of(&mut self, entry: &Entry) -> Option<usize> {
         let contains = |last: &Segment| last.base <= entry.physical && entry.end() <= last.end();
         if !self.segments.last().is_some_and(contains) {
-            self.segments.push(self.log.segments().find(entry.physical)?);
+            self.segments.push(self.log.segments.find(entry.physical)?);
         }
         Some(self.segments.len() - 1)
     }
@@ -568,7 +568,7 @@ impl<'a> Batch<'a> {
 
     fn is_full(&self, entry: &Entry) -> bool {
         let (count, bytes) = (self.count + 1, self.bytes + u64::from(entry.len));
-        let config = self.log.config();
+        let config = &self.log.config;
         let disk_is_full = count > config.disk_read_count_max || bytes > config.disk_read_bytes_max;
         self.count > 0
             && (count > self.request.count_max
@@ -617,7 +617,7 @@ impl<'a> Batch<'a> {
     }
 
     fn result(self, status: GetStatus, next: u64, min: u64, max: u64) -> GetResult {
-        self.log.quarantine().note_skipped(self.skipped);
+        self.log.quarantine.note_skipped(self.skipped);
         // Return messages only on success, because a failed read may have collected an incomplete
         // batch.
         let found = status == GetStatus::Found;

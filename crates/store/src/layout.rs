@@ -244,6 +244,16 @@ pub(crate) fn is_directory_name(topic: &str) -> bool {
         && !topic.contains(['/', '\\', '\0'])
 }
 
+/// Returns the big-endian `u32` at byte `at`, or 0 if `bytes` is too short.
+pub(crate) fn u32_at(bytes: &[u8], at: usize) -> u32 {
+    bytes.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u32::from_be_bytes(*bytes))
+}
+
+/// Returns the big-endian `u64` at byte `at`, or 0 if `bytes` is too short.
+pub(crate) fn u64_at(bytes: &[u8], at: usize) -> u64 {
+    bytes.get(at..).and_then(<[u8]>::first_chunk).map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

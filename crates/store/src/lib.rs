@@ -76,5 +76,4 @@ pub use layout::StorePaths;
 pub use quarantine::Quarantined;
 pub use recovery_watch::RecoveryWatch;
 pub use retention::Retention;
-pub use search::{Boundary, QueueEntry};
-pub use store::{Store, StoreHandles};
+pub use store::{Boundary, QueueEntry, Store, StoreHandles};

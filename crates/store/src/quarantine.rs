@@ -13,6 +13,7 @@ use runtime::{Clock, Disk};
 use serde::{Deserialize, Serialize};
 
 use crate::consume_queue::Queue;
+use crate::error::if_exists;
 
 /// The maximum number of corrupt queue entries that are remembered, to avoid examining them again.
 const CORRUPT_ENTRIES_MAX: usize = 4096;
@@ -58,8 +59,8 @@ impl Quarantine {
     /// Reads the file. A missing or unparsable file yields an empty list, because readers will
     /// detect the corrupt ranges again.
     pub(crate) async fn open(disk: &Disk, clock: Clock, path: String) -> io::Result<Self> {
-        let page: Page = match disk.read(&path).await {
-            Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
+        let page: Page = match if_exists(disk.read(&path).await)? {
+            Some(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
                 tracing::error!(
                     path,
                     %error,
@@ -67,8 +68,7 @@ impl Quarantine {
                 );
                 Page::default()
             }),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Page::default(),
-            Err(error) => return Err(error),
+            None => Page::default(),
         };
         // Older versions wrote overlapping ranges.
         let mut ranges = BTreeMap::new();

@@ -66,14 +66,14 @@ async fn between_neighbours(
     queue: &Queue,
     queue_offset: u64,
 ) -> io::Result<Range<u64>> {
-    let mut from = log.segments().first().map_or(0, |first| first.base);
+    let mut from = log.segments.first().map_or(0, |first| first.base);
     for before in (queue_offset.saturating_sub(NEIGHBOURS_MAX)..queue_offset).rev() {
         if let Some(record) = record_of(log, queue, before).await? {
             from = record.end;
             break;
         }
     }
-    let mut to = log.flushed().reached().min(from.saturating_add(LOOK_LEN_MAX));
+    let mut to = log.flushed.reached().min(from.saturating_add(LOOK_LEN_MAX));
     for after in queue_offset + 1..=queue_offset + NEIGHBOURS_MAX {
         if let Some(record) = record_of(log, queue, after).await? {
             to = to.min(record.start);
@@ -93,7 +93,7 @@ async fn record_of(
         return Ok(None);
     }
     let Some(entry) = queue.entry(queue_offset).await? else { return Ok(None) };
-    let Some(segment) = log.segments().find(entry.physical) else { return Ok(None) };
+    let Some(segment) = log.segments.find(entry.physical) else { return Ok(None) };
     // Load a fixed length that covers most records, because the entry's length may be corrupt.
     let head = entry.physical..(entry.physical + HEAD_LEN).min(segment.end());
     if !segment.is_loaded(head.clone()) {
@@ -119,7 +119,7 @@ async fn find_record(
     queue_offset: u64,
     range: Range<u64>,
 ) -> io::Result<Option<Bytes>> {
-    let mut walk = Walk::new(log.segments(), log.quarantine(), range);
+    let mut walk = Walk::new(&log.segments, &log.quarantine, range);
     loop {
         let repairs = log.repairs();
         match walk.next_loaded(log).await {

@@ -14,6 +14,7 @@ use runtime::{Disk, EntryKind};
 
 use crate::commit_log::{CommitLog, UNREADABLE, has_queue_offset};
 use crate::consume_queue::Queues;
+use crate::error::if_exists;
 use crate::layout::{Layout, join};
 
 /// A set of queues, as (topic, queue id).
@@ -28,7 +29,7 @@ pub(crate) async fn restore(
 ) -> io::Result<bool> {
     let mut needs_opening = false;
     let restored = async {
-        let mut ranges = VecDeque::from(log.quarantine().all());
+        let mut ranges = VecDeque::from(log.quarantine.all());
         while let Some(range) = ranges.pop_front() {
             let Some((bytes, is_new)) = log.repair_quarantined(range.from..range.to).await? else {
                 continue;
@@ -54,9 +55,9 @@ pub(crate) async fn restore(
                 log.note_pending_rebuild();
                 needs_opening = true;
             }
-            let rest = log.quarantine().release(range.from..range.from + bytes.len() as u64);
+            let rest = log.quarantine.release(range.from..range.from + bytes.len() as u64);
             rest.into_iter().for_each(|rest| ranges.push_front(rest));
-            log.quarantine().write(disk).await?;
+            log.quarantine.write(disk).await?;
         }
         Ok(())
     };
@@ -91,11 +92,8 @@ async fn is_in_its_queue(queues: &Queues, record: &View<'_>) -> io::Result<bool>
 }
 
 async fn listed(disk: &Disk, layout: &Layout) -> io::Result<Listed> {
-    match disk.read(&layout.rebuild_queues()).await {
-        Ok(text) => Ok(serde_json::from_slice(&text)?),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Listed::new()),
-        Err(error) => Err(error),
-    }
+    let text = if_exists(disk.read(&layout.rebuild_queues()).await)?;
+    text.map_or(Ok(Listed::new()), |text| Ok(serde_json::from_slice(&text)?))
 }
 
 /// Removes the files of the queues listed in `rebuild-queues`, and then the list. Also removes the

@@ -1,6 +1,5 @@
 //! The settings for message retention and disk usage limits.
 
-use crate::error::OpenError;
 use crate::hours::Hours;
 
 /// The settings that determine when old segments are deleted. The defaults are those of RocketMQ
@@ -40,15 +39,5 @@ impl Default for Retention {
             delete_pause_ms: 100,
             interval_ms: 10_000,
         }
-    }
-}
-
-impl Retention {
-    /// Rejects an interval of 0, with which the cleaner would run continuously.
-    pub(crate) fn check(&self) -> Result<(), OpenError> {
-        if self.interval_ms == 0 {
-            return Err(OpenError::Config { setting: "retention.interval_ms", value: 0, least: 1 });
-        }
-        Ok(())
     }
 }

@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
-use std::sync::{RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use runtime::sync::RwLock;
@@ -138,15 +137,10 @@ pub(crate) struct SegmentSet {
 }
 
 impl SegmentSet {
-    /// Creates an empty set. The directory does not have to exist yet.
-    pub(crate) fn new(directory: String) -> Self {
-        Self { directory, segments: RwLock::default() }
-    }
-
     /// Opens every segment in `directory`. Removes empty files, which are left over from a crash
     /// during creation. Ignores files that are not named like segments.
     pub(crate) async fn open(disk: &Disk, directory: String) -> io::Result<Self> {
-        let set = Self::new(directory);
+        let set = Self { directory, segments: RwLock::default() };
         for entry in disk.list(&set.directory).await? {
             let Some(base) = segment_base(&entry.name).filter(|_| entry.kind == EntryKind::File)
             else {
@@ -163,7 +157,7 @@ impl SegmentSet {
                 continue;
             }
             let file = disk.open_segment(&path).await?;
-            set.write().insert(base, file);
+            set.segments.write().insert(base, file);
         }
         Ok(set)
     }
@@ -175,7 +169,7 @@ impl SegmentSet {
 
     /// Returns the segment that contains `offset`.
     pub(crate) fn find(&self, offset: u64) -> Option<Segment> {
-        let segments = self.read();
+        let segments = self.segments.read();
         let (base, file) = segments.range(..=offset).next_back()?;
         let segment = Segment { base: *base, file: file.clone() };
         (offset < segment.end()).then_some(segment)
@@ -183,17 +177,17 @@ impl SegmentSet {
 
     /// Returns the oldest segment.
     pub(crate) fn first(&self) -> Option<Segment> {
-        self.read().first_key_value().map(|(base, file)| segment(*base, file))
+        self.segments.read().first_key_value().map(|(base, file)| segment(*base, file))
     }
 
     /// Returns the newest segment.
     pub(crate) fn last(&self) -> Option<Segment> {
-        self.read().last_key_value().map(|(base, file)| segment(*base, file))
+        self.segments.read().last_key_value().map(|(base, file)| segment(*base, file))
     }
 
     /// Returns all segments, oldest first.
     pub(crate) fn all(&self) -> Vec<Segment> {
-        self.read().iter().map(|(base, file)| segment(*base, file)).collect()
+        self.segments.read().iter().map(|(base, file)| segment(*base, file)).collect()
     }
 
     /// Returns the segments that overlap `range`, oldest first.
@@ -211,23 +205,19 @@ impl SegmentSet {
         disk: &Disk,
         base: u64,
         (len, allocated): (u64, u64),
-    ) -> Result<Segment, CreateError> {
+    ) -> Result<Segment, FileError> {
         let path = join(&self.directory, &segment_name(base));
         let file = disk.create_growing(&path, len, allocated).await;
-        let file = file.map_err(CreateError::Create)?;
+        let file = file.map_err(FileError::Change)?;
         runtime::sometimes!("store: a segment was created but not yet fsynced");
         if let Err(error) = file.sync(0..len).await {
             // The file contains no data, so it can be created again when there is space.
             let is_retried =
                 error.kind() == io::ErrorKind::StorageFull && disk.remove_file(&path).await.is_ok();
-            return Err(if is_retried {
-                CreateError::Create(error)
-            } else {
-                CreateError::Sync(error)
-            });
+            return Err(if is_retried { FileError::Change(error) } else { FileError::Sync(error) });
         }
-        disk.sync_dir(&self.directory).await.map_err(CreateError::Sync)?;
-        self.write().insert(base, file.clone());
+        disk.sync_dir(&self.directory).await.map_err(FileError::Sync)?;
+        self.segments.write().insert(base, file.clone());
         Ok(Segment { base, file })
     }
 
@@ -237,14 +227,14 @@ impl SegmentSet {
         while let Some(last) = self.last().filter(|last| last.base >= base) {
             disk.remove_file(&join(&self.directory, &segment_name(last.base))).await?;
             disk.sync_dir(&self.directory).await?;
-            self.write().remove(&last.base);
+            self.segments.write().remove(&last.base);
             runtime::sometimes!("store: a segment was removed from the end of the log");
         }
         Ok(())
     }
 
     /// Removes the segments that end at or before `below`, oldest first, but never the last
-    /// segment. Each removal is durable before the next. Returns the number of segments removed.
+    /// segment. Each removal is durable before the next.
     ///
     /// A segment leaves the set before its file is unlinked, so a reader never finds a listed
     /// segment missing. Existing slices stay valid.
@@ -252,23 +242,21 @@ impl SegmentSet {
     /// # Errors
     /// Stops at the first failure, so that the log has no gap. A segment that could not be unlinked
     /// stays in the set.
-    pub(crate) async fn remove_front(&self, disk: &Disk, below: u64) -> Result<u64, RemoveError> {
-        let mut removed = 0;
+    pub(crate) async fn remove_front(&self, disk: &Disk, below: u64) -> Result<(), FileError> {
         while let Some(first) = self.take_front(below) {
             let gone = disk.remove_file(&join(&self.directory, &segment_name(first.base))).await;
             if let Err(error) = gone {
-                self.write().insert(first.base, first.file);
-                return Err(RemoveError::Remove(error));
+                self.segments.write().insert(first.base, first.file);
+                return Err(FileError::Change(error));
             }
-            disk.sync_dir(&self.directory).await.map_err(RemoveError::Sync)?;
-            removed += 1;
+            disk.sync_dir(&self.directory).await.map_err(FileError::Sync)?;
         }
-        Ok(removed)
+        Ok(())
     }
 
     /// Takes the oldest segment out of the set if it ends at or before `below` and is not the last.
     fn take_front(&self, below: u64) -> Option<Segment> {
-        let mut segments = self.write();
+        let mut segments = self.segments.write();
         let (base, file) = segments.first_key_value()?;
         let first = segment(*base, file);
         if segments.len() < 2 || first.end() > below {
@@ -277,50 +265,25 @@ impl SegmentSet {
         segments.remove(&first.base);
         Some(first)
     }
-
-    fn read(&self) -> RwLockReadGuard<'_, BTreeMap<u64, SegmentFile>> {
-        self.segments.read()
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, BTreeMap<u64, SegmentFile>> {
-        self.segments.write()
-    }
 }
 
 fn segment(base: u64, file: &SegmentFile) -> Segment {
     Segment { base, file: file.clone() }
 }
 
-/// An error from creating a segment.
+/// The step at which a durable change to a file failed.
 #[derive(Debug)]
-pub(crate) enum CreateError {
-    /// The file could not be created, which can be retried.
-    Create(io::Error),
-    /// The file or its name could not be made durable, which is fatal.
+pub(crate) enum FileError {
+    /// Creating, writing or removing the file failed. The caller can retry.
+    Change(io::Error),
+    /// An fsync failed, so the state on disk is unknown and the store must fail.
     Sync(io::Error),
 }
 
-/// An error from removing a file.
-#[derive(Debug)]
-pub(crate) enum RemoveError {
-    /// The file could not be unlinked, which can be retried.
-    Remove(io::Error),
-    /// The removal could not be made durable, which is fatal.
-    Sync(io::Error),
-}
-
-impl From<RemoveError> for io::Error {
-    fn from(error: RemoveError) -> Self {
+impl From<FileError> for io::Error {
+    fn from(error: FileError) -> Self {
         match error {
-            RemoveError::Remove(error) | RemoveError::Sync(error) => error,
-        }
-    }
-}
-
-impl From<CreateError> for io::Error {
-    fn from(error: CreateError) -> Self {
-        match error {
-            CreateError::Create(error) | CreateError::Sync(error) => error,
+            FileError::Change(error) | FileError::Sync(error) => error,
         }
     }
 }

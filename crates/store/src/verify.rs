@@ -14,7 +14,7 @@ use crate::segment_set::Segment;
 
 /// The topic prefix of RocketMQ's light message queues, whose entries point to records of other
 /// topics.
-const LIGHT_PREFIX: &str = "%LMQ%";
+pub(crate) const LIGHT_PREFIX: &str = "%LMQ%";
 
 /// A record that failed verification.
 #[derive(Debug, thiserror::Error)]

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use message::record::View;
-use message::{TransactionType, property, topic};
+use message::{property, topic};
 use runtime::sync::{Either, race, yield_now};
 
 use super::task::Cleaner;
 use crate::commit_log::{Append, Appender, BadRecord, valid_record_at};
 use crate::consume_queue::QueueHandle;
-use crate::delay::{DelayIndex, Entry, Hold, cause_field};
+use crate::delay::{DelayIndex, Entry, Hold};
 use crate::error::AppendError;
 
 /// The maximum number of messages copied per acquisition of the append lock.
@@ -64,7 +64,7 @@ impl Cleaner {
         }
         let queue = QueueHandle::new(self.queues.get(topic::TIMER, 0));
         let (mut scan, mut busy) = (index.scan(), Vec::new());
-        let truncations = self.log.truncations().reached();
+        let truncations = self.log.truncations.reached();
         let mut held = Held { index, entries: Vec::new(), truncations };
         let (mut copied, mut end) = (0, 0);
         for read in 1_u64.. {
@@ -117,9 +117,9 @@ impl Cleaner {
                 "copied pending delayed messages out of a segment before deleting it"
             );
             runtime::sometimes!("store: a waiting message outlived its segment");
-            self.log.flush_wanted().raise_to(end);
-            let truncated = self.log.truncations().wait(truncations + 1);
-            match race(truncated, self.log.flushed().wait(end)).await {
+            self.log.flush_wanted.raise_to(end);
+            let truncated = self.log.truncations.wait(truncations + 1);
+            match race(truncated, self.log.flushed.wait(end)).await {
                 Either::Left(_) => return Err(TRUNCATED.into()),
                 Either::Right(flushed) => flushed.map_err(|closed| closed.to_string())?,
             }
@@ -145,7 +145,7 @@ impl Cleaner {
         let mut records = Vec::with_capacity(held.entries.len());
         let mut corrupt = Held { entries: Vec::new(), ..*held };
         for entry in &held.entries {
-            let segment = self.log.segments().find(entry.physical);
+            let segment = self.log.segments.find(entry.physical);
             match segment.map(|segment| valid_record_at(&segment, entry.physical)) {
                 Some(Ok(record)) => records.push((*entry, record)),
                 Some(Err(BadRecord::Disk(error))) if !self.gives_up_reading() => {
@@ -187,7 +187,7 @@ impl Cleaner {
 
     /// Returns an error if the log was truncated since `held` was created.
     fn check_not_truncated(&self, held: &Held<'_>) -> Result<(), &'static str> {
-        if self.log.truncations().reached() == held.truncations { Ok(()) } else { Err(TRUNCATED) }
+        if self.log.truncations.reached() == held.truncations { Ok(()) } else { Err(TRUNCATED) }
     }
 
     /// Returns true if a read error has blocked segment deletion for more than [`UNREADABLE_MAX`].
@@ -238,18 +238,7 @@ fn append_copy(
         true => String::new(),
         false => format!("\x02{}\x01{}", property::TIMER_OUT_MS, entry.due_ms),
     };
-    let copy = appender.append(&Append {
-        queue,
-        flag: view.flag,
-        sys_flag: view.sys_flag.with_transaction(TransactionType::None),
-        born_timestamp: view.born_timestamp,
-        born_host: view.born_host,
-        store_host: view.store_host,
-        reconsume_times: view.reconsume_times,
-        prepared_transaction_offset: cause_field(entry.physical),
-        body: view.body,
-        body_crc: view.body_crc,
-        properties: &[view.properties, due.as_bytes()],
-    })?;
+    let properties = &[view.properties, due.as_bytes()];
+    let copy = appender.append(&Append { properties, ..entry.copy(&view, queue) })?;
     Ok(copy.end)
 }

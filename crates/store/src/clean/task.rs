@@ -19,7 +19,7 @@ use crate::expired::ExpiredTable;
 use crate::index::Index;
 use crate::layout::Layout;
 use crate::retention::Retention;
-use crate::segment_set::{RemoveError, Segment};
+use crate::segment_set::{FileError, Segment};
 
 /// The number of passes for which a manual deletion request stays active, as in RocketMQ.
 const MANUAL_PASSES: u32 = 20;
@@ -101,7 +101,7 @@ impl Cleaner {
             Ok(entry) => entry.is_some_and(|it| {
                 !it.is_filler()
                     && (segment.base..segment.end()).contains(&it.physical)
-                    && self.log.quarantine().end_of(it.physical).is_none()
+                    && self.log.quarantine.end_of(it.physical).is_none()
             }),
             Err(_) => true,
         }
@@ -141,7 +141,7 @@ impl Cleaner {
     /// when the last pass `began`, because deleting its files may have taken the whole interval.
     async fn until_due(&self, began: Monotonic, stop: &Stop) -> bool {
         let requested = self.state.requested.wait(self.state.requested.reached() + 1);
-        let is_full = self.log.guard().full().is_some();
+        let is_full = self.log.guard.full().is_some();
         let interval = Duration::from_millis(self.policy().interval_ms);
         let pause = if is_full { POLL_WHILE_FULL.min(interval) } else { interval };
         let (mut requested, mut due) = (pin!(requested), self.clock.sleep_until(began + pause));
@@ -177,7 +177,7 @@ impl Cleaner {
         let pause = Duration::from_millis(policy.delete_pause_ms);
         let mut removed = 0;
         for reason in &selected {
-            let Some(first) = self.log.segments().first() else { break };
+            let Some(first) = self.log.segments.first() else { break };
             if !forces(self.space(), &policy) && self.has_pending_transaction(&first).await {
                 runtime::sometimes!("store: retention waited for a pending transaction");
                 break;
@@ -229,7 +229,7 @@ impl Cleaner {
     /// Returns an error if the store has failed.
     pub(crate) async fn clean_derived(&self) -> Result<(), Closed> {
         let mut followed = self.state.followed.lock().await;
-        let (min, durable_to) = (self.log.min_offset(), self.log.flushed().reached());
+        let (min, durable_to) = (self.log.min_offset(), self.log.flushed.reached());
         if let Err(error) = self.expired.save(&self.log, &self.queues).await {
             // Each queue keeps its last file, which has the offset too.
             tracing::error!(%error, "failed to save expired.json; retrying in the next pass");
@@ -252,13 +252,13 @@ impl Cleaner {
 
     /// Handles a failed removal. A failed unlink is retried in the next pass, but a failed
     /// directory fsync fails the store.
-    fn failed(&self, what: &str, error: RemoveError) -> Result<(), Closed> {
+    fn failed(&self, what: &str, error: FileError) -> Result<(), Closed> {
         match error {
-            RemoveError::Remove(error) => {
+            FileError::Change(error) => {
                 tracing::error!(what, %error, "failed to remove a file; retrying in the next pass");
                 Ok(())
             }
-            RemoveError::Sync(error) => {
+            FileError::Sync(error) => {
                 Err(self.log.poison(&format!("failed to fsync the removal of {what}: {error}")))
             }
         }
@@ -273,11 +273,11 @@ impl Cleaner {
             "retention passed the snapshot"
         );
         runtime::sim_assert!(
-            end <= self.checkpointer.checkpointed().reached(),
+            end <= self.checkpointer.checkpointed.reached(),
             "retention passed the checkpoint"
         );
         runtime::sim_assert!(
-            end <= self.log.flushed().reached(),
+            end <= self.log.flushed.reached(),
             "retention passed the flushed offset"
         );
         runtime::sim_assert!(
@@ -306,7 +306,7 @@ impl Cleaner {
     /// Returns false if no segment after the oldest starts with a record from before `cutoff_ms`,
     /// as far as the simulator can determine.
     fn has_expired_segment(&self, cutoff_ms: u64) -> bool {
-        let segments = self.log.segments().all();
+        let segments = self.log.segments.all();
         segments.iter().skip(1).filter(|it| it.base < self.log.peek_end()).any(|segment| {
             let bytes = self.log.peek(segment.base..segment.end()).unwrap_or_default();
             !View::parse(&bytes).is_ok_and(|view| view.store_timestamp >= cutoff_ms)
@@ -347,13 +347,13 @@ impl Cleaner {
         let percent = self.policy().disk_warning_percent;
         let is_full = elsewhere.iter().filter_map(|(key, path)| {
             let is_full = is_above(self.space_at(path), percent)?;
-            if is_full && self.log.guard().full().is_none() {
+            if is_full && self.log.guard.full().is_none() {
                 tracing::error!(key, path, "disk usage is above diskSpaceWarningLevelRatio");
             }
             Some(is_full)
         });
         if let Some(is_full) = is_full.reduce(|any, one| any | one) {
-            self.log.guard().set(Partition::Elsewhere, is_full);
+            self.log.guard.set(Partition::Elsewhere, is_full);
         }
     }
 
@@ -361,17 +361,17 @@ impl Cleaner {
     /// leaves the state unchanged.
     fn guard(&self, space: Option<DiskSpace>) {
         if let Some(is_full) = is_above(space, self.policy().disk_warning_percent) {
-            self.log.guard().set(Partition::Log, is_full);
+            self.log.guard.set(Partition::Log, is_full);
             let is_in_reserve = is_full && is_above(space, RESERVE_PERCENT) == Some(true);
-            self.log.guard().set(Partition::Reserve, is_in_reserve);
+            self.log.guard.set(Partition::Reserve, is_in_reserve);
         }
     }
 
     /// Returns the oldest segments that are no longer written and are fully dispatched and
     /// checkpointed. Deleting any other segment would remove records that recovery needs.
     fn candidates(&self) -> Vec<Candidate> {
-        let end = self.log.active_base().min(self.checkpointer.checkpointed().reached());
-        let segments = self.log.segments().all();
+        let end = self.log.active_base().min(self.checkpointer.checkpointed.reached());
+        let segments = self.log.segments.all();
         let closed = segments.iter().take_while(|segment| segment.end() <= end);
         let closed = closed.take_while(|segment| !self.is_retained(segment));
         let candidates = closed.take(BATCH_MAX).enumerate().map(|(at, segment)| Candidate {

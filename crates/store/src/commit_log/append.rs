@@ -170,7 +170,7 @@ impl CommitLog {
 
     /// Returns the flow control error that currently blocks appends, if any.
     pub(super) fn busy(&self, tail: &Tail) -> Option<AppendError> {
-        if let Some(partition) = self.guard().full() {
+        if let Some(partition) = self.guard.full() {
             return Some(AppendError::Busy { cause: Busy::Disk, why: partition.cause().into() });
         }
         self.flush_backlog(tail)

@@ -31,7 +31,7 @@ impl CommitLog {
 
     /// Returns true if no segment is known to be corrupt.
     pub(crate) fn is_intact(&self) -> bool {
-        self.quarantine().all().is_empty()
+        self.quarantine.all().is_empty()
             && self.segments.all().iter().all(|it| it.file.peek(0..0).is_some())
     }
 
@@ -115,7 +115,7 @@ impl CommitLog {
             "a role did not start at the log's end"
         );
         sim_assert!(
-            self.quarantine().all().iter().all(|range| range.to <= end),
+            self.quarantine.all().iter().all(|range| range.to <= end),
             "a quarantined range would hide the records appended after {end}"
         );
         let feed = self.state_feed.locked();

@@ -99,7 +99,7 @@ impl CommitLog {
                 pool.give_back(bytes);
             }
         }
-        self.guard().set(Partition::LogWrite, false);
+        self.guard.set(Partition::LogWrite, false);
         self.committed.raise_to(to);
         self.committed.closed().map_or(Ok(()), Err)
     }

@@ -26,7 +26,7 @@ impl CommitLog {
     pub(crate) async fn examine(&self, offset: u64) -> io::Result<bool> {
         let mut unreadable = self.examining.lock().await;
         let durable_to = self.flushed.reached();
-        if self.quarantine().end_of(offset).is_some() {
+        if self.quarantine.end_of(offset).is_some() {
             return Ok(true);
         }
         if offset >= durable_to || self.refusal().is_some() {
@@ -35,7 +35,7 @@ impl CommitLog {
         let Some(segment) = self.segments.find(offset) else { return Ok(false) };
         let limit = durable_to.min(segment.end());
         let start = unreadable.start_of(offset).unwrap_or(segment.base);
-        let mut walk = Walk::new(&self.segments, self.quarantine(), start..offset + 1);
+        let mut walk = Walk::new(&self.segments, &self.quarantine, start..offset + 1);
         let (mut read_again_at, mut tried_at) = (None, None);
         loop {
             let bad = match walk.next_loaded(self).await {
@@ -62,7 +62,7 @@ impl CommitLog {
             // Try each repair only once, because a faulty disk may not retain the rewritten bytes.
             let is_first = tried_at.replace(from) != Some(from);
             // A quarantined range is left to `restore`, which also rebuilds its queue entries.
-            let repair_to = self.quarantine().next_start(from).map_or(to, |next| next.min(to));
+            let repair_to = self.quarantine.next_start(from).map_or(to, |next| next.min(to));
             if is_first && self.repair(&segment, from..repair_to).await.is_some() {
                 continue;
             }
@@ -71,19 +71,19 @@ impl CommitLog {
                 Err(error) => match unreadable.note_failure(from..to, self.clock.monotonic()) {
                     Some(to) => {
                         unreadable.remove(from);
-                        self.quarantine().add(from, to, &format!("{UNREADABLE}: {error}"));
+                        self.quarantine.add(from, to, &format!("{UNREADABLE}: {error}"));
                     }
                     None if offset < to => return Err(error),
                     None => walk.at = to,
                 },
             }
         }
-        if let Err(error) = self.quarantine().write(&self.disk).await {
+        if let Err(error) = self.quarantine.write(&self.disk).await {
             tracing::warn!(
                 %error,
                 "failed to write quarantine.json; retrying before the next checkpoint"
             );
         }
-        Ok(self.quarantine().end_of(offset).is_some())
+        Ok(self.quarantine.end_of(offset).is_some())
     }
 }

@@ -99,7 +99,7 @@ impl CommitLog {
             return Ok(());
         }
         let ordinary = self.ordinary_due(flushed);
-        match race(self.flush_wanted().wait(flushed + 1), ordinary).await {
+        match race(self.flush_wanted.wait(flushed + 1), ordinary).await {
             Either::Left(_) => Ok(()),
             Either::Right(due) => due,
         }

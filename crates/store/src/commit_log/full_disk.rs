@@ -38,7 +38,7 @@ struct SavedRecords {
 impl CommitLog {
     /// Rejects appends because `step` has failed for lack of space.
     pub(super) fn note_stall(&self, step: Partition) {
-        self.guard().set(step, true);
+        self.guard.set(step, true);
         self.stalls.raise_to(self.stalls.reached() + 1);
     }
 
@@ -71,7 +71,7 @@ impl CommitLog {
         // Unlike `appended`, the tail includes the backlog.
         let (end, stalls) = (self.locked().end, self.stalls.reached());
         self.commit_wanted.raise_to(end);
-        self.flush_wanted().raise_to(end);
+        self.flush_wanted.raise_to(end);
         match race(self.flushed.wait(end), self.stalls.wait(stalls + 1)).await {
             Either::Left(flushed) => flushed,
             Either::Right(_) => {
@@ -106,7 +106,7 @@ impl CommitLog {
         match tail.staged.write_backlog() {
             Ok(()) => {
                 self.appended.raise_to(tail.end);
-                self.guard().set(Partition::LogWrite, false);
+                self.guard.set(Partition::LogWrite, false);
                 Ok(true)
             }
             Err(error) if is_full(&error) => Ok(false),
@@ -146,7 +146,7 @@ impl CommitLog {
             }
         }
         self.flushed.raise_to(to);
-        self.guard().set(Partition::LogSync, false);
+        self.guard.set(Partition::LogSync, false);
         Ok(())
     }
 
@@ -168,7 +168,7 @@ impl CommitLog {
             }
             // Validate after copying. A page that is intact now was also intact during the copy.
             while at < to {
-                if let Some(end) = self.quarantine().end_of(at) {
+                if let Some(end) = self.quarantine.end_of(at) {
                     at = end;
                     continue;
                 }

@@ -27,25 +27,27 @@ use crate::disk_guard::Guard;
 use crate::flow::Stopwatch;
 use crate::histogram::Timings;
 use crate::quarantine::Quarantine;
-use crate::segment_set::{RemoveError, Segment, SegmentSet};
+use crate::segment_set::{FileError, Segment, SegmentSet};
 
 /// The CommitLog of one open store.
 pub(crate) struct CommitLog {
     pub(super) disk: Disk,
     pub(super) clock: Clock,
-    pub(super) config: Arc<StoreConfig>,
-    pub(super) segments: SegmentSet,
+    /// The store's configuration.
+    pub(crate) config: Arc<StoreConfig>,
+    /// The log's segments.
+    pub(crate) segments: SegmentSet,
     /// The append lock and the state that it protects.
     pub(super) tail: Mutex<Tail>,
     /// The end offset of the appended records.
-    pub(super) appended: Watermark,
+    pub(crate) appended: Watermark,
     /// The end offset of the records written to the segments. Equals `appended` unless there is a
     /// pool.
-    pub(super) committed: Watermark,
+    pub(crate) committed: Watermark,
     /// The offset up to which a caller waits for the pool to be committed.
     pub(crate) commit_wanted: Watermark,
     /// The end offset of the records that survive a power loss.
-    pub(super) flushed: Watermark,
+    pub(crate) flushed: Watermark,
     /// The commit point: the end offset of the records that enough replicas have. `None` if
     /// replicas do not affect acknowledgements.
     pub(super) commit_point: Option<Watermark>,
@@ -56,14 +58,17 @@ pub(crate) struct CommitLog {
     /// Set once the role can no longer change without a restart.
     pub(super) must_reopen: AtomicBool,
     /// The number of truncations since the log was opened.
-    pub(super) truncations: Watermark,
+    pub(crate) truncations: Watermark,
     pub(super) state_feed: StateFeed,
-    /// The highest offset for which an immediate flush was requested.
-    flush_wanted: Watermark,
+    /// The watermark of flush requests. Raise it to an offset to have that offset flushed
+    /// immediately instead of at the next periodic flush.
+    pub(crate) flush_wanted: Watermark,
     /// The recovered log tail, if recovery deferred making it durable.
     pub(super) unsynced_tail: Option<UnsyncedTail>,
-    quarantine: Quarantine,
-    clock_steps: ClockSteps,
+    /// The corrupt ranges that readers skip.
+    pub(crate) quarantine: Quarantine,
+    /// The offsets at which store times decrease.
+    pub(crate) clock_steps: ClockSteps,
     /// The unreadable ranges that scans for corruption have found. The lock serializes the scans.
     pub(super) examining: tokio::sync::Mutex<UnreadableRanges>,
     pub(super) repairs: Repairs,
@@ -86,7 +91,7 @@ pub(crate) struct CommitLog {
     /// The first offset that is still stored.
     min: AtomicU64,
     /// Tracks which disks are too full for appends.
-    guard: Guard,
+    pub(crate) guard: Guard,
     pub(crate) timings: Timings,
 }
 
@@ -211,42 +216,6 @@ impl CommitLog {
         }
     }
 
-    /// Returns the log's segments.
-    pub(crate) fn segments(&self) -> &SegmentSet {
-        &self.segments
-    }
-
-    /// Returns the corrupt ranges that readers skip.
-    pub(crate) fn quarantine(&self) -> &Quarantine {
-        &self.quarantine
-    }
-
-    /// Returns the offsets at which store times decrease.
-    pub(crate) fn clock_steps(&self) -> &ClockSteps {
-        &self.clock_steps
-    }
-
-    /// Returns the watermark of appended records.
-    pub(crate) fn appended(&self) -> &Watermark {
-        &self.appended
-    }
-
-    /// Returns the watermark of records written to the segments.
-    pub(crate) fn committed(&self) -> &Watermark {
-        &self.committed
-    }
-
-    /// Returns the watermark of records that survive a power loss.
-    pub(crate) fn flushed(&self) -> &Watermark {
-        &self.flushed
-    }
-
-    /// Returns the watermark of flush requests. Raise it to an offset to have that offset flushed
-    /// immediately instead of at the next periodic flush.
-    pub(crate) fn flush_wanted(&self) -> &Watermark {
-        &self.flush_wanted
-    }
-
     /// Returns the end offset of the log, including the records that wait for free space.
     pub(crate) fn end(&self) -> u64 {
         self.locked().end
@@ -258,11 +227,6 @@ impl CommitLog {
         if let Some(commit_point) = &self.commit_point {
             commit_point.raise_to(to.min(self.visible_here().reached()));
         }
-    }
-
-    /// Returns the store's configuration.
-    pub(crate) fn config(&self) -> &StoreConfig {
-        &self.config
     }
 
     /// Returns the most recently appended range, which is assumed to be in memory.
@@ -318,27 +282,22 @@ impl CommitLog {
         self.min.load(Ordering::Acquire)
     }
 
-    /// Durably removes the oldest segment and returns the number of segments removed.
+    /// Durably removes the oldest segment.
     ///
     /// The minimum offset advances only after the removal. Otherwise the queues and the index could
     /// be cleaned for a segment whose removal then fails, and the next startup would find records
     /// that no entry points to.
-    pub(crate) async fn remove_first(&self) -> Result<u64, RemoveError> {
-        let Some(first) = self.segments.first() else { return Ok(0) };
+    pub(crate) async fn remove_first(&self) -> Result<(), FileError> {
+        let Some(first) = self.segments.first() else { return Ok(()) };
         assert!(first.end() <= self.active_base(), "the active segment must not be removed");
-        let removed = self.segments.remove_front(&self.disk, first.end()).await?;
+        self.segments.remove_front(&self.disk, first.end()).await?;
         self.min.fetch_max(first.end(), Ordering::AcqRel);
-        Ok(removed)
+        Ok(())
     }
 
     /// Returns the start offset of the segment that is being written.
     pub(crate) fn active_base(&self) -> u64 {
         self.locked().segment.base
-    }
-
-    /// Returns the flags that track which disks are too full for appends.
-    pub(crate) fn guard(&self) -> &Guard {
-        &self.guard
     }
 
     /// Returns the reason why appends are permanently rejected, if they are.

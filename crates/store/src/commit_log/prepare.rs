@@ -6,7 +6,7 @@ use std::time::Duration;
 use runtime::sync::{Either, Stop, race};
 
 use super::log::CommitLog;
-use crate::segment_set::CreateError;
+use crate::segment_set::FileError;
 
 /// The backoff after a failed attempt to create a segment.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
@@ -31,11 +31,11 @@ pub(crate) async fn keep_prepared(log: Arc<CommitLog>, stop: Stop) {
         let len = (log.config.segment_size, log.allocated_ahead());
         match log.segments.create_durably(&log.disk, last.end(), len).await {
             Ok(_) => log.preparation_ended(None),
-            Err(CreateError::Sync(error)) => {
+            Err(FileError::Sync(error)) => {
                 log.poison(&format!("failed to fsync a new segment: {error}"));
                 return;
             }
-            Err(CreateError::Create(error)) => {
+            Err(FileError::Change(error)) => {
                 tracing::error!(%error, "failed to create the next segment; retrying");
                 log.preparation_ended(Some(error.to_string()));
                 let pause = log.clock.sleep(PAUSE_AFTER_FAILURE);

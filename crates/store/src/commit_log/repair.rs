@@ -54,7 +54,7 @@ impl CommitLog {
     /// Returns an error if repaired messages become readable only after a restart.
     pub(crate) async fn request_repair(&self) -> Result<(), Closed> {
         let (requested, attempted) = (&self.repairs.requested, &self.repairs.attempted);
-        if !self.quarantine().is_empty() {
+        if !self.quarantine.is_empty() {
             let request = requested.reached() + 1;
             requested.raise_to(request);
             // After a timeout, the caller continues as after a failed attempt.

@@ -110,7 +110,7 @@ impl CommitLog {
             return Err(io::Error::new(io::ErrorKind::NotFound, "no segment contains the offset"));
         };
         let end = limit.min(segment.end());
-        if let Some(to) = self.quarantine().end_of(from) {
+        if let Some(to) = self.quarantine.end_of(from) {
             return Ok(Some(Part::Damaged { from, to: to.min(end) }));
         }
         if !is_recent && !segment.is_loaded(from..end.min(from + bytes_max)) {
@@ -119,11 +119,10 @@ impl CommitLog {
         // Fast path: a replica that keeps up gets all remaining bytes, which end on a record
         // boundary.
         let is_all = is_recent && end - from <= bytes_max && end + BLANK_HEAD_LEN <= segment.end();
-        let is_all =
-            is_all && !self.quarantine().all().iter().any(|corruption| corruption.to > from);
+        let is_all = is_all && !self.quarantine.all().iter().any(|corruption| corruption.to > from);
         let (mut at, mut next) = (if is_all { end } else { from }, None);
         while at < end && next.is_none() {
-            if segment.end() - at < BLANK_HEAD_LEN || self.quarantine().end_of(at).is_some() {
+            if segment.end() - at < BLANK_HEAD_LEN || self.quarantine.end_of(at).is_some() {
                 break;
             }
             // Even a recent record can have a corrupt length, which must not be followed.
@@ -160,7 +159,7 @@ impl CommitLog {
         if !self.examine(from).await? {
             return Err(io::Error::new(io::ErrorKind::InvalidData, cause.to_owned()));
         }
-        let to = self.quarantine().end_of(from).unwrap_or(end);
+        let to = self.quarantine.end_of(from).unwrap_or(end);
         Ok(Some(Part::Damaged { from, to: to.min(end) }))
     }
 
@@ -204,7 +203,7 @@ impl CommitLog {
         let mut len = 0;
         while len < bytes.len() {
             let is_message = || View::parse(&bytes[len..]).is_ok_and(|it| !is_state_record(&it));
-            if let Some(partition) = self.guard().full_for_replication(is_message) {
+            if let Some(partition) = self.guard.full_for_replication(is_message) {
                 let why = partition.cause().into();
                 return Err(AppendError::Busy { cause: Busy::Disk, why }.into());
             }
@@ -238,8 +237,8 @@ impl CommitLog {
             return Err(misfit(expected, format!("unexpected corrupt range from {from} to {to}")));
         }
         // Persist the quarantine entry before anything is appended after the range.
-        self.quarantine().add(from, to, "the range is unreadable on the master");
-        self.quarantine().write(&self.disk).await?;
+        self.quarantine.add(from, to, "the range is unreadable on the master");
+        self.quarantine.write(&self.disk).await?;
         let mut appender = self.appender();
         check_active(tenure)?;
         appender.leave_full_segment()?;

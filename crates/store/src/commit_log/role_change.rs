@@ -47,7 +47,7 @@ impl CommitLog {
     pub(crate) fn set_replicas_full(&self, tenure: &Tenure, are_full: bool) {
         let _current = self.tenure();
         if !tenure.has_ended() {
-            self.guard().set(Partition::Replicas, are_full);
+            self.guard.set(Partition::Replicas, are_full);
         }
     }
 
@@ -66,7 +66,7 @@ impl CommitLog {
         let _current = self.tenure();
         if !tenure.has_ended.swap(true, Ordering::AcqRel) {
             tail.is_follower = true;
-            self.guard().set(Partition::Replicas, false);
+            self.guard.set(Partition::Replicas, false);
             acknowledgeable.close("this broker is no longer the leader");
         }
         true

@@ -115,7 +115,7 @@ impl StateReader {
         let mut examined = None;
         while self.position < limit {
             let at = self.position;
-            if let Some(to) = log.quarantine().end_of(at) {
+            if let Some(to) = log.quarantine.end_of(at) {
                 return Ok(Some(self.skip_to(to.min(limit))));
             }
             let Some(segment) = log.segments.find(at) else {

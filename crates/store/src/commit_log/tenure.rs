@@ -1,7 +1,8 @@
 //! Tenures: the periods during which an open log has one replication role.
 //!
-//! *Invariant:* the `acknowledgeable` watermark of a tenure never advances after the tenure has ended. A
-//! deposed leader therefore cannot acknowledge a message by the commit point of a later leader.
+//! *Invariant:* the `acknowledgeable` watermark of a tenure never advances after the tenure has
+//! ended. A deposed leader therefore cannot acknowledge a message by the commit point of a later
+//! leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -8,7 +8,7 @@ use std::io;
 use std::ops::Range;
 
 use message::record::View;
-use runtime::sync::{Watermark, yield_now};
+use runtime::sync::yield_now;
 
 use super::append::has_queue_offset;
 use super::log::CommitLog;
@@ -25,11 +25,6 @@ const STEP_LEN: u64 = 1 << 20;
 type FirstOffsets = BTreeMap<(String, u32), u64>;
 
 impl CommitLog {
-    /// Returns a watermark that counts the truncations since the log was opened.
-    pub(crate) fn truncations(&self) -> &Watermark {
-        &self.truncations
-    }
-
     /// Truncates the log at `to`. No tenure may be active, and the plan file must be durable.
     /// Returns false, without changing the log, if the truncation requires a restart.
     ///
@@ -45,7 +40,7 @@ impl CommitLog {
             && end.checked_sub(to).is_some_and(|len| len <= TRUNCATED_MAX)
             && self.config.pool_in_use().is_none()
             && self.config.ring_len == 0
-            && self.quarantine().all().iter().all(|range| range.to <= to);
+            && self.quarantine.all().iter().all(|range| range.to <= to);
         // After this flush the flush task is idle, so it cannot raise `flushed` past the new end.
         if !is_possible || self.flush_appended().await.is_err() {
             return Ok(false);
@@ -69,7 +64,7 @@ impl CommitLog {
         tail.end = to;
         self.appended.rewind_to(to);
         self.flushed.rewind_to(to);
-        self.flush_wanted().rewind_to(to);
+        self.flush_wanted.rewind_to(to);
         self.state_feed.truncate(to);
         self.tenure().found_to.rewind_to(to);
         self.truncations.raise_to(self.truncations.reached() + 1);

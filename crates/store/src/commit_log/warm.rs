@@ -1,7 +1,6 @@
 //! Segment warm-up (`warmMapedFileEnable`): populates and pins all pages of the next segment before
 //! its first append.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,21 +37,14 @@ pub(crate) async fn keep_warm(log: Arc<CommitLog>, stop: Stop) {
     }
 }
 
-/// Populates the pages of `range`. Returns `None` if `stop` is raised first.
-async fn populate(segment: &Segment, range: Range<u64>, stop: &Stop) -> Option<()> {
-    match race(stop.stopped(), segment.populate(range)).await {
-        Either::Left(()) => None,
-        Either::Right(()) => Some(()),
-    }
-}
-
 /// Populates the segment's pages starting at `from` and pins the segment. Returns `None` if `stop`
 /// is raised first.
 async fn warm(segment: &Segment, from: u64, stop: &Stop) -> Option<()> {
     let mut at = from;
     while at < segment.end() {
         let to = segment.end().min(at + POPULATE_STEP);
-        populate(segment, at..to, stop).await?;
+        let populated = segment.populate(at..to);
+        let Either::Right(()) = race(stop.stopped(), populated).await else { return None };
         at = to;
     }
     if let Err(error) = segment.file.pin(true) {

@@ -6,7 +6,7 @@ use std::io;
 use super::entry::Entry;
 use super::queue::Queue;
 use crate::layout::ENTRY_LEN;
-use crate::segment_set::RemoveError;
+use crate::segment_set::FileError;
 
 /// The longest run of filler entries that is treated as a gap inside a queue. A longer run is
 /// assumed to be the padding before the queue's first message.
@@ -19,22 +19,16 @@ impl Queue {
     /// Drops the entries that point below `min_physical`, whose records are deleted or about to be.
     /// First advances the queue's minimum offset. Then durably removes the files below it, oldest
     /// first, but never the last file. `durable_to` is the offset up to which the log is durable.
-    /// Returns the number of files removed.
     ///
     /// # Errors
-    /// Returns a [`RemoveError`]. The call can be retried unless the error is a failed fsync.
-    pub(crate) async fn clean(
-        &self,
-        min_physical: u64,
-        durable_to: u64,
-    ) -> Result<u64, RemoveError> {
+    /// Returns a [`FileError`]. The call can be retried unless the error is a failed fsync.
+    pub(crate) async fn clean(&self, min_physical: u64, durable_to: u64) -> Result<(), FileError> {
         let end = self.end();
         if end == 0 {
-            return Ok(0);
+            return Ok(());
         }
         let min = self.first_at(min_physical, end).await;
-        self.raise_min(min.map_err(RemoveError::Remove)?);
-        let mut removed = 0;
+        self.raise_min(min.map_err(FileError::Change)?);
         loop {
             let spans = self.spans();
             let Some(first) = spans.first().filter(|_| spans.len() > 1) else { break };
@@ -42,14 +36,13 @@ impl Queue {
                 break;
             }
             let is_needed = self.is_only_record_of_end(first.end_offset(), durable_to).await;
-            if is_needed.map_err(RemoveError::Remove)? {
+            if is_needed.map_err(FileError::Change)? {
                 self.clean_again();
                 break;
             }
             self.remove_first(*first).await?;
-            removed += 1;
         }
-        Ok(removed)
+        Ok(())
     }
 
     /// Returns true if the file that ends at `end` would be the only evidence of the queue's end

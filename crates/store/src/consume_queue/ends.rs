@@ -9,6 +9,8 @@
 
 use std::sync::Arc;
 
+use bytes::Buf;
+
 use super::queue::{Queue, Span};
 use super::table::Queues;
 use crate::layout::ENTRY_LEN;
@@ -81,27 +83,26 @@ fn decode(bytes: &[u8], stored: &[Arc<Queue>], stamp: &EndsStamp) -> Option<Vec<
     if crc != crc32fast::hash(content).to_be_bytes() {
         return None;
     }
-    let mut rest = Rest(content);
-    let is_ours = rest.take::<8>()? == MAGIC
-        && rest.number()? == stamp.durable_to
-        && rest.number()? == stamp.queue_entries
-        && rest.number()? == stamp.log_first
-        && rest.number()? == stored.len() as u64;
+    let mut rest = content.strip_prefix(&MAGIC)?;
+    let is_ours = rest.try_get_u64().ok()? == stamp.durable_to
+        && rest.try_get_u64().ok()? == stamp.queue_entries
+        && rest.try_get_u64().ok()? == stamp.log_first
+        && rest.try_get_u64().ok()? == stored.len() as u64;
     if !is_ours {
         return None;
     }
     let mut ends = Vec::with_capacity(stored.len());
     for queue in stored {
-        let len = u16::from_be_bytes(rest.take()?);
-        let (topic, tail) = rest.0.split_at_checked(usize::from(len))?;
-        rest.0 = tail;
-        let queue_id = u32::from_be_bytes(rest.take()?);
+        let len = rest.try_get_u16().ok()?;
+        let (topic, tail) = rest.split_at_checked(usize::from(len))?;
+        rest = tail;
+        let queue_id = rest.try_get_u32().ok()?;
         if topic != queue.topic().as_bytes() || queue_id != queue.queue_id() {
             return None;
         }
-        ends.push((rest.number()?, rest.number()?));
+        ends.push((rest.try_get_u64().ok()?, rest.try_get_u64().ok()?));
     }
-    rest.0.is_empty().then_some(ends)
+    rest.is_empty().then_some(ends)
 }
 
 /// Returns the queues that have files, ordered by topic and queue id. The other queues have no
@@ -120,18 +121,4 @@ fn fits(spans: &[Span], min: u64, end: u64) -> bool {
     let follow = spans.windows(2).all(|pair| pair[0].end() == pair[1].base);
     let ends = spans.last().is_some_and(|last| last.first() <= end && end <= last.end_offset());
     whole && follow && ends && min <= end
-}
-
-struct Rest<'a>(&'a [u8]);
-
-impl Rest<'_> {
-    fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (taken, rest) = self.0.split_first_chunk::<N>()?;
-        self.0 = rest;
-        Some(*taken)
-    }
-
-    fn number(&mut self) -> Option<u64> {
-        self.take().map(u64::from_be_bytes)
-    }
 }

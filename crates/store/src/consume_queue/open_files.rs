@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use runtime::sync::Mutex;
@@ -57,7 +56,7 @@ impl OpenFiles {
 
     /// Returns the file if it is open.
     pub(super) fn find(&self, key: Key) -> Option<SegmentFile> {
-        self.open().touch(key)
+        self.open.lock().touch(key)
     }
 
     /// Opens the file at `path` and adds it to the cache.
@@ -72,7 +71,7 @@ impl OpenFiles {
     /// Adds an open file to the cache and returns it. If another task added the same file first,
     /// returns that task's handle instead.
     pub(super) fn put(&self, key: Key, file: SegmentFile) -> SegmentFile {
-        let mut open = self.open();
+        let mut open = self.open.lock();
         if let Some(there) = open.touch(key) {
             return there;
         }
@@ -85,7 +84,7 @@ impl OpenFiles {
 
     /// Marks a file as dirty. The caller must still hold its handle, which keeps the file open.
     pub(super) fn wrote(&self, key: Key) {
-        let mut open = self.open();
+        let mut open = self.open.lock();
         match open.files.get_mut(&key) {
             Some(slot) => slot.dirty = true,
             // The file was evicted from the cache during the write.
@@ -95,14 +94,14 @@ impl OpenFiles {
 
     /// Marks a file as clean because the caller, which holds its handle, is about to fsync it.
     pub(super) fn syncing(&self, key: Key) {
-        if let Some(slot) = self.open().files.get_mut(&key) {
+        if let Some(slot) = self.open.lock().files.get_mut(&key) {
             slot.dirty = false;
         }
     }
 
     /// Marks all files as clean because a sync of the whole file system is about to start.
     pub(super) fn syncing_all(&self) {
-        let mut open = self.open();
+        let mut open = self.open.lock();
         open.files.values_mut().for_each(|slot| slot.dirty = false);
         open.closed_dirty = false;
     }
@@ -110,17 +109,17 @@ impl OpenFiles {
     /// Forces the next sync to cover the whole file system, because any file may have unsynced
     /// writes.
     pub(super) fn require_full_sync(&self) {
-        self.open().closed_dirty = true;
+        self.open.lock().closed_dirty = true;
     }
 
     /// Returns true if only a sync of the whole file system can make all writes durable.
     pub(super) fn has_closed_dirty(&self) -> bool {
-        self.open().closed_dirty
+        self.open.lock().closed_dirty
     }
 
     /// Closes a file that is about to be removed.
     pub(super) fn forget(&self, key: Key) {
-        let mut open = self.open();
+        let mut open = self.open.lock();
         if let Some(slot) = open.files.remove(&key) {
             open.by_use.remove(&slot.used);
         }
@@ -128,11 +127,7 @@ impl OpenFiles {
 
     /// Returns the number of open files.
     pub(super) fn len(&self) -> usize {
-        self.open().files.len()
-    }
-
-    fn open(&self) -> MutexGuard<'_, Open> {
-        self.open.lock()
+        self.open.lock().files.len()
     }
 }
 

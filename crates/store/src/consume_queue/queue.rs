@@ -8,8 +8,8 @@
 //! A queue does not keep its files open. They are cached in [`OpenFiles`].
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use runtime::SegmentFile;
@@ -20,7 +20,7 @@ use super::open_files::OpenFiles;
 use super::stale::StaleQueues;
 use super::writer::{GAP_MAX, InMemory, Put, ToSync, Writer};
 use crate::layout::{ENTRY_LEN, Layout, is_directory_name, join, segment_name};
-use crate::segment_set::RemoveError;
+use crate::segment_set::FileError;
 
 /// The number of filler entries written at a time.
 const FILLERS_AT_ONCE: u64 = 512;
@@ -166,7 +166,7 @@ impl Queue {
     /// first message of a queue may have any offset.
     pub(crate) fn is_implausible_offset(&self, at: u64) -> bool {
         let next = self.next_offset();
-        let is_first = next == 0 && self.read_spans().is_empty();
+        let is_first = next == 0 && self.spans.read().is_empty();
         !is_first && at > next + GAP_MAX
     }
 
@@ -224,12 +224,12 @@ impl Queue {
 
     /// Returns the offset after the last written entry.
     pub(crate) fn end(&self) -> u64 {
-        self.writer().end
+        self.writer.lock().end
     }
 
     /// Returns true if the entry at `at` has been fsynced.
     pub(crate) fn is_durable(&self, at: u64) -> bool {
-        at < self.writer().to_sync().from
+        at < self.writer.lock().to_sync().from
     }
 
     /// Returns the directory of the queue's files.
@@ -239,12 +239,12 @@ impl Queue {
 
     /// Returns the queue's files, oldest first.
     pub(crate) fn spans(&self) -> Vec<Span> {
-        self.read_spans().clone()
+        self.spans.read().clone()
     }
 
     /// Returns the file that contains the entry at `at`.
     pub(crate) fn span(&self, at: u64) -> Option<Span> {
-        let spans = self.read_spans();
+        let spans = self.spans.read();
         let after = spans.partition_point(|span| span.first() <= at);
         let span = spans.get(after.checked_sub(1)?)?;
         (at < span.end_offset()).then_some(*span)
@@ -259,7 +259,7 @@ impl Queue {
             return Ok(first);
         }
         // On a busy log, the newest entries are still in the write buffer.
-        match self.writer().in_memory(at + taken, count - taken) {
+        match self.writer.lock().in_memory(at + taken, count - taken) {
             InMemory::Buffered(more) => Ok([first, more].concat().into()),
             InMemory::OnDisk(_) => Ok(first),
         }
@@ -267,7 +267,7 @@ impl Queue {
 
     /// Like [`Queue::entries`], but reads from either one file or the write buffer.
     async fn entries_together(&self, at: u64, count: u64) -> io::Result<Bytes> {
-        let count = match self.writer().in_memory(at, count) {
+        let count = match self.writer.lock().in_memory(at, count) {
             InMemory::Buffered(bytes) => return Ok(bytes),
             InMemory::OnDisk(written) => count.min(written),
         };
@@ -284,7 +284,7 @@ impl Queue {
 
     /// Returns the first queue offset of the next file after `at`, if there is one.
     pub(crate) fn next_file_after(&self, at: u64) -> Option<u64> {
-        self.read_spans().iter().map(Span::first).find(|first| *first > at)
+        self.spans.read().iter().map(Span::first).find(|first| *first > at)
     }
 
     /// Returns the entry at `at`, or `None` if none was written there.
@@ -304,14 +304,14 @@ impl Queue {
 
     /// Registers a file as the queue's newest.
     pub(crate) fn add_span(&self, span: Span) {
-        self.write_spans().push(span);
+        self.spans.write().push(span);
     }
 
     /// Sets the queue's offsets after recovery. All entries below `end` are durable, and there are
     /// none after it. `zeroed` means that recovery had to zero later entries, which still needs an
     /// fsync.
     pub(crate) fn recovered(&self, min: u64, end: u64, zeroed: bool) {
-        *self.writer() = Writer::ending(end, zeroed);
+        *self.writer.lock() = Writer::ending(end, zeroed);
         self.raise_min(min);
         self.dispatched.raise_to(end);
     }
@@ -324,22 +324,22 @@ impl Queue {
     /// Returns an error if a file cannot be removed. The call can be retried.
     pub(crate) async fn delete_before(&self, next: u64) -> io::Result<u64> {
         self.raise_min(next);
-        if self.writer().buffered_end() > next {
+        if self.writer.lock().buffered_end() > next {
             return Ok(0);
         }
         // Unregister the files first, so that a reader that gets `NotFound` knows they were
         // deleted.
-        let spans = std::mem::take(&mut *self.write_spans());
+        let spans = std::mem::take(&mut *self.spans.write());
         for (at, span) in spans.iter().enumerate() {
             match self.unlink(span).await {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    *self.write_spans() = spans[at..].to_vec();
+                    *self.spans.write() = spans[at..].to_vec();
                     return Err(error);
                 }
                 _ => {}
             }
         }
-        let (buffered, moved) = self.writer().strip(next);
+        let (buffered, moved) = self.writer.lock().strip(next);
         self.common.buffered.fetch_sub(buffered, Ordering::Relaxed);
         self.dispatched.raise_to(next);
         if !spans.is_empty()
@@ -356,15 +356,15 @@ impl Queue {
 
     /// Returns true if the queue has no files.
     pub(crate) fn has_no_files(&self) -> bool {
-        self.read_spans().is_empty()
+        self.spans.read().is_empty()
     }
 
     /// Buffers the entry for queue offset `at`. [`Queue::publish`] makes it visible, and
     /// [`Queue::write`] writes it.
     pub(crate) fn put(&self, at: u64, entry: &Entry) -> Put {
-        let mut writer = self.writer();
+        let mut writer = self.writer.lock();
         let before = writer.buffered_count();
-        let put = writer.put(at, entry, || !self.read_spans().is_empty());
+        let put = writer.put(at, entry, || !self.spans.read().is_empty());
         let more = writer.buffered_count() - before;
         self.common.buffered.fetch_add(more, Ordering::Relaxed);
         put
@@ -377,7 +377,7 @@ impl Queue {
     /// so the call can be retried.
     pub(crate) async fn write(&self) -> io::Result<()> {
         loop {
-            let Some(at) = self.writer().unwritten() else { return Ok(()) };
+            let Some(at) = self.writer.lock().unwritten() else { return Ok(()) };
             let span = match self.span(at) {
                 Some(span) => span,
                 None => self.add_file(at).await?,
@@ -392,7 +392,7 @@ impl Queue {
         // Copy the entries, so that readers do not wait for the lock during the write. No entries
         // are added meanwhile, because dispatch both buffers and writes them.
         let (from, is_late, buffered) = {
-            let writer = self.writer();
+            let writer = self.writer.lock();
             let Some(from) = writer.unwritten() else { return Ok(()) };
             (from, writer.starts_late(), writer.buffered_to(span.end_offset()).to_vec())
         };
@@ -403,7 +403,7 @@ impl Queue {
         let bytes = &buffered[..];
         file.write_at(from * ENTRY_LEN - span.base, &[bytes])?;
         self.common.open_files.wrote((self.number, span.base));
-        self.writer().wrote(bytes.len());
+        self.writer.lock().wrote(bytes.len());
         self.common.buffered.fetch_sub(bytes.len() as u64 / ENTRY_LEN, Ordering::Relaxed);
         if is_late {
             self.raise_min(from);
@@ -426,7 +426,7 @@ impl Queue {
     /// Creates the file for the entry at `at`.
     async fn add_file(&self, at: u64) -> io::Result<Span> {
         let len = self.common.file_entries * ENTRY_LEN;
-        let last = self.read_spans().last().copied();
+        let last = self.spans.read().last().copied();
         let base = match last {
             Some(last) => last.end(),
             None => at / self.common.file_entries * len,
@@ -438,7 +438,7 @@ impl Queue {
         let file = disk.create_sparse(&join(&directory, &segment_name(base)), len).await?;
         let span = Span { base, len };
         self.common.open_files.put((self.number, base), file);
-        self.writer().changed();
+        self.writer.lock().changed();
         self.add_span(span);
         if last.is_some() && self.min_offset() >= span.first() {
             self.common.stale.note(&self.topic, self.queue_id);
@@ -461,7 +461,7 @@ impl Queue {
     pub(crate) fn publish(&self) {
         self.unpublished.store(false, Ordering::Relaxed);
         let (late_start, end) = {
-            let writer = self.writer();
+            let writer = self.writer.lock();
             (writer.late_start(), writer.buffered_end())
         };
         if let Some(first) = late_start {
@@ -526,12 +526,12 @@ impl Queue {
 
     /// Returns the state that an fsync starting now would make durable. See [`Queue::synced`].
     pub(super) fn to_sync(&self) -> ToSync {
-        self.writer().to_sync()
+        self.writer.lock().to_sync()
     }
 
     /// Records that an fsync has made `confirmed` durable.
     pub(super) fn synced(&self, confirmed: &ToSync) {
-        self.writer().synced(confirmed);
+        self.writer.lock().synced(confirmed);
     }
 
     /// Zeroes the file from the entry at `at` to its end. Returns true if any byte had to be
@@ -559,27 +559,27 @@ impl Queue {
         while let Some(last) = self.spans().last().filter(|last| last.base >= base) {
             self.unlink(last).await?;
             self.common.open_files.disk().sync_dir(&self.directory()).await?;
-            self.write_spans().pop();
+            self.spans.write().pop();
         }
         Ok(())
     }
 
     /// Durably removes the oldest file. The file is unregistered before it is unlinked, so that a
     /// reader that gets `NotFound` knows it was deleted.
-    pub(super) async fn remove_first(&self, first: Span) -> Result<(), RemoveError> {
+    pub(super) async fn remove_first(&self, first: Span) -> Result<(), FileError> {
         runtime::sim_assert!(
             first.end_offset() <= self.min_offset(),
             "retention removed live queue entries"
         );
-        self.write_spans().retain(|span| *span != first);
+        self.spans.write().retain(|span| *span != first);
         if let Err(error) = self.unlink(&first).await {
-            self.write_spans().insert(0, first);
-            return Err(RemoveError::Remove(error));
+            self.spans.write().insert(0, first);
+            return Err(FileError::Change(error));
         }
         match self.common.open_files.disk().sync_dir(&self.directory()).await {
             // A concurrent topic deletion has removed the directory, and `deleted.json` covers the file.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            synced => synced.map_err(RemoveError::Sync),
+            synced => synced.map_err(FileError::Sync),
         }
     }
 
@@ -597,18 +597,6 @@ impl Queue {
         }
         let path = join(&self.directory(), &segment_name(span.base));
         self.common.open_files.open_file(key, &path).await
-    }
-
-    fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.writer.lock()
-    }
-
-    fn read_spans(&self) -> RwLockReadGuard<'_, Vec<Span>> {
-        self.spans.read()
-    }
-
-    fn write_spans(&self) -> RwLockWriteGuard<'_, Vec<Span>> {
-        self.spans.write()
     }
 }
 

@@ -6,7 +6,7 @@
 //! take days.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use runtime::sync::{Mutex, Watermark};
 
@@ -21,27 +21,23 @@ pub(super) struct StaleQueues {
 impl StaleQueues {
     /// Adds a queue and wakes the cleaner.
     pub(super) fn note(&self, topic: &Arc<str>, queue_id: u32) {
-        self.locked().insert((topic.clone(), queue_id));
+        self.queues.lock().insert((topic.clone(), queue_id));
         self.noted.raise_to(self.noted.reached() + 1);
     }
 
     /// Adds a queue whose file could not be removed yet, without waking the cleaner. The next pass
     /// retries it.
     pub(super) fn keep(&self, topic: &Arc<str>, queue_id: u32) {
-        self.locked().insert((topic.clone(), queue_id));
+        self.queues.lock().insert((topic.clone(), queue_id));
     }
 
     /// Removes and returns all listed queues.
     pub(super) fn take(&self) -> BTreeSet<(Arc<str>, u32)> {
-        std::mem::take(&mut self.locked())
+        std::mem::take(&mut self.queues.lock())
     }
 
     /// Returns the watermark that advances on each call to [`StaleQueues::note`].
     pub(super) fn noted(&self) -> &Watermark {
         &self.noted
-    }
-
-    fn locked(&self) -> MutexGuard<'_, BTreeSet<(Arc<str>, u32)>> {
-        self.queues.lock()
     }
 }

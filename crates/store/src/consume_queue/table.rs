@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard, RwLockReadGuard};
 
 use indexmap::IndexMap;
 use runtime::Disk;
@@ -15,7 +15,7 @@ use super::queue::{Common, Queue};
 use super::stale::StaleQueues;
 use crate::config::StoreConfig;
 use crate::layout::Layout;
-use crate::segment_set::RemoveError;
+use crate::segment_set::FileError;
 
 /// The topics in insertion order. This is a hash map because a tree lookup among 20,000 topics
 /// compares about fifteen names, each a memory access. The hasher is unkeyed, because a random key
@@ -54,7 +54,7 @@ impl Queues {
 
     /// Returns the queue if it exists. Does not allocate.
     pub(crate) fn find(&self, topic: &str, queue_id: u32) -> Option<Arc<Queue>> {
-        self.read().get(topic)?.get(&queue_id).cloned()
+        self.topics.read().get(topic)?.get(&queue_id).cloned()
     }
 
     /// Returns the queue, creating an empty one if necessary. Nothing is written to disk before its
@@ -76,14 +76,14 @@ impl Queues {
 
     /// Returns the queues of `topic`, each paired with an offset of 0 for the caller to fill in.
     pub(crate) fn of_topic(&self, topic: &str) -> Vec<(Arc<Queue>, u64)> {
-        let topics = self.read();
+        let topics = self.topics.read();
         let queues = topics.get(topic).into_iter().flat_map(BTreeMap::values);
         queues.map(|queue| (queue.clone(), 0)).collect()
     }
 
     /// Returns all queues, ordered by topic and queue id.
     pub(crate) fn all(&self) -> Vec<Arc<Queue>> {
-        let topics = self.read();
+        let topics = self.topics.read();
         let mut topics: Vec<_> = topics.iter().collect();
         topics.sort_unstable_by_key(|(topic, _)| *topic);
         topics.into_iter().flat_map(|(_, queues)| queues.values()).cloned().collect()
@@ -102,36 +102,31 @@ impl Queues {
     /// Marks a queue as needing an fsync, because it was written or its files changed.
     pub(crate) fn note_dirty(&self, queue: &Arc<Queue>) {
         if !queue.set_listed(true) {
-            self.dirty().push(queue.clone());
+            self.dirty.lock().push(queue.clone());
         }
     }
 
-    /// Calls [`Queue::clean`] on every queue and returns the number of files removed. This reads a
+    /// Calls [`Queue::clean`] on every queue. This reads a
     /// file of every queue, so call it only after the log has lost a segment.
     ///
     /// # Errors
-    /// Returns the first [`RemoveError`]. The remaining queues are not cleaned.
-    pub(crate) async fn clean(
-        &self,
-        min_physical: u64,
-        durable_to: u64,
-    ) -> Result<u64, RemoveError> {
-        let mut removed = 0;
+    /// Returns the first [`FileError`]. The remaining queues are not cleaned.
+    pub(crate) async fn clean(&self, min_physical: u64, durable_to: u64) -> Result<(), FileError> {
         for queue in self.all() {
-            removed += queue.clean(min_physical, durable_to).await?;
+            queue.clean(min_physical, durable_to).await?;
         }
-        Ok(removed)
+        Ok(())
     }
 
     /// Cleans only the queues whose stale last file has since been followed by a new file.
     ///
     /// # Errors
-    /// Returns the first [`RemoveError`]. The next call retries the remaining queues.
+    /// Returns the first [`FileError`]. The next call retries the remaining queues.
     pub(crate) async fn clean_stale(
         &self,
         min_physical: u64,
         durable_to: u64,
-    ) -> Result<(), RemoveError> {
+    ) -> Result<(), FileError> {
         let stale = &self.common.stale;
         let mut left = stale.take();
         while let Some((topic, queue_id)) = left.pop_first() {
@@ -166,7 +161,7 @@ impl Queues {
     /// # Errors
     /// Returns a fatal error if a sync fails. The error names the queue if it is known.
     pub(crate) async fn sync(&self) -> Result<(), SyncError> {
-        let dirty = std::mem::take(&mut *self.dirty());
+        let dirty = std::mem::take(&mut *self.dirty.lock());
         // From here on, a write marks its queue as dirty again.
         for queue in &dirty {
             queue.set_listed(false);
@@ -193,14 +188,6 @@ impl Queues {
             queue.synced(confirmed);
         }
         Ok(())
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, Topics> {
-        self.topics.read()
-    }
-
-    fn dirty(&self) -> MutexGuard<'_, Vec<Arc<Queue>>> {
-        self.dirty.lock()
     }
 }
 

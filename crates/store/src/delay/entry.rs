@@ -4,7 +4,8 @@ use message::delay::{self, Levels};
 use message::record::View;
 use message::{PhysicalOffset, TransactionType, property, topic};
 
-use crate::commit_log::has_queue_offset;
+use crate::commit_log::{Append, has_queue_offset};
+use crate::consume_queue::QueueHandle;
 
 /// The `kind` of a timer message, which has an explicit due time instead of a delay level.
 pub(crate) const KIND_TIMER: u16 = 0;
@@ -26,6 +27,23 @@ pub(crate) struct Entry {
 const DUE_MAX_MS: u64 = (1 << 48) - 1;
 
 impl Entry {
+    /// Returns a copy of this entry's record `view` for `queue`. Appending it completes the entry.
+    pub(crate) fn copy<'a>(&self, view: &'a View<'a>, queue: &'a QueueHandle) -> Append<'a> {
+        Append {
+            queue,
+            flag: view.flag,
+            sys_flag: view.sys_flag.with_transaction(TransactionType::None),
+            born_timestamp: view.born_timestamp,
+            born_host: view.born_host,
+            store_host: view.store_host,
+            reconsume_times: view.reconsume_times,
+            prepared_transaction_offset: cause_field(self.physical),
+            body: view.body,
+            body_crc: view.body_crc,
+            properties: std::slice::from_ref(&view.properties),
+        }
+    }
+
     /// Encodes the entry as big-endian due time (6 bytes), kind (2) and log offset (8).
     pub(super) fn encode(&self) -> [u8; 16] {
         let head = self.due_ms.min(DUE_MAX_MS) << 16 | u64::from(self.kind);

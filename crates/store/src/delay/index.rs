@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use runtime::sync::{Mutex, Watermark};
@@ -161,9 +161,9 @@ impl DelayIndex {
     /// derived record survived, dispatching that record marks its message as done.
     pub(crate) fn truncate(&self, to: u64) {
         self.recovered_end.fetch_min(to, Ordering::AcqRel);
-        let taken: Vec<Entry> = self.state().taken.values().copied().collect();
+        let taken: Vec<Entry> = self.state.lock().taken.values().copied().collect();
         taken.iter().for_each(|entry| self.put_back(entry));
-        self.state().held.clear();
+        self.state.lock().held.clear();
         self.changed.raise_to(self.changed.reached() + 1);
     }
 
@@ -177,7 +177,7 @@ impl DelayIndex {
 
     /// Returns the log offsets in `range` of the pending messages that are not in a run.
     pub(crate) fn pending_in_memory(&self, range: std::ops::Range<u64>) -> Vec<u64> {
-        let state = self.state();
+        let state = self.state.lock();
         let failing = state.failing.values().map(|failing| &failing.entry);
         let all = state.waiting.iter().chain(state.taken.values()).chain(failing);
         let offsets = all.filter(|entry| !state.is_below(entry)).map(|entry| entry.physical);
@@ -203,7 +203,7 @@ impl DelayIndex {
 
     /// Restores the state from `manifest`. `runs` are the opened runs that it lists.
     pub(super) fn restore(&self, manifest: Manifest, runs: Vec<Run>, floor: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.position = manifest.position.max(floor);
         state.next_run = manifest.next_run;
         (state.recalls, state.waiting) =
@@ -215,14 +215,10 @@ impl DelayIndex {
         state.is_complete = true;
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     /// Applies the `events` that dispatch collected, in log order, from records between
     /// [`DelayIndex::from`] and `position`.
     pub(crate) fn apply(&self, events: &mut Vec<Event>, position: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.position = state.position.max(position);
         if events.is_empty() {
             return;
@@ -258,18 +254,18 @@ impl DelayIndex {
 
     /// Returns the end offset of the last record applied to the index.
     pub(super) fn position(&self) -> u64 {
-        self.state().position
+        self.state.lock().position
     }
 
     /// Returns the log offset of the first delayed message that this process has seen, if any.
     pub(super) fn first_parked(&self) -> Option<u64> {
-        self.state().first_parked
+        self.state.lock().first_parked
     }
 
     /// Adds the pending messages found in RocketMQ's schedule queues and marks the index as
     /// complete.
     pub(crate) fn complete(&self, found: Vec<Entry>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let first = found.iter().map(|entry| entry.physical).min();
         state.first_parked = first.into_iter().chain(state.first_parked).min();
         state.waiting.extend(found);
@@ -278,7 +274,7 @@ impl DelayIndex {
 
     /// Returns true if the index contains all pending messages.
     pub(crate) fn is_complete(&self) -> bool {
-        self.state().is_complete
+        self.state.lock().is_complete
     }
 
     /// Drops the messages that were delivered before the restart. Call this before delivery starts.
@@ -287,7 +283,7 @@ impl DelayIndex {
     /// log offset below which it is delivered. `timers` is a due time and a log offset, and timer
     /// messages below both are delivered.
     pub(crate) fn drop_done(&self, delivered: BTreeMap<u16, u64>, timers: (u64, u64)) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         (state.delivered, state.timers_delivered) = (delivered, timers);
         let State { waiting, done, .. } = &mut *state;
         waiting.retain(|entry| !done.remove(&entry.physical));
@@ -295,7 +291,7 @@ impl DelayIndex {
 
     /// Drops all entries below log offset `floor`. Their pending messages must have been copied.
     pub(crate) fn forget_below(&self, floor: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.floor = state.floor.max(floor);
         state.done = state.done.split_off(&floor);
         state.waiting.retain(|entry| entry.physical >= floor);
@@ -315,7 +311,7 @@ impl DelayIndex {
     /// Takes up to `max` messages for delivery: first those whose retry is due at `now`, then those
     /// that are due at `now_ms`, earliest first.
     pub(crate) fn take_due(&self, now_ms: u64, now: Monotonic, max: usize) -> Vec<Entry> {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         let mut due = Vec::new();
         for (physical, again) in &mut state.failing {
             let may_go = due.len() < max && !state.held.contains(physical);
@@ -343,7 +339,7 @@ impl DelayIndex {
     /// Returns a taken message to the index without counting a failure, for example because the
     /// store was busy.
     pub(crate) fn put_back(&self, entry: &Entry) {
-        let State { waiting, taken, failing, .. } = &mut *self.state();
+        let State { waiting, taken, failing, .. } = &mut *self.state.lock();
         if taken.remove(&entry.physical).is_none() {
             return;
         }
@@ -360,7 +356,7 @@ impl DelayIndex {
     /// Records a failed delivery. Returns the backoff until the next attempt, or `None` if the
     /// retries are exhausted and the message is set aside until the next startup.
     pub(crate) fn fail(&self, entry: &Entry, now: Monotonic) -> Option<Duration> {
-        let State { taken, failing, .. } = &mut *self.state();
+        let State { taken, failing, .. } = &mut *self.state.lock();
         taken.remove(&entry.physical);
         let failing = failing.entry(entry.physical).or_insert(Failing {
             entry: *entry,
@@ -382,7 +378,7 @@ impl DelayIndex {
     /// when the record derived from the message is dispatched. If the caller appends no such
     /// record, it must call [`DelayIndex::release`].
     pub(crate) fn hold(&self, entry: &Entry) -> Hold {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         let physical = entry.physical;
         if state.done.contains(&physical) || state.is_below(entry) {
             return Hold::Gone;
@@ -411,7 +407,7 @@ impl DelayIndex {
 
     /// Releases a hold, so that the message is delivered when it is due.
     pub(crate) fn release(&self, entry: &Entry) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.held.remove(&entry.physical);
         if state.taken.remove(&entry.physical).is_some() {
             state.waiting.insert(*entry);
@@ -422,7 +418,7 @@ impl DelayIndex {
 
     /// Returns the next deadlines for the delivery task.
     pub(crate) fn next(&self) -> Next {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         let due_ms = state.first().map(|first| first.entry.due_ms);
         let retries = state.failing.iter().filter(|(physical, _)| !state.held.contains(physical));
         Next {
@@ -434,7 +430,7 @@ impl DelayIndex {
 
     /// Returns true if it is certain that no message is pending.
     pub(crate) fn is_empty(&self) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let has_none = state.taken.is_empty() && state.failing.is_empty();
         has_none && state.first().is_none() && state.is_known()
     }
@@ -442,14 +438,14 @@ impl DelayIndex {
     /// Records a failed page read. If the page is corrupt, the next startup rebuilds the index from
     /// the log.
     pub(crate) fn unreadable(&self, error: &io::Error) {
-        self.state().is_corrupt |= is_corruption(error);
+        self.state.lock().is_corrupt |= is_corruption(error);
     }
 
     /// Returns the approximate number of pending messages, for display. Done markers for messages
     /// that the index no longer contains make the result too low, and entries in deleted segments make
     /// it too high.
     pub(crate) fn len(&self) -> u64 {
-        let state = self.state();
+        let state = self.state.lock();
         let in_runs: u64 = state.runs.iter().map(Run::left).sum();
         let in_memory = state.waiting.len() + state.taken.len() + state.failing.len();
         (in_runs + in_memory as u64).saturating_sub(state.done.len() as u64)
@@ -457,13 +453,13 @@ impl DelayIndex {
 
     /// Returns the number of messages that were set aside after failed deliveries.
     pub(crate) fn aside_count(&self) -> usize {
-        self.state().failing.values().filter(|failing| failing.is_aside).count()
+        self.state.lock().failing.values().filter(|failing| failing.is_aside).count()
     }
 
     /// Returns true if `entry`, which is still in the index, has already been delivered or
     /// recalled.
     pub(crate) fn is_done(&self, entry: &Entry) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         state.done.contains(&entry.physical) || state.is_below(entry)
     }
 
@@ -474,7 +470,7 @@ impl DelayIndex {
     /// Returns an error if a run cannot be read. A corrupt page is skipped, because its messages
     /// are not delivered until the index is rebuilt.
     pub(super) fn timers_due_at(&self, due_ms: u64, from: u64) -> io::Result<Vec<u64>> {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         let range = due_at(due_ms, from);
         let mut found: Vec<Entry> = state.waiting.range(range.clone()).copied().collect();
         for run in &mut state.runs {
@@ -497,12 +493,17 @@ impl DelayIndex {
     /// Returns the sorted log offsets, from `from` onward, of RocketMQ's recall records for
     /// messages that are due at `due_ms`.
     pub(super) fn recalls_due_at(&self, due_ms: u64, from: u64) -> Vec<u64> {
-        self.state().recalls.range(due_at(due_ms, from)).map(|recall| recall.physical).collect()
+        self.state
+            .lock()
+            .recalls
+            .range(due_at(due_ms, from))
+            .map(|recall| recall.physical)
+            .collect()
     }
 
     /// Returns an iterator over the entries that are not marked as done now, ordered by due time.
     pub(crate) fn scan(&self) -> Scan {
-        let state = self.state();
+        let state = self.state.lock();
         let mut in_memory: Vec<Entry> = state.waiting.iter().copied().collect();
         in_memory.extend(state.taken.values());
         in_memory.extend(state.failing.values().map(|failing| failing.entry));
@@ -516,25 +517,25 @@ impl DelayIndex {
 
     /// Returns true if a corrupt page has been found.
     pub(super) fn is_corrupt(&self) -> bool {
-        self.state().is_corrupt
+        self.state.lock().is_corrupt
     }
 
     /// Returns the number of merges so far.
     #[cfg(test)]
     pub(super) fn merges(&self) -> u64 {
-        self.state().merges
+        self.state.lock().merges
     }
 
     /// Returns the runs that have not been written to a file yet.
     pub(super) fn unwritten(&self) -> Vec<(u64, Arc<Vec<Entry>>)> {
-        let state = self.state();
+        let state = self.state.lock();
         let runs = state.runs.iter();
         runs.filter_map(|run| Some((run.number, run.unwritten()?))).collect()
     }
 
     /// Records that run `number` is now stored in `file`.
     pub(super) fn written(&self, number: u64, file: SegmentFile) {
-        if let Some(run) = self.state().runs.iter_mut().find(|run| run.number == number) {
+        if let Some(run) = self.state.lock().runs.iter_mut().find(|run| run.number == number) {
             run.written(file);
         }
     }
@@ -542,7 +543,7 @@ impl DelayIndex {
     /// If there are too many runs, returns a number for the merged run and the smaller half of the
     /// runs as its inputs.
     pub(super) fn to_merge(&self) -> Option<(u64, Vec<(u64, Reader)>)> {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         // Each run keeps one page in memory, so the memory limit determines the number of runs.
         let max = (self.in_memory_max / PAGE_ENTRIES as usize).clamp(RUNS_LEAST, RUNS_MOST);
         if state.runs.len() <= max || state.is_corrupt {
@@ -557,7 +558,7 @@ impl DelayIndex {
 
     /// Removes the done entries from `entries` and returns their log offsets.
     pub(super) fn split_done(&self, entries: &mut Vec<Entry>) -> Vec<u64> {
-        let state = self.state();
+        let state = self.state.lock();
         let is_done = |entry: &Entry| state.done.contains(&entry.physical) || state.is_below(entry);
         let done = entries.iter().filter(|entry| is_done(entry)).map(|entry| entry.physical);
         let done = done.collect();
@@ -568,7 +569,7 @@ impl DelayIndex {
     /// Replaces the runs `inputs` with the merged `run`. Entries are always taken in order, so any
     /// that were taken during the merge form a prefix of the merged run and are skipped.
     pub(super) fn merged(&self, inputs: &[u64], mut run: Run, dropped: &[u64]) -> io::Result<()> {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         let mut first_left = None;
         for input in state.runs.iter_mut().filter(|run| inputs.contains(&run.number)) {
             first_left = first_left.into_iter().chain(input.first()?).min();
@@ -586,7 +587,7 @@ impl DelayIndex {
     /// Takes a snapshot of the index for saving, and moves the in-memory entries into a new run if
     /// there are enough. Returns `None` if the index is incomplete, corrupt or unreadable.
     pub(super) fn freeze(&self) -> Option<IndexSnapshot> {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         let first_due_ms = state.first().map(|first| first.entry.due_ms);
         if !state.is_known() {
             return None;

@@ -11,6 +11,8 @@
 //! CRC of all preceding bytes 4                                       (big-endian)
 //! ```
 
+use bytes::Buf;
+
 use super::entry::Entry;
 
 const MAGIC: [u8; 8] = *b"hfdelay1";
@@ -77,11 +79,7 @@ impl Manifest {
         if crc32fast::hash(content).to_be_bytes() != *crc {
             return None;
         }
-        let mut word = || {
-            let (word, behind) = rest.split_first_chunk::<8>()?;
-            rest = behind;
-            Some(u64::from_be_bytes(*word))
-        };
+        let mut word = || rest.try_get_u64().ok();
         let (position, next_run) = (word()?, word()?);
         let (runs, loose, done) = (word()?, word()?, word()?);
         let mut manifest = Self { position, next_run, ..Self::default() };

@@ -19,6 +19,7 @@ use super::entry::Entry;
 use super::index::{DelayIndex, Scan};
 use super::manifest::{Manifest, RunMark};
 use super::run::{Reader, Run, Writer, is_long_enough};
+use crate::error::if_exists;
 use crate::layout::join;
 
 /// The index is saved after this many log bytes have been dispatched, because recovery from an
@@ -92,11 +93,8 @@ pub(crate) async fn open(
     let mut files = disk.list(directory).await?;
     files.retain(|file| file.kind == runtime::EntryKind::File && is_run_name(&file.name));
     let has_runs = files.iter().any(|file| file.name.ends_with(RUN_SUFFIX));
-    let manifest = match disk.read(&join(directory, MANIFEST)).await {
-        Ok(bytes) => Some(Manifest::decode(&bytes)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(error) => return Err(error),
-    };
+    let manifest = if_exists(disk.read(&join(directory, MANIFEST)).await)?;
+    let manifest = manifest.as_deref().map(Manifest::decode);
     let fresh = |position, is_complete| Found {
         index: DelayIndex::new(in_memory_max, position, is_complete),
         has_manifest: false,
@@ -144,13 +142,10 @@ pub(crate) async fn open(
 /// a manifest, its first startup as a master would assume a RocketMQ store and redeliver the
 /// messages that the previous master had delivered.
 pub(crate) async fn prepare_follower(disk: &Disk, directory: &str) -> io::Result<()> {
-    match disk.read(&join(directory, MANIFEST)).await {
-        Ok(_) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            write(disk, directory, &Manifest::default()).await
-        }
-        Err(error) => Err(error),
+    if if_exists(disk.read(&join(directory, MANIFEST)).await)?.is_none() {
+        write(disk, directory, &Manifest::default()).await?;
     }
+    Ok(())
 }
 
 /// Durably replaces the manifest. A default manifest requests a rebuild from the log.
@@ -178,14 +173,8 @@ async fn open_runs(
 ) -> io::Result<Option<Vec<Run>>> {
     let mut runs = Vec::new();
     for &RunMark { number, len, head } in &manifest.runs {
-        let file = match disk.open_sparse(&join(directory, &run_name(number))).await {
-            Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        if !is_long_enough(&file, len) {
-            return Ok(None);
-        }
+        let file = if_exists(disk.open_sparse(&join(directory, &run_name(number))).await)?;
+        let Some(file) = file.filter(|file| is_long_enough(file, len)) else { return Ok(None) };
         runs.push(Run::in_file(number, file, len, head));
     }
     Ok(Some(runs))
@@ -307,9 +296,7 @@ impl Saver {
 
     /// Removes a run file. If that fails, the next startup removes it.
     async fn remove(&self, name: &str) {
-        if let Err(error) = self.disk.remove_file(&join(&self.directory, name)).await
-            && error.kind() != io::ErrorKind::NotFound
-        {
+        if let Err(error) = if_exists(self.disk.remove_file(&join(&self.directory, name)).await) {
             tracing::warn!(name, %error, "failed to remove a delay index file");
         }
     }
@@ -330,10 +317,7 @@ impl Saver {
         self.disk.create_dir(&self.directory).await?;
         let path = join(&self.directory, &run_name(number));
         // A failed earlier attempt may have left the file behind.
-        match self.disk.remove_file(&path).await {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        if_exists(self.disk.remove_file(&path).await)?;
         Writer::create(&self.disk, &path, len).await
     }
 

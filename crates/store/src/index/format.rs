@@ -8,12 +8,14 @@
 //!
 //! Entry 0 is never used, so `count` is 1 in an empty file: it is the number of the next entry.
 
+use crate::layout::{u32_at, u64_at};
+
 /// The length of the header in bytes.
-pub(super) const HEADER_LEN: u64 = 40;
+pub(crate) const HEADER_LEN: u64 = 40;
 /// The length of a slot in bytes.
-pub(super) const SLOT_LEN: u64 = 4;
+pub(crate) const SLOT_LEN: u64 = 4;
 /// The length of an entry in bytes.
-pub(super) const ENTRY_LEN: u64 = 20;
+pub(crate) const ENTRY_LEN: u64 = 20;
 
 /// The number of slots and entries in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,15 +90,13 @@ impl Header {
 
     /// Decodes a header. A count of 0, which RocketMQ writes for an empty file, is read as 1.
     pub(super) fn decode(bytes: &[u8; HEADER_LEN as usize]) -> Self {
-        let long = |at: usize| bytes[at..at + 8].iter().fold(0, |n, b| n << 8 | u64::from(*b));
-        let int = |at: usize| bytes[at..at + 4].iter().fold(0, |n, b| n << 8 | u32::from(*b));
         Self {
-            begin_timestamp: long(0),
-            end_timestamp: long(8),
-            begin_physical: long(16),
-            end_physical: long(24),
-            slots_used: int(32),
-            count: int(36).max(1),
+            begin_timestamp: u64_at(bytes, 0),
+            end_timestamp: u64_at(bytes, 8),
+            begin_physical: u64_at(bytes, 16),
+            end_physical: u64_at(bytes, 24),
+            slots_used: u32_at(bytes, 32),
+            count: u32_at(bytes, 36).max(1),
         }
     }
 
@@ -147,12 +147,11 @@ impl Entry {
 
     /// Decodes an entry without validating it.
     pub(super) fn decode(bytes: &[u8; ENTRY_LEN as usize]) -> Self {
-        let int = |at: usize| bytes[at..at + 4].iter().fold(0, |n, b| n << 8 | u32::from(*b));
         Self {
-            hash: int(0),
-            physical: u64::from(int(4)) << 32 | u64::from(int(8)),
-            seconds: int(12),
-            previous: int(16),
+            hash: u32_at(bytes, 0),
+            physical: u64_at(bytes, 4),
+            seconds: u32_at(bytes, 12),
+            previous: u32_at(bytes, 16),
         }
     }
 }

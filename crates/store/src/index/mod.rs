@@ -20,7 +20,9 @@ mod query;
 mod set;
 
 pub(crate) use collector::KeyCollector;
+pub(crate) use format::{ENTRY_LEN, HEADER_LEN, SLOT_LEN};
+pub(crate) use name::parse as parse_name;
 pub(crate) use open::{RecoveryInfo, open};
 pub(crate) use query::query;
 pub use query::{QUERY_COUNT_MAX, QueryRequest, QueryResult};
-pub(crate) use set::{Index, SyncError};
+pub(crate) use set::Index;

@@ -31,7 +31,7 @@ pub(super) fn text(name: u64) -> String {
 }
 
 /// Parses a file name. Returns `None` if it is not the name of an IndexFile.
-pub(super) fn parse(text: &str) -> Option<u64> {
+pub(crate) fn parse(text: &str) -> Option<u64> {
     let digits = text.len() == DIGITS && text.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| text.parse().ok()).flatten()
 }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::MutexGuard;
 
 use runtime::sync::Mutex;
 use runtime::{Clock, Disk, SegmentFile};
@@ -16,7 +15,7 @@ use super::key::Key;
 use super::name;
 use crate::checkpoint::IndexMark;
 use crate::layout::join;
-use crate::segment_set::RemoveError;
+use crate::segment_set::FileError;
 
 /// The number of 4 KiB slot pages written back per fsync. On a busy broker the whole slot table is
 /// dirty, and writing all of it every second would cost more than writing the entries.
@@ -72,15 +71,6 @@ pub(super) struct Head {
     pub(super) newest: Option<u32>,
 }
 
-/// An error from making the index durable.
-#[derive(Debug)]
-pub(crate) enum SyncError {
-    /// A write failed, which can be retried.
-    Write(io::Error),
-    /// An fsync failed, which is fatal.
-    Sync(io::Error),
-}
-
 impl Index {
     /// Creates the index from its recovered state. A `shape` of `None` disables indexing.
     pub(super) fn new(
@@ -99,12 +89,12 @@ impl Index {
 
     /// Returns the log offset below which all keys were already indexed at startup.
     pub(super) fn start(&self) -> u64 {
-        self.state().start
+        self.state.lock().start
     }
 
     /// Drains `keys` and makes them visible to lookups. Returns the total number of unwritten keys.
     pub(super) fn publish(&self, keys: &mut Vec<Key>) -> usize {
-        let unwritten = &mut self.state().unwritten;
+        let unwritten = &mut self.state.lock().unwritten;
         unwritten.append(keys);
         unwritten.len()
     }
@@ -115,7 +105,7 @@ impl Index {
     /// Returns an error if a write fails. The remaining keys are kept, so the call can be retried.
     pub(super) async fn commit(&self) -> io::Result<IndexMark> {
         let Some(shape) = self.shape else { return Ok(IndexMark::default()) };
-        while !self.state().write_keys()? {
+        while !self.state.lock().write_keys()? {
             self.roll(shape).await?;
         }
         Ok(self.mark())
@@ -123,13 +113,13 @@ impl Index {
 
     /// Returns the index state that a checkpoint may record after the next fsync.
     pub(crate) fn mark(&self) -> IndexMark {
-        if self.is_enabled() { self.state().mark() } else { IndexMark::default() }
+        if self.is_enabled() { self.state.lock().mark() } else { IndexMark::default() }
     }
 
     /// Closes the active file and creates a new one.
     async fn roll(&self, shape: Shape) -> io::Result<()> {
         let (last, has_directory) = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.close_active()?;
             (state.last_name(), state.has_directory)
         };
@@ -141,7 +131,7 @@ impl Index {
         }
         let path = join(&self.directory, &name::text(name));
         let file = self.disk.create_sparse(&path, shape.file_len()).await?;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let slots = std::mem::take(&mut state.spare_slots);
         state.active = Some(Active::reusing(slots, name, file, shape));
         (state.names_dirty, state.has_directory) = (true, true);
@@ -152,14 +142,14 @@ impl Index {
     /// the last entry of the last full file, in ms.
     ///
     /// # Errors
-    /// Returns a [`SyncError`] if a write or fsync fails.
-    pub(crate) async fn sync(&self) -> Result<u64, SyncError> {
+    /// Returns a [`FileError`] if a write or fsync fails.
+    pub(crate) async fn sync(&self) -> Result<u64, FileError> {
         let Some(shape) = self.shape else { return Ok(0) };
         let (full, active, names_dirty) = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if let Some(active) = &mut state.active {
-                active.write_header().map_err(SyncError::Write)?;
-                active.write_slots(SLOT_PAGES_AT_SYNC_MAX).map_err(SyncError::Write)?;
+                active.write_header().map_err(FileError::Change)?;
+                active.write_slots(SLOT_PAGES_AT_SYNC_MAX).map_err(FileError::Change)?;
             }
             let unsynced = state.full.iter().filter(|(_, full)| !full.synced);
             let full: Vec<_> = unsynced.map(|(name, full)| (*name, full.file.clone())).collect();
@@ -167,15 +157,15 @@ impl Index {
             (full, active, std::mem::take(&mut state.names_dirty))
         };
         for (_, file) in &full {
-            file.sync(0..file.len()).await.map_err(SyncError::Sync)?;
+            file.sync(0..file.len()).await.map_err(FileError::Sync)?;
         }
         if let Some((file, count)) = active {
-            file.sync(0..shape.entry_at(count)).await.map_err(SyncError::Sync)?;
+            file.sync(0..shape.entry_at(count)).await.map_err(FileError::Sync)?;
         }
         if names_dirty {
-            self.disk.sync_dir(&self.directory).await.map_err(SyncError::Sync)?;
+            self.disk.sync_dir(&self.directory).await.map_err(FileError::Sync)?;
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         for (name, _) in full {
             state.full.entry(name).and_modify(|full| full.synced = true);
         }
@@ -188,7 +178,7 @@ impl Index {
     /// # Errors
     /// Returns an error if a write fails.
     pub(crate) fn write_back(&self) -> io::Result<()> {
-        match &mut self.state().active {
+        match &mut self.state.lock().active {
             Some(active) => active.write_slots(usize::MAX),
             None => Ok(()),
         }
@@ -198,15 +188,15 @@ impl Index {
     /// durable before the next, and the newest file is always kept.
     ///
     /// # Errors
-    /// Returns a [`RemoveError`]. A file that could not be unlinked is retried by the next call.
-    pub(crate) async fn clean(&self, min_physical: u64) -> Result<(), RemoveError> {
+    /// Returns a [`FileError`]. A file that could not be unlinked is retried by the next call.
+    pub(crate) async fn clean(&self, min_physical: u64) -> Result<(), FileError> {
         loop {
-            let oldest = self.state().oldest_before(min_physical);
+            let oldest = self.state.lock().oldest_before(min_physical);
             let Some(oldest) = oldest else { return Ok(()) };
             let path = join(&self.directory, &name::text(oldest));
-            self.disk.remove_file(&path).await.map_err(RemoveError::Remove)?;
-            let removed = self.state().full.remove(&oldest);
-            self.disk.sync_dir(&self.directory).await.map_err(RemoveError::Sync)?;
+            self.disk.remove_file(&path).await.map_err(FileError::Change)?;
+            let removed = self.state.lock().full.remove(&oldest);
+            self.disk.sync_dir(&self.directory).await.map_err(FileError::Sync)?;
             // Close the file outside the lock, because closing it frees its blocks.
             drop(removed);
         }
@@ -215,7 +205,7 @@ impl Index {
     /// Returns the log offsets of the unwritten keys with `hash`, newest first. Call this before
     /// [`Index::heads`], so that a key written in between is seen twice instead of being missed.
     pub(super) fn unwritten(&self, hash: u32) -> Vec<u64> {
-        let state = self.state();
+        let state = self.state.lock();
         let keys = state.unwritten.iter().rev().filter(|key| key.hash == hash);
         keys.map(|key| key.physical).collect()
     }
@@ -223,7 +213,7 @@ impl Index {
     /// Returns the starting points for looking up `hash`, newest file first.
     pub(super) fn heads(&self, hash: u32) -> Vec<Head> {
         let Some(shape) = self.shape else { return Vec::new() };
-        let state = self.state();
+        let state = self.state.lock();
         let active = state.active.iter().map(|active| Head {
             file: active.file.clone(),
             header: active.header,
@@ -242,7 +232,7 @@ impl Index {
     /// Returns the store time in ms and the log offset of the last indexed record, or zeros if the
     /// index is empty.
     pub(super) fn last_update(&self) -> (u64, u64) {
-        let state = self.state();
+        let state = self.state.lock();
         if let Some(last) = state.unwritten.last() {
             return (last.store_timestamp, last.physical);
         }
@@ -250,10 +240,6 @@ impl Index {
         let active = state.active.as_ref().map(|active| active.header);
         let header = active.filter(|header| header.count > 1).or(full).unwrap_or(Header::EMPTY);
         (header.end_timestamp, header.end_physical)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 

@@ -54,20 +54,9 @@ pub async fn dump(
     request: &DumpRequest,
     sink: Sink<'_>,
 ) -> Result<(), InspectError> {
-    match (&request.topic, request.queue, request.offset) {
-        (Some(topic), Some(queue_id), None) => {
-            dump_queue(disk, survey, (topic, queue_id), request, sink).await
-        }
-        _ => dump_log(disk, survey, request, sink).await,
+    if let (Some(topic), Some(queue_id), None) = (&request.topic, request.queue, request.offset) {
+        return dump_queue(disk, survey, (topic, queue_id), request, sink).await;
     }
-}
-
-async fn dump_log(
-    disk: &Disk,
-    survey: &Survey,
-    request: &DumpRequest,
-    sink: Sink<'_>,
-) -> Result<(), InspectError> {
     let mut walk = Walk::new(disk, &survey.log, request.offset.unwrap_or(0));
     if let Some(offset) = request.offset
         && walk.record_at(offset).await.is_err()
@@ -143,12 +132,7 @@ async fn dump_queue(
 
 /// Passes the record at `offset`, which should have `queue_offset`, to `sink`. Returns false if the
 /// sink stops the dump.
-async fn show(
-    walk: &mut Walk<'_>,
-    queue_offset: u64,
-    offset: u64,
-    sink: &mut (dyn FnMut(Dumped<'_>) -> bool + Send),
-) -> bool {
+async fn show(walk: &mut Walk<'_>, queue_offset: u64, offset: u64, sink: Sink<'_>) -> bool {
     let why = match walk.record_at(offset).await {
         Ok(record) => match View::parse(&record) {
             Ok(view) if view.checksum(&record) == Checksum::Mismatch => CHECKSUM_MISMATCH.into(),

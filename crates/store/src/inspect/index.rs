@@ -10,7 +10,6 @@
 //! entries × 20, the first unused: key hash 4 │ log offset 8 │ seconds after begin 4 │ previous 4
 //! ```
 
-use bytes::Bytes;
 use message::record::View;
 use message::{TransactionType, java_hash, property};
 use runtime::{Disk, Entry as File};
@@ -18,10 +17,9 @@ use runtime::{Disk, Entry as File};
 use super::finding::{Finding, Findings, Kind, Severity};
 use super::trust::Trust;
 use super::window::Window;
+use crate::index::{ENTRY_LEN, HEADER_LEN, SLOT_LEN};
+use crate::layout::{u32_at, u64_at};
 
-const HEADER_LEN: u64 = 40;
-const SLOT_LEN: u64 = 4;
-const ENTRY_LEN: u64 = 20;
 /// RocketMQ's default number of slots, and the resulting file length.
 const SLOTS_STANDARD: u64 = 5_000_000;
 const LEN_STANDARD: u64 = 420_000_040;
@@ -249,7 +247,7 @@ impl<'a> Index<'a> {
             self.give_up(path, Kind::IndexLayout, what, findings);
             return None;
         };
-        let (count, room) = (u64::from(number(&header, 36)), (len - HEADER_LEN - slots * 4) / 20);
+        let (count, room) = (u64::from(u32_at(&header, 36)), (len - HEADER_LEN - slots * 4) / 20);
         if count > room.max(1) {
             let what = format!("the header's entry count is {count}, but the capacity is {room}");
             self.give_up(path, Kind::IndexHeader, what, findings);
@@ -259,9 +257,9 @@ impl<'a> Index<'a> {
             path,
             window,
             slots,
-            begin_ms: long(&header, 0),
-            begin_at: long(&header, 16),
-            end_at: long(&header, 24),
+            begin_ms: u64_at(&header, 0),
+            begin_at: u64_at(&header, 16),
+            end_at: u64_at(&header, 24),
             count,
             next: 1,
             newest: vec![0; slots as usize],
@@ -288,7 +286,7 @@ impl<'a> Index<'a> {
         for slot in 0..open.slots {
             let at = HEADER_LEN + slot * SLOT_LEN;
             let newest = open.newest[slot as usize];
-            match open.window.get(at, SLOT_LEN).map(|bytes| number(&bytes, 0)) {
+            match open.window.get(at, SLOT_LEN).map(|bytes| u32_at(&bytes, 0)) {
                 Ok(found) if found == newest => {}
                 Ok(found) => {
                     let what = format!("slot {slot} points to entry {found}, expected {newest}");
@@ -334,10 +332,10 @@ impl Open {
         let bytes = self.window.get(at, ENTRY_LEN)?;
         let entry = Entry {
             number: self.next,
-            hash: number(&bytes, 0),
-            at: long(&bytes, 4),
-            seconds: number(&bytes, 12) as i32,
-            previous: number(&bytes, 16),
+            hash: u32_at(&bytes, 0),
+            at: u64_at(&bytes, 4),
+            seconds: u32_at(&bytes, 12) as i32,
+            previous: u32_at(&bytes, 16),
         };
         let newest = &mut self.newest[(u64::from(entry.hash) % self.slots) as usize];
         let expected = std::mem::replace(newest, entry.number as u32);
@@ -376,16 +374,6 @@ fn slots_of(len: u64) -> Option<u64> {
 fn fits(slots: u64, len: u64) -> bool {
     let entries = len.checked_sub(HEADER_LEN + slots.min(SLOTS_MAX) * SLOT_LEN);
     (1..=SLOTS_MAX).contains(&slots) && entries.is_some_and(|len| len.is_multiple_of(ENTRY_LEN))
-}
-
-fn number(bytes: &Bytes, at: usize) -> u32 {
-    let bytes = bytes.get(at..).and_then(|bytes| bytes.first_chunk());
-    bytes.map_or(0, |bytes| u32::from_be_bytes(*bytes))
-}
-
-fn long(bytes: &Bytes, at: usize) -> u64 {
-    let bytes = bytes.get(at..).and_then(|bytes| bytes.first_chunk());
-    bytes.map_or(0, |bytes| u64::from_be_bytes(*bytes))
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ use crate::commit_log::has_queue_offset;
 use crate::consume_queue::Entry;
 use crate::deleted::Deleted;
 use crate::layout::{ENTRY_LEN, is_directory_name};
+use crate::verify::LIGHT_PREFIX;
 
 /// The maximum total size of the blocks held in memory, in bytes.
 pub(super) const BLOCKS_LEN_MAX: u64 = 64 << 20;
@@ -30,9 +31,6 @@ const BLOCK_ENTRIES_MIN: u64 = 16;
 const BLOCK_ENTRIES_MAX: u64 = 4096;
 /// Tags codes up to this value are addresses in RocketMQ's `ConsumeQueueExt`.
 const EXT_ADDRESS_MAX: i64 = i32::MIN as i64 - 1;
-/// The topic prefix of RocketMQ's light message queues, whose entries point to records of other
-/// topics.
-const LIGHT_PREFIX: &str = "%LMQ%";
 
 /// Statistics about the queues.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

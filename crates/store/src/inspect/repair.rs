@@ -10,9 +10,7 @@ use super::error::InspectError;
 use super::finding::{Kind, Severity};
 use super::json;
 use super::survey::Survey;
-
-/// The length of RocketMQ's part of the checkpoint file. hotfire's mark follows it.
-const ROCKETMQ_LEN: usize = 64;
+use crate::checkpoint::MARK_AT;
 
 /// A repair action.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -182,7 +180,7 @@ pub async fn repair(disk: &Disk, plan: &Plan) -> Result<(), InspectError> {
             Remedy::DropMark(path) => {
                 let failed = |error| InspectError::disk(path, error);
                 let mut page = disk.read(path).await.map_err(failed)?.to_vec();
-                let len = page.len().min(ROCKETMQ_LEN);
+                let len = page.len().min(MARK_AT);
                 page[len..].fill(0);
                 disk.replace(path, &page).await.map_err(failed)?;
             }

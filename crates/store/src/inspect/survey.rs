@@ -154,8 +154,7 @@ impl Survey {
 
     fn add_index(&mut self, directory: &str, file: Entry) {
         let path = join(directory, &file.name);
-        let digits = file.name.len() == 17 && file.name.bytes().all(|byte| byte.is_ascii_digit());
-        if is_directory(&file) || !digits {
+        if is_directory(&file) || crate::index::parse_name(&file.name).is_none() {
             self.foreign.push(path);
         } else if file.len == 0 {
             self.empty.push(path);

@@ -1,9 +1,9 @@
 //! Parses the checkpoint and determines which data it guarantees to be consistent.
 
 use super::finding::Severity;
+use crate::checkpoint::{Checkpoint, MARK_AT};
+use crate::layout::u64_at;
 
-/// The byte at which hotfire's mark starts.
-const MARK_AT: usize = 64;
 /// How long before the checkpoint's timestamps RocketMQ starts its recovery, in ms.
 const ROCKETMQ_SLACK_MS: u64 = 3_000;
 
@@ -30,25 +30,11 @@ pub(super) struct Mark {
 impl Page {
     /// Parses a checkpoint file of any length.
     pub(super) fn read(page: &[u8]) -> Self {
-        let word = |at: usize| page.get(at..at + 8).and_then(|bytes| bytes.first_chunk::<8>());
-        let word = |at: usize| word(at).map_or(0, |bytes| u64::from_be_bytes(*bytes));
-        // The checksum directly follows the bytes that it covers, so its position depends on the
-        // version.
-        let crc_at = match page.get(MARK_AT..MARK_AT + 8) {
-            Some(b"hotfire1") => Some(MARK_AT + 24),
-            Some(b"hotfire2") => Some(MARK_AT + 40),
-            _ => None,
-        };
-        let holds = |at: usize| {
-            let crc = page.get(at..at + 4);
-            crc.is_some_and(|crc| crc == crc32fast::hash(&page[..at]).to_be_bytes())
-        };
-        let mark = crc_at.filter(|at| holds(*at)).map(|crc_at| Mark {
-            durable_to: word(MARK_AT + 8),
-            is_indexed: crc_at > MARK_AT + 24 && word(MARK_AT + 24) != 0,
-        });
-        let times = [word(0), word(8), word(16)];
-        Self { times, mark, is_void: crc_at.is_some() && mark.is_none() }
+        let has_magic = matches!(page.get(MARK_AT..MARK_AT + 8), Some(b"hotfire1" | b"hotfire2"));
+        let mark = Checkpoint::decode(page)
+            .map(|mark| Mark { durable_to: mark.durable_to, is_indexed: mark.index.file != 0 });
+        let times = [0, 8, 16].map(|at| u64_at(page, at));
+        Self { times, mark, is_void: has_magic && mark.is_none() }
     }
 }
 

@@ -11,7 +11,8 @@ use runtime::Disk;
 
 use super::survey::SegmentInfo;
 use super::window::Window;
-use crate::layout::{BLANK_HEAD_LEN, PAGE_LEN};
+use crate::commit_log::Found;
+use crate::layout::{BLANK_HEAD_LEN, PAGE_LEN, u32_at};
 
 /// The number of bytes needed to recognize a record: its header up to and including the offset
 /// field.
@@ -185,11 +186,6 @@ impl<'a> Walk<'a> {
     }
 }
 
-enum Found {
-    Record(Bytes),
-    SegmentEnd,
-}
-
 /// Reads the record or end-of-segment marker at log offset `at` in `segment`.
 fn found_at(window: &mut Window, segment: &SegmentInfo, at: u64) -> Result<Found, Cause> {
     let left = segment.end() - at;
@@ -197,7 +193,7 @@ fn found_at(window: &mut Window, segment: &SegmentInfo, at: u64) -> Result<Found
         return Ok(Found::SegmentEnd);
     }
     let head = window.get(at - segment.base, BLANK_HEAD_LEN)?;
-    let (len, magic) = (number(&head, 0), number(&head, 4));
+    let (len, magic) = (u32_at(&head, 0), u32_at(&head, 4));
     if magic == MAGIC_BLANK {
         let fits = u64::from(len) == left;
         return if fits { Ok(Found::SegmentEnd) } else { Err(Cause::Blank { len, left }) };
@@ -259,11 +255,6 @@ fn search_segment(
 fn may_start(bytes: &[u8], at: u64) -> bool {
     // Test the first byte, which both magics share, to reject most positions quickly.
     bytes[4] == (MAGIC_V1 >> 24) as u8
-        && matches!(number(bytes, 4), MAGIC_V1 | MAGIC_V2)
+        && matches!(u32_at(bytes, 4), MAGIC_V1 | MAGIC_V2)
         && bytes[PHYSICAL_OFFSET_AT..][..8] == at.to_be_bytes()
-}
-
-/// Reads the big-endian `u32` at byte `at`.
-fn number(bytes: &[u8], at: usize) -> u32 {
-    bytes[at..].first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes))
 }

@@ -10,7 +10,7 @@ use super::queues::is_queue_path;
 use crate::checkpoint::{Checkpoint, Times};
 use crate::commit_log::{BadRecord, Found, next_at};
 use crate::consume_queue::Queues;
-use crate::error::OpenError;
+use crate::error::{OpenError, if_exists};
 use crate::layout::{Layout, segment_base};
 use crate::segment_set::SegmentSet;
 
@@ -29,6 +29,7 @@ pub(crate) async fn refuse_missing_log(disk: &Disk, layout: &Layout) -> Result<(
         left.push(path);
     }
     // The depth is that of the files below the directory.
+    let is_index_name = |name: &str| crate::index::parse_name(name).is_some();
     let queues = (layout.queues(), 3, is_queue_path as fn(&str) -> bool);
     for (directory, depth, is_own) in [queues, (layout.index(), 1, is_index_name)] {
         let found = disk.walk_tolerant(&directory, is_own).await;
@@ -44,10 +45,6 @@ pub(crate) async fn refuse_missing_log(disk: &Disk, layout: &Layout) -> Result<(
         left.push(offsets);
     }
     if left.is_empty() { Ok(()) } else { Err(missing(disk, layout, left).await) }
-}
-
-fn is_index_name(name: &str) -> bool {
-    name.len() == 17 && name.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Fails if the log has no records although RocketMQ's checkpoint reports durable messages and the
@@ -88,11 +85,7 @@ pub(super) async fn read_checkpoint(
 
 /// Reads a small file. Returns `None` if it does not exist.
 pub(super) async fn read(disk: &Disk, path: &str) -> Result<Option<bytes::Bytes>, OpenError> {
-    match disk.read(path).await {
-        Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(OpenError::disk(path, error)),
-    }
+    if_exists(disk.read(path).await).map_err(|error| OpenError::disk(path, error))
 }
 
 async fn has_segment(disk: &Disk, directory: &str) -> Result<bool, OpenError> {

@@ -197,7 +197,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
         "dispatch would skip the records after {checkpointed}"
     );
     runtime::sim_assert!(
-        log.is_on_device(checkpointed..log.flushed().reached()),
+        log.is_on_device(checkpointed..log.flushed.reached()),
         "recovered records are marked as flushed but are not durable"
     );
     runtime::sim_assert!(
@@ -207,7 +207,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
         "recovery made records visible that may not be committed"
     );
     runtime::sim_assert!(
-        log.segments().last().is_some_and(|last| last.base <= end),
+        log.segments.last().is_some_and(|last| last.base <= end),
         "recovery kept a segment after the log's end {end}"
     );
     if unclean {
@@ -230,11 +230,11 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     let store_timestamp = if is_known { store_timestamp } else { 0 };
     let at = Snapshot { position: from, queue_entries, index: index.mark(), store_timestamp };
     let index_of_delays = Arc::new(delays.index.of_log_ending_at(end));
-    let delay = (index_of_delays.clone(), config.delay_levels.clone());
+    let delay = index_of_delays.clone();
     let delays = Arc::new(Saver::new(
         disk.clone(),
         directory,
-        (log.flushed().clone(), log.flush_wanted().clone()),
+        (log.flushed.clone(), log.flush_wanted.clone()),
         index_of_delays,
         delays.has_manifest,
     ));

@@ -9,7 +9,7 @@ use runtime::{Disk, EntryKind};
 
 use crate::commit_log::ALLOCATED_MIN;
 use crate::config::StoreConfig;
-use crate::error::OpenError;
+use crate::error::{OpenError, if_exists};
 use crate::layout::{Layout, join, parent};
 use crate::segment_set::SegmentSet;
 
@@ -81,12 +81,7 @@ pub(super) async fn remove_derived(disk: &Disk, layout: &Layout) -> Result<(), O
         paths.extend(files.map(|file| join(&directory, &file.name)));
     }
     for path in paths {
-        match disk.remove_file(&path).await {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(OpenError::disk(&path, error));
-            }
-            _ => {}
-        }
+        if_exists(disk.remove_file(&path).await).map_err(|error| OpenError::disk(&path, error))?;
     }
     disk.sync_all().await.map_err(|error| OpenError::disk(layout.root(), error))
 }
@@ -106,8 +101,7 @@ pub(super) async fn begin_at(
         let created = segments.create_durably(disk, at, len).await;
         created.map_err(|error| failed(error.into()))?;
     }
-    let removed = segments.remove_front(disk, at).await;
-    removed.map(drop).map_err(|error| failed(error.into()))
+    segments.remove_front(disk, at).await.map_err(|error| failed(error.into()))
 }
 
 #[cfg(test)]

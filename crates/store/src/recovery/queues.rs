@@ -16,7 +16,7 @@ use crate::concurrent::run_all;
 use crate::config::StoreConfig;
 use crate::consume_queue::{EndsStamp, Entry, Queue, Queues, Span, restore_ends};
 use crate::deleted::Deleted;
-use crate::error::OpenError;
+use crate::error::{OpenError, if_exists};
 use crate::layout::{ENTRY_LEN, Layout, join, segment_base};
 use crate::quarantine::Quarantine;
 use crate::segment_set::SegmentSet;
@@ -135,11 +135,8 @@ pub(super) async fn restore_offsets(
 ) -> Result<bool, OpenError> {
     let Some(stamp) = stamp else { return Ok(false) };
     let path = layout.queue_ends();
-    match disk.read(&path).await {
-        Ok(bytes) => Ok(restore_ends(&bytes, queues, &stamp)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(OpenError::disk(&path, error)),
-    }
+    let bytes = if_exists(disk.read(&path).await).map_err(|error| OpenError::disk(&path, error))?;
+    Ok(bytes.is_some_and(|bytes| restore_ends(&bytes, queues, &stamp)))
 }
 
 /// The log against which queue entries are validated.

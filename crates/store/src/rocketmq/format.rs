@@ -9,7 +9,8 @@ use runtime::{Disk, Entry, EntryKind};
 
 use super::log_files::{LogFile, LogFiles};
 use super::segment_reader::{Item, ZERO_BYTE};
-use crate::checkpoint::{Checkpoint, Times};
+use crate::checkpoint::{Checkpoint, MARK_AT, Times};
+use crate::error::if_exists;
 use crate::layout::{Layout, StorePaths, join};
 
 /// The remedy for a format that can be neither opened nor imported.
@@ -23,8 +24,6 @@ pub const REVIVE_PREFIX: &str = "rmq_sys_REVIVE_LOG_";
 
 /// The prefix of a DLedger member's directory. The member's ID follows it.
 pub(super) const DLEDGER_PREFIX: &str = "dledger-";
-/// The position in the checkpoint after which RocketMQ writes nothing.
-const ROCKETMQ_CHECKPOINT_LEN: usize = 64;
 /// The RocksDB databases that contain data which hotfire needs, with the setting that enables each.
 const ROCKSDB_DIRECTORIES: [(&str, &str); 5] = [
     ("config/topics", "RocksDB metadata (storeType=defaultRocksDB)"),
@@ -73,9 +72,9 @@ impl StoreFiles {
     /// Returns an error if the checkpoint cannot be read.
     pub async fn open(disk: &Disk, root: &str, paths: &StorePaths) -> io::Result<Self> {
         let layout = Layout::with(root, paths);
-        let mut checkpoint = read(disk, &layout.checkpoint()).await?;
+        let mut checkpoint = if_exists(disk.read(&layout.checkpoint()).await)?;
         if checkpoint.is_none() && paths.checkpoint.is_some() {
-            checkpoint = read(disk, &layout.default_checkpoint()).await?;
+            checkpoint = if_exists(disk.read(&layout.default_checkpoint()).await)?;
         }
         Ok(Self { disk: disk.clone(), layout, checkpoint })
     }
@@ -90,7 +89,7 @@ impl StoreFiles {
     /// # Errors
     /// Returns an error if the file cannot be read.
     pub async fn table(&self, name: &str) -> io::Result<Option<Bytes>> {
-        read(&self.disk, &join(&self.layout.config(), name)).await
+        if_exists(self.disk.read(&join(&self.layout.config(), name)).await)
     }
 
     /// Returns the store's disk.
@@ -178,7 +177,7 @@ impl StoreFiles {
             return Ok(Some(Unsupported::at("batch queues (queue.type=BatchCQ)", &batches)));
         }
         let tiered = self.path("config/tieredStoreMetadata.json");
-        if read(&self.disk, &tiered).await?.is_some() {
+        if if_exists(self.disk.read(&tiered).await)?.is_some() {
             return Ok(Some(Unsupported::at("tiered storage (messageStorePlugIn)", &tiered)));
         }
         Ok(None)
@@ -211,7 +210,7 @@ impl StoreFiles {
             return Ok(Some(missing_after(file)));
         }
         // After a crash, the last segment may be missing or end in a torn record.
-        if read(&self.disk, &self.layout.default_abort()).await?.is_some() {
+        if if_exists(self.disk.read(&self.layout.default_abort()).await)?.is_some() {
             return Ok(None);
         }
         let files_end = log.last().map(LogFile::end);
@@ -230,8 +229,7 @@ impl StoreFiles {
     /// Returns true if RocketMQ has checkpointed messages and hotfire has never run on the store.
     fn has_rocketmq_checkpoint(&self) -> bool {
         self.checkpoint.as_deref().is_some_and(|page| {
-            Times::decode(page).physic > 0
-                && page.iter().skip(ROCKETMQ_CHECKPOINT_LEN).all(|byte| *byte == 0)
+            Times::decode(page).physic > 0 && page.iter().skip(MARK_AT).all(|byte| *byte == 0)
         })
     }
 
@@ -248,12 +246,4 @@ pub(super) fn is_dledger_directory(entry: &Entry) -> bool {
 
 fn has_file(entries: &[Entry]) -> bool {
     entries.iter().any(|entry| entry.kind == EntryKind::File)
-}
-
-/// Reads a small file. Returns `None` if it does not exist.
-pub(super) async fn read(disk: &Disk, path: &str) -> io::Result<Option<Bytes>> {
-    match disk.read(path).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => read.map(Some),
-    }
 }

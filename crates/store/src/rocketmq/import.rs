@@ -17,10 +17,11 @@ use message::{TransactionType, topic};
 use runtime::sync::yield_now;
 use runtime::{Disk, EntryKind};
 
-use super::format::{DLEDGER_PREFIX, StoreFiles, Unsupported, is_dledger_directory, read};
+use super::format::{DLEDGER_PREFIX, StoreFiles, Unsupported, is_dledger_directory};
 use super::log_files::{LogFile, LogFiles};
 use super::segment_reader::Item;
 use crate::commit_log::has_queue_offset;
+use crate::error::if_exists;
 use crate::layout::{Layout, StorePaths, join, parent, segment_name};
 
 /// The number of bytes written at a time.
@@ -157,7 +158,7 @@ impl DledgerStore {
                 cause,
             });
         }
-        let checkpoint = read(disk, &join(&member, "checkpoint")).await?;
+        let checkpoint = if_exists(disk.read(&join(&member, "checkpoint")).await)?;
         let committed = checkpoint.as_deref().and_then(committed_entries);
         Ok(Self { files, log: LogFiles(log), committed })
     }
@@ -276,7 +277,7 @@ impl DledgerStore {
 
     /// Returns true if RocketMQ did not shut down gracefully.
     async fn was_unclean(&self) -> io::Result<bool> {
-        Ok(read(&self.files.disk, &self.files.layout.default_abort()).await?.is_some())
+        Ok(if_exists(self.files.disk.read(&self.files.layout.default_abort()).await)?.is_some())
     }
 
     /// Copies the files of the queues that have no records in the log, and returns the number of

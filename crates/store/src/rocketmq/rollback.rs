@@ -8,13 +8,12 @@
 use std::io;
 
 use message::record::{TOPIC_V1_MAX, View};
-use message::{PhysicalOffset, TransactionType, topic};
+use message::{PhysicalOffset, topic};
 use runtime::sync::Closed;
 use runtime::{Disk, EntryKind};
 
-use crate::commit_log::Append;
-use crate::delay::{Entry, cause_field};
-use crate::error::{AppendError, ReadError};
+use crate::delay::Entry;
+use crate::error::{AppendError, ReadError, if_exists};
 use crate::layout::{Layout, join};
 use crate::store::Store;
 
@@ -114,7 +113,7 @@ impl Store {
     async fn hand_over_timers(&self) -> Result<u64, RollbackError> {
         let (disk, layout) = self.files();
         // The log is about to diverge from its replicas without a new epoch.
-        remove_if_present(disk, &join(layout.root(), "replication.json")).await?;
+        if_exists(disk.remove_file(&join(layout.root(), "replication.json")).await)?;
         disk.sync_dir(layout.root()).await?;
         let first_copy = self.find_queue(topic::TIMER, 0).map_or(0, |queue| queue.known_end().0);
         let index = self.delays().index();
@@ -146,19 +145,7 @@ impl Store {
         let Some(view) = view.filter(|view| view.topic == topic::TIMER) else { return Ok(false) };
         let queue = self.queue(topic::TIMER, 0);
         loop {
-            let appended = self.appender().append(&Append {
-                queue: &queue,
-                flag: view.flag,
-                sys_flag: view.sys_flag.with_transaction(TransactionType::None),
-                born_timestamp: view.born_timestamp,
-                born_host: view.born_host,
-                store_host: view.store_host,
-                reconsume_times: view.reconsume_times,
-                prepared_transaction_offset: cause_field(entry.physical),
-                body: view.body,
-                body_crc: view.body_crc,
-                properties: &[view.properties],
-            });
+            let appended = self.appender().append(&entry.copy(&view, &queue));
             match appended {
                 Ok(_) => return Ok(true),
                 Err(AppendError::SegmentNotReady) => self.segment_ready().await?,
@@ -178,14 +165,7 @@ async fn remove_timer_wheel(disk: &Disk, layout: &Layout) -> io::Result<()> {
         }
     }
     for name in ["timerwheel", "config/timermetrics", "config/timermetrics.bak"] {
-        remove_if_present(disk, &join(layout.root(), name)).await?;
+        if_exists(disk.remove_file(&join(layout.root(), name)).await)?;
     }
     disk.sync_all().await
-}
-
-async fn remove_if_present(disk: &Disk, path: &str) -> io::Result<()> {
-    match disk.remove_file(path).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
 }

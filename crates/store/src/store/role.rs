@@ -11,8 +11,8 @@ use crate::recovery::Plan;
 
 impl Store {
     /// Ends the role of this handle and its clones. Their appends then fail with
-    /// [`AppendError::IsCopy`](crate::AppendError::IsCopy), and their [`Store::acknowledgeable`] watermark
-    /// is closed. Reads keep working. The call is idempotent.
+    /// [`AppendError::IsCopy`](crate::AppendError::IsCopy), and their [`Store::acknowledgeable`]
+    /// watermark is closed. Reads keep working. The call is idempotent.
     ///
     /// Returns false, without any effect, if the role cannot change in place: the role is
     /// [`ReplicationMode::Ignored`], the store has failed, or the store must be reopened.
@@ -63,7 +63,7 @@ impl Store {
             "a role began before a pending truncation"
         );
         runtime::sim_assert!(
-            checkpointer.checkpointed().reached() <= end,
+            checkpointer.checkpointed.reached() <= end,
             "the checkpoint is beyond the log"
         );
         if mode != ReplicationMode::Followed {
@@ -88,7 +88,7 @@ impl Store {
         // An interrupted replication may have quarantined a range that the log does not reach. Only
         // recovery removes such a range.
         let end = log.end();
-        if log.quarantine().all().iter().any(|range| range.to > end) {
+        if log.quarantine.all().iter().any(|range| range.to > end) {
             return Ok(false);
         }
         if mode == ReplicationMode::Followed {
@@ -97,7 +97,7 @@ impl Store {
         }
         progress.catch_up_to(end, queues);
         delays.index().catch_up_to(end);
-        if log.config().shows_found {
+        if log.config.shows_found {
             if self.held().reached() < end && self.flush().await.is_err() {
                 return Ok(false);
             }

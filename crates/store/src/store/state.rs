@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use runtime::sync::{Closed, Either, race};
+use runtime::sync::Closed;
 
 use super::{Shared, Store};
 use crate::commit_log::{Appender, StateReader};
@@ -21,7 +21,7 @@ impl Store {
 
     /// Returns the maximum body length of a state record. `maxMessageSize` does not apply.
     pub fn state_len_max(&self) -> usize {
-        self.0.log.config().state_len_max() as usize
+        self.0.log.config.state_len_max() as usize
     }
 
     /// Returns the non-zero next offsets of a topic's queues, by queue id. Call this while holding
@@ -58,7 +58,7 @@ impl Store {
 
     /// Returns the first offset that is not deleted for each queue that has deleted messages.
     pub fn deleted_queues(&self) -> QueueStarts {
-        self.0.deleter.starts()
+        self.0.deleter.current().topics.clone()
     }
 
     /// Makes the transient store pool, if any, write the log up to `end` without its usual delay.
@@ -90,10 +90,7 @@ impl Store {
     /// Returns [`Closed`] if the store fails or shuts down first.
     pub async fn deletions_completed(&self) -> Result<(), Closed> {
         let removals = self.0.deleter.removals();
-        match race(removals.completed().wait(removals.requested.reached()), self.failed()).await {
-            Either::Left(completed) => completed,
-            Either::Right(closed) => Err(closed),
-        }
+        self.wait_unless_failed(removals.completed(), removals.requested.reached()).await
     }
 
     /// Reverts the deletions beyond `starts`, in which an absent queue starts at 0. Returns true if

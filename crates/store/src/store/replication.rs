@@ -1,0 +1,191 @@
+//! The operations for replication: the commit point, log transfer, truncation and repair.
+
+use std::io;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use runtime::sync::Watermark;
+
+use super::{Shared, Store};
+use crate::commit_log::Part;
+use crate::consume_queue::QueueCache;
+use crate::error::{AppendError, ReplicateError};
+use crate::layout::join;
+use crate::recovery::Plan;
+
+/// The maximum size of one file of truncated records in `cut/`.
+const TRUNCATED_FILE_LEN_MAX: u64 = 64 << 20;
+
+impl Store {
+    /// Advances the commit point because enough replicas have everything before `to`. Those records
+    /// can be acknowledged and become visible, up to [`Store::held`]. Has no effect with
+    /// [`ReplicationMode::Ignored`](crate::ReplicationMode), or after this handle's role has ended.
+    pub fn advance_commit_point(&self, to: u64) {
+        self.0.log.advance_commit_point_during(&self.1, to);
+    }
+
+    /// Returns the watermark of records that this replica has stored as its flush mode requires.
+    /// Without replication, these records would be visible.
+    pub fn held(&self) -> &Watermark {
+        self.0.log.visible_here()
+    }
+
+    /// Returns the watermark of records that [`Store::part`] can read. It equals
+    /// [`Store::appended`] unless there is a pool.
+    pub fn readable(&self) -> &Watermark {
+        &self.0.log.committed
+    }
+
+    /// Reads whole records starting at `from`, whether or not they are visible. Returns at most
+    /// `bytes_max` bytes, but at least one record. Returns `None` at the end of the log.
+    ///
+    /// # Errors
+    /// Returns an I/O error if the read fails, or `NotFound` if retention has deleted the offset.
+    pub async fn part(&self, from: u64, bytes_max: u64) -> io::Result<Option<Part>> {
+        self.refuse_unacknowledged_gap(self.0.log.part(from, bytes_max).await?)
+    }
+
+    /// Like [`Store::part`], but also validates recently appended records.
+    ///
+    /// # Errors
+    /// Same as [`Store::part`].
+    pub async fn checked_part(&self, from: u64, bytes_max: u64) -> io::Result<Option<Part>> {
+        self.refuse_unacknowledged_gap(self.0.log.read_part(from, bytes_max, false).await?)
+    }
+
+    /// Fails the store if `part` skips a corrupt record whose sender still waits for the replicas.
+    /// The replicas would confirm the range without storing the record, and the sender would get
+    /// SEND_OK. After the restart, no sender waits for the range.
+    fn refuse_unacknowledged_gap(&self, part: Option<Part>) -> io::Result<Option<Part>> {
+        let acknowledged_to = self.acknowledgeable().reached().max(self.found_to());
+        match part {
+            // No sender is acknowledged after the role has ended.
+            part if self.has_role_ended() => Ok(part),
+            Some(Part::Damaged { from, to })
+                if self.1.mode == crate::ReplicationMode::Counted && to > acknowledged_to =>
+            {
+                let cause = format!("the record at {from} was corrupted before it was replicated");
+                Err(io::Error::other(self.0.log.poison(&cause)))
+            }
+            part => Ok(part),
+        }
+    }
+
+    /// Returns the offset at which the next replicated part must start.
+    pub fn replicated_to(&self) -> u64 {
+        self.0.log.replicated_to()
+    }
+
+    /// Appends a part of another broker's log. On success, the whole part has been appended.
+    ///
+    /// # Errors
+    /// Returns a [`ReplicateError`]. [`Store::replicated_to`] then returns how much was appended.
+    pub async fn append_replicated(&self, part: &Part) -> Result<(), ReplicateError> {
+        let log = &self.0.log;
+        let (mut from, mut rest) = match part {
+            Part::Damaged { from, to } => return log.skip_corrupt_range(&self.1, *from, *to).await,
+            Part::Records { from, bytes, .. } => (*from, &bytes[..]),
+        };
+        let mut queues = QueueCache::new(self.0.queues.clone());
+        while !rest.is_empty() {
+            let taken =
+                log.replicate_records(&self.1, &mut queues, &self.0.deleter.current(), from, rest)?;
+            rest = &rest[taken.len..];
+            from = log.replicated_to();
+            if let Some(len) = taken.corrupt {
+                log.skip_corrupt_range(&self.1, from, from + len).await?;
+                rest = &rest[len as usize..];
+                from = log.replicated_to();
+            } else if !rest.is_empty() {
+                log.segment_ready().await.map_err(AppendError::Poisoned)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the next startup or [`Store::change_role`] truncate the log at `to`, which must be the
+    /// start of a record. The records to be truncated are first saved under `cut/`, in files named
+    /// after their start and end offsets.
+    ///
+    /// # Errors
+    /// Returns an error if an I/O operation fails. The log may still be truncated if only the plan
+    /// file could not be written.
+    pub async fn truncate_at_next_open(&self, to: u64) -> io::Result<()> {
+        let Shared { disk, layout, log, .. } = &*self.0;
+        self.0.truncation_pending.store(true, Ordering::Release);
+        let directory = layout.truncated();
+        disk.create_dir(&directory).await?;
+        log.drain_pool().await?;
+        let mut at = to;
+        while let Some(part) = log.part(at, TRUNCATED_FILE_LEN_MAX).await? {
+            if let Part::Records { from, bytes, .. } = &part {
+                let path =
+                    join(&directory, &format!("{from:020}-{:020}", from + bytes.len() as u64));
+                disk.replace(&path, bytes).await?;
+            }
+            at = part.next();
+        }
+        *self.0.truncate_to.lock() = Some(to);
+        disk.replace(&layout.plan(), Plan::TruncateTo(to).encode().as_bytes()).await
+    }
+
+    /// Returns true if [`Store::truncate_at_next_open`] was called, so the next open may truncate
+    /// the log.
+    pub fn is_truncation_pending(&self) -> bool {
+        self.0.truncation_pending.load(Ordering::Acquire)
+    }
+
+    /// Makes the next startup discard the log and begin it at `at`, which must be the start of a
+    /// segment on the master.
+    ///
+    /// # Errors
+    /// Returns an error if the log has a record at or after `at`, or if an I/O operation fails. The
+    /// log stays unchanged in that case.
+    pub async fn begin_at_next_open(&self, at: u64) -> io::Result<()> {
+        let Shared { disk, layout, log, .. } = &*self.0;
+        if log.appended.reached() > log.min_offset().max(at) {
+            let cause = format!("the log has records after offset {at}");
+            return Err(io::Error::new(io::ErrorKind::AlreadyExists, cause));
+        }
+        log.require_reopen();
+        disk.replace(&layout.plan(), Plan::BeginAt(at).encode().as_bytes()).await
+    }
+
+    /// Subscribes to the corrupt ranges that readers find, so that the caller can repair them from
+    /// replicas. A reader waits until its report is repaired or dropped. A new subscriber receives
+    /// reports only if the previous receiver is closed.
+    pub fn corruptions(&self) -> tokio::sync::mpsc::Receiver<crate::Corruption> {
+        self.0.log.corruptions()
+    }
+
+    /// Reports every quarantined range through [`Store::corruptions`] and releases the repaired ones
+    /// from quarantine. Returns true if the store must be reopened before their messages can be
+    /// read.
+    ///
+    /// # Errors
+    /// Returns an error if an I/O operation fails.
+    pub async fn repair_quarantined(&self) -> io::Result<bool> {
+        let Shared { log, queues, disk, layout, .. } = &*self.0;
+        crate::restore::restore(log, queues, disk, layout).await
+    }
+
+    /// Waits until a read is about to skip a quarantined message. The read waits briefly for the
+    /// next call of [`Store::repair_quarantined`].
+    pub async fn repair_requested(&self) {
+        self.0.log.repair_requested().await;
+    }
+
+    /// Returns the number of corrupt ranges repaired since the store opened.
+    pub fn repairs(&self) -> u64 {
+        self.0.log.repairs()
+    }
+
+    /// Reads a range of the log without validation, for a replica on which that range is corrupt.
+    ///
+    /// # Errors
+    /// Returns an I/O error if the read fails, or `NotFound` if the range is not within one segment
+    /// or is longer than 64 MiB.
+    pub async fn unchecked(&self, range: std::ops::Range<u64>) -> io::Result<Bytes> {
+        self.0.log.unchecked(range).await
+    }
+}
