@@ -246,9 +246,9 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     if plan.is_some() {
         Plan::done(disk, layout).await?;
     }
-    // After a truncation, subtract 1 to force a checkpoint, so that the rebuilt index becomes
-    // durable even if nothing is appended.
-    let checkpointed = filled_to.saturating_sub(u64::from(is_truncated));
+    // Subtract 1 to force a checkpoint, so that a rebuilt index becomes durable even if nothing is
+    // appended.
+    let checkpointed = filled_to.saturating_sub(u64::from(is_truncated || indexed < filled_to));
     Ok(Recovered { log, queues, index, delays, deleter, expired, dispatcher, checkpointed })
 }
 

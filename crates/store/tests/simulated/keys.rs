@@ -260,6 +260,28 @@ fn missing_short_or_corrupt_index_files_are_rebuilt() {
 }
 
 #[test]
+fn rebuilt_index_becomes_durable_without_a_new_message() {
+    let world = World::new(6);
+    let node = world.node("broker");
+    world.block_on(async {
+        filled(&world, &node).await;
+        for (path, _) in index_files(&world, &node) {
+            world.runtime(&node).disk.remove_file(&path).await.unwrap();
+        }
+        world.restart(&node);
+        let old_checkpoint = world.disk_image(&node).cache["store/checkpoint"].clone();
+        world.sleep(Duration::from_secs(1)).await;
+        let _store = found_all(&world, &node, small(FlushMode::Sync), "rebuilt").await;
+        world.sleep(Duration::from_secs(5)).await;
+        let durable = world.disk_image(&node).durable;
+        assert!(durable["store/checkpoint"] != old_checkpoint, "it must name the new file");
+        for (path, bytes) in index_files(&world, &node) {
+            assert!(durable.get(&path) == Some(&bytes), "{path} is not durable");
+        }
+    });
+}
+
+#[test]
 fn changing_the_file_size_rebuilds_all_index_files() {
     let world = World::new(6);
     let node = world.node("broker");
