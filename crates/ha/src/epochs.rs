@@ -70,9 +70,23 @@ impl Epochs {
         if let (Some(own), Some(last)) = (self.last(), theirs.last())
             && own.number / PROMOTION >= last.number / PROMOTION
         {
-            self.clone_from(theirs);
+            self.replace_with(theirs, 0);
             self.0.extend((own.rank() > last.rank()).then_some(Epoch { start: u64::MAX, ..own }));
         }
+    }
+
+    /// Replaces these epochs with `theirs`, but keeps the earlier epochs of a log that starts at
+    /// `first`. The other replica has dropped those if its retention has deleted more segments.
+    pub(crate) fn replace_with(&mut self, theirs: &Epochs, first: u64) {
+        let oldest = self.0.iter().position(|epoch| Some(epoch) == theirs.0.first());
+        let earlier = self.0.windows(2).take(oldest.unwrap_or(0));
+        let kept = earlier.skip_while(|pair| pair[1].start <= first).map(|pair| pair[0]);
+        self.0 = kept.chain(theirs.0.iter().copied()).collect();
+    }
+
+    /// Returns true if the newest epochs here are exactly those of `other`.
+    pub(crate) fn ends_with(&self, other: &Epochs) -> bool {
+        self.0.ends_with(&other.0)
     }
 
     /// Returns true if the last epoch of `other` has the number of an epoch here, but another
@@ -275,5 +289,22 @@ mod tests {
             0,
             "existing data belongs to the first epoch"
         );
+    }
+
+    #[test]
+    fn a_follower_keeps_the_epochs_of_segments_that_its_leader_has_deleted() {
+        let mut leader = Epochs::default();
+        for term in 1..=3 {
+            leader.begin_term(term, term, (0, (term - 1) * 100));
+        }
+        let mut follower = leader.clone();
+        leader.begin_term(4, 4, (250, 300));
+        follower.replace_with(&leader, 150);
+        assert!(follower.ends_with(&leader));
+        assert_eq!((follower.number_at(50), follower.number_at(150)), (0, Epochs::of_term(2)));
+        // A new replica that has copied only the start of the follower's log can reconnect.
+        assert_eq!(follower.common(300, &follower, 180), Some(180));
+        follower.replace_with(&leader, 200);
+        assert_eq!(follower, leader);
     }
 }

@@ -261,7 +261,8 @@ impl Ha {
             }
         }
         let saved = self.update_state(|state| {
-            (state.epochs, state.sync) = (welcome.epochs.clone(), welcome.sync);
+            state.epochs.replace_with(&welcome.epochs, hello.first);
+            state.sync = welcome.sync;
             for peer in welcome.peers.iter().filter(|peer| **peer != shared.config.ha_address) {
                 state.add_peer(peer);
             }
@@ -295,7 +296,7 @@ impl Ha {
         let store = &self.0.store;
         runtime::sim_assert!(!self.0.config.leads, "a leader follows another leader");
         runtime::sim_assert!(
-            self.state().epochs == welcome.epochs,
+            self.state().epochs.ends_with(&welcome.epochs),
             "a follower lacks its leader's epochs"
         );
         runtime::sim_assert!(
