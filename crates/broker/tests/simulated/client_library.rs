@@ -566,8 +566,6 @@ fn ordered_consumer_that_waited_for_its_lock_during_a_reset_starts_at_the_commit
         let body = LockBatchRequestBody { client_id, consumer_group, mq_set: vec![queue] };
         let lock = RemotingCommand::request_without_header(RequestCode::LOCK_BATCH_MQ);
         scene.ask(lock.with_body(body.encode())).await;
-        // The lock expires between two of the consumer's periodic renewals.
-        scene.control.sleep(7 * SECOND).await;
         let (client, notes) = (client(&scene, &scene.control.node("one"), "1"), Notes::default());
         let config = PushConfig { orderly: true, ..group() };
         let consumer = PushConsumer::start(&client, config, wanted(), Arc::new(notes.clone()));

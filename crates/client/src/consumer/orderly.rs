@@ -17,8 +17,8 @@ use std::time::Duration;
 use message::MessageQueue;
 use protocol::body::{LockBatchRequestBody, LockBatchResponseBody, UnlockBatchRequestBody};
 use protocol::{RemotingCommand, RequestCode};
-use runtime::Task;
 use runtime::sync::{Either, race};
+use runtime::{Monotonic, Task};
 
 use super::commit::commit_final;
 use super::listener::{ConsumeStatus, Delivery};
@@ -47,11 +47,13 @@ pub(crate) async fn run(member: Arc<Member>, assigned: Arc<AssignedQueue>) {
     race(assigned.dropped.stopped(), async {
         let mut is_first = true;
         loop {
-            lock(&member, &assigned, ordered).await;
+            let until = lock(&member, &assigned).await;
             // An offset reset can set a position while another consumer still has the lock.
             if !is_first || assigned.ceiling().is_some() {
                 forget(&member, &assigned, ordered).await;
             }
+            // The lock enables commits and deliveries, so the outdated position must be gone first.
+            ordered.lock_until(Some(until));
             queue_loop::begin(&member, &assigned).await;
             let lost = ordered.lost(&member.client.0.clock);
             race(lost, queue_loop::pull(&member, &assigned)).await;
@@ -87,20 +89,21 @@ pub(crate) async fn release(member: &Member, assigned: &AssignedQueue, ordered: 
     member.rebalance.notify_one();
 }
 
-/// Periodically renews the locks of all owned queues, with one concurrent request per broker.
+/// Periodically renews the valid locks, with one concurrent request per broker. Only [`run`] acquires
+/// a lock, because another consumer may have advanced the queue in the meantime.
 pub(crate) async fn renew(member: Arc<Member>) {
     let client = &member.client.0;
     loop {
         client.clock.sleep(RENEW_INTERVAL).await;
         let _no_release = member.locking.lock().await;
         let mut of_broker: BTreeMap<String, Vec<Arc<AssignedQueue>>> = BTreeMap::new();
-        for assigned in member.owned() {
+        for assigned in member.owned().into_iter().filter(|it| valid_lock(&member, it).is_some()) {
             of_broker.entry(assigned.queue.broker_name.clone()).or_default().push(assigned);
         }
         let renewals = of_broker.into_iter().map(|(broker, queues)| {
             let member = member.clone();
             client.tasks.spawn("renew locks", async move {
-                if let Err(error) = request_locks(&member, &queues).await {
+                if let Err(error) = extend_locks(&member, &queues).await {
                     tracing::debug!(%broker, %error, "failed to renew the queue locks");
                 }
             })
@@ -112,28 +115,53 @@ pub(crate) async fn renew(member: Arc<Member>) {
     }
 }
 
-/// Waits until the queue's lock is acquired. Broadcast consumers need no lock, because each reads
-/// every queue independently.
-async fn lock(member: &Member, assigned: &Arc<AssignedQueue>, ordered: &OrderedQueue) {
+/// Returns the queue's lock state if the lock is valid. Otherwise, wakes [`run`] to acquire the lock.
+fn valid_lock<'a>(member: &Member, assigned: &'a AssignedQueue) -> Option<&'a OrderedQueue> {
+    let ordered = assigned.ordered.as_ref()?;
+    if ordered.is_locked(member.client.0.clock.monotonic()) {
+        return Some(ordered);
+    }
+    ordered.report_lost();
+    None
+}
+
+/// Extends the locks of `queues`, except those that expire before the response arrives.
+async fn extend_locks(member: &Member, queues: &[Arc<AssignedQueue>]) -> Result<(), ClientError> {
+    for (assigned, until) in queues.iter().zip(request_locks(member, queues).await?) {
+        if let Some(ordered) = valid_lock(member, assigned) {
+            ordered.lock_until(until);
+        }
+    }
+    Ok(())
+}
+
+/// Waits until the queue's lock is acquired, and returns its expiry time. Broadcast consumers need no
+/// lock, because each reads every queue independently.
+async fn lock(member: &Member, assigned: &Arc<AssignedQueue>) -> Monotonic {
     let clock = &member.client.0.clock;
     if member.config.broadcast {
-        return ordered.lock_until(Some(clock.monotonic() + Duration::MAX));
+        return clock.monotonic() + Duration::MAX;
     }
     loop {
-        if let Err(error) = request_locks(member, std::slice::from_ref(assigned)).await {
-            tracing::debug!(queue = %assigned.queue, %error, "failed to lock the queue");
-            member.denial.record(&error);
-        }
-        if ordered.is_locked(clock.monotonic()) {
-            return;
+        match request_locks(member, std::slice::from_ref(assigned)).await.as_deref() {
+            Ok(&[Some(until)]) if clock.monotonic() < until => return until,
+            Ok(_) => {}
+            Err(error) => {
+                tracing::debug!(queue = %assigned.queue, %error, "failed to lock the queue");
+                member.denial.record(error);
+            }
         }
         clock.sleep(LOCK_BACKOFF).await;
     }
 }
 
-/// Acquires or renews the locks of `queues`, which must all have the same broker name.
-async fn request_locks(member: &Member, queues: &[Arc<AssignedQueue>]) -> Result<(), ClientError> {
-    let Some(first) = queues.first() else { return Ok(()) };
+/// Requests the locks of `queues`, which must all have the same broker name. Returns each lock's
+/// expiry time, or `None` for a lock that was refused.
+async fn request_locks(
+    member: &Member,
+    queues: &[Arc<AssignedQueue>],
+) -> Result<Vec<Option<Monotonic>>, ClientError> {
+    let Some(first) = queues.first() else { return Ok(Vec::new()) };
     let client = &member.client;
     let requested_at = client.0.clock.monotonic();
     let body = LockBatchRequestBody {
@@ -146,13 +174,10 @@ async fn request_locks(member: &Member, queues: &[Arc<AssignedQueue>]) -> Result
     let response = client.0.transport.request(&address, command.with_body(body.encode())).await?;
     let locked = LockBatchResponseBody::decode(&response.body);
     let locked = locked.map_err(|error| invalid_response(&address, error))?.lock_ok_mq_set;
-    for assigned in queues {
-        let until = locked.contains(&assigned.queue).then(|| requested_at + VALID_FOR);
-        if let Some(ordered) = &assigned.ordered {
-            ordered.lock_until(until);
-        }
-    }
-    Ok(())
+    Ok(queues
+        .iter()
+        .map(|it| locked.contains(&it.queue).then(|| requested_at + VALID_FOR))
+        .collect())
 }
 
 async fn unlock(member: &Member, queue: &MessageQueue) -> Result<(), ClientError> {
