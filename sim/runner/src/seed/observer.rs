@@ -137,7 +137,7 @@ impl Observer {
         self.budget.is_unused()
     }
 
-    /// Takes a token for a replica that has all its data, but cannot vote until it has rejoined.
+    /// Takes a token for a replica that has its whole log, but lacks other state until it has rejoined.
     pub(crate) fn reserve_token(&mut self, node: &str) {
         self.budget.take(node, self.control.now_true_ms(), false);
     }

@@ -6,15 +6,42 @@ use invariants::ledger::Fault;
 use sim::Node;
 use sim::fault::wiped_disk;
 use sim_capsule::Strike;
+use workloads::scenario::NemesisKind;
 
 use super::Director;
 
+/// The two places that store the next offset of a queue whose messages have all expired.
+const EXPIRED: &str = "/expired.json";
+const QUEUES: &str = "/consumequeue/";
+
 impl Director {
-    /// Kills a broker, and removes the files whose path contains `fragment`.
-    pub(super) fn lose_files(&mut self, node: &Node, fragment: &str) {
+    /// Kills a broker, and removes the files that the fault selects.
+    pub(super) fn lose_files(&mut self, node: &Node, strike: &Strike) {
         self.end(node, Fault::ProcessKill);
-        self.retain_files(node, |path| !path.contains(fragment));
+        if self.loses_expired_offsets(strike) {
+            self.observer.reserve_token(node.name());
+        }
+        self.operations
+            .lost_files
+            .entry(strike.node.clone())
+            .or_default()
+            .push(strike.files.clone());
+        self.retain_files(node, |path| !path.contains(&strike.files));
         self.ended(node);
+    }
+
+    /// Returns true if the fault removes a node's last copy of its expired offsets, which only another
+    /// replica can restore. A startup rewrites `expired.json`, but not the files of an empty queue.
+    pub(super) fn loses_expired_offsets(&self, strike: &Strike) -> bool {
+        let Some(lost) = self.operations.lost_files.get(&strike.node) else { return false };
+        let was_lost = |files| lost.iter().any(|it| it.starts_with(files));
+        let has_file = || {
+            let files = self.control.disk_image(&self.control.node(&strike.node)).cache;
+            files.keys().any(|path| path.ends_with(EXPIRED))
+        };
+        strike.kind == NemesisKind::LoseFiles
+            && (strike.files == EXPIRED && was_lost(QUEUES)
+                || strike.files.starts_with(QUEUES) && was_lost(EXPIRED) && !has_file())
     }
 
     /// Follows the manual to restore a replica group from backups of its stopped members. Unless the

@@ -52,6 +52,8 @@ struct Operations {
     unconverted: Vec<Server>,
     /// Whether the shutdown of that broker has been requested.
     is_converting: bool,
+    /// The path fragments of the files that each node has lost.
+    lost_files: BTreeMap<String, Vec<String>>,
 }
 
 /// A scheduled action.
@@ -404,7 +406,7 @@ impl Director {
             NemesisKind::Promote => self.promote_slave_of(&node),
             NemesisKind::RemoveMember => self.remove_for(&node, strike.lasts),
             NemesisKind::Transfer => self.transfer(&node, strike.place),
-            NemesisKind::LoseFiles => self.lose_files(&node, &strike.files),
+            NemesisKind::LoseFiles => self.lose_files(&node, &strike),
             NemesisKind::RestoreGroup => self.restore_group(&strike),
             NemesisKind::Convert => self.convert(&strike),
             NemesisKind::AcceptLoss => self.lose_majority(&node, strike.lasts),

@@ -55,7 +55,8 @@ impl Director {
         let needs_whole_replicas =
             matches!(strike.kind, NemesisKind::Promote | NemesisKind::RestoreGroup);
         let permits = |strike: &Strike| {
-            inject::worst_effect(strike)
+            let loss = self.loses_expired_offsets(strike).then_some(Fault::DiskLost);
+            loss.or_else(|| inject::worst_effect(strike))
                 .is_none_or(|fault| self.observer.permits(&strike.node, &fault))
         };
         if permits(strike) && (!needs_whole_replicas || self.observer.is_budget_unused()) {
