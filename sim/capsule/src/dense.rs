@@ -12,6 +12,12 @@ use crate::strike::Strike;
 /// The interval between two episodes, in ms. It is just long enough for an election.
 const EPISODE_MS: u64 = 7_000;
 
+/// The share of the seeds in which the disks of all replicas fill up together.
+const FULL_DISKS_SHARE: f64 = 0.06;
+/// The number of episodes that the full disks replace. Progress is required only while there is no
+/// other fault, and a broker measures its disk only every 10 s.
+const FULL_DISKS_EPISODES: u64 = 4;
+
 /// The faults of the leader. A kind that is listed twice is twice as likely.
 const OF_LEADER: &[Kind] = &[
     Kill,
@@ -63,7 +69,17 @@ pub(crate) fn strikes(plan: &Plan, rng: &Rng) -> Vec<Strike> {
         one
     };
     let mut strikes = Vec::new();
-    for episode in 0..plan.phases.fault_ms / EPISODE_MS {
+    let (mut first_episode, disks) = (0, rng.stream("full disks"));
+    if disks.chance(FULL_DISKS_SHARE) {
+        first_episode = FULL_DISKS_EPISODES;
+        strikes.extend(replicas.iter().map(|node| {
+            let mut fill = strike(NearlyFullDisk, node.clone(), 1, &disks);
+            // The replicas catch up before a leader fault can truncate the records that they lacked.
+            fill.lasts = Duration::from_millis((first_episode - 1) * EPISODE_MS);
+            fill
+        }));
+    }
+    for episode in first_episode..plan.phases.fault_ms / EPISODE_MS {
         let at_ms = episode * EPISODE_MS + 2_000 + rng.below(2_000);
         let mut main = draw(pick(&of_leader, rng), &replicas, at_ms);
         main.at_leader = true;

@@ -1,5 +1,6 @@
 //! Injects bit rot into CommitLog and ConsumeQueue files.
 
+use invariants::disk::LogScan;
 use invariants::ledger::Fault;
 use sim::fault::bit_rot;
 use sim::{Control, Node, PAGE};
@@ -22,12 +23,24 @@ const ENTRY_SIZE: std::ops::Range<usize> = 8..12;
 /// One fault in this many targets a ConsumeQueue.
 const QUEUE_EVERY: u64 = 3;
 
+/// One CommitLog fault in this many targets a record's header, topic or properties. A uniform choice
+/// mostly hits bodies and unused space.
+const METADATA_EVERY: u64 = 2;
+
+/// The position of the body in a record with IPv4 hosts.
+const BODY_AT: u64 = 88;
+
 /// Flips one bit. Returns `None` if there is no bit whose corruption the store could detect.
 pub(crate) fn strike(control: &Control, node: &Node, strike: &Strike) -> Option<Fault> {
     let place = strike.place;
     let places = bit_rot::places(control, node);
     let in_queue = || select_bit(&places, "/consumequeue/", place, queue_bit(control, node, place));
-    let in_log = || select_bit(&places, "/commitlog/", place, log_bit(place));
+    let in_metadata =
+        || select_bit(&places, "/commitlog/", place, metadata_bit(control, node, place));
+    let in_log = || {
+        let targeted = (place >> 12).is_multiple_of(METADATA_EVERY).then(in_metadata).flatten();
+        targeted.or_else(|| select_bit(&places, "/commitlog/", place, log_bit(place)))
+    };
     let of_queue = (place >> 37).is_multiple_of(QUEUE_EVERY);
     let (path, offset, bit) = if of_queue { in_queue().or_else(in_log)? } else { in_log()? };
     bit_rot::flip(control, node, &path, (offset, bit));
@@ -51,6 +64,26 @@ fn select_bit(
 /// Returns a function that selects a byte and a bit in a page of a CommitLog file.
 fn log_bit(place: u64) -> impl Fn(&str, u64) -> Option<(u64, u8)> {
     move |_, page| Some((page + (place >> 20) % PAGE, ((place >> 32) % 8) as u8))
+}
+
+/// Like [`log_bit`], but selects only among the bytes of records that are outside their bodies.
+fn metadata_bit(
+    control: &Control,
+    node: &Node,
+    place: u64,
+) -> impl Fn(&str, u64) -> Option<(u64, u8)> {
+    move |path, page| {
+        let base: u64 = path.rsplit('/').next()?.parse().ok()?;
+        let log = LogScan::of(&control.disk_image(node).cache);
+        let metadata = log.records.iter().flat_map(|record| {
+            let body = record.address + BODY_AT;
+            (record.address..body).chain(body + record.body_len()..record.span().end)
+        });
+        let in_page =
+            Vec::from_iter(metadata.filter(|at| (base + page..base + page + PAGE).contains(at)));
+        let address = in_page[(place >> 20).checked_rem(in_page.len() as u64)? as usize];
+        Some((address - base, ((place >> 32) % 8) as u8))
+    }
 }
 
 /// Returns a function that selects a byte and a bit of an entry that starts in a page of a
