@@ -309,6 +309,10 @@ pub(crate) struct MutantOptions {
     /// Ignore the mutants' scenario hints
     #[arg(long)]
     pub(crate) default_mix: bool,
+    /// Search only a few seeds, and skip the mutants that have a directed test; required mutants
+    /// keep their budget
+    #[arg(long, conflicts_with_all = ["default_mix", "budget", "table"])]
+    pub(crate) quick: bool,
     /// Run every seed with each mutant separately, which is exhaustive but slow
     #[arg(long)]
     pub(crate) alone: bool,

@@ -53,6 +53,8 @@ pub(crate) struct MutantFloors {
     pub(crate) with_hints_percent: f64,
     /// The floor for `--default-mix`.
     pub(crate) default_mix_percent: f64,
+    /// The floor for `--quick`.
+    pub(crate) quick_percent: f64,
 }
 
 impl Floors {

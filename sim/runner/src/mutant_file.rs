@@ -34,6 +34,9 @@ pub(crate) struct Mutant {
     pub(crate) run_twice: bool,
     /// Where such a bug was seen, or why it is plausible.
     pub(crate) source: String,
+    /// The crate and the name of the test that detects the mutant, from the file's comment.
+    #[serde(skip)]
+    pub(crate) directed_test: Option<String>,
     from: Option<IgnoredAny>,
     reproducer: Option<IgnoredAny>,
 }
@@ -43,12 +46,14 @@ fn default_budget() -> u64 {
 }
 
 impl Mutant {
-    fn parse(text: &str) -> Result<Self, String> {
+    /// Parses the contents of a mutant file.
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mutant: Self = toml::from_str(text).map_err(|error| error.to_string())?;
         if mutant.from.is_some() || mutant.reproducer.is_some() {
             return Err("a mutant cannot be pinned to a run; remove `from` and `reproducer`".into());
         }
-        Ok(mutant)
+        let test = text.lines().find_map(|line| line.strip_prefix("# Directed test: "));
+        Ok(Self { directed_test: test.map(str::to_owned), ..mutant })
     }
 
     /// Returns the mutant's source changes.

@@ -10,8 +10,6 @@ use runtime::sync::Mutex;
 
 use crate::search;
 
-/// The number of seeds of a mutant's hinted scenario to search.
-pub(crate) const HINT_SEEDS: u64 = 150;
 /// The number of seeds that each mutant runs alone, so that no group contains a mutant that fails
 /// almost every seed.
 const ALONE_SEEDS: u64 = 3;
@@ -22,6 +20,8 @@ const VARIANTS: u64 = 6;
 pub(crate) struct Target<'a> {
     /// The scenario to search first.
     pub(crate) hint: Option<&'a str>,
+    /// The number of seeds of that scenario to search.
+    pub(crate) hint_seeds: u64,
     /// The last seed to try.
     pub(crate) budget: u64,
     /// Whether the mutant also runs alone if it survives in a group.
@@ -110,7 +110,8 @@ pub(crate) fn search<'a>(
     };
     search.run_alone(&Vec::from_iter(0..targets.len()), |target| {
         let seeds = |count: u64| 1..=count.min(target.budget);
-        let hinted = seeds(HINT_SEEDS).filter_map(|seed| Some(Run::Hint(target.hint?, seed)));
+        let hinted =
+            seeds(target.hint_seeds).filter_map(|seed| Some(Run::Hint(target.hint?, seed)));
         hinted.chain(seeds(ALONE_SEEDS).map(Run::Mix)).collect()
     });
     search.run_groups();
@@ -238,8 +239,13 @@ mod tests {
     use super::*;
 
     fn targets<'a>(count: usize) -> Vec<Target<'a>> {
-        let target =
-            |_| Target { hint: None, budget: 500, is_required: false, functions: Some(&[]) };
+        let target = |_| Target {
+            hint: None,
+            hint_seeds: 150,
+            budget: 500,
+            is_required: false,
+            functions: Some(&[]),
+        };
         (0..count).map(target).collect()
     }
 

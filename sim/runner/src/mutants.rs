@@ -11,14 +11,20 @@ use crate::error::RunnerError;
 use crate::host::write;
 use crate::job::Job;
 use crate::mutant_builder::workspace_root;
-use crate::mutant_file::names_in;
+use crate::mutant_file::{Mutant, names_in};
 use crate::mutant_runners::{Built, Runners, unknown};
 use crate::mutant_search::{self, Finding, Run, Target};
 use crate::score::{self, Fate, Kill, SUITES, Verdict};
 use crate::{pool, schedule, variant};
 
 /// The number of runs between progress lines.
-const RUNS_PER_LINE: u64 = 500;
+const RUNS_PER_LINE: u64 = 200;
+/// The number of seeds of a mutant's hinted scenario to search.
+pub(crate) const HINT_SEEDS: u64 = 150;
+/// The number of seeds of a hinted scenario with `--quick`.
+const QUICK_HINT_SEEDS: u64 = 25;
+/// The number of seeds of the default mix with `--quick`, unless the mutant is required.
+const QUICK_BUDGET: u64 = 150;
 
 /// Tests the selected mutants and returns true if enough were killed. Each result is printed and
 /// saved as soon as it is known.
@@ -37,7 +43,7 @@ pub(crate) fn run(options: &MutantOptions) -> Result<bool, RunnerError> {
         let verdict = Verdict {
             name: name.to_owned(),
             source: mutant.source.clone(),
-            budget: options.budget.unwrap_or(mutant.budget),
+            budget: budget(mutant, options),
             required: mutant.required,
             fate,
         };
@@ -54,7 +60,10 @@ pub(crate) fn run(options: &MutantOptions) -> Result<bool, RunnerError> {
         // A mutant that no longer applies is a failure, but the other mutants are still tested.
         match runners.of(name) {
             Ok(built) if options.build => println!("{}", built.program.display()),
-            Ok(built) => candidates.push(built),
+            Ok(built) => match replacing_test(built.mutant, options) {
+                Some(test) => report(name, Fate::Skipped { test: test.to_owned() })?,
+                None => candidates.push(built),
+            },
             Err(error) => {
                 eprintln!("{error}");
                 report(name, Fate::Unbuilt)?;
@@ -77,6 +86,9 @@ fn floor_percent(options: &MutantOptions) -> Result<f64, RunnerError> {
         return Ok(100.0);
     }
     let floors = Floors::read()?.mutants;
+    if options.quick {
+        return Ok(floors.quick_percent);
+    }
     Ok(if options.default_mix { floors.default_mix_percent } else { floors.with_hints_percent })
 }
 
@@ -100,11 +112,23 @@ pub(crate) fn names(root: &Path) -> Vec<Vec<String>> {
     SUITES.iter().map(|suite| names_in(&root.join(suite.dir))).collect()
 }
 
+/// Returns the number of seeds of the default mix to search for `mutant`.
+fn budget(mutant: &Mutant, options: &MutantOptions) -> u64 {
+    let budget = options.budget.unwrap_or(mutant.budget);
+    if options.quick && !mutant.required { budget.min(QUICK_BUDGET) } else { budget }
+}
+
+/// Returns the directed test that replaces the search for `mutant`, if the options allow that.
+fn replacing_test<'a>(mutant: &'a Mutant, options: &MutantOptions) -> Option<&'a str> {
+    mutant.directed_test.as_deref().filter(|_| options.quick && !mutant.required)
+}
+
 fn target<'a>(built: &'a Built<'_>, options: &MutantOptions) -> Target<'a> {
     let mutant = built.mutant;
     Target {
         hint: mutant.scenario.as_deref().filter(|_| !options.default_mix && !mutant.required),
-        budget: options.budget.unwrap_or(mutant.budget),
+        budget: budget(mutant, options),
+        hint_seeds: if options.quick { QUICK_HINT_SEEDS } else { HINT_SEEDS },
         is_required: mutant.required,
         functions: built.functions.as_deref().filter(|_| !options.alone),
     }
@@ -165,4 +189,29 @@ fn find_killers(
     });
     eprintln!("{} runs in total", runs.into_inner());
     reported
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::cli::{Cli, Command};
+
+    #[test]
+    fn a_quick_search_shortens_only_mutants_that_are_not_required() {
+        let text = "# Directed test: store t\nfile = 'a'\nfind = 'a'\nreplace = 'b'\nsource = ''\n";
+        for (flag, required, expected) in [
+            ("--quick", false, (QUICK_BUDGET, Some("store t"))),
+            ("--quick", true, (2_000, None)),
+            ("--default-mix", false, (2_000, None)),
+        ] {
+            let Command::Mutants(options) = Cli::parse_from(["sim", "mutants", flag]).command
+            else {
+                panic!("the command is `mutants`");
+            };
+            let mutant = Mutant::parse(&format!("{text}required = {required}")).unwrap();
+            assert_eq!((budget(&mutant, &options), replacing_test(&mutant, &options)), expected);
+        }
+    }
 }

@@ -15,7 +15,7 @@ use crate::host::write;
 use crate::job::Job;
 use crate::mutant_builder::workspace_root;
 use crate::mutant_runners::{Built, Runners};
-use crate::mutant_search::HINT_SEEDS;
+use crate::mutants::HINT_SEEDS;
 use crate::outcome::SeedOutcome;
 use crate::pool;
 use crate::process;

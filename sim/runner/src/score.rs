@@ -50,7 +50,7 @@ pub(crate) struct Verdict {
     pub(crate) fate: Fate,
 }
 
-/// Whether a mutant was killed, survived or could not be built.
+/// Whether a mutant was killed, survived, was skipped or could not be built.
 #[derive(Serialize)]
 #[serde(tag = "result", rename_all = "snake_case")]
 pub(crate) enum Fate {
@@ -60,6 +60,8 @@ pub(crate) enum Fate {
     Survived,
     /// The mutant no longer applies to the source or does not build.
     Unbuilt,
+    /// The mutant builds, but no seed ran because it has this directed test.
+    Skipped { test: String },
 }
 
 /// The run that killed a mutant.
@@ -82,7 +84,7 @@ impl Verdict {
         match self.fate {
             Fate::Killed(..) => format!("{name}: killed by {by}, {seeds} of {budget} seeds"),
             Fate::Survived => format!("{name}: {by} {budget} seeds"),
-            Fate::Unbuilt => format!("{name}: {by}"),
+            Fate::Unbuilt | Fate::Skipped { .. } => format!("{name}: {by}"),
         }
     }
 
@@ -98,6 +100,7 @@ impl Verdict {
             }
             Fate::Killed(kill) => (kill.invariant.clone(), kill.seed.to_string()),
             Fate::Survived => ("SURVIVED".to_owned(), "-".to_owned()),
+            Fate::Skipped { test } => (format!("skipped; see the test `{test}`"), "-".to_owned()),
             Fate::Unbuilt => ("DOES NOT BUILD".to_owned(), "-".to_owned()),
         }
     }
@@ -112,7 +115,7 @@ pub(crate) fn json_lines(verdicts: &[Verdict]) -> String {
 /// Returns the final summary and whether the run passes. It passes if every mutant builds, every
 /// required mutant is killed, and the score reaches `floor_percent`.
 pub(crate) fn evaluate(verdicts: &[Verdict], floor_percent: f64) -> (Vec<String>, bool) {
-    let (mut lines, mut killed, mut by_hint) = (Vec::new(), 0, 0);
+    let (mut lines, mut killed, mut by_hint, mut skipped) = (Vec::new(), 0, 0, 0);
     for Verdict { name, required, fate, .. } in verdicts {
         match fate {
             Fate::Killed(kill) => {
@@ -121,12 +124,16 @@ pub(crate) fn evaluate(verdicts: &[Verdict], floor_percent: f64) -> (Vec<String>
             }
             Fate::Survived if *required => lines.push(format!("{name} is required but survived")),
             Fate::Survived => {}
+            Fate::Skipped { .. } => skipped += 1,
             Fate::Unbuilt => lines.push(format!("{name} does not build")),
         }
     }
-    let all = verdicts.len() as u64;
+    let all = verdicts.len() as u64 - skipped;
     let score = percent_of(killed, all);
     let failed = if score < floor_percent { all - killed } else { lines.len() as u64 };
+    if skipped > 0 {
+        lines.push(format!("{skipped} with a directed test were skipped and are not in the score"));
+    }
     lines.push(format!(
         "{killed} of {all} killed ({by_hint} with a hint): {score:.1} %; \
          the minimum is {floor_percent} %"
@@ -215,6 +222,14 @@ mod tests {
         };
         assert!(passes(Fate::Survived, false, 50.0) && !passes(Fate::Survived, false, 51.0));
         assert!(!passes(Fate::Survived, true, 0.0) && !passes(Fate::Unbuilt, false, 0.0));
+    }
+
+    #[test]
+    fn a_skipped_mutant_is_not_in_the_score() {
+        let skipped = Verdict { fate: Fate::Skipped { test: "t".into() }, ..verdict("M02", 1) };
+        let (lines, passes) = evaluate(&[verdict("M01", 1), skipped], 100.0);
+        assert!(passes && lines[0].starts_with("1 with a directed test"));
+        assert!(lines[1].starts_with("1 of 1 killed"));
     }
 
     #[test]
