@@ -23,7 +23,7 @@ const UNAUTHENTICATED_LEN_MAX: u32 = 64 << 10;
 
 /// Establishes connections with other replicas.
 pub(crate) struct Authenticator {
-    pub(crate) handles: Handles,
+    handles: Handles,
     secret: Option<ClusterSecret>,
     failures: FailureLog,
 }
@@ -44,6 +44,21 @@ impl Authenticator {
         // The future is boxed, because callers nest it deeply and would overflow the stack in an
         // unoptimized build.
         Box::pin(self.connect_and_authenticate(address))
+    }
+
+    /// Connects to a replica, sends `request`, and waits up to `timeout` for the response.
+    pub(crate) async fn request(
+        &self,
+        address: &str,
+        request: Frame,
+        timeout: Duration,
+    ) -> io::Result<(Frame, Stream)> {
+        let mut stream = self.connect(address).await?;
+        let exchange = async {
+            frame::write(&mut stream, &request).await?;
+            frame::read(&mut stream).await
+        };
+        Ok((self.handles.within(timeout, exchange).await?, stream))
     }
 
     async fn connect_and_authenticate(&self, address: &str) -> io::Result<Stream> {
@@ -95,8 +110,7 @@ impl Authenticator {
             }
         };
         self.report(stream, cause);
-        let refused = Refused { cause: cause.to_string(), cut: None, begin_at: None };
-        frame::write(stream, &Frame::Refused(refused)).await?;
+        frame::write(stream, &Frame::Refused(Refused::new(cause.to_string()))).await?;
         Ok(None)
     }
 
@@ -155,22 +169,14 @@ impl Authenticator {
             frame::write(stream, &Frame::Auth(message.into())).await?;
             frame::read_at_most(stream, UNAUTHENTICATED_LEN_MAX).await
         };
-        Ok(match self.with_timeout(exchange).await? {
+        Ok(match self.handles.within(HANDSHAKE_TIMEOUT, exchange).await? {
             Frame::Auth(response) => Some(response),
             _ => None,
         })
     }
 
     async fn read(&self, stream: &mut Stream, len_max: u32) -> io::Result<Frame> {
-        self.with_timeout(frame::read_at_most(stream, len_max)).await
-    }
-
-    async fn with_timeout(
-        &self,
-        read: impl Future<Output = io::Result<Frame>>,
-    ) -> io::Result<Frame> {
-        let frame = self.handles.clock.timeout(HANDSHAKE_TIMEOUT, read).await;
-        frame.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+        self.handles.within(HANDSHAKE_TIMEOUT, frame::read_at_most(stream, len_max)).await
     }
 
     fn report(&self, stream: &Stream, cause: AuthFailure) {
@@ -180,8 +186,8 @@ impl Authenticator {
 }
 
 /// Returns the authentication failure in an error from [`Authenticator::connect`], if any.
-pub(crate) fn auth_failure(error: &io::Error) -> Option<AuthFailure> {
-    error.get_ref()?.downcast_ref().copied()
+pub(crate) fn auth_failure(error: &io::Error) -> Option<String> {
+    error.get_ref()?.downcast_ref().map(AuthFailure::to_string)
 }
 
 fn parse_nonce(bytes: &[u8]) -> io::Result<Nonce> {

@@ -1,8 +1,9 @@
 //! Deprecated aliases for items that were renamed.
 
-use crate::election::Election;
+use crate::consensus::Election;
 use crate::handles::Handles;
-use crate::node::{Ha, role_at_startup};
+use crate::node::Ha;
+use crate::pair::role_at_startup;
 use crate::replica_state::{AssignedRole, ReplicaState, ReplicaStateError};
 
 /// The former name of [`ReplicaState`].

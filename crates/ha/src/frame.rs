@@ -12,11 +12,14 @@
 use std::io;
 
 use bytes::{Buf, Bytes};
+use election::epochs::{Epoch, Epochs};
 use serde::{Deserialize, Serialize};
 use store::ExpiredOffsets;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::epochs::{Epoch, Epochs};
+/// The two halves of a replication connection.
+pub(crate) type Reader = tokio::io::ReadHalf<runtime::Stream>;
+pub(crate) type Writer = tokio::io::WriteHalf<runtime::Stream>;
 
 /// The version of the replication protocol.
 pub(crate) const VERSION: u32 = 1;
@@ -74,20 +77,37 @@ pub(crate) struct Welcome {
     pub(crate) expired: Option<ExpiredOffsets>,
 }
 
-/// The cause of a [`Refused`] from a broker that has the wrong role or is changing its role. Replicas
-/// compare this string, so it must not change.
-pub(crate) const NOT_MASTER: &str = "the contacted broker is not the master";
+/// The code and the cause of a [`Refused`] from a broker that has the wrong role or is changing its
+/// role. Older versions send no code and compare the cause, so the cause must not change.
+const NOT_LEADER: (u32, &str) = (1, "the contacted broker is not the master");
 
 /// The response that rejects a [`Hello`], permanently or temporarily.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Refused {
     pub(crate) cause: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) code: Option<u32>,
     /// The master's epochs and log end offset, from which the slave computes its own truncation
     /// point.
-    pub(crate) cut: Option<(Epochs, u64)>,
+    #[serde(rename = "cut")]
+    pub(crate) divergence: Option<(Epochs, u64)>,
     /// The offset at which an empty slave's log must start.
     pub(crate) begin_at: Option<u64>,
+}
+
+impl Refused {
+    pub(crate) fn new(cause: String) -> Self {
+        Self { cause, code: None, divergence: None, begin_at: None }
+    }
+
+    pub(crate) fn not_leader() -> Self {
+        Self { code: Some(NOT_LEADER.0), ..Self::new(NOT_LEADER.1.into()) }
+    }
+
+    pub(crate) fn is_not_leader(&self) -> bool {
+        self.code.map_or(self.cause == NOT_LEADER.1, |code| code == NOT_LEADER.0)
+    }
 }
 
 /// A replica's identity, role and epoch. Replicas exchange it to find the master and to detect a
@@ -98,7 +118,8 @@ pub(crate) struct NodeInfo {
     pub(crate) version: u32,
     pub(crate) cluster: String,
     pub(crate) name: String,
-    pub(crate) leads: bool,
+    #[serde(rename = "leads")]
+    pub(crate) is_leader: bool,
     pub(crate) epoch: Option<Epoch>,
     pub(crate) ha_address: String,
     /// The replica's configured broker id, which becomes free when it is promoted.
@@ -121,8 +142,7 @@ pub(crate) enum Frame {
     Refused(Refused),
     NodeInfo(NodeInfo),
     Fetch(Fetch),
-    /// Complete records. `next` is the offset at which the log continues, and `agreed` is the
-    /// commit point.
+    /// Complete records. `next` is the offset at which the log continues.
     Data {
         from: u64,
         next: u64,
@@ -130,7 +150,7 @@ pub(crate) enum Frame {
         bytes: Bytes,
     },
     /// A corrupt range that the master cannot read.
-    Damaged {
+    Corrupt {
         from: u64,
         to: u64,
     },
@@ -167,55 +187,32 @@ pub(crate) enum Frame {
 }
 
 impl Frame {
-    fn kind(&self) -> u8 {
-        match self {
-            Self::Hello(_) => 1,
-            Self::Welcome(_) => 2,
-            Self::Refused(_) => 3,
-            Self::NodeInfo(_) => 4,
-            Self::Data { .. } => 5,
-            Self::Damaged { .. } => 6,
-            Self::Heartbeat { .. } => 7,
-            Self::Table { .. } => 8,
-            Self::Ack { .. } => 9,
-            Self::Commits(_) => 10,
-            Self::Election(_) => 11,
-            Self::Fetch(_) => 12,
-            Self::Auth(_) => 13,
-            Self::Identify => 14,
-            Self::Snapshot(_) => 15,
-            Self::Expired(_) => 16,
-        }
-    }
-
-    /// Returns the payload as a newly encoded header and a body that is shared without copying.
-    fn payload(&self) -> io::Result<(Vec<u8>, Bytes)> {
+    /// Returns the kind, a newly encoded header, and a body that is shared without copying.
+    fn encode(&self) -> io::Result<(u8, Vec<u8>, Bytes)> {
         let numbers = |numbers: &[u64]| numbers.iter().flat_map(|it| it.to_be_bytes()).collect();
-        let none = Bytes::new();
+        let (none, crc) = (Bytes::new(), |bytes| crc32fast::hash(bytes).to_be_bytes().to_vec());
         Ok(match self {
-            Self::Hello(it) => (serde_json::to_vec(it)?, none),
-            Self::Welcome(it) => (serde_json::to_vec(it)?, none),
-            Self::Refused(it) => (serde_json::to_vec(it)?, none),
-            Self::Expired(it) => (serde_json::to_vec(it)?, none),
-            Self::Fetch(it) => (serde_json::to_vec(it)?, none),
-            Self::NodeInfo(it) => (serde_json::to_vec(it)?, none),
+            Self::Hello(it) => (1, serde_json::to_vec(it)?, none),
+            Self::Welcome(it) => (2, serde_json::to_vec(it)?, none),
+            Self::Refused(it) => (3, serde_json::to_vec(it)?, none),
+            Self::NodeInfo(it) => (4, serde_json::to_vec(it)?, none),
             Self::Data { from, next, commit_point, bytes } => {
-                let mut head: Vec<u8> = numbers(&[*from, *next, *commit_point]);
-                head.extend(crc32fast::hash(bytes).to_be_bytes());
-                (head, bytes.clone())
+                (5, [numbers(&[*from, *next, *commit_point]), crc(bytes)].concat(), bytes.clone())
             }
-            Self::Damaged { from, to } => (numbers(&[*from, *to]), none),
-            Self::Heartbeat { commit_point, end } => (numbers(&[*commit_point, *end]), none),
-            Self::Table { table, text } => (vec![*table], text.clone()),
+            Self::Corrupt { from, to } => (6, numbers(&[*from, *to]), none),
+            Self::Heartbeat { commit_point, end } => (7, numbers(&[*commit_point, *end]), none),
+            Self::Table { table, text } => (8, vec![*table], text.clone()),
             Self::Ack { appended, held, is_full } => {
                 let flag = if *is_full { Bytes::from_static(&[1]) } else { none };
-                (numbers(&[*appended, *held]), flag)
+                (9, numbers(&[*appended, *held]), flag)
             }
-            Self::Commits(text) | Self::Election(text) | Self::Auth(text) => {
-                (Vec::new(), text.clone())
-            }
-            Self::Identify => (Vec::new(), none),
-            Self::Snapshot(bytes) => (crc32fast::hash(bytes).to_be_bytes().into(), bytes.clone()),
+            Self::Commits(text) => (10, Vec::new(), text.clone()),
+            Self::Election(text) => (11, Vec::new(), text.clone()),
+            Self::Fetch(it) => (12, serde_json::to_vec(it)?, none),
+            Self::Auth(text) => (13, Vec::new(), text.clone()),
+            Self::Identify => (14, Vec::new(), none),
+            Self::Snapshot(bytes) => (15, crc(bytes), bytes.clone()),
+            Self::Expired(it) => (16, serde_json::to_vec(it)?, none),
         })
     }
 
@@ -228,24 +225,13 @@ impl Frame {
             5 => {
                 let (from, next) = (number(&mut payload)?, number(&mut payload)?);
                 let commit_point = number(&mut payload)?;
-                let crc =
-                    payload.try_get_u32().map_err(|_| invalid_data("the frame is too short"))?;
-                if crc != crc32fast::hash(&payload) {
-                    return Err(invalid_data(
-                        "checksum mismatch: records were corrupted in transit",
-                    ));
-                }
-                Self::Data { from, next, commit_point, bytes: payload }
+                Self::Data { from, next, commit_point, bytes: verify_checksum(payload)? }
             }
-            6 => Self::Damaged { from: number(&mut payload)?, to: number(&mut payload)? },
+            6 => Self::Corrupt { from: number(&mut payload)?, to: number(&mut payload)? },
             7 => {
                 Self::Heartbeat { commit_point: number(&mut payload)?, end: number(&mut payload)? }
             }
-            8 => {
-                let table =
-                    payload.try_get_u8().map_err(|_| invalid_data("the frame is too short"))?;
-                Self::Table { table, text: payload }
-            }
+            8 => Self::Table { table: payload.try_get_u8().map_err(too_short)?, text: payload },
             9 => Self::Ack {
                 appended: number(&mut payload)?,
                 held: number(&mut payload)?,
@@ -256,16 +242,7 @@ impl Frame {
             12 => Self::Fetch(serde_json::from_slice(&payload)?),
             13 => Self::Auth(payload),
             14 => Self::Identify,
-            15 => {
-                let crc =
-                    payload.try_get_u32().map_err(|_| invalid_data("the frame is too short"))?;
-                if crc32fast::hash(&payload) != crc {
-                    return Err(invalid_data(
-                        "checksum mismatch: a snapshot was corrupted in transit",
-                    ));
-                }
-                Self::Snapshot(payload)
-            }
+            15 => Self::Snapshot(verify_checksum(payload)?),
             16 => Self::Expired(serde_json::from_slice(&payload)?),
             _ => return Err(invalid_data("not a replication protocol frame")),
         })
@@ -274,11 +251,11 @@ impl Frame {
 
 /// Writes a frame.
 pub(crate) async fn write(to: &mut (impl AsyncWrite + Unpin), frame: &Frame) -> io::Result<()> {
-    let (head, rest) = frame.payload()?;
+    let (kind, head, rest) = frame.encode()?;
     let len = u32::try_from(head.len() + rest.len()).ok().filter(|len| *len <= LEN_MAX);
     let Some(len) = len else { return Err(invalid_data("the frame is too long")) };
     let mut first = Vec::with_capacity(5 + head.len());
-    first.push(frame.kind());
+    first.push(kind);
     first.extend(len.to_be_bytes());
     first.extend(head);
     to.write_all_buf(&mut Bytes::from(first).chain(rest)).await?;
@@ -314,10 +291,22 @@ pub(crate) async fn read_at_most(
 }
 
 fn number(from: &mut Bytes) -> io::Result<u64> {
-    from.try_get_u64().map_err(|_| invalid_data("the frame is too short"))
+    from.try_get_u64().map_err(too_short)
 }
 
-fn invalid_data(cause: &'static str) -> io::Error {
+/// Returns the bytes that follow a checksum.
+fn verify_checksum(mut bytes: Bytes) -> io::Result<Bytes> {
+    match bytes.try_get_u32().map_err(too_short)? == crc32fast::hash(&bytes) {
+        true => Ok(bytes),
+        false => Err(invalid_data("checksum mismatch: a frame was corrupted in transit")),
+    }
+}
+
+fn too_short(_: bytes::TryGetError) -> io::Error {
+    invalid_data("the frame is too short")
+}
+
+pub(crate) fn invalid_data(cause: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, cause)
 }
 
@@ -337,12 +326,11 @@ mod tests {
 
     fn frames() -> Vec<Frame> {
         let bytes = Bytes::from_static(b"records");
-        let refused =
-            Refused { cause: "why".into(), cut: Some((Epochs::default(), 7)), begin_at: None };
+        let refused = Refused { divergence: Some((Epochs::default(), 7)), ..Refused::not_leader() };
         vec![
             Frame::Refused(refused),
             Frame::Data { from: 1 << 40, next: 2, commit_point: 3, bytes: bytes.clone() },
-            Frame::Damaged { from: 5, to: 6 },
+            Frame::Corrupt { from: 5, to: 6 },
             Frame::Fetch(Fetch { from: 5, to: 6, epochs: Epochs::default() }),
             Frame::Heartbeat { commit_point: 7, end: 8 },
             Frame::Table { table: 2, text: bytes.clone() },
@@ -388,6 +376,14 @@ mod tests {
     fn a_frame_above_the_limit_is_rejected_by_its_header() {
         let error = now(read_at_most(&mut &[13, 0, 0, 0, 9][..], 8)).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidData);
+    }
+
+    #[test]
+    fn a_refusal_is_classified_by_its_code_or_by_the_cause_of_an_older_version() {
+        let is_not_leader = |json| serde_json::from_str::<Refused>(json).unwrap().is_not_leader();
+        assert!(is_not_leader(r#"{"cause":"the contacted broker is not the master"}"#));
+        assert!(is_not_leader(r#"{"cause":"reworded","code":1}"#));
+        assert!(!is_not_leader(r#"{"cause":"other","code":99}"#));
     }
 
     #[test]

@@ -1,6 +1,9 @@
 //! The runtime handles that replication uses.
 
-use runtime::{Clock, Disk, Net, Rng, Tasks};
+use std::io;
+use std::time::Duration;
+
+use runtime::{Clock, Disk, Listener, Net, Rng, Stream, Tasks};
 
 /// The runtime handles that a replica needs.
 #[derive(Clone)]
@@ -15,4 +18,26 @@ pub struct Handles {
     pub rng: Rng,
     /// Runs one task per connection and the background tasks.
     pub tasks: Tasks,
+}
+
+impl Handles {
+    /// Runs `operation`, which fails if it takes longer than `timeout`.
+    pub(crate) async fn within<T>(
+        &self,
+        timeout: Duration,
+        operation: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
+        self.clock.timeout(timeout, operation).await.map_err(|_| io::ErrorKind::TimedOut)?
+    }
+
+    /// Returns the next connection, and waits for `backoff` after each failure.
+    pub(crate) async fn accept(&self, listener: &Listener, backoff: Duration) -> Stream {
+        loop {
+            match listener.accept().await {
+                Ok(stream) => return stream,
+                Err(error) => tracing::warn!(%error, "failed to accept a peer connection"),
+            }
+            self.clock.sleep(backoff).await;
+        }
+    }
 }

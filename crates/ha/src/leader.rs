@@ -1,22 +1,23 @@
-//! The leader side of replication: accepts connections from other replicas, validates handshakes,
-//! and streams the log.
+//! The leader side of replication: validates handshakes and streams the log, in every mode.
 
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
+use election::epochs::Epochs;
+use runtime::Stream;
 use runtime::sync::{Either, Watermark, race, yield_now};
-use runtime::{Listener, Stream};
 use store::Part;
-use tokio::io::{AsyncWrite, BufReader, split};
+use tokio::io::{BufReader, split};
 
-use crate::election::Election;
-use crate::epochs::Epochs;
-use crate::frame::{self, Frame, Hello, Refused, VERSION, Welcome};
-use crate::node::{Ha, Table, peer_addr};
+use crate::frame::{self, Frame, Hello, NodeInfo, Refused, VERSION, Welcome, Writer, invalid_data};
+use crate::legacy::TablePush;
+use crate::mode::Mode;
+use crate::node::Ha;
 
+/// The interval at which an idle stream checks its term and its heartbeat.
+const IDLE_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum number of unacknowledged bytes in flight to a slave.
 const WINDOW_LEN: u64 = 32 << 20;
 /// The maximum size of a batch of records. It is small enough that the slave acknowledges one batch
@@ -29,109 +30,65 @@ const PACED_PART_LEN: u64 = 32 << 10;
 const BUGGIFIED_PART_LEN: u64 = 1 << 10;
 /// The maximum delay that a throttled slave may make up for at full speed.
 const CREDIT_MAX: Duration = Duration::from_millis(2);
-/// The minimum interval between two transfers of the consumer offsets.
-const OFFSETS_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the master waits for new records to carry an advanced commit point before it sends a
 /// heartbeat instead.
 const COMMIT_POINT_DELAY: Duration = Duration::from_millis(5);
-/// The backoff after a failure to accept a connection.
-const BACKOFF_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 static CONNECTIONS: AtomicU64 = AtomicU64::new(1);
 
 impl Ha {
-    /// Accepts connections until shutdown.
-    pub(crate) async fn accept_loop(self, listener: Listener) {
-        let Self(shared) = &self;
-        loop {
-            match race(shared.ended.stopped(), listener.accept()).await {
-                Either::Left(()) => return,
-                Either::Right(Ok(stream)) => {
-                    let ha = self.clone();
-                    shared.handles.tasks.detach("ha.serve", async move {
-                        ha.serve_connection(None, stream).await;
-                    });
-                }
-                Either::Right(Err(error)) => {
-                    tracing::warn!(%error, "failed to accept a peer connection");
-                    shared.handles.clock.sleep(BACKOFF_AFTER_FAILURE).await;
-                }
-            }
-        }
-    }
-
     /// Serves a connection until it closes or this replica shuts down. `first` is the first frame,
     /// if the election has already authenticated the connection.
-    pub(crate) async fn serve_connection(&self, first: Option<Frame>, stream: Stream) {
-        let from = peer_addr(&stream);
-        let served = race(self.0.ended.stopped(), self.serve(first, stream)).await;
-        if let Either::Right(Err(error)) = served {
-            tracing::info!(from, %error, "a replication connection ended");
-        }
-    }
-
-    async fn serve(&self, first: Option<Frame>, mut stream: Stream) -> io::Result<()> {
-        let first = match first {
-            Some(first) => Some(first),
-            None => self.0.auth.accept(&mut stream).await?,
-        };
-        let Some(first) = first else { return Ok(()) };
-        match first {
-            Frame::NodeInfo(info) => {
-                frame::write(&mut stream, &Frame::NodeInfo(self.node_info())).await?;
-                self.step_down_if_replaced(&info).await;
-                Ok(())
+    /// Returns the peer's role if the connection was a role probe.
+    pub(crate) async fn serve(&self, first: Option<Frame>, mut stream: Stream) -> Option<NodeInfo> {
+        let from = stream.peer_addr().to_string();
+        let serving = async {
+            let first =
+                if first.is_some() { first } else { self.0.auth.accept(&mut stream).await? };
+            match first {
+                None => {}
+                Some(Frame::NodeInfo(info)) => {
+                    frame::write(&mut stream, &Frame::NodeInfo(self.node_info())).await?;
+                    return Ok(Some(info));
+                }
+                Some(Frame::Fetch(fetch)) => self.send_range(&mut stream, fetch).await?,
+                Some(Frame::Hello(hello)) => match self.validate_hello(&hello).await? {
+                    Ok(epochs) => Box::pin(self.replicate_to(stream, &hello, epochs)).await?,
+                    Err(refused) => {
+                        self.log_refusal(&hello.address, &refused.cause);
+                        frame::write(&mut stream, &Frame::Refused(refused)).await?;
+                    }
+                },
+                _ => {
+                    return Err(invalid_data(
+                        "the connection did not start with a valid handshake",
+                    ));
+                }
             }
-            Frame::Fetch(fetch) => self.send_range(&mut stream, fetch).await,
-            Frame::Hello(hello) => match self.validate_hello(&hello).await? {
-                Ok(mut welcome) => {
-                    let epoch = welcome.epochs.last().map_or(0, |epoch| epoch.number);
-                    let snapshot = match &hello.summary {
-                        Some(summary) => self.0.tables.snapshot_for(summary).await,
-                        None => None,
-                    };
-                    welcome.snapshot_follows = Some(snapshot.is_some());
-                    let expired = self.expired_offsets(hello.first, hello.first == hello.end);
-                    welcome.expired = Some(expired.await?);
-                    frame::write(&mut stream, &Frame::Welcome(welcome)).await?;
-                    let mut first_ack_within = self.0.config.silence_max;
-                    if let Some(snapshot) = snapshot {
-                        frame::write(&mut stream, &Frame::Snapshot(snapshot)).await?;
-                        first_ack_within = self.0.config.snapshot_time_max();
-                    }
-                    self.replicate_to(stream, &hello, epoch, first_ack_within).await
-                }
-                Err(refused) => {
-                    // Log at debug level in a replica group, because followers retry until the
-                    // elected leader has started.
-                    match self.0.election {
-                        Some(_) => tracing::debug!(
-                            slave = hello.address,
-                            refused.cause,
-                            "refused a follower; it will retry"
-                        ),
-                        None => {
-                            let now = self.0.handles.clock.monotonic();
-                            if let Some(suppressed) = self.0.refusal_log.admit(now) {
-                                let (slave, cause) = (&hello.address, &refused.cause);
-                                tracing::warn!(slave, cause, suppressed, "refused a slave");
-                            }
-                        }
-                    }
-                    frame::write(&mut stream, &Frame::Refused(refused)).await
-                }
-            },
-            _ => Err(io::Error::new(
-                io::ErrorKind::InvalidData,
-                "the connection did not start with a valid handshake",
-            )),
+            Ok(None)
+        };
+        let Either::Right(served) = race(self.0.ended.stopped(), serving).await else {
+            return None;
+        };
+        served
+            .inspect_err(|error| tracing::info!(from, %error, "a replication connection ended"))
+            .ok()?
+    }
+
+    fn log_refusal(&self, slave: &str, cause: &str) {
+        if let Mode::Group(_) = self.0.mode {
+            // Followers retry until the elected leader has started.
+            tracing::debug!(slave, cause, "refused a follower; it will retry");
+        } else if let Some(suppressed) = self.0.refusal_log.admit(self.0.handles.clock.monotonic())
+        {
+            tracing::warn!(slave, cause, suppressed, "refused a slave");
         }
     }
 
-    /// Validates a slave's handshake and returns the response.
-    async fn validate_hello(&self, hello: &Hello) -> io::Result<Result<Welcome, Refused>> {
+    /// Validates a follower's handshake, and returns the epochs that its log was compared with.
+    async fn validate_hello(&self, hello: &Hello) -> io::Result<Result<Epochs, Refused>> {
         let config = &self.0.config;
-        let refuse = |cause: String| Ok(Err(Refused { cause, cut: None, begin_at: None }));
+        let refuse = |cause: String| Ok(Err(Refused::new(cause)));
         if hello.version != VERSION {
             return refuse(format!(
                 "the slave uses replication protocol version {}, but the master uses {VERSION}",
@@ -154,13 +111,13 @@ impl Ha {
             ));
         }
         if config.leads == hello.recovers_tail || self.0.changed.is_stopped() {
-            return refuse(frame::NOT_MASTER.into());
+            return Ok(Err(Refused::not_leader()));
         }
-        if !hello.recovers_tail && !self.0.begun.is_stopped() {
+        if !hello.recovers_tail && !self.0.started.is_stopped() {
             return refuse("the master is still starting".into());
         }
-        let is_known = |election: &Election| election.knows(hello.id as u64);
-        if !self.0.election.as_ref().is_none_or(is_known) {
+        let is_member = self.0.mode.election().map(|election| election.knows(hello.id as u64));
+        if is_member == Some(false) {
             return refuse(
                 "the follower is not a member of the replica group; add it with \
                  `hotfire replica add`"
@@ -174,27 +131,25 @@ impl Ha {
             self.begin_epoch().await.map_err(io::Error::other)?;
         }
         if !hello.ha_address.is_empty() {
-            let saved = self.update_state(|state| {
-                state.add_peer(&hello.ha_address);
-            });
+            let saved = self.update_state(|state| state.add_peer(&hello.ha_address));
             saved.await.map_err(io::Error::other)?;
         }
         let epochs = self.state().epochs.clone();
         let (first, end) = (self.0.store.min_offset().0, self.0.store.copied_to());
         if hello.first == hello.end {
             if hello.end == first {
-                return Ok(Ok(self.welcome(epochs)));
+                return Ok(Ok(epochs));
             }
             let cause =
                 format!("the slave's empty log must start at the master's start offset, {first}");
-            return Ok(Err(Refused { cause, cut: None, begin_at: Some(first) }));
+            return Ok(Err(Refused { begin_at: Some(first), ..Refused::new(cause) }));
         }
         let common = epochs.common(end, &hello.epochs, hello.end);
         // The master forgets expired epochs, but a group member shares its history regardless.
-        let is_related = common.is_some() || self.0.election.is_some();
+        let is_related = common.is_some() || is_member == Some(true);
         if config.leads && is_related && hello.end <= first && common != Some(first) {
             let cause = format!("retention has deleted the master's log up to {first}");
-            return Ok(Err(Refused { cause, cut: None, begin_at: Some(first) }));
+            return Ok(Err(Refused { begin_at: Some(first), ..Refused::new(cause) }));
         }
         match common {
             Some(common) if common < first && !config.leads || common < hello.first => {
@@ -203,9 +158,9 @@ impl Ha {
             Some(common) if common < hello.end => {
                 let cause =
                     format!("the slave's log diverges from the master's at offset {common}");
-                Ok(Err(Refused { cause, cut: Some((epochs, end)), begin_at: None }))
+                Ok(Err(Refused { divergence: Some((epochs, end)), ..Refused::new(cause) }))
             }
-            Some(_) => Ok(Ok(self.welcome(epochs))),
+            Some(_) => Ok(Ok(epochs)),
             None => refuse(
                 "the slave's log has another history than the master's; move the slave's store \
                  aside and restart it with an empty store"
@@ -214,31 +169,40 @@ impl Ha {
         }
     }
 
-    fn welcome(&self, epochs: Epochs) -> Welcome {
-        let config = &self.0.config;
+    /// Accepts a follower and sends a snapshot if it needs one. Returns the timeout for the
+    /// follower's first acknowledgement.
+    async fn welcome(
+        &self,
+        to: &mut Stream,
+        hello: &Hello,
+        epochs: Epochs,
+    ) -> io::Result<Duration> {
+        let (config, end) = (&self.0.config, Some(self.0.store.copied_to()));
         let mut peers = self.state().peers.clone();
         peers.push(config.ha_address.clone());
         let (sync, address) = (config.copies.is_some(), config.address.clone());
-        Welcome {
-            epochs,
-            sync,
-            address,
-            peers,
-            end: Some(self.0.store.copied_to()),
-            snapshot_follows: None,
-            expired: None,
-        }
+        let snapshot = match &hello.summary {
+            Some(summary) => self.0.tables.snapshot_for(summary).await,
+            None => None,
+        };
+        let snapshot_follows = Some(snapshot.is_some());
+        let expired = Some(self.expired_offsets(hello.first, hello.first == hello.end).await?);
+        let welcome = Welcome { epochs, sync, address, peers, end, snapshot_follows, expired };
+        frame::write(to, &Frame::Welcome(welcome)).await?;
+        let Some(snapshot) = snapshot else { return Ok(config.silence_max) };
+        frame::write(to, &Frame::Snapshot(snapshot)).await?;
+        Ok(config.snapshot_time_max())
     }
 
-    /// Streams the log to a slave and processes its acknowledgements until the connection ends.
-    /// `epoch` is the last epoch that the slave received in the handshake.
+    /// Streams the log to a follower and processes its acknowledgements until the connection ends.
     async fn replicate_to(
         &self,
-        stream: Stream,
+        mut stream: Stream,
         hello: &Hello,
-        epoch: u64,
-        first_ack_within: Duration,
+        epochs: Epochs,
     ) -> io::Result<()> {
+        let epoch = epochs.last().map_or(0, |epoch| epoch.number);
+        let first_ack_within = self.welcome(&mut stream, hello, epochs).await?;
         runtime::sim_assert!(
             self.0.config.leads != hello.recovers_tail,
             "a follower served another follower"
@@ -252,20 +216,20 @@ impl Ha {
             replicas.join(connection, hello.id, &hello.address, hello.end);
             tracing::info!(slave = hello.address, from = hello.end, "a slave connected");
         }
-        runtime::sim_check!(replicas.check_joined(connection));
         let receiving = async {
             let mut timeout = first_ack_within;
             loop {
-                let received = self.0.handles.clock.timeout(timeout, frame::read(&mut from)).await;
+                let received = self.0.handles.within(timeout, frame::read(&mut from)).await;
                 timeout = self.0.config.silence_max;
-                match received.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))? {
+                match received? {
                     Frame::Ack { appended, held, is_full } => {
-                        replicas.set_full(connection, is_full);
                         acked.raise_to(appended);
-                        if !hello.recovers_tail && !replicas.ack(connection, (appended, held)) {
+                        if !hello.recovers_tail
+                            && !replicas.ack(connection, appended, held, is_full)
+                        {
                             let cause = "the slave acknowledged data that was never sent, or has \
                                          reconnected";
-                            return Err(io::Error::new(io::ErrorKind::InvalidData, cause));
+                            return Err(invalid_data(cause));
                         }
                     }
                     Frame::Expired(theirs) => {
@@ -279,12 +243,8 @@ impl Ha {
                 }
             }
         };
-        let sends_tables = hello.summary.is_none() && !hello.recovers_tail;
-        let sending =
-            self.stream_log(&mut to, connection, (epoch, hello.end), &acked, sends_tables);
-        let ended = match race(receiving, sending).await {
-            Either::Left(ended) | Either::Right(ended) => ended,
-        };
+        let sending = self.stream_log(&mut to, connection, hello, epoch, &acked);
+        let (Either::Left(ended) | Either::Right(ended)) = race(receiving, sending).await;
         if !hello.recovers_tail {
             replicas.leave(connection);
             let cause = ended.as_ref().err().map(tracing::field::display);
@@ -293,24 +253,20 @@ impl Ha {
         ended
     }
 
-    /// Sends the log from offset `from` onward, and the metadata tables if `sends_tables` is true.
-    /// Returns when the connection fails.
+    /// Sends the log until the connection fails. `epoch` is the last epoch that the follower knows.
     async fn stream_log(
         &self,
-        to: &mut (impl AsyncWrite + Unpin),
+        to: &mut Writer,
         connection: u64,
-        (epoch, from): (u64, u64),
+        hello: &Hello,
+        epoch: u64,
         acked: &Watermark,
-        sends_tables: bool,
     ) -> io::Result<()> {
         let Self(shared) = self;
         let (store, clock) = (&shared.store, &shared.handles.clock);
-        let (mut at, mut sent_commit_point, mut sent_versions) =
-            (from, None, [None; Table::ALL.len()]);
-        // Tables that must be sent after the messages they refer to, each with the end offset of
-        // those messages.
-        let mut deferred: Vec<(u64, Table, Bytes)> = Vec::new();
-        let (mut tables_at, mut heartbeat_at) = (clock.monotonic(), clock.monotonic());
+        let (from, mut at) = (hello.end, hello.end);
+        let (mut sent_commit_point, mut heartbeat_at) = (None, clock.monotonic());
+        let mut legacy = (hello.summary.is_none() && !hello.recovers_tail).then(TablePush::default);
         let (mut began, initial_lag) =
             (clock.monotonic(), store.readable().reached().saturating_sub(from));
         loop {
@@ -329,20 +285,12 @@ impl Ha {
             };
             // Check the term after the read. A re-elected leader writes in a new epoch, which the
             // slave must learn before it receives the records.
-            let is_stale = |election: &Election| Epochs::of_term(election.leader().0) != epoch;
-            if shared.election.as_ref().is_some_and(is_stale) {
+            if shared.mode.term().is_some_and(|term| Epochs::of_term(term) != epoch) {
                 return Err(io::Error::other("a new term has started"));
             }
             let is_last = part.is_none();
-            // Check the tables after the read, because a topic is created before its first message
-            // is stored.
-            for table in [Table::Topics, Table::Groups].into_iter().filter(|_| sends_tables) {
-                let version = shared.tables.version(table);
-                if sent_versions[table as usize] != Some(version) {
-                    let text = shared.tables.text(table);
-                    frame::write(to, &Frame::Table { table: table as u8, text }).await?;
-                    sent_versions[table as usize] = Some(version);
-                }
+            if let Some(legacy) = &mut legacy {
+                legacy.before_batch(shared, to).await?;
             }
             let commit_point = store.visible().reached();
             runtime::sim_assert!(
@@ -364,25 +312,14 @@ impl Ha {
                     at = next;
                 }
                 Some(Part::Damaged { from, to: end }) => {
-                    frame::write(to, &Frame::Damaged { from, to: end }).await?;
+                    frame::write(to, &Frame::Corrupt { from, to: end }).await?;
                     at = end;
                 }
                 None => {}
             }
             let now = clock.monotonic();
-            if sends_tables && deferred.is_empty() && now >= tables_at {
-                for table in [Table::Offsets, Table::Delays, Table::Checks, Table::Deletions] {
-                    let version = shared.tables.version(table);
-                    if sent_versions[table as usize] != Some(version) {
-                        let text = shared.tables.text(table);
-                        deferred.push((store.appended().reached(), table, text));
-                        sent_versions[table as usize] = Some(version);
-                    }
-                }
-                tables_at = now + OFFSETS_INTERVAL;
-            }
-            while let Some((_, table, text)) = deferred.pop_if(|(end, ..)| at >= *end) {
-                frame::write(to, &Frame::Table { table: table as u8, text }).await?;
+            if let Some(legacy) = &mut legacy {
+                legacy.after_batch(shared, to, at).await?;
             }
             if !is_last {
                 // The receive timeout ends this wait if the slave stops responding.
@@ -408,23 +345,20 @@ impl Ha {
                 continue;
             }
             if sent_commit_point != Some(commit_point) || now >= heartbeat_at {
-                frame::write(
-                    to,
-                    &Frame::Heartbeat { commit_point, end: store.appended().reached() },
-                )
-                .await?;
+                let end = store.appended().reached();
+                frame::write(to, &Frame::Heartbeat { commit_point, end }).await?;
                 (sent_commit_point, heartbeat_at) =
                     (Some(commit_point), now + shared.config.heartbeat);
             }
-            let seen = async {
+            let committed = async {
                 let _ = store.visible().wait(commit_point + 1).await;
                 clock.sleep(COMMIT_POINT_DELAY).await;
             };
-            let pause = race(seen, clock.sleep(OFFSETS_INTERVAL));
-            if let Either::Left(Err(closed)) =
-                race(store.readable().wait(readable + 1), pause).await
-            {
-                return Err(io::Error::other(closed));
+            tokio::select! {
+                biased;
+                more = store.readable().wait(readable + 1) => more.map_err(io::Error::other)?,
+                () = committed => {}
+                () = clock.sleep(IDLE_INTERVAL) => {}
             }
         }
     }

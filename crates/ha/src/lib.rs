@@ -8,8 +8,8 @@
 //! ```
 //!
 //! The same protocol serves a master with static slaves and an elected leader with its followers.
-//! `leader.rs` and `follower.rs` implement the two sides, and `election/` elects the leader.
-//! `auth.rs` authenticates every connection if the cluster has a secret.
+//! `leader.rs` and `follower.rs` implement the two sides. `group.rs`, `pair.rs` and `rocketmq.rs`
+//! find the leader. `auth.rs` authenticates every connection if the cluster has a secret.
 //!
 //! *Invariant:* a slave appends only at the end of its own log, and only from a master whose log is
 //! identical up to that offset. Comparing the [`Epochs`] of both logs establishes this.
@@ -18,29 +18,34 @@
 //! tables as opaque bytes.
 
 mod auth;
-mod commit_point;
 mod compat;
-mod election;
-mod epochs;
+mod config;
+mod consensus;
 mod follower;
 mod frame;
+mod group;
 mod handles;
 mod health;
 mod leader;
+mod legacy;
+mod lifecycle;
+mod mode;
 mod node;
 mod outage_log;
+mod pair;
 mod queue_offsets;
 mod repair;
 mod replica_state;
 mod replicas;
-mod rocketmq_master;
+mod rocketmq;
 
 pub use compat::*;
-pub use election::{Change, Election, ElectionConfig, ElectionError, Member, Standing};
-pub use epochs::{Epoch, Epochs};
+pub use config::{Foreign, HaConfig, Table, Tables};
+pub use consensus::{Election, ElectionError};
+pub use election::epochs::{Epoch, Epochs};
+pub use election::{Change, ElectionConfig};
 pub use handles::Handles;
-pub use node::{
-    Foreign, Ha, HaConfig, Table, Tables, role_at_startup, role_at_startup_with_secret,
-};
+pub use node::Ha;
+pub use pair::{role_at_startup, role_at_startup_with_secret};
+pub use protocol::replication::{Member, Replica, Standing, Status};
 pub use replica_state::{AssignedRole, ReplicaState, ReplicaStateError};
-pub use replicas::{Replica, Status};

@@ -33,11 +33,6 @@ impl Ha {
         })
     }
 
-    /// Forgets the conflicts with earlier peers, which a follower has no way to compare again.
-    pub(crate) fn forget_conflicts(&self) {
-        self.0.conflicts.lock().clear();
-    }
-
     /// Compares the offsets of `peer` with the local queues in the background, and reports conflicts.
     pub(crate) fn compare_queues(&self, peer: &str, theirs: ExpiredOffsets) {
         if theirs.topics.is_empty() {

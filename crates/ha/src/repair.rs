@@ -4,7 +4,6 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::Bytes;
 use runtime::Stream;
 use runtime::sync::race;
 use store::Damage;
@@ -22,14 +21,19 @@ const BACKOFF_MAX: Duration = Duration::from_secs(60);
 impl Ha {
     /// Runs `work`, and repairs the corruption that the store reports until `work` completes.
     pub(crate) async fn repair_during(self, work: impl Future<Output = ()>) {
-        let mut damages = self.0.store.damages();
+        let mut reports = self.0.store.damages();
         let repairing = async {
-            while let Some(damage) = damages.recv().await {
-                self.repair(damage).await;
+            while let Some(corruption) = reports.recv().await {
+                self.repair(corruption).await;
             }
-            std::future::pending::<()>().await;
+            std::future::pending().await
         };
-        race(work, race(repairing, self.repair_quarantined_loop())).await;
+        tokio::select! {
+            biased;
+            () = work => {}
+            () = repairing => {}
+            () = self.repair_quarantined_loop() => {}
+        }
     }
 
     /// Tries to repair quarantined ranges immediately, then with exponential backoff, and whenever a
@@ -47,32 +51,24 @@ impl Ha {
         }
     }
 
-    async fn repair(&self, mut damage: Damage) {
-        let others: Vec<String> = match &self.0.election {
+    async fn repair(&self, mut corruption: Damage) {
+        let others: Vec<String> = match self.election() {
             Some(election) => election.members().into_iter().map(|it| it.address).collect(),
             None => self.state().peers.clone(),
         };
         for other in others {
-            let fetching = self.fetch_range(&other, damage.range());
-            if let Ok(Ok(bytes)) = self.0.handles.clock.timeout(FETCH_WAIT_MAX, fetching).await {
-                let Err(still) = damage.repair(bytes) else { return };
-                damage = still;
+            let Range { start: from, end: to } = corruption.range();
+            let fetch = Frame::Fetch(Fetch { from, to, epochs: self.state().epochs.clone() });
+            let response = self.0.auth.request(&other, fetch, FETCH_WAIT_MAX).await;
+            if let Ok((Frame::Data { bytes, .. }, _)) = response {
+                let Err(still) = corruption.repair(bytes) else { return };
+                corruption = still;
             }
             tracing::warn!(
                 other,
-                range = ?damage.range(),
+                range = ?corruption.range(),
                 "failed to fetch a valid copy of a corrupt range from this replica"
             );
-        }
-    }
-
-    async fn fetch_range(&self, address: &str, range: Range<u64>) -> io::Result<Bytes> {
-        let mut stream = self.0.auth.connect(address).await?;
-        let fetch = Fetch { from: range.start, to: range.end, epochs: self.state().epochs.clone() };
-        frame::write(&mut stream, &Frame::Fetch(fetch)).await?;
-        match frame::read(&mut stream).await? {
-            Frame::Data { bytes, .. } => Ok(bytes),
-            _ => Err(io::ErrorKind::InvalidData.into()),
         }
     }
 

@@ -5,10 +5,9 @@
 
 use std::io;
 
+use election::epochs::Epochs;
 use runtime::Disk;
 use serde::{Deserialize, Serialize};
-
-use crate::epochs::Epochs;
 
 /// The maximum number of saved peer addresses. A replica that moves leaves an unused address.
 const PEERS_MAX: usize = 16;
@@ -95,12 +94,7 @@ impl ReplicaState {
     /// # Errors
     /// Returns an error if the file cannot be written.
     pub async fn save(&self, disk: &Disk, path: &str) -> Result<(), ReplicaStateError> {
-        let corrupt = |error: serde_json::Error| ReplicaStateError::Damaged {
-            path: path.into(),
-            cause: error.to_string(),
-        };
-        let text = serde_json::to_vec(self).map_err(corrupt)?;
-        let saved = disk.replace(path, &text).await;
+        let saved = async { disk.replace(path, &serde_json::to_vec(self)?).await }.await;
         saved.map_err(|source| ReplicaStateError::Disk { path: path.into(), source })
     }
 

@@ -20,6 +20,7 @@ pub mod limits;
 mod number;
 mod prefix;
 mod recall_handle;
+pub mod replication;
 mod request_code;
 mod response_code;
 mod scalar;

@@ -135,7 +135,8 @@ impl Cluster {
         let request = self.query_all(registered, REQUEST_TIMEOUT, |client, broker| async move {
             let stats = client.admin().figures_at(&broker.address).await?;
             let replication = client.copies(&broker.address).await.ok();
-            let replication = replication.and_then(|body| ha::Status::read(&body).ok());
+            let replication =
+                replication.and_then(|body| protocol::replication::Status::read(&body).ok());
             Ok(Broker { stats: Ok(stats), replication, ..broker })
         });
         let list = request.await.into_iter().map(|(broker, result)| {

@@ -160,7 +160,7 @@ pub(crate) async fn show(cx: &Context) -> Result<BrokerDetails> {
     })
 }
 
-fn replication(status: &ha::Status) -> Replication {
+fn replication(status: &protocol::replication::Status) -> Replication {
     let replicas = status.replicas.iter().map(|it| Replica {
         id: it.id,
         address: it.address.clone(),

@@ -170,7 +170,7 @@ fn broker_alerts(broker: &Broker) -> Vec<Alert> {
             );
             add(Severity::Critical, "replication", message);
         }
-        for ha::Replica { address, .. } in
+        for protocol::replication::Replica { address, .. } in
             status.replicas.iter().filter(|it| status.sync && !it.in_sync)
         {
             let message = t!(

@@ -117,7 +117,7 @@ impl Cluster {
         while tool.runtime.clock.monotonic() < until {
             for member in tool.client.brokers().await.unwrap_or_default() {
                 let Ok(body) = tool.client.copies(&member.address).await else { continue };
-                let Ok(status) = ha::Status::read(&body) else { continue };
+                let Ok(status) = protocol::replication::Status::read(&body) else { continue };
                 if status.leads && status.replicas.len() >= followers {
                     let port = |port: &u16| member.address.ends_with(&format!(":{port}"));
                     return self.listens.iter().position(port).ok_or_else(|| {

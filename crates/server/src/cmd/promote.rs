@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use ha::Status;
 use hotfire_client::Member;
 use hotfire_client::route::MASTER_ID;
+use protocol::replication::Status;
 use serde_json::json;
 use text::duration;
 

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use ha::{Standing, Status};
 use hotfire_client::MemberChange;
+use protocol::replication::{Standing, Status};
 use serde_json::json;
 use text::grouped;
 

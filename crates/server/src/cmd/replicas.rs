@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use clap::Args;
-use ha::Status;
 use hotfire_client::Member;
 use hotfire_client::route::MASTER_ID;
+use protocol::replication::Status;
 use serde_json::{Value, json};
 
 use super::common::args::NameServers;
@@ -102,7 +102,10 @@ pub(super) async fn wait_for_master(
 }
 
 /// Returns the replication state that the master reports for the slave `of`.
-fn master_view<'a>(found: &'a [ReplicaStatus], of: &Member) -> Option<&'a ha::Replica> {
+fn master_view<'a>(
+    found: &'a [ReplicaStatus],
+    of: &Member,
+) -> Option<&'a protocol::replication::Replica> {
     let masters = found.iter().filter(|(member, _)| member.name == of.name);
     let mut replicas =
         masters.filter_map(|(_, status)| status.as_ref().ok()).flat_map(|it| &it.replicas);

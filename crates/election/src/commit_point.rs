@@ -4,7 +4,7 @@ use crate::epochs::Epochs;
 
 /// Returns the highest offset that `others` followers have stored, given the offset that each one
 /// has `stored`. If no follower is required, returns `own`, the leader's stored offset.
-pub(crate) fn replicated_offset(mut stored: Vec<u64>, others: usize, own: u64) -> u64 {
+pub fn replicated_offset(mut stored: Vec<u64>, others: usize, own: u64) -> u64 {
     stored.sort_unstable_by(|one, other| other.cmp(one));
     others.checked_sub(1).map_or(own, |last| stored.get(last).copied().unwrap_or(0))
 }
@@ -14,7 +14,7 @@ pub(crate) fn replicated_offset(mut stored: Vec<u64>, others: usize, own: u64) -
 ///
 /// Records of earlier epochs are committed only once a quorum has reached this leader's epoch.
 /// Until then, a member with a newer epoch could win the next election without them.
-pub(crate) fn may_commit(replicated: u64, start: u64) -> bool {
+pub fn may_commit(replicated: u64, start: u64) -> bool {
     replicated >= start
 }
 
@@ -25,12 +25,12 @@ pub(crate) fn may_commit(replicated: u64, start: u64) -> bool {
 /// log end. The start of the epoch is not enough, because the first epoch starts at 0 even on a
 /// store that already contains messages. An older leader does not send its log end, so any non-zero
 /// commit point is accepted.
-pub(crate) fn catch_up_target(epochs: &Epochs, end: Option<u64>) -> u64 {
+pub fn catch_up_target(epochs: &Epochs, end: Option<u64>) -> u64 {
     let start = epochs.last().map_or(0, |epoch| epoch.start);
     end.unwrap_or(1).max(start)
 }
 
 /// Returns true if a follower that has stored its log up to `held` is complete.
-pub(crate) fn has_caught_up(held: u64, commit_point: u64, target: u64) -> bool {
+pub fn has_caught_up(held: u64, commit_point: u64, target: u64) -> bool {
     commit_point >= target && held >= commit_point
 }

@@ -21,10 +21,15 @@ use bytes::{Buf, BytesMut};
 use message::record::MAGIC_BLANK as BLANK;
 use runtime::sync::{Either, race};
 use store::Part;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, split};
 
-use crate::node::{HANDSHAKE_TIMEOUT, Ha};
+use crate::auth::HANDSHAKE_TIMEOUT;
+use crate::frame::{Reader, Writer};
+use crate::node::Ha;
 
+/// The reason why a slave that enforces the cluster secret does not follow a RocketMQ master.
+const ROCKETMQ_CANNOT_AUTHENTICATE: &str = "a RocketMQ master cannot authenticate with \
+    clusterSecret; set clusterAuthMode=permissive until the migration is complete";
 /// The maximum interval between two offset reports to the master.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 /// The interval at which the master's metadata tables are polled.
@@ -45,6 +50,9 @@ impl Ha {
         master: &str,
         range: Range<u64>,
     ) -> Result<(), String> {
+        if self.0.auth.is_enforced() {
+            return Err(ROCKETMQ_CANNOT_AUTHENTICATE.to_owned());
+        }
         if let Some(reason) = self.0.tables.unsupported_master().await? {
             return Err(reason);
         }
@@ -76,13 +84,8 @@ impl Ha {
         }
         let stream = self.0.handles.net.connect(master, HANDSHAKE_TIMEOUT).await;
         let (mut from, mut to) = split(stream.map_err(|error| error.to_string())?);
-        {
-            let mut known = self.master();
-            (known.address, known.is_connected, known.trouble) = (Some(master.into()), true, None);
-        }
+        self.record_connected(master);
         tracing::info!(master, from = end, "following a master of RocketMQ");
-        let copying =
-            race(self.receive_from_rocketmq(&mut from, end), self.report_to_rocketmq(&mut to, end));
         let fetching = async {
             loop {
                 self.0.handles.clock.sleep(TABLES_INTERVAL).await;
@@ -97,19 +100,16 @@ impl Ha {
                 }
             }
         };
-        match race(copying, fetching).await {
-            Either::Left(Either::Left(ended)) => ended,
-            Either::Left(Either::Right(ended)) => ended.map_err(|error| error.to_string()),
-            Either::Right(refused) => refused,
+        tokio::select! {
+            biased;
+            ended = self.receive_from_rocketmq(&mut from, end) => ended,
+            ended = self.report_to_rocketmq(&mut to, end) => ended.map_err(|it| it.to_string()),
+            refused = fetching => refused,
         }
     }
 
     /// Reports the replicated offset to the master whenever it advances.
-    async fn report_to_rocketmq(
-        &self,
-        to: &mut WriteHalf<runtime::Stream>,
-        end: u64,
-    ) -> io::Result<()> {
+    async fn report_to_rocketmq(&self, to: &mut Writer, end: u64) -> io::Result<()> {
         let store = &self.0.store;
         // RocketMQ treats offset 0 as a request for its last segment only. Offset 1 returns the
         // whole log except the first byte.
@@ -127,13 +127,8 @@ impl Ha {
         }
     }
 
-    async fn receive_from_rocketmq(
-        &self,
-        from: &mut ReadHalf<runtime::Stream>,
-        end: u64,
-    ) -> Result<(), String> {
+    async fn receive_from_rocketmq(&self, from: &mut Reader, end: u64) -> Result<(), String> {
         let failed = |error: io::Error| format!("lost the connection to the master: {error}");
-        let clock = &self.0.handles.clock;
         // Received bytes that do not form a complete record yet. They start at log offset `at`.
         let (mut buffered, mut at) = (BytesMut::new(), end);
         if end == 0 {
@@ -144,10 +139,8 @@ impl Ha {
         let segment_size = self.0.config.segment_size;
         loop {
             let head = async { Ok((from.read_u64().await?, from.read_u32().await?)) };
-            let head: Result<io::Result<(u64, u32)>, _> =
-                clock.timeout(self.0.config.silence_max, head).await;
-            let (offset, len) =
-                head.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(failed)?;
+            let head = self.0.handles.within(self.0.config.silence_max, head).await;
+            let (offset, len) = head.map_err(failed)?;
             if len == 0 {
                 continue;
             }
@@ -164,7 +157,7 @@ impl Ha {
                 let bytes = buffered.split_to(taken).freeze();
                 let next = at + (taken + skipped) as u64;
                 let part = Part::Records { from: at, bytes, next };
-                self.append(part).await.map_err(|trouble| trouble.to_string())?;
+                self.append(part).await.map_err(|error| error.to_string())?;
                 buffered.advance(skipped);
                 at = next;
             }
@@ -223,11 +216,11 @@ mod tests {
     #[test]
     fn only_complete_records_and_complete_padding_are_consumed() {
         let stream = [record(100, 1), record(60, 1), record(96, BLANK), record(50, 1)].concat();
-        let cut = |len: usize| whole_records(&stream[..len], 1024, 256).unwrap();
-        assert_eq!(cut(99), None);
-        assert_eq!(cut(159), Some((100, 0)));
-        assert_eq!(cut(255), Some((160, 0)), "the padding is incomplete");
-        assert_eq!(cut(306), Some((168, 88)));
+        let scan = |len: usize| whole_records(&stream[..len], 1024, 256).unwrap();
+        assert_eq!(scan(99), None);
+        assert_eq!(scan(159), Some((100, 0)));
+        assert_eq!(scan(255), Some((160, 0)), "the padding is incomplete");
+        assert_eq!(scan(306), Some((168, 88)));
         assert_eq!(whole_records(&stream[160..200], 1024 + 160, 256).unwrap(), None);
         assert_eq!(whole_records(&stream[256..], 1280, 256).unwrap(), Some((50, 0)));
         assert!(

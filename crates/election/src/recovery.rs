@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 /// The election state that a member returns to a recovering member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct RecoveryResponse {
+pub struct RecoveryResponse {
     /// The responder's Raft term.
     pub(crate) raft_term: u64,
     /// The term of the responder's decision.
@@ -32,7 +32,7 @@ pub(crate) struct RecoveryResponse {
 ///
 /// Every quorum must contain another voter that has kept its state and knows no later term. If all
 /// other voters have responded and none knows a later term, no better evidence exists.
-pub(super) fn is_confirmed(
+pub(crate) fn is_confirmed(
     own: u64,
     leader: &RecoveryResponse,
     responses: &BTreeMap<u64, RecoveryResponse>,

@@ -86,7 +86,13 @@ fn coverage(scenario: &Scenario) -> Vec<Property<Scenario>> {
         (true, reaches!(Committed)),
         (scenario.start == Start::New, reaches!(CaughtUp)),
         (has_two_entries, reaches!(CommitDeferred)),
-        (restarts, reaches!(Declined)),
+        (
+            restarts,
+            Property::sometimes("a replica declines its term", |_, group: &Group| {
+                group.ids().any(|id| group[id].report().declines)
+            }),
+        ),
+        (scenario.has(Fault::Wipe), reaches!(Recovered)),
         (restarts, reaches!(CaughtUpAfterFault)),
         (forgets, reaches!(ElectedIncomplete)),
         (forgets || restores, reaches!(LostAcknowledgedEntry)),
@@ -102,7 +108,7 @@ fn coverage(scenario: &Scenario) -> Vec<Property<Scenario>> {
         (scenario.changes >= 2, reaches!(Promoted)),
         (scenario.changes >= 3, reaches!(Removed)),
         (
-            true,
+            scenario.elections > scenario.changes + 1,
             Property::sometimes("two replicas lead at once", |_, group: &Group| {
                 group.ids().filter(|id| group[*id].leader().is_some()).count() == 2
             }),

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// A promotion advances the epoch number to the next multiple of this value, ahead of ordinary
 /// restarts.
-pub(crate) const PROMOTION: u64 = 1_000_000;
+pub const PROMOTION: u64 = 1_000_000;
 /// The base of elected leaders' epoch numbers. It exceeds all other epoch numbers, because a
 /// master-slave pair can be converted to a replica group.
 const ELECTION: u64 = 1 << 40;
@@ -66,7 +66,7 @@ impl Epochs {
     /// The slave may know later epochs, for example when this store was restored from a backup.
     /// They are adopted unless they follow a promotion, because a replaced master must not outrank
     /// its successor.
-    pub(crate) fn adopt(&mut self, theirs: &Epochs) {
+    pub fn adopt(&mut self, theirs: &Epochs) {
         if let (Some(own), Some(last)) = (self.last(), theirs.last())
             && own.number / PROMOTION >= last.number / PROMOTION
         {
@@ -77,7 +77,7 @@ impl Epochs {
 
     /// Replaces these epochs with `theirs`, but keeps the earlier epochs of a log that starts at
     /// `first`. The other replica has dropped those if its retention has deleted more segments.
-    pub(crate) fn replace_with(&mut self, theirs: &Epochs, first: u64) {
+    pub fn replace_with(&mut self, theirs: &Epochs, first: u64) {
         let oldest = self.0.iter().position(|epoch| Some(epoch) == theirs.0.first());
         let earlier = self.0.windows(2).take(oldest.unwrap_or(0));
         let kept = earlier.skip_while(|pair| pair[1].start <= first).map(|pair| pair[0]);
@@ -85,13 +85,13 @@ impl Epochs {
     }
 
     /// Returns true if the newest epochs here are exactly those of `other`.
-    pub(crate) fn ends_with(&self, other: &Epochs) -> bool {
+    pub fn ends_with(&self, other: &Epochs) -> bool {
         self.0.ends_with(&other.0)
     }
 
     /// Returns true if the last epoch of `other` has the number of an epoch here, but another
     /// writer.
-    pub(crate) fn conflicts_with(&self, other: &Epochs) -> bool {
+    pub fn conflicts_with(&self, other: &Epochs) -> bool {
         other.last().is_some_and(|last| {
             self.0.iter().any(|own| own.number == last.number && own.writer != last.writer)
         })
@@ -99,50 +99,45 @@ impl Epochs {
 
     /// Returns true if the last epoch here is older than the last epoch of `other`. A follower
     /// neither replicates from a leader with older epochs nor truncates its log for that leader.
-    pub(crate) fn is_older_than(&self, other: &Epochs) -> bool {
+    pub fn is_older_than(&self, other: &Epochs) -> bool {
         self.last().map(|epoch| epoch.rank()) < other.last().map(|epoch| epoch.rank())
     }
 
     /// Returns the offset at which a log that ends at `end` must be truncated to become a prefix of
     /// the leader's log. Returns `None` if it already is a prefix, or if the logs share no epoch.
-    pub(crate) fn truncation_point(
-        &self,
-        end: u64,
-        leader: &Epochs,
-        leader_end: u64,
-    ) -> Option<u64> {
+    pub fn truncation_point(&self, end: u64, leader: &Epochs, leader_end: u64) -> Option<u64> {
         self.common(end, leader, leader_end).filter(|common| *common < end)
     }
 
     /// Starts the epoch of the leader that was elected in `term`.
-    pub(crate) fn begin_term(&mut self, term: u64, writer: u64, log: (u64, u64)) {
+    pub fn begin_term(&mut self, term: u64, writer: u64, log: (u64, u64)) {
         self.begin_numbered(Self::of_term(term), writer, log);
     }
 
     /// Returns the epoch number that the leader of `term` uses.
-    pub(crate) fn of_term(term: u64) -> u64 {
+    pub fn of_term(term: u64) -> u64 {
         ELECTION + term
     }
 
     /// Returns the highest term that has an epoch here, or 0. It is not the last epoch's if an older
     /// version has restored the whole group.
-    pub(crate) fn highest_term(&self) -> u64 {
+    pub fn highest_term(&self) -> u64 {
         self.0.iter().map(|epoch| epoch.number.saturating_sub(ELECTION)).max().unwrap_or(0)
     }
 
     /// Returns the start offset of the epoch with this number.
-    pub(crate) fn start_of(&self, number: u64) -> Option<u64> {
+    pub fn start_of(&self, number: u64) -> Option<u64> {
         self.0.iter().find(|epoch| epoch.number == number).map(|epoch| epoch.start)
     }
 
     /// Returns the newest epoch that a log ending at `end` reaches. A slave learns its master's
     /// epochs before it has replicated them, so the result may be older than the last epoch.
-    pub(crate) fn reached(&self, end: u64) -> Option<Epoch> {
+    pub fn reached(&self, end: u64) -> Option<Epoch> {
         self.0.iter().rev().find(|epoch| epoch.start <= end).copied()
     }
 
     /// Returns the number of the epoch that [`Epochs::reached`] returns, or 0 if there is none.
-    pub(crate) fn number_at(&self, end: u64) -> u64 {
+    pub fn number_at(&self, end: u64) -> u64 {
         self.reached(end).map_or(0, |epoch| epoch.number)
     }
 

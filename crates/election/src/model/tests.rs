@@ -4,9 +4,7 @@
 use stateright::{Checker, HasDiscoveries, Model, Path};
 
 use super::properties::{LEADER_COMPLETENESS, LOG_MATCHING, NO_TRUNCATION, ONE_WRITER};
-use super::scenario::{Fault, Rules, Scenario, Start};
-use crate::election::decision::choose;
-use crate::election::process::record_startup;
+use super::scenario::{Disabled, Fault, Rules, Scenario, Start};
 
 /// The environment variable that adds elections to every scenario. Each additional election
 /// multiplies the number of states by ten or more.
@@ -28,6 +26,8 @@ const ASYNC_FLUSH: Scenario = Scenario {
 };
 const RESTORE: Scenario =
     Scenario { faults: 1, fault_kinds: &[Fault::Restore, Fault::RestoreLogOnly], ..Scenario::BASE };
+const SEPARATE_COORDINATOR: Scenario =
+    Scenario { start: Start::Established, has_separate_coordinator: true, ..RESTORE };
 const EXISTING_LOG: Scenario = Scenario {
     existing: 2,
     faults: 1,
@@ -98,6 +98,11 @@ fn restoring_a_backup_is_safe() {
 }
 
 #[test]
+fn restoring_a_backup_under_a_separate_coordinator_is_safe() {
+    verify("separate coordinator", SEPARATE_COORDINATOR);
+}
+
+#[test]
 fn starting_from_an_existing_log_is_safe() {
     verify("existing log", EXISTING_LOG);
 }
@@ -125,26 +130,21 @@ fn finds_an_empty_replica_that_is_complete_in_the_first_epoch() {
 /// The restored-replica bug (mutant M274): any process of the elected member could lead the term.
 #[test]
 fn finds_a_restored_replica_that_leads_its_term_again() {
-    let rules = Rules { decline_unless_reported: |_, _| false, ..Rules::PRODUCT };
-    assert_violates(ONE_WRITER, Scenario { rules, ..RESTORE });
+    let rules = Rules { disabled: Some(Disabled::ProcessIds), ..Rules::PRODUCT };
+    assert_violates(ONE_WRITER, Scenario { rules, ..SEPARATE_COORDINATOR });
 }
 
 /// The wiped-replica bug (mutant M320): a replica without election state accepted any Raft leader.
 #[test]
 fn finds_a_wiped_replica_that_follows_a_deposed_leader() {
-    let rules = Rules { is_confirmed: |_, _, _| true, ..Rules::PRODUCT };
+    let rules = Rules { disabled: Some(Disabled::Confirmation), ..Rules::PRODUCT };
     let scenario = Scenario { rules, faults: 1, fault_kinds: &[Fault::Wipe], ..ASYNC_FLUSH };
     assert_violates(NO_TRUNCATION, scenario);
 }
 
 #[test]
 fn finds_a_restored_replica_that_helps_a_lagging_replica_to_win() {
-    let rules = Rules {
-        choose: |decision, voters, reports, (preferred, _)| {
-            choose(decision, voters, reports, preferred)
-        },
-        ..Rules::PRODUCT
-    };
+    let rules = Rules { disabled: Some(Disabled::Verification), ..Rules::PRODUCT };
     assert_violates(NO_TRUNCATION, Scenario { rules, start: Start::Established, ..RESTORE });
 }
 
@@ -152,16 +152,13 @@ fn finds_a_restored_replica_that_helps_a_lagging_replica_to_win() {
 fn finds_a_replica_that_is_complete_before_it_has_stored_the_commit_point() {
     let rules =
         Rules { has_caught_up: |_, commit_point, target| commit_point >= target, ..Rules::PRODUCT };
-    assert_violates(LEADER_COMPLETENESS, Scenario { rules, ..ASYNC_FLUSH });
+    assert_violates(LEADER_COMPLETENESS, Scenario { rules, faults: 1, ..ASYNC_FLUSH });
 }
 
 #[test]
 fn finds_a_replica_that_stays_complete_after_a_power_loss() {
-    let rules = Rules {
-        record_startup: |persistent, _, boot_id| record_startup(persistent, true, boot_id),
-        ..Rules::PRODUCT
-    };
-    assert_violates(LEADER_COMPLETENESS, Scenario { rules, ..ASYNC_FLUSH });
+    let rules = Rules { disabled: Some(Disabled::FlushMode), ..Rules::PRODUCT };
+    assert_violates(LEADER_COMPLETENESS, Scenario { rules, faults: 1, ..ASYNC_FLUSH });
 }
 
 #[test]
@@ -193,10 +190,7 @@ fn finds_a_commit_before_a_quorum_has_reached_the_epoch() {
 
 #[test]
 fn finds_a_membership_change_before_the_leader_has_committed() {
-    let rules = Rules {
-        allows_change: |decision, leader| leader.leads == Some(decision.term),
-        ..Rules::PRODUCT
-    };
+    let rules = Rules { disabled: Some(Disabled::Settling), ..Rules::PRODUCT };
     assert_violates(LEADER_COMPLETENESS, Scenario { rules, ..REPLACE_VOTER });
 }
 

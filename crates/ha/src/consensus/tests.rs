@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use election::{BrokerStatus, Change, ElectionConfig, LogPosition};
+use protocol::replication::Standing;
 use runtime::{Boxed, Stream};
 use sim::{Node, World};
 
-use super::{Candidate, Change, Election, ElectionConfig, LogPosition, Standing};
+use super::{Candidate, Election};
 use crate::frame::Frame;
 use crate::handles::Handles;
 
@@ -17,36 +19,22 @@ const NAMES: [&str; 4] = ["one", "two", "three", "four"];
 /// A fake broker that reports a fixed log end and the term that the test sets.
 struct FakeBroker {
     end: u64,
-    leads: AtomicU64,
-    is_stuck: AtomicBool,
+    leader_term: AtomicU64,
+    is_stalled: AtomicBool,
 }
 
 impl Candidate for FakeBroker {
-    fn position(&self) -> LogPosition {
-        LogPosition { epoch: 1, end: self.end }
+    fn broker_status(&self) -> BrokerStatus {
+        let mut status = BrokerStatus::default();
+        status.position = Some(LogPosition { epoch: 1, end: self.end });
+        status.leader_term =
+            Some(self.leader_term.load(Ordering::Relaxed)).filter(|term| *term > 0);
+        status.is_settled = status.leader_term.is_some();
+        status.is_stalled = self.is_stalled.load(Ordering::Relaxed);
+        status
     }
 
-    fn used_term(&self) -> u64 {
-        0
-    }
-
-    fn leads(&self) -> Option<u64> {
-        Some(self.leads.load(Ordering::Relaxed)).filter(|term| *term > 0)
-    }
-
-    fn is_settled(&self) -> bool {
-        self.leads().is_some()
-    }
-
-    fn is_stuck(&self) -> bool {
-        self.is_stuck.load(Ordering::Relaxed)
-    }
-
-    fn lacks_quorum(&self) -> bool {
-        false
-    }
-
-    fn serve_peer(&self, _: Frame, _: Stream) -> Boxed<'static, ()> {
+    fn serve_peer(&self, _: Frame, _: Stream) -> Boxed<'_, ()> {
         Box::pin(async {})
     }
 }
@@ -92,8 +80,8 @@ impl Member {
         let election = Election::start(handles, config).await.unwrap();
         let broker = Arc::new(FakeBroker {
             end,
-            leads: AtomicU64::new(0),
-            is_stuck: AtomicBool::new(false),
+            leader_term: AtomicU64::new(0),
+            is_stalled: AtomicBool::new(false),
         });
         election.set_candidate(Some(broker.clone()));
         Self { election, broker }
@@ -106,8 +94,8 @@ impl Member {
         world.control().spawn_on(node, async move {
             loop {
                 let count = election.decisions();
-                if let Some(term) = election.begin_to_lead().await {
-                    broker.leads.store(term, Ordering::Relaxed);
+                if let Ok(Some(term)) = election.begin_to_lead().await {
+                    broker.leader_term.store(term, Ordering::Relaxed);
                 }
                 election.mark_complete();
                 election.wait_for_decision(count).await;
@@ -123,8 +111,8 @@ impl Member {
 
     /// Starts leading if this member was elected, and returns the term.
     async fn lead(&self) -> Option<u64> {
-        let term = self.election.begin_to_lead().await?;
-        self.broker.leads.store(term, Ordering::Relaxed);
+        let term = self.election.begin_to_lead().await.unwrap()?;
+        self.broker.leader_term.store(term, Ordering::Relaxed);
         Some(term)
     }
 
@@ -240,6 +228,21 @@ fn an_elected_member_is_replaced_only_when_its_recovery_stops_making_progress() 
 }
 
 #[test]
+fn a_member_with_a_full_disk_fails_requests_and_shuts_down() {
+    run(|world, nodes| async move {
+        let (members, _) = start_caught_up(&world, &nodes).await;
+        let full = &members[0].election;
+        sim::fault::full_disk::capacity(&world.control(), &nodes[0], 1);
+        members[1].election.transfer_to(3);
+        until(&world, "a write fails", || full.0.failed_writes.reached() > 0).await;
+        let (clock, limit) = (&full.0.handles.clock, Duration::from_secs(10));
+        assert!(clock.timeout(limit, full.begin_to_lead()).await.unwrap().is_err());
+        assert!(clock.timeout(limit, full.accept_loss()).await.unwrap().is_err());
+        assert_eq!(clock.timeout(limit, full.shutdown(true)).await, Ok(()));
+    });
+}
+
+#[test]
 fn a_transfer_elects_its_target() {
     run(|world, nodes| async move {
         let (members, mut term) = start_caught_up(&world, &nodes).await;
@@ -261,10 +264,10 @@ fn a_leader_with_a_stalled_disk_is_replaced() {
         let leader = || members[0].election.leader().1.map(|(id, _)| id);
         let first = leader().expect("a leader is elected");
         let broker = &members[first as usize - 1].broker;
-        broker.is_stuck.store(true, Ordering::Relaxed);
+        broker.is_stalled.store(true, Ordering::Relaxed);
         until(&world, "another member leads", || leader().is_some_and(|id| id != first)).await;
         // When all disks stall, no member is a better leader, so no election starts.
-        members.iter().for_each(|it| it.broker.is_stuck.store(true, Ordering::Relaxed));
+        members.iter().for_each(|it| it.broker.is_stalled.store(true, Ordering::Relaxed));
         world.sleep(Duration::from_secs(1)).await;
         let term = members[0].election.leader().0;
         world.sleep(Duration::from_secs(20)).await;
@@ -490,10 +493,10 @@ fn leadership_returns_to_the_preferred_member_unless_its_disk_stalled() {
 
         other.election.transfer_to(1);
         until(&world, "the preferred member leads again", || leader() == Some(1)).await;
-        preferred.broker.is_stuck.store(true, Ordering::Relaxed);
+        preferred.broker.is_stalled.store(true, Ordering::Relaxed);
         until(&world, "the preferred member is replaced", || leader().is_some_and(|id| id != 1))
             .await;
-        preferred.broker.is_stuck.store(false, Ordering::Relaxed);
+        preferred.broker.is_stalled.store(false, Ordering::Relaxed);
         stays("the preferred member's disk stalled").await;
     });
 }

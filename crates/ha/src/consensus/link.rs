@@ -7,13 +7,13 @@
 use std::io;
 use std::time::Duration;
 
+use election::{Handshake, Input, PeerMessage};
 use runtime::Listener;
 use runtime::sync::{Either, race};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, split};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use super::handle::{Election, Event};
-use super::peer_message::PeerMessage;
+use super::handle::Election;
 use crate::auth::auth_failure;
 use crate::frame::{self, Frame, Refused};
 
@@ -37,7 +37,7 @@ const KEEPALIVE: u8 = 0;
 enum LinkEnd {
     Closed,
     /// The peer does not accept this member.
-    Refused,
+    Refused(String),
     /// The keepalives stopped, or the peer is an older version that sends none.
     Silent,
 }
@@ -53,13 +53,20 @@ impl Election {
     ) {
         let clock = self.0.handles.clock.clone();
         while !queue.is_closed() {
-            let ended = self.write_to((to, &address), &mut queue).await;
-            let pause = match ended {
+            let ended = self.write_to(&address, &mut queue).await;
+            let backoff = match &ended {
                 Ok(LinkEnd::Silent) => {
                     runtime::sometimes!("ha: a silent election link was replaced");
                     continue;
                 }
-                Ok(LinkEnd::Refused) => BACKOFF_AFTER_REFUSAL,
+                Ok(LinkEnd::Refused(cause)) => {
+                    if self.state().refusals.insert(to, cause.clone()).as_ref() != Some(cause) {
+                        tracing::warn!(by = to, cause, "a peer rejected this member");
+                        // A leader that was removed must step down.
+                        self.notify();
+                    }
+                    BACKOFF_AFTER_REFUSAL
+                }
                 Ok(LinkEnd::Closed) | Err(_) => BACKOFF,
             };
             tracing::debug!(
@@ -67,26 +74,22 @@ impl Election {
                 error = ?ended.err(),
                 "no election connection to a peer; retrying"
             );
-            let _ = self.0.events.send(Event::Disconnected { member: to });
+            self.send(Input::Disconnected(to));
             while queue.try_recv().is_ok() {}
-            clock.sleep(pause).await;
+            clock.sleep(backoff).await;
         }
     }
 
     /// Connects to a member and writes messages to it until the link ends.
     async fn write_to(
         &self,
-        (member, address): (u64, &str),
+        address: &str,
         queue: &mut UnboundedReceiver<PeerMessage>,
     ) -> io::Result<LinkEnd> {
         let handles = &self.0.handles;
         let stream = match self.0.auth.connect(address).await {
             Ok(stream) => stream,
-            Err(error) => {
-                let cause = auth_failure(&error).ok_or(error)?.to_string();
-                let _ = self.0.events.send(Event::Refused { by: member, cause });
-                return Ok(LinkEnd::Refused);
-            }
+            Err(error) => return auth_failure(&error).map(LinkEnd::Refused).ok_or(error),
         };
         let (mut from, mut to) = split(stream);
         while queue.try_recv().is_ok() {}
@@ -95,14 +98,12 @@ impl Election {
         let mut deadline = handles.clock.monotonic() + keepalive_timeout;
         loop {
             // Send the handshake first, and again after every membership change.
-            let since = self.state().decision.members.since;
-            let handshake =
-                (handshake_since.replace(since) != Some(since)).then(|| self.handshake());
+            let members = self.state().decision.members.clone();
+            let handshake = (handshake_since.replace(members.since) != Some(members.since))
+                .then(|| PeerMessage::Handshake(Handshake::new(&self.0.config, &members)));
             for message in handshake.into_iter().chain(next.take()) {
                 let frame = Frame::Election(serde_json::to_vec(&message)?.into());
-                let written =
-                    handles.clock.timeout(IO_TIMEOUT, frame::write(&mut to, &frame)).await;
-                written.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
+                handles.within(IO_TIMEOUT, frame::write(&mut to, &frame)).await?;
             }
             // The peer writes only keepalives and refusals. An idle link needs no timer, because
             // the deadline is checked whenever there is a message to send.
@@ -120,8 +121,7 @@ impl Election {
                     let mut response = (&first[..]).chain(from);
                     let read = handles.clock.timeout(IO_TIMEOUT, frame::read(&mut response)).await;
                     if let Ok(Ok(Frame::Refused(Refused { cause, .. }))) = read {
-                        let _ = self.0.events.send(Event::Refused { by: member, cause });
-                        return Ok(LinkEnd::Refused);
+                        return Ok(LinkEnd::Refused(cause));
                     }
                     return Ok(LinkEnd::Closed);
                 }
@@ -129,38 +129,21 @@ impl Election {
         }
     }
 
-    /// Builds the handshake that identifies this member.
-    fn handshake(&self) -> PeerMessage {
-        let (config, members) = (&self.0.config, self.state().decision.members.clone());
-        PeerMessage::Handshake {
-            cluster: config.cluster.clone(),
-            name: config.name.clone(),
-            id: config.id,
-            members: members.all.keys().copied().collect(),
-            since: members.since,
-            address: config.members.get(&config.id).cloned().unwrap_or_default(),
-            is_given: members.all.get(&config.id).is_some_and(|own| own.is_given),
-            wants_keepalive: true,
+    /// Accepts peer connections. Election messages go to the election task, and all other traffic
+    /// goes to the broker.
+    pub(super) async fn accept_links(self, listener: Listener) {
+        loop {
+            let (stream, election) =
+                (self.0.handles.accept(&listener, BACKOFF).await, self.clone());
+            self.0.handles.tasks.detach("ha.election.read", async move {
+                race(election.0.ended.stopped(), election.read(stream)).await;
+            });
         }
     }
 
-    /// Accepts peer connections. Election messages go to the election task, and all other traffic
-    /// goes to the broker.
-    pub(super) async fn accept_loop(self, listener: Listener) {
-        loop {
-            match listener.accept().await {
-                Ok(stream) => {
-                    let (election, ended) = (self.clone(), self.0.ended.clone());
-                    self.0.handles.tasks.detach("ha.election.read", async move {
-                        race(ended.stopped(), election.read(stream)).await;
-                    });
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "failed to accept a peer connection");
-                    self.0.handles.clock.sleep(BACKOFF).await;
-                }
-            }
-        }
+    fn deliver(&self, from: u64, message: PeerMessage) {
+        self.state().refusals.remove(&from);
+        self.send(Input::Message(from, message));
     }
 
     async fn read(&self, mut stream: runtime::Stream) {
@@ -173,22 +156,24 @@ impl Election {
             return;
         };
         let from = stream.peer_addr();
-        if let (Ok(id), Ok(message @ PeerMessage::Handshake { is_given: true, .. })) =
-            (self.validate_handshake(&text), serde_json::from_slice(&text))
+        let handshake = match serde_json::from_slice(&text) {
+            Ok(PeerMessage::Handshake(handshake)) => Ok(handshake),
+            _ => Err("the connection did not start with a valid handshake"),
+        };
+        let handshake = handshake.as_ref().map_err(|cause| *cause);
+        let validate = || handshake?.validate(&self.0.config, &self.state().decision.members);
+        if let (Ok(id), Ok(handshake @ Handshake { is_assigned: true, .. })) =
+            (validate(), handshake)
         {
-            // After shutdown the address is no longer needed.
-            let _ = self.0.events.send(Event::Message { from: id, message });
+            self.deliver(id, PeerMessage::Handshake(handshake.clone()));
         }
-        let wants_keepalive = matches!(
-            serde_json::from_slice(&text),
-            Ok(PeerMessage::Handshake { wants_keepalive: true, .. })
-        );
+        let wants_keepalive = handshake.is_ok_and(|it| it.wants_keepalive);
         let (clock, tick) = (&self.0.handles.clock, self.0.config.tick);
         let mut keepalive_at = clock.monotonic();
         let refused = loop {
             // Validate the handshake before each message, because the peer may have been removed
             // since.
-            let id = match self.validate_handshake(&text) {
+            let id = match validate() {
                 Ok(id) => id,
                 Err(cause) => break cause,
             };
@@ -204,9 +189,7 @@ impl Election {
                 return;
             };
             let Ok(message) = serde_json::from_slice(&text) else { return };
-            if self.0.events.send(Event::Message { from: id, message }).is_err() {
-                return;
-            }
+            self.deliver(id, message);
         };
         // Log each reason once, not on every reconnect.
         if std::mem::replace(&mut self.state().refused, refused.clone()) != refused {
@@ -216,57 +199,9 @@ impl Election {
                 "rejected a broker that is not a member of this replica group"
             );
         }
-        let refused = Frame::Refused(Refused { cause: refused, cut: None, begin_at: None });
+        let refused = Frame::Refused(Refused::new(refused));
         // The write is best effort. A peer that misses the rejection reconnects and receives it
         // again.
         let _ = self.0.handles.clock.timeout(IO_TIMEOUT, frame::write(&mut stream, &refused)).await;
-    }
-
-    /// Validates a connection's handshake. Returns the sender's id, or the reason for rejecting the
-    /// sender.
-    fn validate_handshake(&self, text: &[u8]) -> Result<u64, String> {
-        let config = &self.0.config;
-        let Ok(PeerMessage::Handshake { cluster, name, id, members, since, address, .. }) =
-            serde_json::from_slice(text)
-        else {
-            return Err("the connection did not start with a valid handshake".into());
-        };
-        if (&cluster, &name) != (&config.cluster, &config.name) {
-            return Err(format!(
-                "the connecting broker is {name} of cluster {cluster}, but its peer is {} of \
-                 cluster {}; correct dLegerPeers",
-                config.name, config.cluster
-            ));
-        }
-        let ours = self.state().decision.members.clone();
-        let known: Vec<u64> = ours.all.keys().copied().collect();
-        if ours.since == 0 && since == 0 && members != known || id == config.id {
-            return Err(format!(
-                "the connecting broker's dLegerPeers lists members {members:?}, but its peer has \
-                 {known:?}; use the same dLegerPeers on all members, or add a new member with \
-                 `hotfire replica add`"
-            ));
-        }
-        // A sender with a newer membership may have been added by a change that this member has
-        // missed.
-        let Some(peer) = ours.all.get(&id) else {
-            return if since > ours.since {
-                Ok(id)
-            } else {
-                Err(format!(
-                    "n{} is not a member of {name}; add it with `hotfire replica add`",
-                    id.saturating_sub(1)
-                ))
-            };
-        };
-        if since <= ours.since && peer.is_given && !address.is_empty() && address != peer.address {
-            return Err(format!(
-                "n{} has moved to {} and is no longer at {address}; correct its dLegerPeers, or \
-                 stop the old broker if it was replaced",
-                id.saturating_sub(1),
-                peer.address
-            ));
-        }
-        Ok(id)
     }
 }

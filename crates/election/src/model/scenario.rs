@@ -1,12 +1,6 @@
 //! The parameters of one search: its bounds, its assumptions, and the rules under test.
 
-use std::collections::BTreeMap;
-
 use crate::commit_point::{catch_up_target, has_caught_up, may_commit};
-use crate::election::decision::{Decision, Report, choose_verified};
-use crate::election::process::{Process, record_startup};
-use crate::election::raft_storage::PersistentState;
-use crate::election::recovery::{RecoveryResponse, is_confirmed};
 use crate::epochs::Epochs;
 
 /// A kind of fault. A replica restarts immediately after every fault except a partition, because a
@@ -56,6 +50,8 @@ pub(super) struct Scenario {
     /// The maximum number of membership changes. Replica 4 is added, then becomes a voter, and then
     /// any voter is removed.
     pub(super) changes: u8,
+    /// True if the winner of an election is the last choice for the Raft leader, not the first.
+    pub(super) has_separate_coordinator: bool,
     /// True for SYNC_FLUSH, and false for ASYNC_FLUSH.
     pub(super) is_synced: bool,
     /// The assumption that no election times out while a restored replica is unverified.
@@ -76,6 +72,7 @@ impl Scenario {
         fault_kinds: &[],
         existing: 0,
         changes: 0,
+        has_separate_coordinator: false,
         is_synced: true,
         waits_after_restore: true,
         learns_current_decision: true,
@@ -87,17 +84,26 @@ impl Scenario {
     }
 }
 
-type Choose = fn(&Decision, usize, &[(u64, Report)], (&[u64], bool)) -> Option<u64>;
+/// An election rule that a test disables by falsifying the input on which the rule depends.
+#[derive(Clone, Copy, PartialEq, Hash)]
+pub(super) enum Disabled {
+    /// Peers never report that they are unverified.
+    Verification,
+    /// All processes of a member have the same id.
+    ProcessIds,
+    /// The election assumes SYNC_FLUSH.
+    FlushMode,
+    /// The other voters confirm any Raft leader to a member with a new disk.
+    Confirmation,
+    /// A leader always reports that it has committed in its term.
+    Settling,
+}
 
 /// The product's functions that a test can replace with a faulty version. The model calls all other
 /// rules directly.
 #[derive(Clone, Copy)]
 pub(super) struct Rules {
-    pub(super) choose: Choose,
-    pub(super) decline_unless_reported: fn(&mut Process, &mut PersistentState) -> bool,
-    pub(super) record_startup: fn(&mut PersistentState, bool, Option<String>),
-    pub(super) is_confirmed: fn(u64, &RecoveryResponse, &BTreeMap<u64, RecoveryResponse>) -> bool,
-    pub(super) allows_change: fn(&Decision, &Report) -> bool,
+    pub(super) disabled: Option<Disabled>,
     pub(super) epoch_at: fn(&Epochs, u64) -> u64,
     pub(super) truncation_point: fn(&Epochs, u64, &Epochs, u64) -> Option<u64>,
     pub(super) may_commit: fn(u64, u64) -> bool,
@@ -107,11 +113,7 @@ pub(super) struct Rules {
 
 impl Rules {
     pub(super) const PRODUCT: Self = Self {
-        choose: choose_verified,
-        decline_unless_reported: Process::decline_unless_reported,
-        record_startup,
-        is_confirmed,
-        allows_change: Decision::allows_change,
+        disabled: None,
         epoch_at: Epochs::number_at,
         truncation_point: Epochs::truncation_point,
         may_commit,

@@ -6,49 +6,41 @@
 
 use std::collections::BTreeMap;
 
+use protocol::replication::Standing;
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState};
 use serde::{Deserialize, Serialize};
 
 /// The minimum number of voters after a removal. A smaller group cannot tolerate a failure.
 const MEMBERS_MIN: usize = 3;
 
-/// A member's role in its replica group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum Standing {
-    /// A voter. It counts towards the quorum, votes, and can be elected.
-    Member,
-    /// A member that replicates the log and becomes a voter once it has every acknowledged message.
-    Joining,
-    /// A member that replicates the log and never votes.
-    Learner,
-}
-
 /// One member's entry in the membership.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Peer {
+pub struct Peer {
     /// The address on which the member accepts connections from its peers.
-    pub(crate) address: String,
-    pub(crate) standing: Standing,
+    pub address: String,
+    /// Whether the member votes.
+    pub standing: Standing,
     /// True if an operator set the address. A process that claims this id with another address is
     /// then the old machine of a replaced member.
-    #[serde(default)]
-    pub(crate) is_given: bool,
+    #[serde(default, rename = "isGiven")]
+    pub(crate) is_assigned: bool,
 }
 
 /// The membership of a replica group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Members {
+#[non_exhaustive]
+pub struct Members {
     /// The term that started with the last membership change, or 0 if the membership is still the
     /// configured one.
-    pub(crate) since: u64,
-    pub(crate) all: BTreeMap<u64, Peer>,
+    pub since: u64,
+    /// The members by id.
+    pub all: BTreeMap<u64, Peer>,
 }
 
 /// A membership change that an operator requests.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Change {
     /// Adds a member, or changes the address of an existing member.
@@ -82,13 +74,13 @@ impl Members {
         let peer = |address: &String| Peer {
             address: address.clone(),
             standing: Standing::Member,
-            is_given: false,
+            is_assigned: false,
         };
         Self { since: 0, all: addresses.iter().map(|(id, at)| (*id, peer(at))).collect() }
     }
 
     /// Returns true if member `id` is a voter.
-    pub(crate) fn votes(&self, id: u64) -> bool {
+    pub fn votes(&self, id: u64) -> bool {
         self.all.get(&id).is_some_and(|peer| peer.standing == Standing::Member)
     }
 
@@ -98,12 +90,12 @@ impl Members {
     }
 
     /// Returns the number of voters in a quorum.
-    pub(crate) fn quorum(&self) -> usize {
+    pub fn quorum(&self) -> usize {
         self.voters() / 2 + 1
     }
 
     /// Returns true if no quorum is left for this member after `refusals` peers have rejected it.
-    pub(crate) fn is_outvoted(&self, refusals: usize) -> bool {
+    pub fn is_outvoted(&self, refusals: usize) -> bool {
         self.voters().saturating_sub(refusals) < self.quorum()
     }
 
@@ -123,28 +115,21 @@ impl Members {
     /// membership, or `None` if they already match.
     pub(crate) fn next_change(&self, now: &ConfState) -> Option<ConfChange> {
         let wanted = self.conf();
-        let lacks = |ids: &[u64], known: &[u64]| ids.iter().find(|id| !known.contains(id)).copied();
-        let gone = || {
-            let mut known = now.voters.iter().chain(&now.learners);
-            known.find(|id| !self.all.contains_key(id)).copied()
+        let all = |conf: &ConfState| [conf.voters.clone(), conf.learners.clone()].concat();
+        let change = |change_type, ids: &[u64], except: &[u64]| {
+            let node_id = *ids.iter().find(|id| !except.contains(id))?;
+            Some(ConfChange { change_type, node_id, ..ConfChange::default() })
         };
-        let (kind, id) = if let Some(id) = lacks(&wanted.voters, &now.voters) {
-            (ConfChangeType::AddNode, id)
-        } else if let Some(id) = lacks(&wanted.learners, &now.learners) {
-            (ConfChangeType::AddLearnerNode, id)
-        } else {
-            (ConfChangeType::RemoveNode, gone()?)
-        };
-        let mut change = ConfChange::default();
-        (change.change_type, change.node_id) = (kind, id);
-        Some(change)
+        change(ConfChangeType::AddNode, &wanted.voters, &now.voters)
+            .or_else(|| change(ConfChangeType::AddLearnerNode, &wanted.learners, &now.learners))
+            .or_else(|| change(ConfChangeType::RemoveNode, &all(now), &all(&wanted)))
     }
 
     /// Returns the membership after `change`, or `None` if the change has no effect.
     ///
     /// # Errors
     /// Returns a message for the operator if the change is invalid.
-    pub(crate) fn with(&self, change: &Change) -> Result<Option<BTreeMap<u64, Peer>>, String> {
+    pub fn with(&self, change: &Change) -> Result<Option<BTreeMap<u64, Peer>>, String> {
         let mut all = self.all.clone();
         match change {
             Change::Add { id, address, learner } => {
@@ -165,9 +150,9 @@ impl Members {
                     (_, true) => Standing::Learner,
                     (_, false) => Standing::Joining,
                 };
-                let is_given =
-                    all.get(id).is_none_or(|peer| peer.is_given || peer.address != *address);
-                all.insert(*id, Peer { address: address.clone(), standing, is_given });
+                let is_assigned =
+                    all.get(id).is_none_or(|peer| peer.is_assigned || peer.address != *address);
+                all.insert(*id, Peer { address: address.clone(), standing, is_assigned });
             }
             Change::Remove { id } => {
                 if self.votes(*id) && self.voters() <= MEMBERS_MIN {
@@ -235,7 +220,7 @@ mod tests {
     fn a_replaced_member_keeps_its_role_at_its_new_address() {
         let moved = three().with(&add(2, "10.0.0.9:1", false)).unwrap().unwrap();
         let expected =
-            Peer { address: "10.0.0.9:1".into(), standing: Standing::Member, is_given: true };
+            Peer { address: "10.0.0.9:1".into(), standing: Standing::Member, is_assigned: true };
         assert_eq!(moved[&2], expected);
         assert!(three().with(&add(2, "10.0.0.3:1", false)).unwrap_err().contains("n2"));
     }

@@ -2,107 +2,40 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
-use std::time::Duration;
 
+use election::{BrokerStatus, Change, Decision, ElectionConfig, Input, Peer, PeerMessage};
+use protocol::replication::Member;
 use runtime::sync::{Mutex, Stop, Watermark, race};
 use runtime::{Boxed, Stream, Task};
-use serde::{Deserialize, Serialize};
 use store::RecoveryWatch;
 use tokio::sync::{mpsc, oneshot};
 
-use super::decision::{Decision, LogPosition};
-use super::members::{Change, Peer, Standing};
-use super::peer_message::PeerMessage;
 use crate::auth::Authenticator;
 use crate::frame::Frame;
 use crate::handles::Handles;
+use crate::replica_state::ReplicaStateError;
 
-/// The configuration of one member's election.
-#[derive(Clone, Debug)]
-pub struct ElectionConfig {
-    /// The cluster name. Peers from another cluster are rejected.
-    pub cluster: String,
-    /// The broker name. Peers with another broker name are rejected.
-    pub name: String,
-    /// The id of this member.
-    pub id: u64,
-    /// The initial members and their peer addresses. They apply until the first membership change.
-    pub members: BTreeMap<u64, String>,
-    /// The address on which this member accepts connections from its peers.
-    pub listen: String,
-    /// The member that should lead whenever its log is sufficiently up to date.
-    pub preferred: Option<u64>,
-    /// The heartbeat interval. The election timeout is ten ticks.
-    pub tick: Duration,
-    /// True if each replica fsyncs a message before acknowledging it. Otherwise a power loss can
-    /// lose acknowledged messages.
-    pub is_synced: bool,
-    /// The path of the file that stores the Raft state and the election results.
-    pub path: String,
-}
+/// A request fails after this many failed writes of the election file, so that a full disk does not
+/// block a role change or a shutdown.
+const FAILED_WRITES_MAX: u64 = 3;
 
 /// A handle to the running election. Clones share the same election.
 #[derive(Clone)]
 pub struct Election(pub(super) Arc<Shared>);
 
-/// This member's view of a peer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Member {
-    /// The peer's number in `dLegerPeers`, counted from 1.
-    pub id: u64,
-    /// The address on which the peer accepts connections from other members.
-    pub address: String,
-    /// The time since the peer's last report, in milliseconds, or `None` if it has not reported
-    /// since this member started.
-    pub silent_ms: Option<u64>,
-    /// The peer's role in the replica group, or `None` if the responding broker does not report it.
-    #[serde(default)]
-    pub standing: Option<Standing>,
-}
-
 /// The interface through which the election observes this member's running broker.
 pub(crate) trait Candidate: Send + Sync {
-    /// Returns the position of the broker's log.
-    fn position(&self) -> LogPosition;
-    /// Returns the highest term in the log's epoch list, or 0 if no elected leader wrote the log.
-    fn used_term(&self) -> u64;
-    /// Returns the term in which the broker accepts messages as the leader, if any.
-    fn leads(&self) -> Option<u64>;
-    /// Returns true if the broker leads and a quorum has replicated everything written before its
-    /// term.
-    fn is_settled(&self) -> bool;
-    /// Returns true if the broker's disk has stalled for a while with writes pending.
-    fn is_stuck(&self) -> bool;
-    /// Returns true if the broker leads and has had no contact with a quorum for a while.
-    fn lacks_quorum(&self) -> bool;
+    fn broker_status(&self) -> BrokerStatus;
     /// Serves a peer connection that carries replication traffic instead of election messages.
-    fn serve_peer(&self, first: Frame, stream: Stream) -> Boxed<'static, ()>;
+    fn serve_peer(&self, first: Frame, stream: Stream) -> Boxed<'_, ()>;
 }
 
 /// An input to the election task.
 pub(super) enum Event {
-    /// A message arrived from a peer.
-    Message { from: u64, message: PeerMessage },
-    /// The connection to a peer failed or closed.
-    Disconnected { member: u64 },
-    /// A peer rejected this member, for the given reason.
-    Refused { by: u64, cause: String },
-    /// The local broker started, stopped or changed its state.
-    Changed,
-    /// The local broker wants to start leading the term for which it was elected.
-    BeginLeading { done: oneshot::Sender<Option<u64>> },
-    /// The local broker has caught up and has every acknowledged message.
-    Complete,
-    /// An operator requested a leadership transfer to this member.
-    TransferTo(u64),
-    /// An operator requested a membership change.
-    Change(Change),
-    /// An operator accepted the loss of the quorum, so this member continues with the log that it
-    /// has.
-    AcceptLoss { done: oneshot::Sender<Result<(), String>> },
-    /// The election is shutting down.
-    Close { clean: bool, done: oneshot::Sender<()> },
+    Input(Input),
+    BeginLeading(oneshot::Sender<Option<u64>>),
+    AcceptLoss(oneshot::Sender<Result<(), String>>),
+    Close(bool, oneshot::Sender<()>),
 }
 
 pub(super) struct Shared {
@@ -112,6 +45,9 @@ pub(super) struct Shared {
     pub(super) state: Mutex<State>,
     /// Counts the decisions, and wakes waiters on each one.
     pub(super) decisions: Watermark,
+    pub(super) failed_writes: Watermark,
+    /// Signaled when the shutdown starts. Failed writes are then no longer retried.
+    pub(super) closing: Stop,
     pub(super) events: mpsc::UnboundedSender<Event>,
     pub(super) ended: Stop,
     pub(super) tasks: Mutex<Vec<Task>>,
@@ -139,13 +75,11 @@ impl Election {
     /// Stops the election. Pass `clean` if the store shut down gracefully and contains every
     /// message that this member acknowledged.
     pub async fn shutdown(&self, clean: bool) {
-        let (done, saved) = oneshot::channel();
+        self.0.closing.stop();
         // If the election task has already exited, there is nothing to save.
-        if self.0.events.send(Event::Close { clean, done }).is_ok() {
-            let _ = saved.await;
-        }
+        let _ = self.request(|done| Event::Close(clean, done)).await;
         self.0.ended.stop();
-        let tasks = std::mem::take(&mut *self.tasks());
+        let tasks = std::mem::take(&mut *self.0.tasks.lock());
         for task in tasks {
             task.join().await;
         }
@@ -217,8 +151,8 @@ impl Election {
     pub fn change(&self, change: Change) -> Result<(), String> {
         self.state().decision.members.with(&change)?;
         // Send the request even if it changes nothing, because it may have to cancel a pending
-        // request for the opposite. After shutdown the request is dropped.
-        let _ = self.0.events.send(Event::Change(change));
+        // request for the opposite.
+        self.send(Input::Request(PeerMessage::Change(change)));
         Ok(())
     }
 
@@ -228,17 +162,14 @@ impl Election {
     /// # Errors
     /// Returns a message for the operator if a quorum is available or this member's disk is new.
     pub async fn accept_loss(&self) -> Result<(), String> {
-        let (done, result) = oneshot::channel();
-        let ends = |_| "the broker is shutting down".to_owned();
-        self.0.events.send(Event::AcceptLoss { done }).map_err(|_| ends(()))?;
-        result.await.map_err(|_| ends(()))?
+        let response = self.request(Event::AcceptLoss).await.map_err(|error| error.to_string())?;
+        response.ok_or("the broker is shutting down")?
     }
 
     /// Requests a leadership transfer to `member`. The transfer succeeds only if the member's log
     /// is sufficiently up to date.
     pub fn transfer_to(&self, member: u64) {
-        // After shutdown the request is dropped.
-        let _ = self.0.events.send(Event::TransferTo(member));
+        self.send(Input::Request(PeerMessage::TransferTo(member)));
     }
 
     /// Records that this member starts to lead the term for which it was elected, and returns the
@@ -246,21 +177,19 @@ impl Election {
     ///
     /// A member never leads a term twice. Otherwise records that it appended and then lost would
     /// share an epoch with the records that it appends next.
-    pub(crate) async fn begin_to_lead(&self) -> Option<u64> {
-        let (done, result) = oneshot::channel();
-        self.0.events.send(Event::BeginLeading { done }).ok()?;
-        result.await.ok().flatten()
+    pub(crate) async fn begin_to_lead(&self) -> Result<Option<u64>, ReplicaStateError> {
+        Ok(self.request(Event::BeginLeading).await?.flatten())
     }
 
     /// Records that this member has every message acknowledged so far.
     pub(crate) fn mark_complete(&self) {
-        let _ = self.0.events.send(Event::Complete);
+        self.send(Input::Complete);
     }
 
     /// Registers the running broker with the election, or unregisters it if `candidate` is `None`.
     pub(crate) fn set_candidate(&self, candidate: Option<Arc<dyn Candidate>>) {
         self.state().candidate = candidate;
-        let _ = self.0.events.send(Event::Changed);
+        self.send(Input::Changed);
     }
 
     /// Returns the current term, and the id and address of its leader if one is elected.
@@ -285,34 +214,51 @@ impl Election {
     /// elected leader is the baseline, because the previous leader may be re-elected.
     pub async fn leader_changed(&self) {
         let mut first = None;
+        self.wait_until(|it| it.leader.is_some_and(|id| *first.get_or_insert(id) != id)).await;
+    }
+
+    /// Waits until the current decision satisfies `condition`.
+    pub(crate) async fn wait_until(&self, mut condition: impl FnMut(&Decision) -> bool) {
         loop {
             let count = self.decisions();
-            if let Some((leader, _)) = self.leader().1
-                && *first.get_or_insert(leader) != leader
-            {
+            if condition(&self.state().decision) {
                 return;
             }
             self.wait_for_decision(count).await;
         }
     }
 
-    /// Waits until this member has moved to a term after `term`.
-    pub(crate) async fn wait_for_term_end(&self, term: u64) {
-        loop {
-            let count = self.decisions();
-            if self.leader().0 > term {
-                return;
+    /// Wakes the tasks that wait for a decision.
+    pub(super) fn notify(&self) {
+        // The lock serializes the increments of different tasks.
+        let _state = self.state();
+        self.0.decisions.raise_to(self.decisions() + 1);
+    }
+
+    /// Queues an input. After shutdown the input is dropped.
+    pub(super) fn send(&self, input: Input) {
+        let _ = self.0.events.send(Event::Input(input));
+    }
+
+    /// Returns the election task's response to `event`, or `None` after shutdown.
+    async fn request<T>(
+        &self,
+        event: impl FnOnce(oneshot::Sender<T>) -> Event,
+    ) -> Result<Option<T>, ReplicaStateError> {
+        let ((done, response), failures) = (oneshot::channel(), &self.0.failed_writes);
+        let _ = self.0.events.send(event(done));
+        tokio::select! {
+            biased;
+            response = response => Ok(response.ok()),
+            _ = failures.wait(failures.reached() + FAILED_WRITES_MAX) => {
+                let source = std::io::Error::other("writes keep failing; see the log for the cause");
+                Err(ReplicaStateError::Disk { path: self.0.config.path.clone(), source })
             }
-            self.wait_for_decision(count).await;
         }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.0.state.lock()
-    }
-
-    fn tasks(&self) -> MutexGuard<'_, Vec<Task>> {
-        self.0.tasks.lock()
     }
 
     pub(super) fn spawn(
@@ -321,10 +267,8 @@ impl Election {
         task: impl Future<Output = ()> + Send + 'static,
     ) {
         let ended = self.0.ended.clone();
-        let task = async move {
-            race(ended.stopped(), task).await;
-        };
+        let task = async move { _ = race(ended.stopped(), task).await };
         let task = self.0.handles.tasks.spawn(name, task);
-        self.tasks().push(task);
+        self.0.tasks.lock().push(task);
     }
 }

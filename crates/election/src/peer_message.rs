@@ -3,41 +3,23 @@
 //! Raft messages use a JSON encoding defined here. The traffic is a few hundred bytes, ten times a
 //! second.
 
-use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
+use raft::eraftpb::{Entry, Message, MessageType};
 use serde::{Deserialize, Serialize};
 
-use super::decision::{Decision, Report};
-use super::members::{Change, Members};
-use super::raft_storage::{StoredEntry, to_entry, to_stored};
-use super::recovery::RecoveryResponse;
+use crate::decision::{Decision, Report};
+use crate::handshake::Handshake;
+use crate::members::{Change, Members};
+use crate::raft_storage::{StoredEntry, to_entry, to_snapshot, to_stored};
+use crate::recovery::RecoveryResponse;
 
 /// An election message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) enum PeerMessage {
+#[non_exhaustive]
+pub enum PeerMessage {
     /// The first message on a connection, which identifies the sender.
     #[serde(rename = "from")]
-    Handshake {
-        cluster: String,
-        name: String,
-        id: u64,
-        /// The member ids known to the sender.
-        members: Vec<u64>,
-        /// The term that started with the last membership change, or 0 if the membership is still
-        /// the configured one.
-        #[serde(default)]
-        since: u64,
-        /// The sender's peer address. It is empty if the sender does not report it.
-        #[serde(default)]
-        address: String,
-        /// True if an operator set that address through a membership change.
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        is_given: bool,
-        /// True if the sender expects keepalives. Older versions close the link when they receive
-        /// one.
-        #[serde(default)]
-        wants_keepalive: bool,
-    },
+    Handshake(Handshake),
     /// The sender's term, log position and health.
     Report(Report),
     /// Asks the Raft leader to transfer leadership to this member.
@@ -55,7 +37,7 @@ pub(crate) enum PeerMessage {
 /// The serialized form of a `raft` crate message, without the unused fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct RaftMessage {
+pub struct RaftMessage {
     kind: i32,
     term: u64,
     log_term: u64,
@@ -68,7 +50,8 @@ pub(crate) struct RaftMessage {
     request_snapshot: u64,
     priority: i64,
     /// A snapshot: its index, its Raft term and its contents.
-    decided: Option<(u64, u64, Decision)>,
+    #[serde(rename = "decided")]
+    snapshot: Option<(u64, u64, Decision)>,
 }
 
 /// The Raft message types that members exchange.
@@ -88,7 +71,7 @@ const KINDS: [MessageType; 11] = [
 
 impl RaftMessage {
     pub(crate) fn of(message: &Message) -> Self {
-        let decided = message.snapshot.as_ref().and_then(|snapshot| {
+        let snapshot = message.snapshot.as_ref().and_then(|snapshot| {
             let decision = serde_json::from_slice(&snapshot.data).ok()?;
             Some((snapshot.get_metadata().index, snapshot.get_metadata().term, decision))
         });
@@ -104,7 +87,7 @@ impl RaftMessage {
             reject_hint: message.reject_hint,
             request_snapshot: message.request_snapshot,
             priority: message.priority,
-            decided,
+            snapshot,
         }
     }
 
@@ -131,14 +114,9 @@ impl RaftMessage {
             priority: self.priority,
             ..Message::default()
         };
-        if let Some((index, term, decision)) = &self.decided {
-            let data = serde_json::to_vec(decision).ok()?;
-            let mut snapshot = Snapshot { data: data.into(), ..Snapshot::default() };
-            let metadata = snapshot.mut_metadata();
-            (metadata.index, metadata.term) = (*index, *term);
-            let has_members = decision.members.since > 0;
-            metadata.set_conf_state(if has_members { &decision.members } else { members }.conf());
-            message.set_snapshot(snapshot);
+        if let Some((index, term, decision)) = &self.snapshot {
+            let members = if decision.members.since > 0 { &decision.members } else { members };
+            message.set_snapshot(to_snapshot((*index, *term), decision, members));
         }
         Some(message)
     }
@@ -146,8 +124,10 @@ impl RaftMessage {
 
 #[cfg(test)]
 mod tests {
-    use super::super::decision::Step;
+    use raft::eraftpb::Snapshot;
+
     use super::*;
+    use crate::decision::Step;
 
     #[test]
     fn a_raft_message_survives_a_round_trip() {
@@ -206,7 +186,7 @@ mod tests {
         assert_eq!(parse(r#"{"wish":2}"#), PeerMessage::TransferTo(2));
         assert_eq!(parse(r#"{"vote":{}}"#), PeerMessage::Raft(RaftMessage::default()));
         let handshake = parse(r#"{"from":{"cluster":"c","name":"b","id":1,"members":[1]}}"#);
-        assert!(matches!(handshake, PeerMessage::Handshake { id: 1, .. }));
+        assert!(matches!(handshake, PeerMessage::Handshake(Handshake { id: 1, .. })));
         let report = r#"{"report":{"round":4,"declines":false,"isComplete":true,"isNew":false}}"#;
         assert!(matches!(parse(report), PeerMessage::Report(Report { term: 4, .. })));
     }

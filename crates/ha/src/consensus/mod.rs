@@ -1,54 +1,26 @@
-//! Automatic leader election and failover for a replica group of three or more members.
-//!
-//! Raft acts as the configuration master: it commits only who leads and who is a member. Messages
-//! are replicated by the same protocol as between a master and its slaves.
-//!
-//! ```text
-//! Raft log            the Raft leader proposes steps, and a quorum commits them
-//!    │ StartTerm      a term starts; members stop acknowledging earlier terms
-//!    ▼ ElectLeader    a member with a sufficiently up-to-date log leads the term
-//! CommitLog           the leader starts an epoch, and the followers replicate its log
-//!    │ ChangeMembers  the membership changes, which starts a new term
-//! ```
-//!
-//! The *leader* accepts messages from producers, and need not be the *Raft leader*. Likewise, a
-//! *term* is the period of one leader (`round` in files and on the wire), and is distinct from the
-//! *Raft term*.
-//!
-//! *Invariant:* a member durably moves to the latest term that it knows before it reports its log
-//! position.
+//! Runs the `election` crate's state machine with a file, a timer and connections.
 //!
 //! An [`Election`] outlives its broker, so a member keeps voting while its broker restarts in
 //! another role.
 
-mod decision;
 mod driver;
 mod handle;
 mod link;
-mod members;
-#[cfg(test)]
-mod model;
-mod peer_message;
-mod process;
-mod raft_storage;
-mod recovery;
 #[cfg(test)]
 mod tests;
-mod waiting;
 
 use std::io;
 use std::sync::Arc;
 
 use cluster_auth::ClusterSecret;
+use election::ElectionConfig;
 use runtime::sync::{Mutex, Stop, Watermark};
 use tokio::sync::mpsc;
 
-pub(crate) use decision::LogPosition;
 use driver::Driver;
 pub(crate) use handle::Candidate;
+pub use handle::Election;
 use handle::Shared;
-pub use handle::{Election, ElectionConfig, Member};
-pub use members::{Change, Standing};
 
 use crate::auth::Authenticator;
 use crate::handles::Handles;
@@ -106,13 +78,15 @@ impl Election {
             config,
             state: Mutex::default(),
             decisions: Watermark::default(),
+            failed_writes: Watermark::default(),
+            closing: Stop::new(),
             events,
             ended: Stop::new(),
             tasks: Mutex::default(),
         }));
         let driver = Driver::open(election.clone(), boot_id).await.map_err(ElectionError::File)?;
         election.spawn("ha.election", driver.run(inbox));
-        election.spawn("ha.election.listen", election.clone().accept_loop(listener));
+        election.spawn("ha.election.listen", election.clone().accept_links(listener));
         Ok(election)
     }
 }

@@ -3,22 +3,23 @@
 //!
 //! A replica that takes no action is slow, paused or partitioned, so the search covers every delay.
 
+use super::exchange::{Script, exchange};
 use super::scenario::{Fault, Scenario, Start};
-use super::state::{Disk, Event, Group, Leader, Role, Violation, current_boot, new_process};
+use super::state::{Disk, Event, Group, Leader, Replica, Role, Violation, start_node};
 use crate::commit_point::replicated_offset;
-use crate::election::decision::Step;
-use crate::election::members::Change;
-use crate::election::process::{record_join, record_shutdown};
+use crate::{BrokerStatus, Change};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     /// A term starts, all voters except the `partitioned` voter report, and `winner` is elected.
     Elect { winner: u64, partitioned: Option<u64> },
-    /// A replica learns the Raft entry at `index`, which elects it, and starts its epoch.
-    Lead { id: u64, index: u64 },
+    /// A Raft leader, which may be deposed, sends its log to a replica.
+    Learn { id: u64, coordinator: u64 },
+    /// An elected replica starts its epoch.
+    Lead { id: u64 },
     /// A leader appends an entry.
     Append { leader: u64 },
-    /// A replica learns the leader's decision, and then truncates its log or is accepted.
+    /// A replica that knows its leader truncates its log or is accepted.
     Connect { follower: u64, leader: u64 },
     /// A follower appends the leader's next entry.
     Replicate { follower: u64 },
@@ -48,13 +49,16 @@ impl Group {
         for term in 0..terms {
             actions.extend((term == 1).then_some(Action::Add));
             actions.push(Action::Elect { winner: 1, partitioned: None });
-            actions.push(Action::Lead { id: 1, index: 2 * term + 2 });
+            actions.push(Action::Lead { id: 1 });
+            actions.extend((term == 1).then_some(Action::Learn { id: 4, coordinator: 1 }));
             for follower in 2..=3 + term {
                 actions.push(Action::Connect { follower, leader: 1 });
                 actions.push(Action::Acknowledge { follower });
             }
         }
-        let apply = |group: Self, action| group.after(scenario, action).expect("setup failed");
+        let apply = |group: Self, action| {
+            group.after(scenario, action).unwrap_or_else(|| panic!("failed to set up {action:?}"))
+        };
         actions.into_iter().fold(Self::new(scenario), apply)
     }
 
@@ -86,23 +90,26 @@ impl Group {
 
     fn list_replica_actions(&self, scenario: &Scenario, id: u64, actions: &mut Vec<Action>) {
         let replica = &self[id];
-        let first = match replica.has_lost_raft_entries && scenario.learns_current_decision {
-            true => self.last_index(),
-            false => replica.disk.election.applied,
-        };
-        for index in first..=self.last_index() {
-            let Some(leader) = self.decisions[index as usize].leader else { continue };
-            if replica.is_new && !self.may_recover_at(scenario, id, index) {
-                continue;
+        let is_outdated = |it: &Replica| it.decision() != self.decision();
+        let needs_current = replica.has_lost_raft_entries && scenario.learns_current_decision;
+        for coordinator in self.ids().filter(|it| self[*it].node.matched.is_some()) {
+            let sender = &self[coordinator];
+            if sender.node.state.applied > replica.node.state.applied
+                && sender.decision().members.all.contains_key(&id)
+                && !(needs_current && is_outdated(sender))
+            {
+                actions.push(Action::Learn { id, coordinator });
             }
-            let leads = self[leader].leader().is_some();
-            let is_in_office = leads && self[leader].disk.election.applied == index;
-            let is_connected = replica.role != Role::Idle && replica.disk.election.applied == index;
-            if leader == id && !is_in_office {
-                actions.push(Action::Lead { id, index });
-            } else if is_in_office && !is_connected {
-                actions.push(Action::Connect { follower: id, leader });
+        }
+        match replica.decision().leader.filter(|_| replica.role == Role::Idle && !needs_current) {
+            Some(leader) if leader == id => actions.push(Action::Lead { id }),
+            Some(leader)
+                if self[leader].leader().is_some()
+                    && self[leader].decision().term == replica.decision().term =>
+            {
+                actions.push(Action::Connect { follower: id, leader })
             }
+            _ => {}
         }
         match replica.role {
             Role::Leader(_) if self.appends < scenario.appends => {
@@ -118,18 +125,6 @@ impl Group {
         }
     }
 
-    /// Returns true if replica `id`, which has no election state, may learn the decision at `index`.
-    /// Any replica that knows that decision may still act as the Raft leader.
-    fn may_recover_at(&self, scenario: &Scenario, id: u64, index: u64) -> bool {
-        let others = || self.ids().filter(|other| *other != id);
-        let responses = others().map(|other| (other, self[other].recovery_response())).collect();
-        let mut senders = others().filter(|other| self[*other].disk.election.applied == index);
-        index == self.last_index()
-            || senders.any(|sender| {
-                (scenario.rules.is_confirmed)(id, &self[sender].recovery_response(), &responses)
-            })
-    }
-
     fn list_faults(&self, scenario: &Scenario, id: u64, actions: &mut Vec<Action>) {
         let disk = &self[id].disk;
         for &fault in scenario.fault_kinds {
@@ -141,7 +136,7 @@ impl Group {
                     }
                     continue;
                 }
-                (Fault::Restore | Fault::RestoreLogOnly, Some((of, _))) if *of != id => continue,
+                (Fault::Restore | Fault::RestoreLogOnly, Some((of, _))) if of.id != id => continue,
                 _ => 0,
             };
             actions.extend((0..=lost_max).map(|lost| Action::Fail { id, fault, lost }));
@@ -153,7 +148,8 @@ impl Group {
         let mut next = self.clone();
         match action {
             Action::Elect { winner, partitioned } => next.elect(scenario, winner, partitioned)?,
-            Action::Lead { id, index } => next.lead(scenario, id, index),
+            Action::Learn { id, coordinator } => next.learn(scenario, id, coordinator)?,
+            Action::Lead { id } => next.lead(scenario, id)?,
             Action::Append { leader } => next.append(leader),
             Action::Connect { follower, leader } => next.connect(scenario, follower, leader)?,
             Action::Replicate { follower } => next.replicate(follower)?,
@@ -166,7 +162,7 @@ impl Group {
             Action::Remove { id } => {
                 next.change_members(scenario, Some(Change::Remove { id }), Event::Removed)?;
             }
-            Action::BackUp { id } => next.back_up(id),
+            Action::BackUp { id } => next.back_up(scenario, id)?,
             Action::Fail { id, fault, lost } => next.fail(scenario, id, fault, lost)?,
         }
         next.forget_irrelevant(scenario);
@@ -184,29 +180,6 @@ impl Group {
         }
     }
 
-    /// Applies the Raft log up to `index` on a replica, which leaves its earlier term.
-    fn learn(&mut self, scenario: &Scenario, id: u64, index: u64) {
-        (self[id].is_new, self[id].has_lost_raft_entries) = (false, false);
-        if self[id].disk.election.applied == index {
-            return;
-        }
-        self.disconnect(id);
-        let decision = self.decisions[index as usize].clone();
-        let replica = &mut self[id];
-        let persistent = &mut *replica.disk.election;
-        let before = std::mem::replace(&mut persistent.decision, decision);
-        (persistent.applied, replica.role) = (index, Role::Idle);
-        record_join(persistent, id, &before.members);
-        // For a term without a leader, the rule only records data for older versions.
-        if persistent.decision.leader.is_some() {
-            (scenario.rules.decline_unless_reported)(&mut replica.process, persistent);
-        }
-        // The replica cannot return to an earlier term, so states that differ only here are merged.
-        if persistent.led < persistent.decision.term {
-            persistent.led = 0;
-        }
-    }
-
     /// Closes a replica's connections. Its leader does not notice, and keeps the replica's last
     /// acknowledgement.
     fn disconnect(&mut self, id: u64) {
@@ -218,45 +191,76 @@ impl Group {
         }
     }
 
-    fn elect(&mut self, scenario: &Scenario, winner: u64, partitioned: Option<u64>) -> Option<()> {
-        // A membership change has already started a term.
-        if self.decision().leader.is_some() || self.decision().term == 0 {
-            self.commit_step(Step::StartTerm { transfer_to: None });
+    /// Runs `script` on the elections of `ids`. A replica that learns a new term leaves its role.
+    fn run(&mut self, scenario: &Scenario, script: Script, ids: &[u64]) -> Option<()> {
+        let status = |replica: &Replica| match script {
+            Script::Elect { .. } => replica.log_status(&scenario.rules),
+            Script::Change(_) => replica.role_status(&scenario.rules),
+            _ => BrokerStatus::default(),
+        };
+        let participants: Vec<_> =
+            ids.iter().map(|id| (&self[*id].node, status(&self[*id]))).collect();
+        for node in exchange(&script, &participants, scenario.rules.disabled)? {
+            let id = node.id;
+            if node.state.decision.term != self[id].decision().term {
+                self.disconnect(id);
+                self[id].role = Role::Idle;
+            }
+            self[id].has_lost_raft_entries &= node.state.applied == self[id].node.state.applied;
+            self[id].node = node;
         }
+        Some(())
+    }
+
+    fn learn(&mut self, scenario: &Scenario, id: u64, coordinator: u64) -> Option<()> {
+        let mut ids = vec![coordinator, id];
+        let is_new = self[id].node.is_new;
+        ids.extend(self.ids().filter(|it| is_new && ![coordinator, id].contains(it)));
+        self.run(scenario, Script::Update, &ids)?;
+        if is_new && self.faults > 0 && !self[id].node.is_new {
+            self.record(Event::Recovered);
+        }
+        Some(())
+    }
+
+    fn elect(&mut self, scenario: &Scenario, winner: u64, partitioned: Option<u64>) -> Option<()> {
         let members = &self.decision().members;
         let mut voters: Vec<u64> =
             self.ids().filter(|id| members.votes(*id) && Some(*id) != partitioned).collect();
-        // The first report wins ties, and any replica can be the Raft leader.
-        voters.sort_by_key(|id| *id != winner);
-        voters.iter().for_each(|id| self.learn(scenario, *id, self.last_index()));
-        let reports: Vec<_> =
-            voters.iter().map(|id| (*id, self[*id].report(&scenario.rules))).collect();
+        // A restored replica has forgotten Raft entries, so its vote could fork the Raft log.
+        let needs_current = scenario.learns_current_decision
+            && voters.iter().any(|id| self[*id].has_lost_raft_entries);
+        let may_campaign = |id: &u64| !needs_current || self[*id].decision() == self.decision();
+        voters.sort_by_key(|id| {
+            (!may_campaign(id), (*id == winner) == scenario.has_separate_coordinator)
+        });
+        let candidates = voters.iter().filter(|id| may_campaign(id)).count();
+        self.run(scenario, Script::StartTerm { candidates, winner }, &voters)?;
+        // Shorter logs report first, which gives `winner` its best chance.
+        voters.sort_by_key(|id| {
+            (
+                self[*id].node.matched.is_none(),
+                *id != winner,
+                self[*id].log_status(&scenario.rules).position,
+            )
+        });
         // A timeout only adds possible winners, so it is assumed whenever the scenario allows it.
-        let timed_out =
+        let times_out =
             !(scenario.waits_after_restore && voters.iter().any(|id| self[*id].is_restored));
-        let decision = self.decision();
-        let preference = (&[winner][..], timed_out);
-        (scenario.rules.choose)(decision, decision.members.voters(), &reports, preference)
-            .filter(|chosen| *chosen == winner)?;
-        let (_, report) = reports[0];
-        let process = report.process;
-        self.commit_step(Step::ElectLeader { term: decision.term, member: winner, process });
+        self.run(scenario, Script::Elect { winner, times_out }, &voters)?;
         self.elections += 1;
         self.record(partitioned.map_or(Event::ElectedByAll, |_| Event::ElectedByQuorum));
-        if !report.is_complete && self.faults > 0 {
+        if !self[winner].report().is_complete && self.faults > 0 {
             self.record(Event::ElectedIncomplete);
         }
         Some(())
     }
 
-    fn lead(&mut self, scenario: &Scenario, id: u64, index: u64) {
-        self.learn(scenario, id, index);
+    fn lead(&mut self, scenario: &Scenario, id: u64) -> Option<()> {
+        self.run(scenario, Script::BeginLeading, &[id])?;
         let replica = &mut self[id];
-        let Some(term) = replica.process.begin_leading(&mut replica.disk.election) else {
-            return self.record(Event::Declined);
-        };
-        let end = replica.disk.log.end();
-        let writer = id << 8 | replica.process.report(&replica.disk.election).process;
+        let (term, end) = (replica.decision().term, replica.disk.log.end());
+        let writer = id << 8 | replica.report().process;
         replica.disk.epochs.begin_term(term, writer, (0, end));
         let leader =
             Leader { start: end as u8, commit_point: 0, is_settled: false, stored: [0; 4] };
@@ -267,6 +271,7 @@ impl Group {
         self.started_terms |= 1 << term;
         self.record(Event::Led);
         self.advance_commit_point(scenario, id, leader);
+        Some(())
     }
 
     fn append(&mut self, leader: u64) {
@@ -278,13 +283,11 @@ impl Group {
 
     fn connect(&mut self, scenario: &Scenario, id: u64, leader: u64) -> Option<()> {
         self[leader].decision().members.all.get(&id)?;
-        self.learn(scenario, id, self[leader].disk.election.applied);
         let (epochs, leader_end) = (self[leader].disk.epochs.clone(), self[leader].disk.log.end());
         let Disk { epochs: own, log, .. } = self[id].disk.clone();
         let is_related = log.end() == 0 || epochs.common(leader_end, &own, log.end()).is_some();
         if !is_related || epochs.is_older_than(&own) || own.conflicts_with(&epochs) {
-            // The handshake fails, but the replica has learned the decision.
-            return Some(());
+            return None;
         }
         if let Some(at) = (scenario.rules.truncation_point)(&own, log.end(), &epochs, leader_end) {
             // As in Raft, a replica outside the quorum may still truncate for an earlier leader.
@@ -296,7 +299,7 @@ impl Group {
             self.record(Event::Truncated);
             return Some(());
         }
-        let report = self[id].process.report(&self[id].disk.election);
+        let report = self[id].report();
         let target = (scenario.rules.catch_up_target)(&epochs, Some(leader_end));
         let target = (!report.is_complete || report.is_unverified).then_some(target);
         (self[id].disk.epochs, self[id].role) = (epochs, Role::Follower { leader, target });
@@ -327,9 +330,9 @@ impl Group {
             (0..=commit_point).any(|seen| (scenario.rules.has_caught_up)(held, seen, target))
         };
         if target.is_some_and(has_caught_up) {
+            self.run(scenario, Script::Complete, &[id])?;
             let replica = &mut self[id];
-            let was_restarted = replica.process.report(&replica.disk.election).process > 1;
-            replica.process.mark_complete(&mut replica.disk.election);
+            let was_restarted = replica.report().process > 1;
             (replica.role, replica.is_restored) = (Role::Follower { leader, target: None }, false);
             self.record(if was_restarted { Event::CaughtUpAfterFault } else { Event::CaughtUp });
         }
@@ -373,26 +376,21 @@ impl Group {
         event: Event,
     ) -> Option<()> {
         let decision = self.decision();
-        let report = |id: u64| self[id].report(&scenario.rules);
-        if !(scenario.rules.allows_change)(decision, &report(decision.leader?)) {
-            return None;
-        }
-        let members = match change {
-            Some(change) => decision.members.with(&change).ok()??,
-            None => decision.promote_joined(&[(4, report(4))])?,
-        };
-        self.commit_step(decision.change_members(members));
+        let mut ids: Vec<u64> = decision.members.all.keys().copied().collect();
+        ids.sort_by_key(|id| self[*id].node.matched.is_none() || self[*id].decision() != decision);
+        self.run(scenario, Script::Change(change), &ids)?;
         self.changes += 1;
         self.record(event);
         Some(())
     }
 
-    fn back_up(&mut self, id: u64) {
-        let mut disk = self[id].disk.clone();
-        disk.flushed = disk.log.end();
-        record_shutdown(&mut disk.election, true);
-        self.backup = Some((id, disk));
+    fn back_up(&mut self, scenario: &Scenario, id: u64) -> Option<()> {
+        let mut stopped = self.clone();
+        stopped.run(scenario, Script::Shutdown, &[id])?;
+        let Replica { node, disk, .. } = stopped[id].clone();
+        self.backup = Some((node, Disk { flushed: disk.log.end(), ..disk }));
         self.record(Event::BackedUp);
+        Some(())
     }
 
     fn fail(&mut self, scenario: &Scenario, id: u64, fault: Fault, lost: u64) -> Option<()> {
@@ -400,34 +398,35 @@ impl Group {
         self.record(Event::Fault(fault));
         self.disconnect(id);
         let mut disk = self[id].disk.clone();
+        let mut file = self[id].node.file.clone();
         match fault {
             Fault::Partition => return Some(()),
             Fault::Crash => {}
             Fault::Shutdown => {
                 disk.flushed = disk.log.end();
-                record_shutdown(&mut disk.election, true);
+                self.run(scenario, Script::Shutdown, &[id])?;
+                file = self[id].node.file.clone();
             }
             Fault::PowerLoss => {
                 disk.log = disk.log.prefix(disk.log.end() - lost);
                 disk.flushed = disk.log.end();
-                disk.election.boot_id = Some("earlier".into());
+                file.iter_mut().for_each(|it| it.boot_id = Some("earlier".into()));
             }
-            Fault::Wipe => disk = Disk::empty(),
-            Fault::Restore => disk = self.backup.clone()?.1,
-            Fault::RestoreLogOnly => {
-                disk = Disk { election: Disk::empty().election, ..self.backup.clone()?.1 };
+            Fault::Wipe => (disk, file) = Default::default(),
+            Fault::Restore | Fault::RestoreLogOnly => {
+                let (node, backup) = self.backup.clone()?;
+                (disk, file) = (backup, node.file.clone().filter(|_| fault == Fault::Restore));
             }
         }
         let acknowledged = self.acknowledged();
         if disk.log.common(acknowledged) < self[id].disk.log.common(acknowledged) {
             self.record(Event::LostAcknowledgedEntry);
         }
-        (scenario.rules.record_startup)(&mut disk.election, scenario.is_synced, current_boot());
-        let process = new_process(id, 1 + u64::from(self.faults));
+        let node = start_node(scenario, id, file, 1 + u64::from(self.faults));
         let replica = &mut self[id];
-        (replica.disk, replica.process, replica.role) = (disk, process, Role::Idle);
-        replica.is_new |= matches!(fault, Fault::Wipe | Fault::RestoreLogOnly);
-        replica.has_lost_raft_entries |= fault == Fault::Restore;
+        replica.has_lost_raft_entries |=
+            fault == Fault::Restore && node.state.applied < replica.node.state.applied;
+        (replica.disk, replica.node, replica.role) = (disk, node, Role::Idle);
         replica.is_restored |= fault == Fault::Restore;
         self.forget_destroyed_entries();
         Some(())

@@ -9,25 +9,25 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::members::{Members, Peer};
+use crate::members::{Members, Peer};
 
 /// The election state that the replica group has committed through Raft.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Decision {
+pub struct Decision {
     /// The current term: the index of the Raft entry that started it plus `skipped`, or 0 before
     /// the first election.
     #[serde(rename = "round")]
-    pub(crate) term: u64,
+    pub term: u64,
     /// The leader of this term, once elected.
-    pub(crate) leader: Option<u64>,
+    pub leader: Option<u64>,
     /// The [`Report::process`] of the report that elected the leader; 0 if unknown.
     pub(crate) process: u64,
     /// The target of a leadership transfer. It is elected if its log is sufficiently up to date.
     #[serde(rename = "wish")]
     pub(crate) transfer_to: Option<u64>,
     /// The membership of the replica group.
-    pub(crate) members: Members,
+    pub members: Members,
     /// The number of terms that [`Step::SkipTerms`] has left out.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) skipped: u64,
@@ -113,60 +113,39 @@ impl Decision {
         let used = current.filter_map(|(_, report)| report.used_term).max()?;
         (is_supported && used >= self.term).then_some(Step::SkipTerms { through: used.max(now_ms) })
     }
-
-    /// Returns true if the membership may change, given the report of the `leader`. A quorum must
-    /// first have replicated everything written before this term.
-    pub(crate) fn allows_change(&self, leader: &Report) -> bool {
-        leader.leads == Some(self.term) && leader.is_settled
-    }
-
-    /// Returns the membership with one more voter, if a joining member has caught up.
-    pub(crate) fn promote_joined(&self, reports: &[(u64, Report)]) -> Option<BTreeMap<u64, Peer>> {
-        let has_joined = |(id, report): &&(u64, Report)| {
-            self.members.joins(*id)
-                && report.term == self.term
-                && report.is_complete
-                && !report.is_new
-        };
-        reports.iter().find(has_joined).map(|(id, _)| self.members.with_member(*id))
-    }
-
-    /// Returns the step that installs `members`. The leader stays preferred unless it is removed.
-    pub(crate) fn change_members(&self, members: BTreeMap<u64, Peer>) -> Step {
-        let transfer_to = self.leader.filter(|leader| members.contains_key(leader));
-        Step::ChangeMembers { members, transfer_to }
-    }
 }
 
 /// How up to date a member's CommitLog is. A log with a greater position contains every
 /// acknowledged message of a log with a smaller one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct LogPosition {
+pub struct LogPosition {
     /// The number of the newest epoch that the log reaches.
-    pub(crate) epoch: u64,
+    pub epoch: u64,
     /// The log end offset.
-    pub(crate) end: u64,
+    pub end: u64,
 }
 
 /// The status that a member periodically sends to its peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Report {
+#[serde(rename_all = "camelCase", default)]
+pub struct Report {
     /// The member's current term. The member promises not to acknowledge messages of earlier terms.
     #[serde(rename = "round")]
     pub(crate) term: u64,
     /// The member's log position, or `None` while its broker is starting.
     pub(crate) position: Option<LogPosition>,
     /// The term in which the member accepts messages as the leader, if any.
-    pub(crate) leads: Option<u64>,
+    #[serde(rename = "leads")]
+    pub(crate) leader_term: Option<u64>,
     /// True if the member is the leader and a quorum has replicated everything written before its
     /// term.
-    #[serde(default)]
     pub(crate) is_settled: bool,
     /// True if the member's disk has stalled for a while with writes pending.
-    #[serde(default)]
-    pub(crate) is_stuck: bool,
+    #[serde(rename = "isStuck")]
+    pub(crate) is_stalled: bool,
     /// True if the member was elected for this term but will not lead it. Either it has restarted
     /// and may have lost part of the log that it reported, or it has lost its quorum.
     pub(crate) declines: bool,
@@ -180,29 +159,23 @@ pub(crate) struct Report {
     /// A random number that identifies the reporting process. Only that process may be elected on
     /// this report, because a later process may have a shorter log. Older versions omit it, which
     /// reads as 0.
-    #[serde(default)]
     pub(crate) process: u64,
     /// The last index of the member's Raft log. It decreases when the store is restored from a
     /// backup.
-    #[serde(default)]
     pub(crate) last_index: Option<u64>,
     /// True until the process has led or caught up with a leader. Until then `is_complete` comes
     /// from its disk, which may be an old backup.
-    #[serde(default)]
     pub(crate) is_unverified: bool,
     /// True if the member recently lost its quorum as the leader, so another member should lead.
-    #[serde(default)]
     pub(crate) is_isolated: bool,
     /// True while the member's broker is starting and store recovery is making progress.
-    #[serde(default)]
     pub(crate) is_recovering: bool,
     /// True if the member has no election state and requests a
-    /// [`RecoveryResponse`](super::recovery::RecoveryResponse). Older versions ignore the request.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// [`RecoveryResponse`](crate::recovery::RecoveryResponse). Older versions ignore the request.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) requests_state: bool,
     /// The highest term in the member's epoch list, or 0 while `position` is `None`. Older versions
     /// omit it.
-    #[serde(default)]
     pub(crate) used_term: Option<u64>,
 }
 
@@ -259,15 +232,15 @@ pub(crate) fn choose_verified(
 mod tests {
     use super::*;
 
-    const ROUND: u64 = 7;
+    const TERM: u64 = 7;
 
     fn report(epoch: u64, end: u64, is_complete: bool) -> Report {
         let position = Some(LogPosition { epoch, end });
-        Report { term: ROUND, position, is_complete, ..Report::default() }
+        Report { term: TERM, position, is_complete, ..Report::default() }
     }
 
     fn chosen(members: usize, reports: &[(u64, Report)], preferred: &[u64]) -> Option<u64> {
-        choose(&Decision { term: ROUND, ..Decision::default() }, members, reports, preferred)
+        choose(&Decision { term: TERM, ..Decision::default() }, members, reports, preferred)
     }
 
     #[test]
@@ -305,7 +278,7 @@ mod tests {
     fn a_restarted_member_does_not_help_a_lagging_member_to_win() {
         let restored = (1, Report { is_unverified: true, ..report(3, 10, true) });
         let reports = [restored, (2, report(3, 800, true)), (3, report(3, 900, true))];
-        let decision = Decision { term: ROUND, ..Decision::default() };
+        let decision = Decision { term: TERM, ..Decision::default() };
         let chosen = |reports, timed_out| choose_verified(&decision, 3, reports, (&[2], timed_out));
         assert_eq!(chosen(&reports, false), Some(3));
         assert_eq!(chosen(&reports, true), Some(3));
@@ -315,7 +288,7 @@ mod tests {
 
     #[test]
     fn reports_from_another_term_or_without_a_position_are_ignored() {
-        let old = Report { term: ROUND - 1, ..report(3, 900, true) };
+        let old = Report { term: TERM - 1, ..report(3, 900, true) };
         let starting = Report { position: None, ..report(3, 900, true) };
         assert_eq!(chosen(3, &[(1, report(3, 5, true)), (2, old), (3, starting)], &[]), None);
     }

@@ -3,14 +3,11 @@
 use std::hash::{Hash, Hasher};
 use std::ops::{Index, IndexMut, RangeInclusive};
 
-use super::scenario::{Fault, Rules, Scenario};
+use super::node::Node;
+use super::scenario::{Disabled, Fault, Rules, Scenario};
 use super::shared::Shared;
-use crate::election::decision::{Decision, LogPosition, Report, Step};
-use crate::election::members::Members;
-use crate::election::process::Process;
-use crate::election::raft_storage::PersistentState;
-use crate::election::recovery::RecoveryResponse;
 use crate::epochs::Epochs;
+use crate::{BrokerStatus, Decision, LogPosition, PersistentState};
 
 /// A CommitLog of at most eight entries, each one offset long. An entry is a non-zero byte that
 /// identifies the term of its writer, and the first entry is the lowest byte.
@@ -44,22 +41,13 @@ impl Log {
     }
 }
 
-/// The files of a replica.
-#[derive(Clone, Debug, PartialEq, Hash)]
+/// The files of a replica, except for the election file.
+#[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(super) struct Disk {
-    pub(super) election: Shared<PersistentState>,
     pub(super) epochs: Shared<Epochs>,
     pub(super) log: Log,
     /// The offset up to which the log survives a power loss.
     pub(super) flushed: u64,
-}
-
-impl Disk {
-    pub(super) fn empty() -> Self {
-        let election = PersistentState { decision: first_decision(), ..PersistentState::default() };
-        let (election, epochs) = (Shared::new(election), Shared::default());
-        Self { election, epochs, log: Log::default(), flushed: 0 }
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -87,10 +75,8 @@ pub(super) struct Leader {
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(super) struct Replica {
     pub(super) disk: Disk,
-    pub(super) process: Process,
+    pub(super) node: Shared<Node>,
     pub(super) role: Role,
-    /// True from the loss of the election file until the replica learns a decision.
-    pub(super) is_new: bool,
     /// True from a restore that includes the election file until the replica learns a decision. Only
     /// the assumptions of the [`Scenario`] depend on this field and the next.
     pub(super) has_lost_raft_entries: bool,
@@ -100,30 +86,34 @@ pub(super) struct Replica {
 
 impl Replica {
     pub(super) fn decision(&self) -> &Decision {
-        &self.disk.election.decision
+        &self.node.state.decision
+    }
+
+    pub(super) fn report(&self) -> crate::decision::Report {
+        self.node.process.report(&self.node.state)
+    }
+
+    /// Returns the status of the broker's log.
+    pub(super) fn log_status(&self, rules: &Rules) -> BrokerStatus {
+        let (epochs, end) = (&self.disk.epochs, self.disk.log.end());
+        let position = Some(LogPosition { epoch: (rules.epoch_at)(epochs, end), end });
+        BrokerStatus { position, used_term: epochs.highest_term(), ..BrokerStatus::default() }
+    }
+
+    /// Returns the status of the broker's role. It has no position, so no election can complete.
+    pub(super) fn role_status(&self, rules: &Rules) -> BrokerStatus {
+        let is_settled = |it: Leader| it.is_settled || rules.disabled == Some(Disabled::Settling);
+        BrokerStatus {
+            leader_term: self.leader().map(|_| self.decision().term),
+            is_settled: self.leader().is_some_and(is_settled),
+            ..BrokerStatus::default()
+        }
     }
 
     pub(super) fn leader(&self) -> Option<Leader> {
         match self.role {
             Role::Leader(leader) => Some(leader),
             _ => None,
-        }
-    }
-
-    /// Returns the response to a recovering replica. The model has no Raft terms.
-    pub(super) fn recovery_response(&self) -> RecoveryResponse {
-        let Decision { term, members, .. } = self.decision();
-        let voters = members.all.keys().copied().filter(|id| members.votes(*id)).collect();
-        RecoveryResponse { term: *term, is_new: self.is_new, voters, ..RecoveryResponse::default() }
-    }
-
-    pub(super) fn report(&self, rules: &Rules) -> Report {
-        let end = self.disk.log.end();
-        Report {
-            position: Some(LogPosition { epoch: (rules.epoch_at)(&self.disk.epochs, end), end }),
-            leads: self.leader().map(|_| self.decision().term),
-            is_settled: self.leader().is_some_and(|leader| leader.is_settled),
-            ..self.process.report(&self.disk.election)
         }
     }
 }
@@ -141,7 +131,7 @@ pub(super) enum Event {
     ElectedByQuorum,
     ElectedByAll,
     ElectedIncomplete,
-    Declined,
+    Recovered,
     Led,
     Appended,
     Connected,
@@ -184,9 +174,7 @@ impl Hash for Events {
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(super) struct Group {
     replicas: Vec<Replica>,
-    /// The committed Raft log, as the decision after each index.
-    pub(super) decisions: Shared<Vec<Decision>>,
-    pub(super) backup: Option<(u64, Disk)>,
+    pub(super) backup: Option<(Shared<Node>, Disk)>,
     pub(super) elections: u8,
     pub(super) appends: u8,
     pub(super) faults: u8,
@@ -211,22 +199,16 @@ impl Group {
         }
         let replica = |id: u64| {
             let log = if id == 1 { existing } else { Log::default() };
-            let mut disk = Disk { log, flushed: log.end(), ..Disk::empty() };
-            (scenario.rules.record_startup)(&mut disk.election, scenario.is_synced, current_boot());
-            let process = new_process(id, 1);
-            let (role, is_new) = (Role::Idle, false);
             Replica {
-                disk,
-                process,
-                role,
-                is_new,
+                disk: Disk { log, flushed: log.end(), ..Disk::default() },
+                node: start_node(scenario, id, None, 1),
+                role: Role::Idle,
                 has_lost_raft_entries: false,
                 is_restored: false,
             }
         };
         Self {
             replicas: (1..=if scenario.changes > 0 { 4 } else { 3 }).map(replica).collect(),
-            decisions: Shared::new(vec![first_decision()]),
             backup: None,
             elections: 0,
             appends: 0,
@@ -244,21 +226,9 @@ impl Group {
         1..=self.replicas.len() as u64
     }
 
-    /// Returns the index of the last committed Raft entry.
-    pub(super) fn last_index(&self) -> u64 {
-        self.decisions.len() as u64 - 1
-    }
-
     /// Returns the current decision, which some replicas may not know yet.
     pub(super) fn decision(&self) -> &Decision {
-        &self.decisions[self.decisions.len() - 1]
-    }
-
-    /// Commits `step` to the Raft log.
-    pub(super) fn commit_step(&mut self, step: Step) {
-        let mut decision = self.decision().clone();
-        decision.apply(self.last_index() + 1, step);
-        self.decisions.push(decision);
+        self.replicas.iter().rev().max_by_key(|it| it.node.state.applied).unwrap().decision()
     }
 
     /// Returns all acknowledged entries.
@@ -314,18 +284,15 @@ impl IndexMut<u64> for Group {
     }
 }
 
-/// Creates a process of replica `id`. The process does not remember the term at its startup,
-/// because that term only triggers an election, which the model can start at any time.
-pub(super) fn new_process(id: u64, process: u64) -> Process {
-    Process::new(id, process, &PersistentState::default())
-}
-
-/// Returns the boot id of a running machine.
-pub(super) fn current_boot() -> Option<String> {
-    Some(String::new())
-}
-
-fn first_decision() -> Decision {
-    let members = Members::configured(&(1..=3).map(|id| (id, String::new())).collect());
-    Decision { members, ..Decision::default() }
+/// Starts a process of replica `id` on an election file.
+pub(super) fn start_node(
+    scenario: &Scenario,
+    id: u64,
+    file: Option<PersistentState>,
+    process: u64,
+) -> Shared<Node> {
+    let disabled = scenario.rules.disabled;
+    let is_synced = scenario.is_synced || disabled == Some(Disabled::FlushMode);
+    let process = if disabled == Some(Disabled::ProcessIds) { 1 } else { process };
+    Shared::new(Node::start(id, file, is_synced, process))
 }

@@ -1,0 +1,91 @@
+//! The first message on an election link, and the rules for accepting its sender.
+
+use serde::{Deserialize, Serialize};
+
+use crate::interface::ElectionConfig;
+use crate::members::Members;
+
+/// Identifies the sender of the messages on a link.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Handshake {
+    cluster: String,
+    name: String,
+    pub(crate) id: u64,
+    /// The member ids known to the sender.
+    members: Vec<u64>,
+    /// The term that started with the last membership change, or 0 if the membership is still
+    /// the configured one.
+    #[serde(default)]
+    pub(crate) since: u64,
+    /// The sender's peer address. It is empty if the sender does not report it.
+    #[serde(default)]
+    pub(crate) address: String,
+    /// True if an operator set that address through a membership change.
+    #[serde(default, rename = "is_given", skip_serializing_if = "std::ops::Not::not")]
+    pub is_assigned: bool,
+    /// True if the sender expects keepalives. Older versions close the link when they receive
+    /// one.
+    #[serde(default)]
+    pub wants_keepalive: bool,
+}
+
+impl Handshake {
+    /// Builds the handshake that identifies this member.
+    pub fn new(config: &ElectionConfig, members: &Members) -> Self {
+        Self {
+            cluster: config.cluster.clone(),
+            name: config.name.clone(),
+            id: config.id,
+            members: members.all.keys().copied().collect(),
+            since: members.since,
+            address: config.members.get(&config.id).cloned().unwrap_or_default(),
+            is_assigned: members.all.get(&config.id).is_some_and(|own| own.is_assigned),
+            wants_keepalive: true,
+        }
+    }
+
+    /// Returns the sender's id, or the reason why a member of `ours` rejects the sender.
+    pub fn validate(&self, config: &ElectionConfig, ours: &Members) -> Result<u64, String> {
+        let Self { ref cluster, ref name, id, ref members, since, ref address, .. } = *self;
+        if (cluster, name) != (&config.cluster, &config.name) {
+            return Err(format!(
+                "the connecting broker is {name} of cluster {cluster}, but its peer is {} of \
+                 cluster {}; correct dLegerPeers",
+                config.name, config.cluster
+            ));
+        }
+        let known: Vec<u64> = ours.all.keys().copied().collect();
+        if ours.since == 0 && since == 0 && *members != known || id == config.id {
+            return Err(format!(
+                "the connecting broker's dLegerPeers lists members {members:?}, but its peer has \
+                 {known:?}; use the same dLegerPeers on all members, or add a new member with \
+                 `hotfire replica add`"
+            ));
+        }
+        // A sender with a newer membership may have been added by a change that this member has
+        // missed.
+        let Some(peer) = ours.all.get(&id) else {
+            return if since > ours.since {
+                Ok(id)
+            } else {
+                Err(format!(
+                    "n{} is not a member of {name}; add it with `hotfire replica add`",
+                    id.saturating_sub(1)
+                ))
+            };
+        };
+        if since <= ours.since
+            && peer.is_assigned
+            && !address.is_empty()
+            && *address != peer.address
+        {
+            return Err(format!(
+                "n{} has moved to {} and is no longer at {address}; correct its dLegerPeers, or \
+                 stop the old broker if it was replaced",
+                id.saturating_sub(1),
+                peer.address
+            ));
+        }
+        Ok(id)
+    }
+}

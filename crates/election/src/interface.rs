@@ -1,0 +1,62 @@
+//! The configuration of an election, and its view of the outside world.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::decision::LogPosition;
+
+/// The configuration of one member's election.
+#[derive(Clone, Debug)]
+pub struct ElectionConfig {
+    /// The cluster name. Peers from another cluster are rejected.
+    pub cluster: String,
+    /// The broker name. Peers with another broker name are rejected.
+    pub name: String,
+    /// The id of this member.
+    pub id: u64,
+    /// The initial members and their peer addresses. They apply until the first membership change.
+    pub members: BTreeMap<u64, String>,
+    /// The address on which this member accepts connections from its peers.
+    pub listen: String,
+    /// The member that should lead whenever its log is sufficiently up to date.
+    pub preferred: Option<u64>,
+    /// The heartbeat interval. The election timeout is ten ticks.
+    pub tick: Duration,
+    /// True if each replica fsyncs a message before acknowledging it. Otherwise a power loss can
+    /// lose acknowledged messages.
+    pub is_synced: bool,
+    /// The path of the file that stores the Raft state and the election results.
+    pub path: String,
+}
+
+/// The clocks and the local broker, read after all earlier outputs have been performed.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Now {
+    /// The monotonic clock.
+    pub time: Duration,
+    /// The wall clock, in milliseconds since the Unix epoch.
+    pub wall_ms: u64,
+    /// A counter that changes while the store's recovery makes progress.
+    pub recovery_progress: u64,
+    /// The status of the broker.
+    pub broker: BrokerStatus,
+}
+
+/// The status of a member's broker. The default describes a broker that is still starting.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+#[non_exhaustive]
+pub struct BrokerStatus {
+    /// The position of the broker's log.
+    pub position: Option<LogPosition>,
+    /// The highest term in the log's epoch list, or 0 if no elected leader wrote the log.
+    pub used_term: u64,
+    /// The term in which the broker accepts messages as the leader, if any.
+    pub leader_term: Option<u64>,
+    /// True if the broker leads and a quorum has replicated everything written before its term.
+    pub is_settled: bool,
+    /// True if the broker's disk has stalled for a while with writes pending.
+    pub is_stalled: bool,
+    /// True if the broker leads and has had no contact with a quorum for a while.
+    pub lacks_quorum: bool,
+}

@@ -1,0 +1,271 @@
+//! The state of one member's election, and the outputs that it produces.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use raft::{Config, INVALID_ID, RawNode, StateRole};
+
+use crate::decision::{Decision, Report, Step};
+use crate::interface::{ElectionConfig, Now};
+use crate::members::{Change, Members};
+use crate::peer_message::PeerMessage;
+use crate::process::{Process, record_startup};
+use crate::raft_storage::PersistentState;
+use crate::recovery::RecoveryResponse;
+
+/// A member is considered unreachable after this many ticks without a report. This is also the Raft
+/// election timeout.
+pub(crate) const SILENCE_TICKS: u32 = 10;
+/// How long an elected member may take to start as the leader without making progress, in ticks.
+pub(crate) const BEGIN_TICKS: u32 = 150;
+/// How long other members are preferred after a leader has lost its quorum, in ticks.
+const ISOLATED_TICKS: u32 = 300;
+
+/// An effect of a step. The caller completes each output before it starts the next.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Output {
+    /// Replace the election file durably.
+    Persist(PersistentState),
+    /// Send a message to a peer. The message may be lost.
+    Send(u64, PeerMessage),
+    /// Keep links to exactly these peers.
+    Connect(BTreeMap<u64, String>),
+    /// Show the broker this decision, and the last term that this member has led or declined.
+    Publish(Decision, u64),
+    /// Notify the broker that the published decision is durable, and step with `Input::Announced`.
+    Announce,
+    /// Let the broker lead this term.
+    Lead(u64),
+    /// Report each peer's silence in milliseconds, and the members that an election waits for.
+    Health(BTreeMap<u64, u64>, Option<String>),
+    /// Step with `Input::Timer` at this time, which replaces any earlier timer.
+    SetTimer(Duration),
+    /// Report an event to the simulator.
+    Probe(Probe),
+}
+
+/// An event that the simulator counts or checks.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Probe {
+    /// A vote or a Raft entry was persisted.
+    Persisted,
+    /// This member declined a term that an earlier process had won.
+    Declined,
+    /// An invariant was violated.
+    Violation(&'static str),
+}
+
+/// The latest report from a peer, and whether the peer is still connected.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct PeerStatus {
+    pub(crate) report: Report,
+    pub(crate) at: Duration,
+    pub(crate) is_disconnected: bool,
+    /// True if the peer has ever reported term 0, which means that it knew of no election.
+    pub(crate) was_new: bool,
+}
+
+/// The state with which a Raft leader paces its proposals.
+#[derive(Default)]
+pub(crate) struct Coordinator {
+    pub(crate) proposed: Option<(Step, Duration)>,
+    /// When a leader was last replaced because its disk stalled.
+    pub(crate) replaced_at: Option<Duration>,
+    /// The pending membership changes and their arrival times. The Raft leader applies them one at
+    /// a time.
+    pub(crate) changes: Vec<(Change, Duration)>,
+    /// When the current [`Decision`] took effect.
+    pub(crate) decided_at: Duration,
+    /// When this member was last not the Raft leader.
+    pub(crate) following_at: Duration,
+}
+
+/// One member's election, as a deterministic state machine.
+pub struct Election {
+    pub(crate) config: ElectionConfig,
+    /// The argument and the result of the current step.
+    pub(crate) now: Now,
+    pub(crate) outputs: Vec<Output>,
+    pub(crate) raft: RawNode<PersistentState>,
+    /// The state in the last [`Output::Persist`].
+    pub(crate) saved: PersistentState,
+    pub(crate) process: Process,
+    /// True if the disk was empty at startup and no committed [`Decision`] has arrived since.
+    pub(crate) is_new: bool,
+    /// True once this member may vote. A new member must wait for a decision, unless all other
+    /// members are new as well.
+    pub(crate) may_vote: bool,
+    pub(crate) peers: BTreeMap<u64, PeerStatus>,
+    /// The latest response from each peer, while this member recovers its election state.
+    pub(crate) responses: BTreeMap<u64, RecoveryResponse>,
+    /// The ids of the peers in the last [`Output::Connect`].
+    pub(crate) links: Vec<u64>,
+    /// Members that were added or moved by a membership change that this member missed, with the
+    /// term of the change and their address. Such a member may be the Raft leader by now, and it
+    /// can only update this member if it receives responses.
+    pub(crate) unknown_members: BTreeMap<u64, (u64, String)>,
+    pub(crate) jitter: Box<dyn Fn() -> u32 + Send + Sync>,
+    pub(crate) tick_at: Duration,
+    pub(crate) ticked: u32,
+    /// The current tick length. It is randomized for each Raft election, so that two members rarely
+    /// campaign at the same time.
+    pub(crate) tick: Duration,
+    pub(crate) raft_term: u64,
+    /// When to campaign ahead of the election timeout, because the connection to the Raft leader
+    /// was lost.
+    pub(crate) campaign_at: Option<Duration>,
+    pub(crate) coordinator: Coordinator,
+    /// When this member last led without a quorum.
+    pub(crate) isolated_at: Option<Duration>,
+    /// The progress of the store's recovery, and when it last changed.
+    pub(crate) recovered: (u64, Duration),
+}
+
+impl Election {
+    /// Creates the election from its `file`, or fails if Raft rejects the configuration. `process`
+    /// is a random non-zero id, and `jitter` returns seeded random numbers below 1,000.
+    pub fn new(
+        config: ElectionConfig,
+        file: Option<PersistentState>,
+        boot_id: Option<String>,
+        process: u64,
+        jitter: impl Fn() -> u32 + Send + Sync + 'static,
+    ) -> raft::Result<Self> {
+        let mut state = PersistentState::load(file, Members::configured(&config.members));
+        record_startup(&mut state, config.is_synced, boot_id);
+        Ok(Self {
+            process: Process::new(config.id, process, &state),
+            is_new: state.is_new,
+            may_vote: !state.is_new,
+            raft: new_raft_node(config.id, state)?,
+            tick: config.tick,
+            config,
+            now: Now::default(),
+            outputs: Vec::new(),
+            saved: PersistentState::default(),
+            peers: BTreeMap::new(),
+            responses: BTreeMap::new(),
+            links: Vec::new(),
+            unknown_members: BTreeMap::new(),
+            jitter: Box::new(jitter),
+            tick_at: Duration::ZERO,
+            ticked: 0,
+            raft_term: 0,
+            campaign_at: None,
+            coordinator: Coordinator::default(),
+            isolated_at: None,
+            recovered: (0, Duration::ZERO),
+        })
+    }
+
+    /// Opens a link to every current peer and closes the links to former peers.
+    pub(crate) fn update_links(&mut self) {
+        let own = self.config.id;
+        let members = self.raft.store().decision.members.clone();
+        self.peers.retain(|id, _| members.all.contains_key(id));
+        self.unknown_members.retain(|_, (since, _)| *since > members.since);
+        let known = members.all.into_iter().map(|(id, peer)| (id, peer.address));
+        let new = self.unknown_members.iter().map(|(id, (_, address))| (*id, address.clone()));
+        let addresses: BTreeMap<_, _> = known.chain(new).filter(|(id, _)| *id != own).collect();
+        self.links = addresses.keys().copied().collect();
+        self.outputs.push(Output::Connect(addresses));
+    }
+
+    /// Returns true if this member may vote. A member with a new disk may have voted before the
+    /// disk was replaced, so it waits for a [`Decision`] from the Raft leader, unless all members
+    /// are new.
+    pub(crate) fn may_vote(&mut self) -> bool {
+        let new = self.peers.values().filter(|peer| peer.was_new).count();
+        self.may_vote |= !self.is_new || new == self.links.len();
+        self.raft.mut_store().is_new &= !self.may_vote;
+        self.may_vote
+    }
+
+    /// Returns true if this member has no election state, and cannot rule out that it had some.
+    pub(crate) fn lacks_state(&self) -> bool {
+        self.is_new && !self.may_vote
+    }
+
+    /// Returns true if at most `ticks` have passed since `at`.
+    pub(crate) fn is_within(&self, at: Duration, ticks: u32) -> bool {
+        self.now.time.saturating_sub(at) <= self.config.tick * ticks
+    }
+
+    pub(crate) fn is_coordinator(&self) -> bool {
+        self.raft.raft.state == StateRole::Leader
+    }
+
+    /// Returns true if the broker leads the current term without a quorum. Such a leader steps
+    /// down, even if it still reaches the Raft leader.
+    pub(crate) fn has_lost_quorum(&self) -> bool {
+        let broker = &self.now.broker;
+        broker.lacks_quorum && broker.leader_term == Some(self.raft.store().decision.term)
+    }
+
+    /// Builds this member's current report.
+    pub(crate) fn report(&self) -> Report {
+        let (broker, has_lost_quorum) = (self.now.broker, self.has_lost_quorum());
+        let report = self.process.report(self.raft.store());
+        let is_elected = self.raft.store().decision.leader == Some(self.config.id);
+        // Without its epoch list, a log ranks below logs that lack its acknowledged messages.
+        let lacks_epochs = broker.position.is_some_and(|it| it.epoch == 0 && it.end > 0);
+        let was_isolated = self.isolated_at.is_some_and(|at| self.is_within(at, ISOLATED_TICKS));
+        Report {
+            is_complete: report.is_complete && !lacks_epochs,
+            used_term: Some(broker.used_term),
+            declines: report.declines || is_elected && has_lost_quorum,
+            position: broker.position,
+            leader_term: broker.leader_term.filter(|_| !has_lost_quorum),
+            is_isolated: has_lost_quorum || was_isolated,
+            is_recovering: broker.position.is_none()
+                && self.is_within(self.recovered.1, BEGIN_TICKS),
+            is_settled: broker.is_settled,
+            is_stalled: broker.is_stalled,
+            is_new: self.is_new,
+            requests_state: self.lacks_state() && self.peers.values().any(|it| !it.report.is_new),
+            last_index: Some(self.raft.raft.raft_log.last_index()),
+            ..report
+        }
+    }
+
+    /// Returns this member's report, followed by those of the peers that reported within `ticks`.
+    pub(crate) fn reports(&self, ticks: u32) -> Vec<(u64, Report)> {
+        let is_reachable = |it: &PeerStatus| !it.is_disconnected && self.is_within(it.at, ticks);
+        let others = self.peers.iter().filter(|(_, peer)| is_reachable(peer));
+        let others = others.map(|(id, peer)| (*id, peer.report));
+        [(self.config.id, self.report())].into_iter().chain(others).collect()
+    }
+
+    /// Sends this member's report to the Raft leader, or to every peer if `all` is true or there is
+    /// no Raft leader.
+    pub(crate) fn send_report(&mut self, all: bool) {
+        let (report, leader) = (self.report(), self.raft.raft.leader_id);
+        let peers = self.links.iter().filter(|to| all || leader == INVALID_ID || **to == leader);
+        self.outputs.extend(peers.map(|to| Output::Send(*to, PeerMessage::Report(report))));
+    }
+}
+
+/// Creates the Raft node on top of `storage`.
+pub(crate) fn new_raft_node(
+    id: u64,
+    storage: PersistentState,
+) -> raft::Result<RawNode<PersistentState>> {
+    let ticks = SILENCE_TICKS as usize;
+    let raft = Config {
+        id,
+        election_tick: ticks,
+        // The `raft` crate's own randomization is not seeded, so the tick length is randomized
+        // instead.
+        min_election_tick: ticks,
+        max_election_tick: ticks + 1,
+        heartbeat_tick: 1,
+        applied: storage.applied,
+        check_quorum: true,
+        pre_vote: true,
+        ..Config::default()
+    };
+    let silent = slog::Logger::root(slog::Discard, slog::o!());
+    RawNode::new(&raft, storage, &silent)
+}

@@ -1,0 +1,296 @@
+//! Advances the election by one input, and drives the Raft node.
+
+use std::mem;
+
+use raft::INVALID_ID;
+use raft::eraftpb::{Entry, Message};
+
+use crate::interface::Now;
+use crate::node::{Election, Output, Probe, SILENCE_TICKS, new_raft_node};
+use crate::peer_message::{PeerMessage, RaftMessage};
+use crate::raft_storage::PersistentState;
+use crate::waiting::waiting_for;
+
+/// The interval at which a member reports to all peers, in ticks. The Raft leader receives a report
+/// on every tick.
+const BROADCAST_TICKS: u32 = 5;
+
+/// An event that advances the election.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Input {
+    /// The process has started. This must be the first input.
+    Start,
+    /// The time of the last [`Output::SetTimer`] has come.
+    Timer,
+    /// A message arrived from a peer.
+    Message(u64, PeerMessage),
+    /// The connection to a peer failed or closed.
+    Disconnected(u64),
+    /// The local broker started, stopped or changed its state.
+    Changed,
+    /// The caller has performed [`Output::Announce`].
+    Announced,
+    /// The local broker wants to start leading the term for which it was elected.
+    BeginLeading,
+    /// The local broker has caught up and has every acknowledged message.
+    Complete,
+    /// An operator has a request for the Raft leader, which may be this member.
+    Request(PeerMessage),
+    /// The caller has persisted the result of [`Election::state_after_loss`].
+    LossAccepted(PersistentState),
+    /// The process is shutting down. The flag is true if the store has flushed its whole log.
+    Shutdown(bool),
+}
+
+impl Election {
+    /// Processes one input. The caller must perform all outputs before the next step. If a write
+    /// fails, the caller may instead discard the remaining outputs and continue with a shutdown.
+    pub fn step(&mut self, now: Now, input: Input) -> Vec<Output> {
+        self.now = now;
+        match input {
+            Input::Start => {
+                (self.coordinator.decided_at, self.recovered.1) = (now.time, now.time);
+                self.tick_at = now.time;
+                if !self.is_new {
+                    self.persist();
+                }
+                self.publish();
+                self.update_links();
+            }
+            Input::Timer => {
+                if now.time >= self.tick_at {
+                    self.tick_once();
+                }
+                if self.campaign_at.take_if(|at| now.time >= *at).is_some() {
+                    self.campaign_if_leaderless();
+                }
+            }
+            Input::Message(from, message) => self.handle_message(from, message),
+            Input::Disconnected(member) => self.handle_disconnect(member),
+            Input::Changed => self.send_report(true),
+            Input::Announced => {
+                (self.coordinator.decided_at, self.coordinator.proposed) = (now.time, None);
+                self.send_report(true);
+            }
+            Input::BeginLeading => {
+                if let Some(term) = self.process.begin_leading(self.raft.mut_store()) {
+                    self.persist();
+                    self.outputs.push(Output::Lead(term));
+                }
+            }
+            Input::Complete => {
+                self.process.mark_complete(self.raft.mut_store());
+                self.persist();
+            }
+            Input::Request(it) if self.is_coordinator() => self.handle_message(self.config.id, it),
+            Input::Request(it) => self.outputs.push(Output::Send(self.raft.raft.leader_id, it)),
+            Input::LossAccepted(state) => {
+                self.accept_loss(state);
+                return mem::take(&mut self.outputs);
+            }
+            Input::Shutdown(clean) => {
+                // After a failed write or fsync, the page cache cannot be trusted either.
+                let state = PersistentState { boot_id: None, ..self.raft.store().clone() };
+                return vec![Output::Persist(PersistentState { is_closed: clean, ..state })];
+            }
+        }
+        // A new decision ends the step, because the log position in `now` is older than that
+        // decision. The broker may acknowledge more messages until the decision is published.
+        if !self.process_ready() {
+            self.decide();
+            self.process_ready();
+        }
+        let wake_at = self.campaign_at.map_or(self.tick_at, |at| at.min(self.tick_at));
+        self.outputs.push(Output::SetTimer(wake_at));
+        mem::take(&mut self.outputs)
+    }
+
+    fn tick_once(&mut self) {
+        if self.may_vote() {
+            self.raft.tick();
+        }
+        let term = self.raft.raft.term;
+        if term != self.raft_term || self.raft.raft.leader_id == INVALID_ID {
+            self.raft_term = term;
+            self.tick = self.config.tick + self.config.tick * (self.jitter)() / 1_000;
+        }
+        if self.is_coordinator() {
+            self.tick = self.config.tick;
+            if !self.raft.raft.promotable() {
+                // This member was removed. The others know that by now and elect a Raft leader
+                // without it.
+                self.raft.raft.become_follower(term, INVALID_ID);
+            }
+        }
+        self.ticked = self.ticked.wrapping_add(1);
+        self.send_report(self.ticked.is_multiple_of(BROADCAST_TICKS));
+        let Now { time, recovery_progress, .. } = self.now;
+        self.tick_at = time + self.tick;
+        if self.has_lost_quorum() {
+            self.isolated_at = Some(time);
+        }
+        if recovery_progress != self.recovered.0 {
+            self.recovered = (recovery_progress, time);
+        }
+        let ms = |at| time.saturating_sub(at).as_millis() as u64;
+        let silent_ms = self.peers.iter().map(|(id, peer)| (*id, ms(peer.at))).collect();
+        self.outputs.push(Output::Health(silent_ms, self.waiting_for()));
+    }
+
+    fn waiting_for(&self) -> Option<String> {
+        // Members report to each other less often than to the Raft leader.
+        waiting_for(&self.raft.store().decision.members, &self.reports(2 * SILENCE_TICKS))
+    }
+
+    fn handle_disconnect(&mut self, member: u64) {
+        let peer = self.peers.get_mut(&member);
+        let was_connected = peer.is_some_and(|it| !mem::replace(&mut it.is_disconnected, true));
+        if was_connected && self.raft.raft.leader_id == member {
+            let tick = self.config.tick;
+            self.campaign_at = Some(self.now.time + tick / 2 + tick * (self.jitter)() / 1_000);
+        }
+        self.raft.report_unreachable(member);
+    }
+
+    /// Campaigns immediately if there is no reachable Raft leader.
+    fn campaign_if_leaderless(&mut self) {
+        let leader = self.raft.raft.leader_id;
+        let is_lost = self.peers.get(&leader).is_some_and(|it| it.is_disconnected);
+        if (leader == INVALID_ID || is_lost) && self.may_vote() {
+            self.campaign();
+        }
+    }
+
+    /// Ticks the Raft node until its election timeout expires.
+    fn campaign(&mut self) {
+        let (term, state) = (self.raft.raft.term, self.raft.raft.state);
+        for _ in 0..=SILENCE_TICKS {
+            self.raft.tick();
+            if (self.raft.raft.term, self.raft.raft.state) != (term, state) {
+                break;
+            }
+        }
+    }
+
+    /// Returns the state in which this member is the only voter, with the log that it has, or the
+    /// reason why an operator may not accept the loss of the other members.
+    pub fn state_after_loss(&self) -> Result<PersistentState, String> {
+        if self.is_new {
+            return Err("this member's disk is new; choose a member that has messages".into());
+        }
+        let leader = self.raft.raft.leader_id;
+        // A quorum can be running and still elect no leader, because too few members are complete.
+        let is_blocked =
+            self.raft.store().decision.leader.is_none() && self.waiting_for().is_some();
+        if leader != INVALID_ID && !is_blocked {
+            return Err(format!("n{} is reachable and has a quorum", leader.saturating_sub(1)));
+        }
+        let mut storage = self.raft.store().clone();
+        storage.accept_loss(self.config.id);
+        Ok(storage)
+    }
+
+    fn accept_loss(&mut self, state: PersistentState) {
+        tracing::warn!(
+            "an operator accepted the loss of the quorum; this member continues as the only voter"
+        );
+        (self.process.reported, self.process.is_unverified) = (state.decision.term, false);
+        (self.saved, self.may_vote) = (state.clone(), true);
+        self.raft = new_raft_node(self.config.id, state).expect("startup validated the settings");
+        self.announce();
+        // This member is the only voter, so it wins immediately.
+        self.campaign();
+    }
+
+    fn send_raft_messages(&mut self, messages: Vec<Message>) {
+        let send = |it: &Message| Output::Send(it.to, PeerMessage::Raft(RaftMessage::of(it)));
+        self.outputs.extend(messages.iter().map(send));
+    }
+
+    /// Persists the state if it has changed. Later outputs wait for the write.
+    fn persist(&mut self) {
+        if self.saved != *self.raft.store() {
+            self.saved = self.raft.store().clone();
+            self.outputs.push(Output::Persist(self.saved.clone()));
+        }
+    }
+
+    fn check(&mut self, invariant: bool, violation: &'static str) {
+        self.outputs.extend((!invariant).then_some(Output::Probe(Probe::Violation(violation))));
+    }
+
+    /// Processes the Raft node's `Ready` states in the order that the `raft` crate requires.
+    /// Returns true if the decision has changed.
+    fn process_ready(&mut self) -> bool {
+        let before = self.raft.store().decision.clone();
+        while self.raft.has_ready() {
+            let mut ready = self.raft.ready();
+            self.send_raft_messages(ready.take_messages());
+            if !ready.snapshot().is_empty() {
+                self.raft.mut_store().apply_snapshot(ready.snapshot());
+            }
+            self.apply(&ready.take_committed_entries());
+            self.raft.mut_store().append(&ready.take_entries());
+            if let Some(vote) = ready.hs() {
+                self.raft.mut_store().set_hard_state(vote);
+            }
+            self.persist();
+            self.send_raft_messages(ready.take_persisted_messages());
+            self.check(self.saved == *self.raft.store(), "a vote was sent before it was durable");
+            self.check(!self.raft.store().is_closed, "a running member is recorded as shut down");
+            self.outputs.push(Output::Probe(Probe::Persisted));
+            let mut light = self.raft.advance(ready);
+            if let Some(commit) = light.commit_index() {
+                self.raft.mut_store().commit = commit;
+            }
+            self.send_raft_messages(light.take_messages());
+            self.apply(&light.take_committed_entries());
+            self.raft.advance_apply();
+        }
+        // A joining member must catch up with the leader, whatever data it has from earlier.
+        let (state, own) = (self.raft.mut_store(), self.config.id);
+        state.is_complete &= before.members.joins(own) || !state.decision.members.joins(own);
+        let after = &self.raft.store().decision;
+        let has_changed = *after != before;
+        if has_changed {
+            tracing::info!(term = after.term, leader = after.leader, "the election state changed");
+            if self.process.decline_unless_reported(self.raft.mut_store()) {
+                self.outputs.push(Output::Probe(Probe::Declined));
+            }
+            self.announce();
+        }
+        has_changed
+    }
+
+    fn publish(&mut self) {
+        let state = self.raft.store();
+        self.outputs.push(Output::Publish(state.decision.clone(), state.led));
+    }
+
+    /// Applies a new decision locally, persists it, and only then announces it.
+    fn announce(&mut self) {
+        self.publish();
+        self.persist();
+        self.update_links();
+        self.is_new = false;
+        self.outputs.push(Output::Announce);
+    }
+
+    fn apply(&mut self, entries: &[Entry]) {
+        for entry in entries {
+            self.raft.mut_store().apply(entry);
+            let members = self.raft.store().decision.members.clone();
+            // Reconfigure Raft before the next entry, because each change is committed by the
+            // membership that preceded it.
+            while let Some(change) =
+                members.next_change(&self.raft.raft.prs().conf().to_conf_state())
+            {
+                if let Err(error) = self.raft.apply_conf_change(&change) {
+                    tracing::error!(%error, "failed to apply a membership change to Raft");
+                    break;
+                }
+            }
+        }
+    }
+}

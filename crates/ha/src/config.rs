@@ -1,0 +1,140 @@
+//! The settings and the metadata tables that the broker supplies.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use runtime::Boxed;
+
+/// The replication settings of one broker.
+#[derive(Clone, Debug)]
+pub struct HaConfig {
+    /// The cluster name. Replicas from another cluster are rejected.
+    pub cluster: String,
+    /// The broker name. Replicas with another broker name are rejected.
+    pub name: String,
+    /// The broker id that this broker registers with.
+    pub id: i64,
+    /// The configured broker id.
+    pub configured_id: i64,
+    /// True if this broker is the master or leader, and accepts messages.
+    pub leads: bool,
+    /// The number of replicas, including the master, that must have a message before it is
+    /// acknowledged. `None` means asynchronous replication.
+    pub copies: Option<usize>,
+    /// This broker's address for clients.
+    pub address: String,
+    /// This broker's address for other replicas.
+    pub ha_address: String,
+    /// The master address that a slave tries first.
+    pub master: Option<String>,
+    /// The CommitLog segment size, which must be equal on all replicas.
+    pub segment_size: u64,
+    /// The path of the [`ReplicaState`] file.
+    pub path: String,
+    /// The maximum replication lag, in bytes, for a slave to be considered in sync.
+    pub behind_max: u64,
+    /// The maximum rate at which a connecting slave reduces its lag, in bytes per second. `None`
+    /// means unlimited.
+    pub catch_up_rate: Option<u64>,
+    /// The heartbeat interval in both directions.
+    pub heartbeat: Duration,
+    /// A connection is closed after this long without a frame.
+    pub silence_max: Duration,
+}
+
+impl HaConfig {
+    /// Returns the time allowed for transferring and installing a snapshot, which takes many fsyncs.
+    pub(crate) fn snapshot_time_max(&self) -> Duration {
+        self.silence_max * 15
+    }
+}
+
+/// A broker metadata table that is replicated to slaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Table {
+    /// Topic configurations. They are sent before the first message of a topic.
+    Topics,
+    /// Consumer group configurations. They are sent before a group's first retry message.
+    Groups,
+    /// Consumer offsets. They are sent after the messages that they refer to.
+    Offsets,
+    /// The delivery progress of delayed messages. It is sent after the delivered messages.
+    Delays,
+    /// The number of transaction checks for each half message.
+    Checks,
+    /// Topic deletions. They are sent after the messages that they delete.
+    Deletions,
+}
+
+impl Table {
+    /// All of them.
+    pub const ALL: [Table; 6] = [
+        Table::Topics,
+        Table::Groups,
+        Table::Offsets,
+        Table::Delays,
+        Table::Checks,
+        Table::Deletions,
+    ];
+}
+
+/// Access to the broker's metadata tables in serialized form.
+pub trait Tables: Send + Sync {
+    /// Returns a number that changes whenever `table` changes.
+    fn version(&self, table: Table) -> u64;
+    /// Returns the current contents of `table`.
+    fn text(&self, table: Table) -> Bytes;
+    /// Replaces `table` with the master's version. Every table except the offsets is durable on
+    /// return.
+    fn take<'a>(&'a self, table: Table, text: Bytes) -> Boxed<'a, Result<(), String>>;
+    /// On a slave, starts to flush the offsets that [`Tables::take`] has applied, without waiting
+    /// for the next periodic flush.
+    fn flush_offsets(&self) {}
+    /// On a slave, returns the locally committed offsets that have not been sent to the master. If
+    /// `again` is true, also returns offsets that were sent but that the master does not have yet.
+    fn commits(&self, again: bool) -> Option<Bytes>;
+    /// On a master, merges offsets that were committed on a slave.
+    fn take_commits(&self, text: &Bytes);
+    /// On a slave, determines whether the master registered with the name servers is a RocketMQ
+    /// broker.
+    fn foreign_master(&self) -> Boxed<'_, Foreign>;
+    /// On a slave of a RocketMQ master, fetches and applies the master's tables.
+    fn fetch(&self) -> Boxed<'_, Result<(), String>>;
+    /// On a slave of a RocketMQ master, continues the queues whose messages have all expired there.
+    fn fetch_expired_offsets(&self) -> Boxed<'_, Result<(), String>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+    /// On a slave of a RocketMQ master, returns the reason why this broker could not replace that
+    /// master, if there is one. An error means that the master could not be queried.
+    fn unsupported_master(&self) -> Boxed<'_, Result<Option<String>, String>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+    /// On a follower, returns an opaque description of its replicated state for the handshake. With
+    /// `None`, the leader sends the tables instead of a snapshot.
+    fn state_summary(&self) -> Option<String> {
+        None
+    }
+    /// On a leader, returns a snapshot if the follower that sent `summary` needs one.
+    fn snapshot_for<'a>(&'a self, _summary: &'a str) -> Boxed<'a, Option<Bytes>> {
+        Box::pin(std::future::ready(None))
+    }
+    /// On a follower, installs the leader's snapshot. The snapshot is durable on return.
+    fn install(&self, _snapshot: Bytes) -> Boxed<'_, Result<(), String>> {
+        Box::pin(std::future::ready(Err("this broker does not support snapshots".to_owned())))
+    }
+    /// On a follower, returns true if it must reconnect to request a snapshot.
+    fn needs_snapshot(&self) -> bool {
+        false
+    }
+}
+
+/// Whether a slave's master is a RocketMQ broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Foreign {
+    /// The master is assumed to speak this crate's protocol.
+    No,
+    /// The master is a RocketMQ broker whose log covers this offset range.
+    Yes(std::ops::Range<u64>),
+    /// The master could not be identified.
+    Unknown,
+}

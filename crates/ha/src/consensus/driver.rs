@@ -1,0 +1,167 @@
+//! The task that feeds inputs to the election and performs its outputs.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use election::{Input, Now, Output, PeerMessage, PersistentState, Probe};
+use runtime::Monotonic;
+use runtime::sync::race;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+use super::handle::{Election, Event, Shared};
+
+/// The backoff before a failed write of the election file is retried.
+const BACKOFF_AFTER_FAILURE: Duration = Duration::from_secs(1);
+
+pub(super) struct Driver {
+    handle: Election,
+    core: election::Election,
+    /// The address and the outbound queue of each peer.
+    links: BTreeMap<u64, (String, UnboundedSender<PeerMessage>)>,
+    timer: Duration,
+}
+
+impl Driver {
+    pub(super) async fn open(handle: Election, boot_id: Option<String>) -> io::Result<Self> {
+        let Shared { config, handles, .. } = &*handle.0;
+        let file = match handles.disk.read(&config.path).await {
+            Ok(text) => Some(serde_json::from_slice(&text)?),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            Err(error) => return Err(error),
+        };
+        let rng = handles.rng.stream("ha/election");
+        let jitter = move || rng.below(1_000) as u32;
+        let process = handles.rng.stream("ha/process").next_u64().max(1);
+        let core = election::Election::new(config.clone(), file, boot_id, process, jitter)
+            .map_err(io::Error::other)?;
+        let mut driver = Self { handle, core, links: BTreeMap::new(), timer: Duration::ZERO };
+        driver.step(Input::Start).await?;
+        Ok(driver)
+    }
+
+    pub(super) async fn run(mut self, mut inbox: UnboundedReceiver<Event>) {
+        let clock = self.handle.0.handles.clock.clone();
+        let mut result = Ok(());
+        loop {
+            let event = tokio::select! {
+                biased;
+                Some(event) = inbox.recv() => event,
+                () = clock.sleep_until(Monotonic(self.timer)), if result.is_ok() => {
+                    Event::Input(Input::Timer)
+                }
+            };
+            result = match event {
+                Event::Close(clean, done) => {
+                    // If the write fails, the next startup treats this shutdown as unclean.
+                    let _ = self.step(Input::Shutdown(clean)).await;
+                    return done.send(()).unwrap_or(());
+                }
+                // The shutdown has abandoned a write, so no later output may be performed.
+                _ if result.is_err() => continue,
+                Event::Input(input) => self.step(input).await.map(drop),
+                Event::BeginLeading(done) if !done.is_closed() => {
+                    self.step(Input::BeginLeading).await.map(|term| _ = done.send(term))
+                }
+                Event::AcceptLoss(done) if !done.is_closed() => match self.persist_loss().await {
+                    Ok(input) => self.step(input).await.map(|_| _ = done.send(Ok(()))),
+                    Err(cause) => {
+                        let _ = done.send(Err(cause));
+                        continue;
+                    }
+                },
+                // The caller has stopped waiting.
+                Event::BeginLeading(_) | Event::AcceptLoss(_) => continue,
+            };
+        }
+    }
+
+    async fn persist_loss(&self) -> Result<Input, String> {
+        let state = self.core.state_after_loss()?;
+        self.persist(&state, false).await.map_err(|error| error.to_string())?;
+        Ok(Input::LossAccepted(state))
+    }
+
+    /// Processes `input`, and returns the term that the broker may start to lead, if any.
+    async fn step(&mut self, input: Input) -> io::Result<Option<u64>> {
+        let (handle, retries) = (self.handle.clone(), !matches!(input, Input::Start));
+        let (mut next, mut leader_term) = (Some(input), None);
+        while let Some(input) = next.take() {
+            for output in self.core.step(self.now(), input) {
+                match output {
+                    Output::Persist(state) => self.persist(&state, retries).await?,
+                    Output::Send(to, it) => {
+                        _ = self.links.get(&to).map(|link| link.1.send(it).ok())
+                    }
+                    Output::Connect(addresses) => self.connect(addresses),
+                    Output::Publish(decision, led) => {
+                        let mut state = handle.state();
+                        (state.decision, state.led) = (decision, led);
+                    }
+                    Output::Announce => {
+                        handle.notify();
+                        runtime::sometimes!("ha: a member was elected", handle.is_chosen());
+                        next = Some(Input::Announced);
+                    }
+                    Output::Lead(term) => (handle.state().led, leader_term) = (term, Some(term)),
+                    Output::Health(silent_ms, waiting_for) => {
+                        let mut state = handle.state();
+                        (state.silent_ms, state.waiting_for) = (silent_ms, waiting_for);
+                    }
+                    Output::SetTimer(at) => self.timer = at,
+                    Output::Probe(Probe::Persisted) => {
+                        runtime::sometimes!("ha: a vote or a Raft entry was persisted")
+                    }
+                    Output::Probe(Probe::Declined) => runtime::sometimes!(
+                        "ha: a member declined a round that an earlier process had won"
+                    ),
+                    Output::Probe(Probe::Violation(cause)) => runtime::always!(false, "{cause}"),
+                    other => unreachable!("the election task does not handle {other:?}"),
+                }
+            }
+        }
+        Ok(leader_term)
+    }
+
+    fn now(&self) -> Now {
+        let (handles, mut now) = (&self.handle.0.handles, Now::default());
+        (now.time, now.wall_ms) = (handles.clock.monotonic().0, handles.clock.now_ms());
+        now.recovery_progress =
+            self.handle.state().recovery.bytes_read() + handles.disk.segments_opened();
+        let candidate = self.handle.state().candidate.clone();
+        now.broker = candidate.map(|it| it.broker_status()).unwrap_or_default();
+        now
+    }
+
+    /// Replaces the election file. If `retries` is true, fails only during a shutdown.
+    async fn persist(&self, state: &PersistentState, retries: bool) -> io::Result<()> {
+        let Shared { config, handles, closing, failed_writes, .. } = &*self.handle.0;
+        let text = serde_json::to_vec(state)?;
+        while let Err(error) = handles.disk.replace(&config.path, &text).await {
+            if !retries || closing.is_stopped() {
+                return Err(error);
+            }
+            tracing::error!(
+                path = config.path,
+                %error,
+                "failed to write the election file; this member cannot take part in elections \
+                 until the write succeeds"
+            );
+            failed_writes.raise_to(failed_writes.reached() + 1);
+            race(closing.stopped(), handles.clock.sleep(BACKOFF_AFTER_FAILURE)).await;
+        }
+        Ok(())
+    }
+
+    fn connect(&mut self, addresses: BTreeMap<u64, String>) {
+        self.links.retain(|id, (address, _)| addresses.get(id) == Some(address));
+        for (id, address) in addresses {
+            self.links.entry(id).or_insert_with(|| {
+                let (sender, queue) = unbounded_channel();
+                let writer = self.handle.clone().run_writer((id, address.clone()), queue);
+                self.handle.spawn("ha.election.write", writer);
+                (address, sender)
+            });
+        }
+    }
+}

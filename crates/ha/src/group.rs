@@ -1,0 +1,112 @@
+//! A replica group: follows the election's decisions, and reports the broker's status to it.
+
+use std::sync::Arc;
+
+use election::epochs::Epochs;
+use election::{BrokerStatus, LogPosition};
+use runtime::sync::race;
+use runtime::{Boxed, Stream};
+
+use crate::consensus::{Candidate, Election};
+use crate::frame::Frame;
+use crate::node::Ha;
+use crate::outage_log::Stage;
+use crate::replica_state::ReplicaStateError;
+
+impl Ha {
+    /// Returns the address of the elected leader, unless this member is elected.
+    pub(crate) fn find_elected(&self, election: &Election) -> Option<String> {
+        let leader = election.leader().1.filter(|(id, _)| *id != election.id());
+        if leader.is_none() {
+            let cause = election.refusal().unwrap_or_else(|| "no leader is elected".to_owned());
+            self.record_failure(Stage::Search, None, cause);
+        }
+        leader.map(|(_, address)| address)
+    }
+
+    /// Starts the epoch of the term for which this member was elected. Returns false if that term
+    /// has ended.
+    pub(crate) async fn lead_term(&self, election: &Election) -> Result<bool, ReplicaStateError> {
+        let Some(term) = election.begin_to_lead().await? else { return Ok(false) };
+        let log = (self.0.store.min_offset().0, self.0.store.copied_to());
+        let writer = self.0.handles.rng.stream("ha/writer").next_u64();
+        self.update_state(|state| state.epochs.begin_term(term, writer, log)).await?;
+        runtime::sometimes!("ha: a leader began its epoch");
+        self.0.replicas.lead(term, log.1);
+        runtime::sim_assert!(
+            self.epoch() == Epochs::of_term(term),
+            "the leader of term {term} writes in another epoch"
+        );
+        runtime::sim_assert!(
+            self.state().epochs.last().is_some_and(|it| it.writer == writer && it.start <= log.1),
+            "the leader of term {term} did not start its own epoch"
+        );
+        tracing::info!(term, start = log.1, "this member is now the leader");
+        Ok(true)
+    }
+
+    /// Applies election results. Requests a broker restart when this member gains or loses
+    /// leadership.
+    pub(crate) async fn watch_election(self, election: Election) {
+        while !self.0.ended.is_stopped() {
+            let count = election.decisions();
+            let (term, leader) = election.leader();
+            let own_term = self.0.replicas.leader_term();
+            let is_other = leader.is_some_and(|(id, _)| id != election.id());
+            let was_removed = election.refusal().is_some();
+            if own_term.is_some_and(|own| own < term) && is_other
+                || own_term.is_some() && was_removed
+                || own_term.is_none() && election.is_chosen()
+            {
+                return self.0.changed.stop();
+            }
+            if own_term.is_some() && election.is_chosen() {
+                match self.lead_term(&election).await {
+                    Ok(_) => election.set_candidate(Some(Arc::new(self.clone()))),
+                    Err(error) => {
+                        tracing::error!(
+                            %error,
+                            "failed to start the new term; restarting the broker"
+                        );
+                        return self.0.changed.stop();
+                    }
+                }
+            }
+            race(self.0.ended.stopped(), election.wait_for_decision(count)).await;
+        }
+    }
+
+    fn is_stalled(&self) -> bool {
+        let (store, now) = (&self.0.store, self.0.handles.clock.monotonic());
+        let (held, mut progress) = (store.held().reached(), self.0.disk_progress.lock());
+        if progress.is_none_or(|(last, _)| last != held) || held >= store.appended().reached() {
+            *progress = Some((held, now));
+        }
+        // With ASYNC_FLUSH, `held` does not wait for an fsync, so only the store notices the stall.
+        store.is_fsync_stalled()
+            || progress.is_some_and(|(_, since)| now.since(since) > self.0.config.silence_max)
+    }
+}
+
+impl Candidate for Ha {
+    fn broker_status(&self) -> BrokerStatus {
+        let end = self.0.store.copied_to();
+        let epoch = self.state().epochs.number_at(end);
+        runtime::always!(
+            self.state().epochs.start_of(epoch).is_none_or(|start| start <= end),
+            "a member reported epoch {epoch}, which its log does not reach"
+        );
+        let mut status = BrokerStatus::default();
+        status.position = Some(LogPosition { epoch, end });
+        status.used_term = self.state().epochs.highest_term();
+        status.leader_term = self.0.replicas.leader_term();
+        status.is_settled = self.0.replicas.is_settled();
+        status.is_stalled = self.is_stalled();
+        status.lacks_quorum = !self.0.replicas.has_quorum();
+        status
+    }
+
+    fn serve_peer(&self, first: Frame, stream: Stream) -> Boxed<'_, ()> {
+        Box::pin(async move { _ = self.serve(Some(first), stream).await })
+    }
+}

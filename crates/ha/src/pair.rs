@@ -1,0 +1,331 @@
+//! A master with slaves: finds the master, resolves a split brain, and recovers a lost log tail.
+
+use std::io;
+use std::time::Duration;
+
+use cluster_auth::ClusterSecret;
+use runtime::sync::{Either, race};
+use runtime::{Listener, Monotonic};
+
+use crate::auth::{Authenticator, HANDSHAKE_TIMEOUT};
+use crate::follower::{BACKOFF, FollowError};
+use crate::frame::{Frame, NodeInfo, VERSION, invalid_data};
+use crate::handles::Handles;
+use crate::node::{Ha, Shared};
+use crate::outage_log::Stage;
+use crate::replica_state::{AssignedRole, ReplicaState, ReplicaStateError};
+
+/// The interval at which a master probes its known peers for a newer master.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a starting master waits for its slaves without receiving any missing log data.
+const TAIL_RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The backoff after a failure to accept a connection.
+const BACKOFF_AFTER_FAILURE: Duration = Duration::from_secs(1);
+
+impl Ha {
+    /// Prepares a master to accept messages; see [`Ha::take_the_lead`].
+    pub(crate) async fn lead_pair(&self) -> Result<bool, ReplicaStateError> {
+        if !self.state().epochs.is_empty() {
+            let end = self.0.store.copied_to();
+            self.recover_tail().await;
+            // The broker derives its pending transactions and queue ends from the store's recovery,
+            // which has not seen the records that were just fetched.
+            let has_grown = self.0.store.copied_to() > end;
+            if has_grown || self.0.changed.is_stopped() {
+                return Ok(false);
+            }
+            self.begin_epoch().await?;
+        }
+        Ok(true)
+    }
+
+    /// Accepts connections until shutdown.
+    pub(crate) async fn accept_loop(self, listener: Listener) {
+        let accept = || self.0.handles.accept(&listener, BACKOFF_AFTER_FAILURE);
+        while let Either::Right(stream) = race(self.0.ended.stopped(), accept()).await {
+            let ha = self.clone();
+            self.0.handles.tasks.detach("ha.serve", async move {
+                if let Some(peer) = ha.serve(None, stream).await {
+                    race(ha.0.ended.stopped(), ha.step_down_if_replaced(&peer)).await;
+                }
+            });
+        }
+    }
+
+    /// Persists a new role and requests a restart in that role.
+    pub(crate) async fn assign_role(&self, role: AssignedRole) -> Result<(), ReplicaStateError> {
+        let saved = self.update_state(|state| {
+            state.promoting |= role == AssignedRole::Master;
+            state.seat = Some(role);
+        });
+        saved.await.map(|()| self.0.changed.stop())
+    }
+
+    /// Sets the master's replication address as reported by a name server or by the master itself.
+    /// If the operator has configured an address, the hint only helps to find that master's successor.
+    pub fn set_master_hint(&self, address: &str) {
+        let config = &self.0.config;
+        if address.is_empty() || address == config.ha_address {
+            return;
+        }
+        // A replaced master's `config.master` is the saved address of its successor.
+        let is_replaced = matches!(self.state().seat, Some(AssignedRole::Slave { .. }));
+        let is_fixed = self.election().is_some() || config.master.is_some() && !is_replaced;
+        let mut link = self.link();
+        link.registered = Some(address.to_owned());
+        if link.address.is_none() || !is_fixed && !link.is_connected {
+            link.address = Some(address.to_owned());
+        }
+    }
+
+    /// Returns true if the master is a hotfire broker that replicates on another host address than
+    /// `client_address`. A slave may be unable to reach such a master's client address, for example
+    /// behind a NAT, so the master is identified on its replication port.
+    pub async fn identify_on_replication_port(&self, client_address: &str) -> bool {
+        let Some(address) = self.link().address.clone() else { return false };
+        let host = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
+        // The known peers are probed in any case.
+        let is_known = self.state().peers.contains(&address);
+        !is_known
+            && host(&address) != host(client_address)
+            && self.0.auth.is_hotfire(&address).await
+    }
+
+    /// Periodically probes the known peers, and steps down if one is a newer master.
+    pub(crate) async fn probe_peers(self) {
+        let Shared { handles, ended, .. } = &*self.0;
+        while !ended.is_stopped() {
+            let peers = self.state().peers.clone();
+            for peer in peers {
+                if let Ok(info) = probe(&self.0.auth, &peer, self.node_info()).await {
+                    self.step_down_if_replaced(&info).await;
+                }
+                if ended.is_stopped() {
+                    return;
+                }
+            }
+            race(ended.stopped(), handles.clock.sleep(PROBE_INTERVAL)).await;
+        }
+    }
+
+    /// Steps down if `other` is also a master and has a newer epoch.
+    async fn step_down_if_replaced(&self, other: &NodeInfo) {
+        let config = &self.0.config;
+        if !config.leads || !is_replaced_by(&self.node_info(), other) {
+            return;
+        }
+        tracing::warn!(
+            master = other.ha_address,
+            "found a newer master; this broker becomes its slave"
+        );
+        if let Err(error) = self.assign_role(slave_role(other, config.configured_id)).await {
+            tracing::error!(%error, "failed to step down as master; retrying");
+        }
+    }
+
+    /// Returns true if this slave can keep its broker id under `master`. Otherwise requests a restart
+    /// with another id.
+    ///
+    /// The broker that is configured with id 0 borrows the id of the promoted slave. It must return
+    /// that id when yet another slave is promoted, because the owner then uses it again.
+    async fn keep_id_under(&self, master: &NodeInfo) -> bool {
+        let config = &self.0.config;
+        let is_borrowed = config.configured_id == 0 && self.state().seat.is_some();
+        let is_ours = master.name == config.name && master.cluster == config.cluster;
+        if !is_borrowed || !is_ours || master.free_id.max(1) == config.id {
+            return true;
+        }
+        if let Err(error) = self.assign_role(slave_role(master, 0)).await {
+            tracing::error!(%error, "failed to save a new broker id; retrying");
+        }
+        false
+    }
+
+    /// Returns the master with the newest epoch among the configured master and the known peers.
+    ///
+    /// If `is_ours` is false, the configured master is not probed. It may be a RocketMQ master,
+    /// which would interpret the probe as a replicated offset.
+    pub(crate) async fn find_master(&self, is_ours: bool) -> Option<String> {
+        let config = &self.0.config;
+        let known = self.link().address.clone();
+        let mut candidates: Vec<String> = known.iter().filter(|_| is_ours).cloned().collect();
+        candidates.extend(self.state().peers.iter().cloned());
+        // The configured master may have been replaced by a slave that this broker has never met.
+        let has_replicated = is_ours && !self.state().epochs.is_empty();
+        let registered = self.link().registered.clone();
+        candidates.extend(registered.filter(|it| has_replicated && !candidates.contains(it)));
+        candidates.dedup();
+        let mut found: Option<(_, String, NodeInfo)> = None;
+        let mut causes = Vec::new();
+        for candidate in candidates.iter().filter(|it| **it != config.ha_address) {
+            let cause = match probe(&self.0.auth, candidate, self.node_info()).await {
+                Ok(info) if info.is_leader => {
+                    // The master of another broker name may have inherited a known address. It is
+                    // the last choice, and its refusal then reports the mismatch.
+                    let is_same_broker = info.name == config.name && info.cluster == config.cluster;
+                    let rank = (is_same_broker, info.epoch.map(|epoch| epoch.rank()));
+                    if found.as_ref().is_none_or(|(best, ..)| rank > *best) {
+                        found = Some((rank, candidate.clone(), info));
+                    }
+                    continue;
+                }
+                Ok(_) => format!("{candidate} is not a master"),
+                Err(error) => format!("failed to reach {candidate}: {error}"),
+            };
+            if !causes.contains(&cause) {
+                causes.push(cause);
+            }
+        }
+        if found.is_none() {
+            if causes.is_empty() {
+                causes.push(format!(
+                    "no master of broker {} is both registered with the name servers and \
+                     reachable; check brokerName, namesrvAddr and the master's brokerIP1",
+                    config.name
+                ));
+            }
+            self.record_failure(Stage::Search, known.as_deref(), causes.join("; "));
+        }
+        let (_, master, info) = found?;
+        self.keep_id_under(&info).await.then_some(master)
+    }
+
+    /// Fetches from the slaves any data beyond the end of this master's log, because it may have
+    /// been acknowledged before a power loss. The caller must prevent appends until this returns.
+    async fn recover_tail(&self) {
+        let Self(shared) = self;
+        let peers = self.state().peers.clone();
+        let clock = &shared.handles.clock;
+        let mut end = clock.monotonic() + TAIL_RECOVERY_TIMEOUT;
+        // An asynchronous master does not wait for unreachable slaves. Neither does a promoted
+        // slave, which was chosen because its log is the longest.
+        let waits = shared.config.copies.is_some() && !self.state().promoting;
+        // A replaced master restarts as a slave when it is probed. It may be the only replica with
+        // some acknowledged messages, so a synchronous master waits for that restart.
+        let mut replaced = Vec::new();
+        let mut left = peers;
+        while !left.is_empty() && clock.monotonic() < end && !shared.changed.is_stopped() {
+            let mut unreachable = Vec::new();
+            for peer in left {
+                let before = shared.store.copied_to();
+                let attempt = race(self.recover_tail_from(&peer), self.wait_for_stall(&mut end));
+                let Either::Left(result) = attempt.await else {
+                    tracing::warn!(
+                        peer,
+                        "failed to recover the log tail from a slave: the transfer stalled"
+                    );
+                    continue;
+                };
+                let after = shared.store.copied_to();
+                match result {
+                    Ok(()) if after > before => {
+                        runtime::sometimes!("ha: a master took back what it had lost");
+                        tracing::warn!(peer, before, after, "recovered the log tail from a slave");
+                    }
+                    Ok(()) => {}
+                    Err(FollowError::Io(_)) => unreachable.push(peer),
+                    Err(FollowError::NotYetFollower) if shared.config.copies.is_some() => {
+                        replaced.push(peer.clone());
+                        unreachable.push(peer);
+                    }
+                    Err(error) => tracing::info!(peer, %error, "no log tail to recover"),
+                }
+            }
+            left = unreachable;
+            left.retain(|peer| waits || replaced.contains(peer));
+            if left.is_empty() {
+                break;
+            }
+            clock.sleep(BACKOFF).await;
+        }
+    }
+
+    /// Returns at `deadline`, which is extended for as long as the log grows.
+    async fn wait_for_stall(&self, deadline: &mut Monotonic) {
+        let (store, clock) = (&self.0.store, &self.0.handles.clock);
+        loop {
+            let more = store.appended().wait(store.appended().reached() + 1);
+            let Ok(Ok(())) = clock.timeout_at(*deadline, more).await else { return };
+            *deadline = clock.monotonic() + TAIL_RECOVERY_TIMEOUT;
+        }
+    }
+
+    async fn recover_tail_from(&self, peer: &str) -> Result<(), FollowError> {
+        let info = probe(&self.0.auth, peer, self.node_info()).await?;
+        if info.is_leader {
+            self.step_down_if_replaced(&info).await;
+            return match self.0.changed.is_stopped() {
+                true => Err(FollowError::Changed),
+                false => Err(FollowError::NotYetFollower),
+            };
+        }
+        let (stream, response) = self.handshake(peer, self.hello(true)).await?;
+        let welcome = response.map_err(|refused| match refused.is_not_leader() {
+            true => FollowError::NotYetFollower,
+            false => FollowError::Refused(refused.cause),
+        })?;
+        if let Some(theirs) = &welcome.expired {
+            self.0.store.adopt_expired_offsets(theirs).await?;
+        }
+        let saved = self.update_state(|state| state.epochs.adopt(&welcome.epochs));
+        saved.await.map_err(io::Error::other)?;
+        self.replicate_from(stream, &welcome, None).await
+    }
+}
+
+/// Returns true if `other` is a master of the same broker name with a newer epoch.
+fn is_replaced_by(own: &NodeInfo, other: &NodeInfo) -> bool {
+    let is_newer = other.epoch.map(|it| it.rank()) > own.epoch.map(|it| it.rank());
+    other.is_leader && is_newer && other.name == own.name && other.cluster == own.cluster
+}
+
+/// Sends this replica's [`NodeInfo`] to `address` and returns the peer's.
+async fn probe(auth: &Authenticator, address: &str, info: NodeInfo) -> io::Result<NodeInfo> {
+    match auth.request(address, Frame::NodeInfo(info), HANDSHAKE_TIMEOUT).await?.0 {
+        Frame::NodeInfo(info) => Ok(info),
+        Frame::Refused(it) => Err(io::Error::new(io::ErrorKind::PermissionDenied, it.cause)),
+        _ => Err(invalid_data("unexpected response to a role probe")),
+    }
+}
+
+/// Returns the slave role under `master` for a broker whose configured id is `id`.
+fn slave_role(master: &NodeInfo, id: i64) -> AssignedRole {
+    let id = if id > 0 { id } else { master.free_id.max(1) };
+    AssignedRole::Slave { master: master.ha_address.clone(), id }
+}
+
+/// Probes the known peers of a starting master. If one is a master with a newer epoch, returns the
+/// slave role that this broker must take.
+pub async fn role_at_startup(
+    handles: &Handles,
+    broker: (&str, &str, i64),
+    state: &ReplicaState,
+) -> Option<AssignedRole> {
+    role_at_startup_with_secret(handles, broker, state, None).await
+}
+
+/// Determines the role like [`role_at_startup`], and authenticates the peers with `secret`.
+pub async fn role_at_startup_with_secret(
+    handles: &Handles,
+    (cluster, name, id): (&str, &str, i64),
+    state: &ReplicaState,
+    secret: Option<ClusterSecret>,
+) -> Option<AssignedRole> {
+    let auth = Authenticator::new(handles.clone(), secret);
+    let info = NodeInfo {
+        version: VERSION,
+        cluster: cluster.to_owned(),
+        name: name.to_owned(),
+        is_leader: false,
+        epoch: state.epochs.last(),
+        ha_address: String::new(),
+        free_id: id,
+    };
+    for peer in &state.peers {
+        let Ok(other) = probe(&auth, peer, info.clone()).await else { continue };
+        if is_replaced_by(&info, &other) {
+            return Some(slave_role(&other, id));
+        }
+    }
+    None
+}

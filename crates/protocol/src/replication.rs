@@ -1,0 +1,113 @@
+//! The replication status in a hotfire broker's response to GET_BROKER_HA_STATUS.
+
+use serde::{Deserialize, Serialize};
+
+/// The replication status of a broker and its followers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Status {
+    /// The broker id.
+    pub id: i64,
+    /// The broker's address for clients.
+    pub address: String,
+    /// True if the broker is the master or leader.
+    pub leads: bool,
+    /// True if the broker waits for a slave before it acknowledges a message.
+    pub sync: bool,
+    /// The number of the newest epoch that the log reaches, or 0 if the log was never replicated.
+    pub epoch: u64,
+    /// The start offset of that epoch, or 0 if the broker does not report it.
+    #[serde(default)]
+    pub epoch_start: u64,
+    /// The log end offset.
+    pub end: u64,
+    /// On a slave, the master's replication address and whether the slave is connected.
+    pub master: Option<(String, bool)>,
+    /// The reason why replication is not working, if any.
+    pub trouble: Option<String>,
+    /// On a master, the connected slaves.
+    pub replicas: Vec<Replica>,
+    /// In a replica group, the other members.
+    #[serde(default)]
+    pub members: Vec<Member>,
+    /// In a replica group, this member's id, counted from 1.
+    #[serde(default)]
+    pub number: Option<u64>,
+}
+
+impl Status {
+    /// Parses the status from the body of a GET_BROKER_HA_STATUS response.
+    ///
+    /// # Errors
+    /// Returns an error if the body is malformed or comes from RocketMQ, which uses another format.
+    pub fn read(body: &[u8]) -> Result<Self, String> {
+        let body: serde_json::Value =
+            serde_json::from_slice(body).map_err(|error| error.to_string())?;
+        let status =
+            body.get("hotfire").cloned().ok_or("the response is not from a hotfire broker")?;
+        serde_json::from_value(status).map_err(|error| error.to_string())
+    }
+}
+
+/// The replication status of one slave.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Replica {
+    /// The slave's broker id.
+    pub id: i64,
+    /// The slave's address for clients.
+    pub address: String,
+    /// The offset up to which the slave has appended the log.
+    pub appended: u64,
+    /// The offset up to which the slave's log is durable according to its flush mode.
+    pub held: u64,
+    /// The replication lag in bytes.
+    pub behind_bytes: u64,
+    /// How long the slave has been lagging, in milliseconds.
+    pub behind_ms: u64,
+    /// The time since the slave's last acknowledgement, in milliseconds.
+    pub silent_ms: u64,
+    /// True if the slave is in sync, so that synchronous replication waits for it.
+    pub in_sync: bool,
+}
+
+/// This member's view of a peer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Member {
+    /// The peer's number in `dLegerPeers`, counted from 1.
+    pub id: u64,
+    /// The address on which the peer accepts connections from other members.
+    pub address: String,
+    /// The time since the peer's last report, in milliseconds, or `None` if it has not reported
+    /// since this member started.
+    pub silent_ms: Option<u64>,
+    /// The peer's role in the replica group, or `None` if the responding broker does not report it.
+    #[serde(default)]
+    pub standing: Option<Standing>,
+}
+
+/// A member's role in its replica group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Standing {
+    /// A voter. It counts towards the quorum, votes, and can be elected.
+    Member,
+    /// A member that replicates the log and becomes a voter once it has every acknowledged message.
+    Joining,
+    /// A member that replicates the log and never votes.
+    Learner,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_status_without_an_epoch_start_is_parsed() {
+        let older = r#"{"id":0,"address":"10.0.0.1:10911","leads":true,"sync":true,"epoch":3,
+            "end":4096,"master":null,"trouble":null,"replicas":[]}"#;
+        let status: Status = serde_json::from_str(older).expect("the status is valid");
+        assert_eq!((status.epoch, status.epoch_start, status.end), (3, 0, 4096));
+    }
+}
