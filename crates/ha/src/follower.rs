@@ -10,7 +10,7 @@ use election::commit_point::{catch_up_target, has_caught_up};
 use election::epochs::Epochs;
 use runtime::Stream;
 use runtime::sync::yield_now;
-use store::{AppendError, CopyError, Part};
+use store::{AppendError, Part, ReplicateError};
 use tokio::io::{BufReader, split};
 
 use crate::frame::{self, Frame, Hello, Reader, Refused, Welcome, Writer};
@@ -30,7 +30,7 @@ pub(crate) enum FollowError {
     #[error("replication was refused: {0}")]
     Refused(String),
     #[error("{0}")]
-    Append(#[from] CopyError),
+    Append(#[from] ReplicateError),
     #[error("{0}")]
     RocketMq(String),
     #[error("failed to apply a metadata table from the master: {0}")]
@@ -83,7 +83,7 @@ impl Ha {
             shared.tables.install(snapshot).await.map_err(FollowError::Snapshot)?;
         }
         if let Some(theirs) = welcome.expired.take() {
-            shared.store.adopt_expired_offsets(&theirs).await.map_err(CopyError::Disk)?;
+            shared.store.adopt_expired_offsets(&theirs).await.map_err(ReplicateError::Disk)?;
             // A follower has no way to compare its queues with earlier leaders again.
             shared.conflicts.lock().clear();
             let own = self.expired_offsets(theirs.position, false).await?;
@@ -201,7 +201,7 @@ impl Ha {
             common < hello.end,
             "a follower truncates a log that has not diverged"
         );
-        store.cut_at_next_open(common).await?;
+        store.truncate_at_next_open(common).await?;
         Err(FollowError::Changed)
     }
 
@@ -226,7 +226,7 @@ impl Ha {
                     self.append(Part::Damaged { from, to }).await?;
                     continue;
                 }
-                Frame::Heartbeat { end, .. } if recovers_tail && store.copied_to() >= end => {
+                Frame::Heartbeat { end, .. } if recovers_tail && store.replicated_to() >= end => {
                     return Ok(());
                 }
                 Frame::Heartbeat { commit_point, .. } => commit_point,
@@ -239,7 +239,7 @@ impl Ha {
                 _ => return Err(FollowError::Io(io::ErrorKind::InvalidData.into())),
             };
             commit_point.fetch_max(latest_commit_point, Ordering::AcqRel);
-            store.agree(latest_commit_point);
+            store.advance_commit_point(latest_commit_point);
             // This task also sends the acknowledgements, so yield even while more data is
             // available.
             yield_now().await;
@@ -249,13 +249,13 @@ impl Ha {
     pub(crate) async fn append(&self, mut part: Part) -> Result<(), FollowError> {
         let store = &self.0.store;
         loop {
-            match store.append_copied(&part).await {
-                Err(CopyError::Append(AppendError::Busy { why, .. })) => {
+            match store.append_replicated(&part).await {
+                Err(ReplicateError::Append(AppendError::Busy { why, .. })) => {
                     if self.0.busy_log.admit(self.0.handles.clock.monotonic()).is_some() {
                         tracing::warn!(why, "the store is busy; replication is paused");
                     }
                     self.0.handles.clock.sleep(BACKOFF_WHILE_BUSY).await;
-                    part = part.behind(store.copied_to());
+                    part = part.behind(store.replicated_to());
                 }
                 done => return Ok(done?),
             }
@@ -294,7 +294,7 @@ impl Ha {
             // Read `appended` after `held`, so that `held <= appended`.
             let appended = store.appended().reached();
             let commit_point = commit_point.load(Ordering::Acquire);
-            store.agree(commit_point);
+            store.advance_commit_point(commit_point);
             // Check the term after reading the offsets. Everything acknowledged here is then
             // included in the position that this member reports for the next term.
             if shared.mode.term() != term {

@@ -28,7 +28,7 @@ impl Ha {
     /// has ended.
     pub(crate) async fn lead_term(&self, election: &Election) -> Result<bool, ReplicaStateError> {
         let Some(term) = election.begin_to_lead().await? else { return Ok(false) };
-        let log = (self.0.store.min_offset().0, self.0.store.copied_to());
+        let log = (self.0.store.min_offset().0, self.0.store.replicated_to());
         let writer = self.0.handles.rng.stream("ha/writer").next_u64();
         self.update_state(|state| state.epochs.begin_term(term, writer, log)).await?;
         runtime::sometimes!("ha: a leader began its epoch");
@@ -90,7 +90,7 @@ impl Ha {
 
 impl Candidate for Ha {
     fn broker_status(&self) -> BrokerStatus {
-        let end = self.0.store.copied_to();
+        let end = self.0.store.replicated_to();
         let epoch = self.state().epochs.number_at(end);
         runtime::always!(
             self.state().epochs.start_of(epoch).is_none_or(|start| start <= end),

@@ -10,7 +10,7 @@ impl Ha {
     pub fn status(&self) -> Status {
         let config = &self.0.config;
         let master = self.link().clone();
-        let epoch = self.state().epochs.reached(self.0.store.copied_to());
+        let epoch = self.state().epochs.reached(self.0.store.replicated_to());
         let waiting = self.election().and_then(Election::waiting_for);
         let error = match (master.last_error.or_else(|| self.lacks_majority()), waiting) {
             (Some(error), Some(waiting)) if !config.leads => Some(format!("{error}; {waiting}")),

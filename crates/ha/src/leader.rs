@@ -135,7 +135,7 @@ impl Ha {
             saved.await.map_err(io::Error::other)?;
         }
         let epochs = self.state().epochs.clone();
-        let (first, end) = (self.0.store.min_offset().0, self.0.store.copied_to());
+        let (first, end) = (self.0.store.min_offset().0, self.0.store.replicated_to());
         if hello.first == hello.end {
             if hello.end == first {
                 return Ok(Ok(epochs));
@@ -177,7 +177,7 @@ impl Ha {
         hello: &Hello,
         epochs: Epochs,
     ) -> io::Result<Duration> {
-        let (config, end) = (&self.0.config, Some(self.0.store.copied_to()));
+        let (config, end) = (&self.0.config, Some(self.0.store.replicated_to()));
         let mut peers = self.state().peers.clone();
         peers.push(config.ha_address.clone());
         let (sync, address) = (config.copies.is_some(), config.address.clone());

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use runtime::sync::race;
-use store::CopyError;
+use store::ReplicateError;
 
 use crate::config::Foreign;
 use crate::follower::{BACKOFF, FollowError};
@@ -183,7 +183,7 @@ impl Ha {
             Err(error) => error,
         };
         self.record_failure(Stage::Replication, Some(&leader), error.to_string());
-        if let FollowError::Append(CopyError::Misfit { at, .. }) = error
+        if let FollowError::Append(ReplicateError::Misfit { at, .. }) = error
             && rejected_at.replace((term, at.0)) == Some((term, at.0))
         {
             let backoff = self.0.handles.clock.sleep(BACKOFF_AFTER_REJECTION);

@@ -194,7 +194,7 @@ impl Ha {
 
     /// Starts an epoch at the end of the log.
     pub(crate) async fn begin_epoch(&self) -> Result<(), ReplicaStateError> {
-        let log = (self.0.store.min_offset().0, self.0.store.copied_to());
+        let log = (self.0.store.min_offset().0, self.0.store.replicated_to());
         let writer = self.0.handles.rng.stream("ha/writer").next_u64();
         self.update_state(|state| {
             // Only the first epoch after a promotion jumps ahead. Later startups use ordinary epoch
@@ -213,7 +213,11 @@ impl Ha {
             let ReplicaState { epochs, promoting, .. } = &*self.state();
             // Advertise the upcoming epoch, so that the replaced master steps down before that
             // epoch starts.
-            if *promoting { Some(epochs.upcoming(self.0.store.copied_to())) } else { epochs.last() }
+            if *promoting {
+                Some(epochs.upcoming(self.0.store.replicated_to()))
+            } else {
+                epochs.last()
+            }
         };
         NodeInfo {
             version: VERSION,
@@ -237,7 +241,7 @@ impl Ha {
             address: config.address.clone(),
             ha_address: config.ha_address.clone(),
             first: store.min_offset().0,
-            end: store.copied_to(),
+            end: store.replicated_to(),
             segment_size: config.segment_size,
             epochs: self.state().epochs.clone(),
             recovers_tail,

@@ -26,11 +26,11 @@ impl Ha {
     /// Prepares a master to accept messages; see [`Ha::take_the_lead`].
     pub(crate) async fn lead_pair(&self) -> Result<bool, ReplicaStateError> {
         if !self.state().epochs.is_empty() {
-            let end = self.0.store.copied_to();
+            let end = self.0.store.replicated_to();
             self.recover_tail().await;
             // The broker derives its pending transactions and queue ends from the store's recovery,
             // which has not seen the records that were just fetched.
-            let has_grown = self.0.store.copied_to() > end;
+            let has_grown = self.0.store.replicated_to() > end;
             if has_grown || self.0.changed.is_stopped() {
                 return Ok(false);
             }
@@ -207,7 +207,7 @@ impl Ha {
         while !left.is_empty() && clock.monotonic() < end && !shared.changed.is_stopped() {
             let mut unreachable = Vec::new();
             for peer in left {
-                let before = shared.store.copied_to();
+                let before = shared.store.replicated_to();
                 let attempt = race(self.recover_tail_from(&peer), self.wait_for_stall(&mut end));
                 let Either::Left(result) = attempt.await else {
                     tracing::warn!(
@@ -216,7 +216,7 @@ impl Ha {
                     );
                     continue;
                 };
-                let after = shared.store.copied_to();
+                let after = shared.store.replicated_to();
                 match result {
                     Ok(()) if after > before => {
                         runtime::sometimes!("ha: a master took back what it had lost");

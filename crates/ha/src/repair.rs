@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use runtime::Stream;
 use runtime::sync::race;
-use store::Damage;
+use store::Corruption;
 
 use crate::frame::{self, Fetch, Frame};
 use crate::node::Ha;
@@ -21,7 +21,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(60);
 impl Ha {
     /// Runs `work`, and repairs the corruption that the store reports until `work` completes.
     pub(crate) async fn repair_during(self, work: impl Future<Output = ()>) {
-        let mut reports = self.0.store.damages();
+        let mut reports = self.0.store.corruptions();
         let repairing = async {
             while let Some(corruption) = reports.recv().await {
                 self.repair(corruption).await;
@@ -51,7 +51,7 @@ impl Ha {
         }
     }
 
-    async fn repair(&self, mut corruption: Damage) {
+    async fn repair(&self, mut corruption: Corruption) {
         let others: Vec<String> = match self.election() {
             Some(election) => election.members().into_iter().map(|it| it.address).collect(),
             None => self.state().peers.clone(),
@@ -74,7 +74,7 @@ impl Ha {
 
     /// Sends the requested range of the log, as far as the epochs show that both logs are identical.
     pub(crate) async fn send_range(&self, stream: &mut Stream, fetch: Fetch) -> io::Result<()> {
-        let (Fetch { from, to, epochs }, end) = (fetch, self.0.store.copied_to());
+        let (Fetch { from, to, epochs }, end) = (fetch, self.0.store.replicated_to());
         let common = self.state().epochs.common(end, &epochs, to);
         let Some(to) = common.filter(|common| *common > from) else {
             return Err(io::Error::other(format!(

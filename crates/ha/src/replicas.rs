@@ -196,7 +196,9 @@ impl Replicas {
 
     /// Advances the commit point as far as the followers' acknowledgements and the local log allow.
     pub(crate) fn advance_commit_point(&self) {
-        let Some(required) = self.required() else { return self.store.agree(u64::MAX) };
+        let Some(required) = self.required() else {
+            return self.store.advance_commit_point(u64::MAX);
+        };
         let (others, election) = (required - 1, self.mode.election());
         let now = self.clock.monotonic();
         let connected = self.followers.lock();
@@ -226,11 +228,11 @@ impl Replicas {
             if lead.is_some_and(|lead| may_commit(replicated, lead.start)) && !self.is_deposed() {
                 self.leadership.lock().iter_mut().for_each(|lead| lead.is_settled = true);
                 runtime::sim_check!(self.check_commit(election, replicated));
-                self.store.agree(replicated);
+                self.store.advance_commit_point(replicated);
             }
             return;
         }
-        self.store.agree(if in_sync < others { u64::MAX } else { replicated });
+        self.store.advance_commit_point(if in_sync < others { u64::MAX } else { replicated });
     }
 
     /// Checks that an elected leader may commit up to `offset`.

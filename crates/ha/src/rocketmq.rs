@@ -58,7 +58,7 @@ impl Ha {
         }
         let first = range.start;
         let store = &self.0.store;
-        let (begin, end) = (store.min_offset().0, store.copied_to());
+        let (begin, end) = (store.min_offset().0, store.replicated_to());
         if begin == end && end != first {
             store.begin_at_next_open(first).await.map_err(|error| error.to_string())?;
             self.0.changed.stop();
@@ -116,7 +116,7 @@ impl Ha {
         to.write_u64(end.max(1)).await?;
         loop {
             let held = store.held().reached();
-            store.agree(held);
+            store.advance_commit_point(held);
             if held > 0 {
                 to.write_u64(held).await?;
             }
