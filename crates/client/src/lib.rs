@@ -58,7 +58,6 @@ pub mod rebalance;
 mod registry;
 mod replies;
 mod reset_preview;
-pub mod route;
 mod route_cache;
 #[cfg(feature = "tls")]
 mod secure;
@@ -87,7 +86,6 @@ pub use consumer::{
     PullStatus, PushConsumer, Received,
 };
 pub use dead_letters::{DeadLetter, Resent, Retried};
-pub use decompress::{BodyPrefix, body_prefix};
 pub use delayed::DelayedQuery;
 pub use error::{ClientError, RequestError, SendError};
 pub use group_settings::{ConsumeMode, GroupChange};
@@ -96,6 +94,9 @@ pub use lag::Lag;
 pub use members::{Member, MemberChange};
 pub use producer::{Producer, SendAllError, SendResult, SendStatus};
 pub use protocol::body::{GroupRetryPolicy, UndecidedTransaction};
+pub use protocol::decompress::{BodyPrefix, body_prefix};
+#[doc(inline)]
+pub use protocol::route;
 pub use query::{KeyAnswer, KeyQuery};
 pub use rebalance::{Allocation, MachineRooms};
 pub use subscription::{Subscription, TagFilter};

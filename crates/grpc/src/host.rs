@@ -20,7 +20,7 @@ pub enum Leader {
 }
 
 /// The memory that all calls may use for requests and received messages, in bytes.
-pub const BUDGET_LEN: usize = 512 << 20;
+pub const BUDGET_LEN: usize = protocol::limits::GRPC_BUDGET_LEN;
 
 /// The broker in whose process the endpoint runs.
 pub trait Host: Send + Sync + 'static {

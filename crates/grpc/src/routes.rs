@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotfire_client::route::Route;
 use protocol::body::{QueueData, TopicRouteData};
 use protocol::header::GetRouteInfoRequestHeader;
+use protocol::route::Route;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use runtime::sync::{Mutex, Stop};
 use runtime::{Clock, Monotonic, Tasks};

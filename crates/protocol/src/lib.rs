@@ -5,9 +5,11 @@
 //! allocations in proportion to the maximum frame size.
 
 pub mod body;
+mod cause;
 mod codec;
 mod command;
 mod command_header;
+pub mod decompress;
 mod error;
 mod ext_fields;
 pub mod fast;
@@ -23,12 +25,14 @@ mod recall_handle;
 pub mod replication;
 mod request_code;
 mod response_code;
+pub mod route;
 mod scalar;
 mod serialize_type;
 mod swar;
 pub mod version;
 
 pub use body::BodyError;
+pub use cause::Cause;
 pub use command::RemotingCommand;
 pub use command_header::{CommandHeader, FieldValue, HeaderError};
 pub use error::DecodeError;

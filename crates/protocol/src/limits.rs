@@ -12,6 +12,9 @@ use crate::frame::{FRAME_SIZE_MAX, Frame};
 use crate::request_code::RequestCode;
 use crate::response_code::ResponseCode;
 
+/// The memory that all gRPC calls may use for requests and received messages, in bytes.
+pub const GRPC_BUDGET_LEN: usize = 512 << 20;
+
 /// The maximum length of an encoded header, in bytes. It fits the longest message properties and
 /// the longest filter with their JSON escapes.
 pub const HEADER_LEN_MAX: usize = 512 << 10;

@@ -54,7 +54,9 @@ fn metrics_reference_is_complete_and_up_to_date() {
     let page = generate("metrics", &[]);
     // The generator sees only the metrics that its traffic triggers, so compare the page with the
     // names in the broker's source.
-    let sources = read_sources(&repository().join("crates/broker/src/metrics"));
+    let sources = ["node/metrics", "base/counters"]
+        .map(|it| read_sources(&repository().join("crates/broker/src").join(it)))
+        .concat();
     let is_metric = |text: &&str| {
         (text.starts_with("rocketmq_") || text.starts_with("hotfire_"))
             && text.chars().all(|it| it.is_ascii_alphanumeric() || it == '_')

@@ -85,7 +85,7 @@ fn body(view: &View<'_>, record: &Bytes) -> (Bytes, Encoding) {
     if !view.sys_flag.is_compressed() {
         return (stored, Encoding::Identity);
     }
-    let cause = match hotfire_client::body_prefix(&view.to_ext(record), BODY_LEN_MAX) {
+    let cause = match protocol::decompress::body_prefix(&view.to_ext(record), BODY_LEN_MAX) {
         Ok(body) if body.is_complete => return (body.bytes, Encoding::Identity),
         Ok(_) => format!("it exceeds {BODY_LEN_MAX} bytes"),
         Err(error) => error.to_string(),

@@ -18,7 +18,6 @@ use protocol::header::{
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use runtime::Monotonic;
-use runtime::sync::{Either, race};
 
 use super::request::CallError;
 use super::{lease, names};
@@ -174,13 +173,14 @@ impl<'a> Receive<'a> {
                 }
                 Some(_) => {}
             }
-            let ended = race(responder.cancelled(), endpoint.stop.stopped());
-            match race(ended, self.wait(brokers)).await {
-                Either::Left(Either::Left(cancelled)) => return Err(cancelled.into()),
-                Either::Left(Either::Right(())) | Either::Right(Ok(None)) => return Ok(None),
-                Either::Right(Ok(Some(notified))) => (broker, is_notified) = (notified, true),
-                Either::Right(Err(failure)) => return Err(Status::from(failure).into()),
-            }
+            let notified = tokio::select! {
+                biased;
+                cancelled = responder.cancelled() => return Err(cancelled.into()),
+                () = endpoint.stop.stopped() => None,
+                notified = self.wait(brokers) => notified.map_err(Status::from)?,
+            };
+            let Some(notified) = notified else { return Ok(None) };
+            (broker, is_notified) = (notified, true);
         }
     }
 

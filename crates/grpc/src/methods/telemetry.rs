@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::select_ok;
 use protocol::body::{SubscriptionData, SubscriptionGroupConfig};
-use runtime::sync::{Either, race};
+use runtime::sync::Either;
 use tokio::sync::mpsc;
 
 use super::request::{self, CallError};
@@ -50,17 +50,23 @@ async fn exchange(
     let mut charge = endpoint.budget.charge();
     loop {
         let reading = reader.next(request::LEN_MAX, |len| charge.add(len));
-        let command = match race(endpoint.stop.stopped(), race(reading, commands.recv())).await {
-            Either::Left(()) | Either::Right(Either::Right(None)) => {
+        let event = tokio::select! {
+            biased;
+            () = endpoint.stop.stopped() => None,
+            read = reading => Some(Either::Left(read)),
+            command = commands.recv() => command.map(Either::Right),
+        };
+        let command = match event {
+            None => {
                 // This error makes the SDKs open a new stream.
                 responder.fail(GrpcStatus::Unavailable, "the server is shutting down")?;
                 return Ok(Code::OK);
             }
-            Either::Right(Either::Right(Some(command))) => {
+            Some(Either::Right(command)) => {
                 telemetry.dequeued(&command);
                 command
             }
-            Either::Right(Either::Left(read)) => {
+            Some(Either::Left(read)) => {
                 let Some(data) = read? else {
                     responder.finish()?;
                     return Ok(Code::OK);

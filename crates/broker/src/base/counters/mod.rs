@@ -1,0 +1,6 @@
+//! The counters and histograms from which metrics are computed.
+
+pub(crate) mod activity;
+pub(crate) mod distribution;
+pub(crate) mod send_times;
+pub(crate) mod statistics;

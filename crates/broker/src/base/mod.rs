@@ -1,0 +1,15 @@
+//! Configuration, errors, counters and limiters.
+
+pub(crate) mod config;
+pub(crate) mod counters;
+pub(crate) mod error;
+pub(crate) mod limiter;
+pub(crate) mod properties;
+pub(crate) mod response;
+pub(crate) mod table_file;
+
+pub(crate) use config::limits::Limits;
+pub(crate) use config::{BrokerConfig, Role};
+pub(crate) use error::StartError;
+pub(crate) use limiter::{Limiter, Permit};
+pub(crate) use response::{HandlerResult, Refusal, success};

@@ -1,0 +1,94 @@
+//! The results of request handlers, and their conversion to responses.
+
+use protocol::fast::peek;
+use protocol::frame::Frame;
+use protocol::limits::LimitError;
+use protocol::{BodyError, HeaderError, RemotingCommand, RequestCode, ResponseCode};
+use remoting::Reply;
+
+/// An error response: a code and a remark for the client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Refusal {
+    pub(crate) code: ResponseCode,
+    pub(crate) remark: String,
+    /// The suggested retry delay in ms. It is set only by flow control.
+    pub(crate) retry_after_ms: Option<u64>,
+    /// If true, no response is sent, because the client would misinterpret an error but retries
+    /// after a timeout.
+    pub(crate) suppress_response: bool,
+}
+
+/// The response field that carries the suggested retry delay in ms.
+const RETRY_AFTER: &str = "retryAfterMs";
+/// The suggested retry delay in ms after an in-flight limit was reached. It spans a few group
+/// commits.
+pub(crate) const RETRY_AFTER_OVERLOAD_MS: u64 = 100;
+
+impl Refusal {
+    /// Creates an error with this code and remark.
+    pub(crate) fn new(code: ResponseCode, remark: impl Into<String>) -> Self {
+        let is_pull_result = matches!(
+            code,
+            ResponseCode::PULL_NOT_FOUND
+                | ResponseCode::PULL_RETRY_IMMEDIATELY
+                | ResponseCode::PULL_OFFSET_MOVED
+        );
+        runtime::always!(!is_pull_result, "a response with code {code} has no offsets");
+        Self { code, remark: remark.into(), retry_after_ms: None, suppress_response: false }
+    }
+
+    /// Creates a SYSTEM_ERROR.
+    pub(crate) fn system(remark: impl ToString) -> Self {
+        Self::new(ResponseCode::SYSTEM_ERROR, remark.to_string())
+    }
+
+    /// Creates a SERVICE_NOT_AVAILABLE error, after which clients try another broker.
+    pub(crate) fn unavailable(remark: impl Into<String>) -> Self {
+        Self::new(ResponseCode::SERVICE_NOT_AVAILABLE, remark)
+    }
+
+    /// Creates a flow control error: SYSTEM_BUSY with a retry delay. The request had no effect.
+    pub(crate) fn busy(remark: impl Into<String>, retry_after_ms: u64) -> Self {
+        let retry_after_ms = Some(retry_after_ms);
+        Self { retry_after_ms, ..Self::new(ResponseCode::SYSTEM_BUSY, remark) }
+    }
+
+    /// Returns this error as a response to `request`.
+    pub(crate) fn reply_to(&self, request: &RemotingCommand) -> RemotingCommand {
+        let mut reply = RemotingCommand::response_to(request, self.code).with_remark(&*self.remark);
+        if let Some(ms) = self.retry_after_ms {
+            reply.ext_fields.insert(RETRY_AFTER, ms.to_string());
+        }
+        reply
+    }
+}
+
+/// An error that clients receive as SYSTEM_ERROR.
+pub(crate) trait SystemError: ToString {}
+impl SystemError for HeaderError {}
+impl SystemError for BodyError {}
+impl SystemError for LimitError {}
+impl SystemError for store::ReadError {}
+
+impl<E: SystemError> From<E> for Refusal {
+    fn from(error: E) -> Self {
+        Self::system(error)
+    }
+}
+
+/// The result of a request handler.
+pub(crate) type HandlerResult = Result<Reply, Refusal>;
+
+/// Returns a SUCCESS response to `request`, without a header or body.
+pub(crate) fn success(request: &RemotingCommand) -> RemotingCommand {
+    RemotingCommand::response_to(request, ResponseCode::SUCCESS)
+}
+
+/// Returns the request code of a frame, or `None` if the frame is a response or malformed.
+pub(crate) fn request_code(frame: &Frame) -> Option<RequestCode> {
+    if let Some(head) = peek(frame) {
+        return (head.flag & RemotingCommand::RESPONSE_FLAG == 0).then_some(RequestCode(head.code));
+    }
+    let unusual = frame.decode().ok().filter(|command| !command.is_response());
+    unusual.map(|request| request.request_code())
+}

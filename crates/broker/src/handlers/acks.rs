@@ -1,0 +1,142 @@
+//! Requests about popped messages: ACK_MESSAGE (200051), BATCH_ACK_MESSAGE (200151),
+//! CHANGE_MESSAGE_INVISIBLETIME (200053) and DEAD_LETTER_POPPED (330004).
+
+use message::topic;
+use protocol::body::{BatchAck, BatchAckMessageRequestBody};
+use protocol::header::{
+    AckMessageRequestHeader, ChangeInvisibleTimeRequestHeader, ChangeInvisibleTimeResponseHeader,
+};
+use protocol::{RemotingCommand, ResponseCode};
+use state::Lease;
+
+use crate::base::{HandlerResult, Refusal, success};
+use crate::services::pop::acks::{
+    AckOutcome, ReceiptHandle, acknowledge, change_lease, move_to_dead_letters, wait_until_durable,
+};
+use crate::services::pop::request::{ORDERED, millis};
+use crate::services::pop::service::{GroupQueue, Pops};
+
+/// The maximum number of acknowledgements in one change, so that every change fits in a record.
+const ACKS_PER_CHANGE: usize = 64;
+
+/// Acknowledges one message. Repeating an acknowledgement succeeds.
+pub(crate) async fn ack(pops: &Pops, request: &RemotingCommand) -> HandlerResult {
+    let header: AckMessageRequestHeader = request.header()?;
+    let queue = find_queue(pops, &header.topic, &header.consumer_group, header.queue_id)?;
+    let offset = stored_offset(pops, &queue, header.offset)?;
+    let handle = ReceiptHandle::read(&header.extra_info)?;
+    let mut outcome = AckOutcome::default();
+    acknowledge(pops, &queue, &handle, &[offset], &mut outcome).await?;
+    outcome.confirm(pops).await?;
+    Ok(success(request).into())
+}
+
+/// Acknowledges a batch of messages. Entries for unknown topics or queues are ignored. A stale
+/// handle fails the request, but the other acknowledgements take effect.
+pub(crate) async fn batch_ack(pops: &Pops, request: &RemotingCommand) -> HandlerResult {
+    let body = BatchAckMessageRequestBody::decode(&request.body)?;
+    if body.acks.is_empty() {
+        return Err(Refusal::new(
+            ResponseCode::NO_MESSAGE,
+            "the request contains no acknowledgements",
+        ));
+    }
+    let mut outcome = AckOutcome::default();
+    for ack in &body.acks {
+        let BatchAck { topic, consumer_group, queue_id, .. } = ack;
+        let is_retry = ack.retry == "1" && !topic::is_retry(topic);
+        let retry_topic = is_retry.then(|| topic::pop_retry(consumer_group, topic));
+        let topic = retry_topic.as_ref().unwrap_or(topic);
+        let Ok(queue) = find_queue(pops, topic, consumer_group, *queue_id) else { continue };
+        let handle =
+            ReceiptHandle { popped_ms: ack.pop_time, is_ordered: ack.revive_queue_id == ORDERED };
+        let offsets = ack.offsets().filter_map(|offset| u64::try_from(offset).ok());
+        let mut offsets = offsets.peekable();
+        while offsets.peek().is_some() {
+            let chunk: Vec<u64> = offsets.by_ref().take(ACKS_PER_CHANGE).collect();
+            acknowledge(pops, &queue, &handle, &chunk, &mut outcome).await?;
+        }
+    }
+    outcome.confirm(pops).await?;
+    Ok(success(request).into())
+}
+
+/// Moves a popped message to its group's dead letter topic. Repeating the request succeeds.
+pub(crate) async fn dead_letter(pops: &Pops, request: &RemotingCommand) -> HandlerResult {
+    let header: AckMessageRequestHeader = request.header()?;
+    let queue = find_queue(pops, &header.topic, &header.consumer_group, header.queue_id)?;
+    let offset = stored_offset(pops, &queue, header.offset)?;
+    let handle = ReceiptHandle::read(&header.extra_info)?;
+    move_to_dead_letters(pops, &queue, &handle, offset).await?;
+    Ok(success(request).into())
+}
+
+/// Extends or shortens the invisible time of a popped message. As in RocketMQ, this replaces the
+/// receipt handle, unless the message is ordered or the request keeps the handle.
+pub(crate) async fn change_time(pops: &Pops, request: &RemotingCommand) -> HandlerResult {
+    let header: ChangeInvisibleTimeRequestHeader = request.header()?;
+    let queue = find_queue(pops, &header.topic, &header.consumer_group, header.queue_id)?;
+    let offset = stored_offset(pops, &queue, header.offset)?;
+    let ReceiptHandle { popped_ms, is_ordered } = ReceiptHandle::read(&header.extra_info)?;
+    let invisible_ms = millis(header.invisible_time).as_millis() as u64;
+    let is_set = |field| request.ext_fields.get(field) == Some("true");
+    let keeps_handle = is_ordered || is_set(ChangeInvisibleTimeRequestHeader::KEEP_HANDLE);
+    let is_suspended = is_set(ChangeInvisibleTimeRequestHeader::SUSPEND);
+    let renew = |lease: Lease| {
+        let since_ms = pops.clock.now_ms();
+        let handle_ms = if keeps_handle { popped_ms } else { (since_ms as i64).max(popped_ms + 1) };
+        Lease { handle_ms, since_ms, invisible_ms, is_suspended, ..lease }
+    };
+    let (ticket, lease) = change_lease(pops, &queue, (offset, popped_ms), renew).await?;
+    if let Err(refusal) = wait_until_durable(pops, ticket).await {
+        // The consumer does not receive the new handle, so its old handle must remain valid.
+        let restore = |lease| Lease { handle_ms: popped_ms, ..lease };
+        if let Err(cause) = change_lease(pops, &queue, (offset, lease.handle_ms), restore).await {
+            tracing::debug!(cause = cause.remark, "failed to restore a receipt handle");
+        }
+        return Err(refusal);
+    }
+    runtime::sim_assert!(
+        !pops.log.is_leading() || pops.log.is_applied(ticket),
+        "a receipt handle was returned before it was committed"
+    );
+    // Clients compute the deadline as the sum of the pop time and the invisible time.
+    let age_ms = (lease.since_ms as i64).saturating_sub(lease.handle_ms).max(0);
+    let response = ChangeInvisibleTimeResponseHeader {
+        pop_time: lease.handle_ms,
+        invisible_time: header.invisible_time.saturating_add(age_ms),
+        revive_qid: if is_ordered { ORDERED } else { 0 },
+    };
+    Ok(success(request).with_header(&response).into())
+}
+
+/// Checks that the topic has a readable queue with this ID.
+fn find_queue<'a>(
+    pops: &Pops,
+    topic: &'a str,
+    group: &'a str,
+    queue_id: i32,
+) -> Result<GroupQueue<'a>, Refusal> {
+    let count = pops.tables.known_topic(topic)?.read_queue_nums;
+    match u32::try_from(queue_id).ok().filter(|id| *id < count) {
+        Some(queue_id) => Ok(GroupQueue { topic, group, queue_id }),
+        None => {
+            let remark = format!(
+                "queueId[{queue_id}] is illegal, topic:[{topic}] topicConfig.readQueueNums:[{count}]"
+            );
+            Err(Refusal::new(ResponseCode::MESSAGE_ILLEGAL, remark))
+        }
+    }
+}
+
+/// Checks that the offset is within the queue's stored range.
+fn stored_offset(pops: &Pops, of: &GroupQueue<'_>, offset: i64) -> Result<u64, Refusal> {
+    let queue = pops.store.queue(of.topic, of.queue_id);
+    let (min, end) = (queue.min_offset().0, queue.known_end().0);
+    u64::try_from(offset).ok().filter(|offset| (min..end).contains(offset)).ok_or_else(|| {
+        let (topic, id) = (of.topic, of.queue_id);
+        let remark =
+            format!("offset is illegal, key:{topic}@{id}, commit:{offset}, store:{min}~{end}");
+        Refusal::new(ResponseCode::NO_MESSAGE, remark)
+    })
+}

@@ -1,0 +1,225 @@
+//! Authorizes a request by the data that it exposes or changes.
+//!
+//! [`authorize`] checks the topics and groups that a request names, and the stored message that it
+//! identifies by offset. [`Grant::check_response`] checks the messages in the response, because
+//! system, retry and dead letter topics contain messages of other topics. A follower applies both
+//! checks to the requests that it forwards, because the leader may trust the follower's address.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use acl::{Acl, Caller, Denied, Identity, Permission, Resource};
+use bytes::Bytes;
+use message::record::{View, views};
+use message::{PhysicalOffset, message_id, topic};
+use protocol::header::{
+    ConsumeMessageDirectlyRequestHeader, ConsumerSendMsgBackRequestHeader,
+    EndTransactionRequestHeader, ViewMessageRequestHeader,
+};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use remoting::{Connection, Reply};
+
+use crate::base::Refusal;
+use crate::handlers::context::Context;
+use crate::services::security::access::Access;
+
+/// Maximum time that an ACL check waits for the message named by a request to become visible.
+const MESSAGE_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// The sender of an authorized request, and the accounts that were current when it was authorized.
+pub(crate) struct Grant<'a> {
+    access: &'a Access,
+    acl: Arc<Acl>,
+    identity: Identity,
+}
+
+/// Returns true if the fast path may serve `request`. All other requests must take the ordinary
+/// path, which completes the checks and reports denials.
+pub(crate) fn allows_fast_path(acl: &Acl, request: &RemotingCommand, peer: IpAddr) -> bool {
+    let permission = Permission::for_code(request.request_code());
+    acl.authenticate(request, peer).is_ok_and(|caller| {
+        caller.is_trusted()
+            || caller.check(request, permission).is_ok() && named_message(request) == Ok(None)
+    })
+}
+
+/// Authorizes a request. Returns `None` if access control is disabled.
+///
+/// # Errors
+/// Returns NO_PERMISSION if the request is denied, and SYSTEM_ERROR if the message that it names
+/// does not exist.
+pub(crate) async fn authorize<'a>(
+    cx: &'a Context,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> Result<Option<Grant<'a>>, Refusal> {
+    let Some(access) = &cx.shared.access else { return Ok(None) };
+    let (acl, code) = (access.acl(), request.request_code());
+    let deny = |denied| deny(cx, connection, request, &denied);
+    let caller = acl.authenticate(request, connection.peer_addr().ip()).map_err(deny)?;
+    let permission = Permission::for_code(code);
+    caller.check(request, permission).map_err(deny)?;
+    if matches!(permission, Permission::Consume | Permission::ReadTopic) {
+        check_reply_topic(cx, &caller, requested_topic(request)).map_err(deny)?;
+    }
+    let is_relayed = code == RequestCode::CONSUME_MESSAGE_DIRECTLY;
+    if (is_relayed || !caller.is_trusted())
+        && let Some(offset) = named_message(request)?
+    {
+        let record = Box::pin(read_message(cx, offset)).await?;
+        let message = View::parse(&record).map_err(|_| no_message(offset))?;
+        let check = |caller: &Caller<'_>| {
+            caller.check_message(code, &message)?;
+            check_reply_topic(cx, caller, message.topic)
+        };
+        check(&caller).map_err(deny)?;
+        if is_relayed {
+            for consumer in named_consumers(cx, request)? {
+                let consumer = access.recipients.caller(&acl, consumer).ok_or(Denied::Nobody);
+                consumer.and_then(|consumer| check(&consumer)).map_err(deny)?;
+            }
+        }
+    }
+    let identity = caller.identity();
+    if code == RequestCode::HEART_BEAT {
+        access.recipients.insert(connection, identity.clone());
+    }
+    Ok(Some(Grant { access, acl, identity }))
+}
+
+impl Grant<'_> {
+    /// Returns the account that sent `request`. Returns `None` for an unsigned request from a
+    /// trusted address.
+    pub(crate) fn account(&self, request: &RemotingCommand) -> Option<&str> {
+        self.identity.access_key().or_else(|| self.acl.signer(request))
+    }
+
+    /// Returns true if the sender may push a reply message to the client on `connection`.
+    pub(crate) fn may_reply_to(&self, connection: u64) -> bool {
+        let requester = self.access.recipients.caller(&self.acl, connection);
+        let pair = self.acl.caller(&self.identity).zip(requester);
+        pair.is_some_and(|(responder, requester)| responder.may_reply_to(&requester))
+    }
+
+    /// Checks that the sender may read every message in `reply`.
+    ///
+    /// # Errors
+    /// Returns NO_PERMISSION if any message is denied. Omitting only that message would make a
+    /// consumer skip it.
+    pub(crate) fn check_response(
+        &self,
+        cx: &Context,
+        connection: &Connection,
+        request: &RemotingCommand,
+        reply: &Reply,
+    ) -> Result<(), Refusal> {
+        let returns_messages = matches!(
+            request.request_code(),
+            RequestCode::PULL_MESSAGE
+                | RequestCode::LITE_PULL_MESSAGE
+                | RequestCode::POP_MESSAGE
+                | RequestCode::PEEK_MESSAGE
+                | RequestCode::QUERY_MESSAGE
+        );
+        if !returns_messages || !contains_other_topics(requested_topic(request)) {
+            return Ok(());
+        }
+        let deny = |denied| deny(cx, connection, request, &denied);
+        let caller = self.acl.caller(&self.identity).ok_or(Denied::Nobody).map_err(deny)?;
+        let slices = [&reply.command.body].into_iter().chain(&reply.body);
+        let records = slices.map(|slice| &slice[..]).collect::<Vec<_>>().concat();
+        for record in views(&records) {
+            let (message, _) = record.map_err(Refusal::system)?;
+            caller.check_read(&message).map_err(deny)?;
+        }
+        Ok(())
+    }
+}
+
+/// Records a denial in the audit log, and returns the error for the client.
+fn deny(
+    cx: &Context,
+    connection: &Connection,
+    request: &RemotingCommand,
+    denied: &Denied,
+) -> Refusal {
+    cx.shared.audit.record_denial(cx.clock.monotonic(), connection.peer_addr(), request, denied);
+    Refusal::new(ResponseCode::NO_PERMISSION, format!("[ACL] {denied}"))
+}
+
+fn requested_topic(request: &RemotingCommand) -> &str {
+    request.ext_fields.get("topic").unwrap_or_default()
+}
+
+fn contains_other_topics(name: &str) -> bool {
+    topic::is_retry(name) || topic::is_dead_letter(name) || Resource::topic(name).is_shared()
+}
+
+/// Checks access to `name` if it is the cluster's reply topic, which stores the replies of all
+/// applications.
+fn check_reply_topic(cx: &Context, caller: &Caller<'_>, name: &str) -> Result<(), Denied> {
+    match name.strip_suffix(topic::REPLY_SUFFIX) == Some(&cx.cluster) {
+        true => caller.check_shared_topic(name),
+        false => Ok(()),
+    }
+}
+
+/// Returns the physical offset by which the request identifies a message, or `None` if requests
+/// with this code have no such offset.
+fn named_message(request: &RemotingCommand) -> Result<Option<PhysicalOffset>, Refusal> {
+    let offset = match request.request_code() {
+        RequestCode::VIEW_MESSAGE_BY_ID => request.header::<ViewMessageRequestHeader>()?.offset,
+        RequestCode::CONSUMER_SEND_MSG_BACK => {
+            request.header::<ConsumerSendMsgBackRequestHeader>()?.offset
+        }
+        RequestCode::END_TRANSACTION => {
+            request.header::<EndTransactionRequestHeader>()?.commit_log_offset
+        }
+        RequestCode::CONSUME_MESSAGE_DIRECTLY => {
+            let header: ConsumeMessageDirectlyRequestHeader = request.header()?;
+            let id = header.msg_id.unwrap_or_default();
+            let (_, offset) = message_id::decode(&id).map_err(|_| {
+                Refusal::system(format!(
+                    "no message with ID {id:?} was found; specify its offset message ID"
+                ))
+            })?;
+            return Ok(Some(offset));
+        }
+        _ => return Ok(None),
+    };
+    Ok(Some(PhysicalOffset(offset.try_into().map_err(|_| no_message(offset))?)))
+}
+
+/// Returns the connections to which CONSUME_MESSAGE_DIRECTLY may send its message.
+fn named_consumers(cx: &Context, request: &RemotingCommand) -> Result<Vec<u64>, Refusal> {
+    let header: ConsumeMessageDirectlyRequestHeader = request.header()?;
+    let client = header.client_id.unwrap_or_default();
+    let consumers = cx.clients.consumer_channels(&header.consumer_group).into_iter();
+    Ok(consumers.filter(|(it, _)| it.client == client).map(|(_, channel)| channel.id()).collect())
+}
+
+/// Reads the record at `offset`, and verifies that its queue refers to it. A producer can embed a
+/// forged record in a message body, and the topic of such a record must not be trusted.
+///
+/// A missing message is an error, because a message may exist at that offset by the time the
+/// request is served.
+async fn read_message(cx: &Context, offset: PhysicalOffset) -> Result<Bytes, Refusal> {
+    let store = &cx.store;
+    // A follower that forwards the request sees the message slightly later than its leader.
+    let dispatched = store.dispatched().wait(offset.0.saturating_add(1));
+    let _ = cx.clock.timeout(MESSAGE_WAIT_MAX, dispatched).await;
+    let missing = || no_message(offset);
+    let record = store.message_at(offset).await.map_err(Refusal::system)?.ok_or_else(missing)?;
+    let message = View::parse(&record).map_err(|_| missing())?;
+    let queue = store.find_queue(message.topic, message.queue_id).ok_or_else(missing)?;
+    let entries = store.queue_entries(&queue, message.queue_offset, 1).await;
+    match entries.map_err(Refusal::system)?.first().is_some_and(|entry| entry.physical == offset) {
+        true => Ok(record),
+        false => Err(missing()),
+    }
+}
+
+fn no_message(offset: impl std::fmt::Display) -> Refusal {
+    Refusal::system(format!("can not find message by the offset, {offset}"))
+}

@@ -1,0 +1,55 @@
+//! Manual cleanup of old data: DELETE_EXPIRED_COMMITLOG (329), CLEAN_EXPIRED_CONSUMEQUEUE (306) and
+//! CLEAN_UNUSED_TOPIC (316). These requests and their responses have no header or body.
+
+use message::topic;
+use protocol::RemotingCommand;
+use remoting::Reply;
+use state::{Change, QueueEnds};
+use store::Store;
+
+use crate::base::{HandlerResult, Refusal, success};
+use crate::handlers::context::{Context, Leader};
+
+/// Triggers the deletion of expired segments regardless of the time of day. As in RocketMQ, the
+/// response is sent before anything is deleted.
+pub(crate) fn delete_expired(store: &Store, request: &RemotingCommand) -> Reply {
+    store.delete_expired();
+    success(request).into()
+}
+
+/// Removes the queue entries that point below the start of the log.
+pub(crate) async fn clean_queues(store: &Store, request: &RemotingCommand) -> HandlerResult {
+    let cleaned = store.clean_queues().await;
+    cleaned.map_err(|closed| Refusal::system(format!("failed to clean the queues: {closed}")))?;
+    Ok(success(request).into())
+}
+
+/// Deletes the messages of topics that exist in the store but not in the topic table, for example
+/// because they were removed while the broker was down. System topics are kept.
+pub(crate) async fn unused_topics(
+    cx: &Context,
+    leader: &Leader,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let is_used = |topic: &str| cx.tables.topic(topic).is_some();
+    let mut unused: Vec<String> = cx.store.queues().iter().map(|q| q.topic().into()).collect();
+    unused.dedup();
+    unused.retain(|topic| !is_used(topic) && !is_system_topic(topic));
+    let has_messages = |topic: &String| {
+        let ends = cx.store.next_offsets(topic);
+        ends.into_iter().any(|(id, end)| end > cx.store.queue(topic, id).min_offset().0)
+    };
+    unused.retain(has_messages);
+    if !unused.is_empty() {
+        tracing::info!(?unused, "deleting the messages of unused topics");
+        let delete =
+            |topic| Change::DeleteMessages { topic, if_absent: true, ends: QueueEnds::new() };
+        let ticket = leader.log.submit(unused.into_iter().map(delete).collect()).await?;
+        leader.log.check_replicated(ticket)?;
+    }
+    Ok(success(request).into())
+}
+
+fn is_system_topic(name: &str) -> bool {
+    topic::is_system(name) || name.starts_with("%LMQ%")
+}

@@ -1,0 +1,77 @@
+//! GET_BROKER_CONFIG (26), which reports the current settings under their RocketMQ names.
+
+use std::collections::BTreeMap;
+
+use protocol::RemotingCommand;
+use store::FlushMode;
+
+use crate::base::config::settings;
+use crate::base::{BrokerConfig, HandlerResult, success};
+use crate::handlers::context::Context;
+
+/// Returns the settings as `name=value` lines.
+pub(crate) fn serve(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let mut reply = success(request).with_body(text(&cx.config(), cx.role.id).into_bytes());
+    let version = cx.state().topics.data_version().encode();
+    reply.ext_fields.insert("version", String::from_utf8_lossy(&version));
+    Ok(reply.into())
+}
+
+fn text(config: &BrokerConfig, id: i64) -> String {
+    let flush = match config.store.flush {
+        FlushMode::Sync => "SYNC_FLUSH",
+        FlushMode::Async => "ASYNC_FLUSH",
+    };
+    let fixed = [
+        ("brokerName", config.name.clone()),
+        ("brokerClusterName", config.cluster.clone()),
+        ("brokerId", id.to_string()),
+        ("namesrvAddr", config.namesrv.join(";")),
+        ("defaultTopicQueueNums", config.default_topic_queue_nums.to_string()),
+        ("flushDiskType", flush.to_owned()),
+        ("mappedFileSizeCommitLog", config.store.segment_size.to_string()),
+        ("storePathRootDir", config.store.root.clone()),
+    ];
+    // The current values override the configured ones, because settings can change at runtime.
+    let mut all: BTreeMap<String, String> = config.properties.iter().cloned().collect();
+    let current = fixed.into_iter().chain(settings::all(config));
+    all.extend(current.map(|(name, value)| (name.to_owned(), value)));
+    all.retain(|name, _| !is_secret(name));
+    all.iter().map(|(name, value)| format!("{name}={value}\n")).collect()
+}
+
+/// Returns true if a setting contains credentials. Every account may read the configuration.
+fn is_secret(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    ["password", "secret", "secretkey", "credentials", "authenticationuser", "exporterheader"]
+        .iter()
+        .any(|suffix| name.ends_with(suffix))
+}
+
+#[cfg(test)]
+mod tests {
+    use store::StoreConfig;
+
+    use super::*;
+
+    #[test]
+    fn lists_one_setting_per_line_under_rocketmq_names() {
+        let properties = [("deleteWhen", "04"), ("brokerPermission", "6")];
+        let properties = properties.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let config = BrokerConfig {
+            properties,
+            permission: 4,
+            ..BrokerConfig::new("broker-a", StoreConfig::default())
+        };
+        let text = text(&config, 0);
+        for line in [
+            "brokerName=broker-a",
+            "flushDiskType=ASYNC_FLUSH",
+            "deleteWhen=04",
+            "brokerPermission=4",
+        ] {
+            assert_eq!(text.lines().filter(|it| *it == line).count(), 1, "{line}");
+        }
+        assert!(text.lines().all(|line| line.split_once('=').is_some()));
+    }
+}

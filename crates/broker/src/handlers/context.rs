@@ -1,0 +1,182 @@
+//! The services of one replication role, which the handlers call.
+
+use std::sync::{Arc, OnceLock};
+
+use arc_swap::ArcSwap;
+use runtime::Monotonic;
+use runtime::sync::{Mutex, Stop, Watermark, race};
+
+use crate::base::{Limiter, Permit, Refusal};
+use crate::log::applier::Cursor;
+use crate::log::snapshot::{Saved, Snapshots};
+use crate::log::{Replica, StateLog, deref_to_replica};
+use crate::services::clients::registry::ClientRegistry;
+use crate::services::cluster::forward::Upstream;
+use crate::services::cluster::registration::Registrar;
+use crate::services::consume::Pulls;
+use crate::services::consume::new_groups::NewGroups;
+use crate::services::consume::queue_locks::QueueLocks;
+use crate::services::metadata::Tables;
+use crate::services::overrides::reconcile::{Reconciler, WrittenOverrides};
+use crate::services::pop::service::Pops;
+use crate::services::security::access::Access;
+use crate::services::security::accounts;
+use crate::services::security::audit::Audit;
+use crate::services::send::ordinary::Sends;
+use crate::services::send_back::SendBacks;
+use crate::services::transactions::service::Transactions;
+
+/// The state that lasts for as long as the store is open, across role changes.
+pub(crate) struct Shared {
+    /// The handles of the latest role, from which the next role derives its own.
+    pub(crate) latest: Arc<ArcSwap<Replica>>,
+    /// The progress in applying state records.
+    pub(crate) cursor: Arc<tokio::sync::Mutex<Cursor>>,
+    /// The snapshot on disk.
+    pub(crate) saved: Arc<tokio::sync::Mutex<Saved>>,
+    pub(crate) written_overrides: Arc<tokio::sync::Mutex<WrittenOverrides>>,
+    /// Serializes the requests that change accounts.
+    pub(crate) account_edits: tokio::sync::Mutex<()>,
+    /// True if the store had no topic file. The first role resets it.
+    pub(crate) is_new: Mutex<bool>,
+    /// Closed with the reason if a state record cannot be applied.
+    pub(crate) failure: Watermark,
+    /// The access control state, or `None` if access control is disabled.
+    pub(crate) access: Option<Arc<Access>>,
+    /// The log and counters of denied requests and administrative changes.
+    pub(crate) audit: Audit,
+    /// The connected producers and consumers.
+    pub(crate) clients: Arc<ClientRegistry>,
+    /// The groups that have recently started to consume a topic.
+    pub(crate) new_groups: Arc<NewGroups>,
+    /// Limits in-flight batches, forwarded sends and sends on the ordinary path.
+    pub(crate) send_limiter: Limiter,
+    /// Limits in-flight pulls and pops.
+    pub(crate) pull_limiter: Limiter,
+    /// The gRPC endpoint. It is set once the endpoint listens.
+    pub(crate) grpc: OnceLock<GrpcStatus>,
+    pub(crate) startup: Startup,
+}
+
+/// The facts about the gRPC endpoint that logs and metrics report.
+pub(crate) struct GrpcStatus {
+    pub(crate) port: u16,
+    /// Returns the number of open connections.
+    pub(crate) connections: Box<dyn Fn() -> usize + Send + Sync>,
+}
+
+/// The time and the log end offset at startup.
+#[derive(Clone, Copy)]
+pub(crate) struct Startup {
+    pub(crate) wall_ms: u64,
+    pub(crate) at: Monotonic,
+    pub(crate) log_end: u64,
+}
+
+/// The services that only one role has.
+pub(crate) enum ActiveRole {
+    Leader(Arc<Leader>),
+    /// A follower forwards changes to its leader in a replica group, but not in a pair.
+    Follower(Option<Arc<Upstream>>),
+}
+
+/// The services that append to the log.
+pub(crate) struct Leader {
+    pub(crate) log: Arc<StateLog>,
+    pub(crate) sends: Arc<Sends>,
+    pub(crate) transactions: Arc<Transactions>,
+    pub(crate) pops: Arc<Pops>,
+    pub(crate) send_backs: SendBacks,
+    pub(crate) queue_locks: Mutex<QueueLocks>,
+}
+
+deref_to_replica!(Leader.log);
+
+/// All services of one replication role.
+pub(crate) struct Context {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) active: ActiveRole,
+    pub(crate) tables: Arc<Tables>,
+    pub(crate) clients: Arc<ClientRegistry>,
+    pub(crate) pulls: Pulls,
+    pub(crate) registrar: Arc<Registrar>,
+    pub(crate) reconciler: Reconciler,
+    pub(crate) snapshots: Snapshots,
+    /// The context of the next role.
+    pub(crate) successor: OnceLock<Arc<Context>>,
+    /// Signalled once `successor` is set.
+    pub(crate) replaced: Stop,
+}
+
+deref_to_replica!(Context.tables);
+
+impl Context {
+    pub(crate) fn as_leader(&self) -> Option<&Arc<Leader>> {
+        if let ActiveRole::Leader(leader) = &self.active { Some(leader) } else { None }
+    }
+
+    /// Returns the path to the leader, if this broker is a follower in a replica group.
+    pub(crate) fn upstream(&self) -> Option<&Arc<Upstream>> {
+        if let ActiveRole::Follower(upstream) = &self.active { upstream.as_ref() } else { None }
+    }
+
+    /// Returns the leader's services, or the error with which a follower rejects a change.
+    pub(crate) fn leader(&self) -> Result<&Arc<Leader>, Refusal> {
+        self.as_leader().ok_or_else(|| {
+            let leader = self.ha.as_ref().and_then(|ha| ha.status().master);
+            let at = leader.map_or(String::new(), |it| format!(" (replication address {})", it.0));
+            let remark = format!("this broker is a slave; send the request to its master{at}");
+            Refusal::unavailable(remark)
+        })
+    }
+
+    /// Returns an error if this broker is an elected leader that has lost its quorum.
+    pub(crate) fn check_quorum(&self) -> Result<(), Refusal> {
+        self.lacks_majority().map_or(Ok(()), |cause| Err(Refusal::unavailable(cause)))
+    }
+
+    /// Returns the broker's accounts, or an error if access control is disabled.
+    pub(crate) fn access(&self) -> Result<&Access, Refusal> {
+        accounts::enabled(self.shared.access.as_deref())
+    }
+
+    /// Acquires a permit for a pull or pop, or returns SYSTEM_BUSY if too many are in flight.
+    pub(crate) fn acquire_pull_permit(&self) -> Result<Permit, Refusal> {
+        self.shared.pull_limiter.acquire("pulls are in flight")
+    }
+
+    /// Returns the context of the latest role.
+    pub(crate) fn latest(self: &Arc<Self>) -> &Arc<Self> {
+        let mut cx = self;
+        while let Some(successor) = cx.successor.get() {
+            cx = successor;
+        }
+        cx
+    }
+
+    /// Returns the context of the latest role, after waiting for a role change that is in progress.
+    pub(crate) async fn current(self: &Arc<Self>) -> Arc<Self> {
+        let mut cx = self.latest();
+        while cx.draining.is_stopped() && !cx.stopping.is_stopped() {
+            race(cx.replaced.stopped(), cx.stopping.stopped()).await;
+            cx = cx.latest();
+        }
+        cx.clone()
+    }
+
+    /// Removes the clients of a closed connection and notifies the remaining consumers.
+    pub(crate) fn remove_connection(&self, connection: u64) {
+        for group in self.clients.closed(connection) {
+            self.notify_changed(&group);
+        }
+    }
+
+    /// Notifies a group's consumers to rebalance, unless the broker or the group disables that.
+    pub(crate) fn notify_changed(&self, group: &str) {
+        let known = self.tables.group(group);
+        let wanted = known.is_none_or(|group| group.notify_consumer_ids_changed_enable);
+        if wanted && self.config().notify_consumer_ids_changed {
+            self.clients.notify_changed(group);
+        }
+    }
+}

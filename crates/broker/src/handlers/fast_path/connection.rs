@@ -1,0 +1,111 @@
+//! Distributes the frames of a socket read according to the broker's role.
+
+use std::sync::Arc;
+use std::task::{self, Poll, Waker};
+
+use acl::SendVerifier;
+use protocol::frame::Frame;
+use remoting::{FastPath, Outbox};
+
+use crate::handlers::authorize::allows_fast_path;
+use crate::handlers::context::Context;
+use crate::handlers::fast_path::commits::OffsetResponses;
+use crate::handlers::fast_path::sends::FastSendPath;
+use crate::services::cluster::forward::Forwarder;
+use crate::services::send::prepare::Hosts;
+
+/// The fast path of one connection.
+pub(crate) struct ConnectionPath {
+    cx: Arc<Context>,
+    hosts: Hosts,
+    verifier: Option<Box<SendVerifier>>,
+    offset_responses: OffsetResponses,
+    /// Set on the leader.
+    sends: Option<FastSendPath>,
+    /// Set on a follower of a replica group, which forwards sends instead of appending them.
+    forwarder: Option<Forwarder>,
+}
+
+impl ConnectionPath {
+    pub(crate) fn new(cx: Arc<Context>, hosts: Hosts) -> Self {
+        let sends = cx.as_leader().map(|leader| FastSendPath::new(leader.sends.clone(), hosts));
+        let forwarder = cx.upstream().cloned().map(Forwarder::new);
+        Self { cx, hosts, verifier: None, offset_responses: Default::default(), sends, forwarder }
+    }
+
+    /// Switches to the latest role once every send of the previous role has its response.
+    fn follow_role_change(&mut self, out: &mut Outbox) {
+        // The store no longer confirms the sends of an ended role, so they fail immediately.
+        let context = &mut task::Context::from_waker(Waker::noop());
+        while self.sends.as_mut().is_some_and(|it| it.pending.poll(context, out).is_ready()) {}
+        if self.unanswered() == self.offset_responses.len() {
+            let next = Self::new(self.cx.latest().clone(), self.hosts);
+            self.offset_responses = std::mem::replace(self, next).offset_responses;
+        }
+    }
+
+    /// Removes and returns the frames that fail the ACL check or need further checks. The ordinary
+    /// path authorizes them again.
+    fn take_denied(&mut self, frames: &mut Vec<Frame>) -> Vec<Frame> {
+        let Some(access) = &self.cx.shared.access else { return Vec::new() };
+        let (acl, peer) = (access.acl(), self.hosts.born.ip());
+        let verifier = self.verifier.get_or_insert_default();
+        let is_denied = |frame: &mut Frame| {
+            !verifier.allows(&acl, frame, peer)
+                && match frame.decode() {
+                    Ok(command) if command.is_response() => false,
+                    Ok(request) => !allows_fast_path(&acl, &request, peer),
+                    Err(_) => true,
+                }
+        };
+        frames.extract_if(.., is_denied).collect()
+    }
+}
+
+impl FastPath for ConnectionPath {
+    fn serve(&mut self, frames: &mut Vec<Frame>, out: &mut Outbox) {
+        if self.cx.replaced.is_stopped() {
+            self.follow_role_change(out);
+        }
+        if self.cx.lacks_majority().is_some() {
+            // The ordinary path rejects the requests.
+            return;
+        }
+        let read = self.cx.clock.monotonic();
+        let denied = self.take_denied(frames);
+        if let Some(forwarder) = &mut self.forwarder {
+            forwarder.accept(frames, out);
+        }
+        let skips_sends = runtime::buggify!("broker: sends take the ordinary path");
+        if let Some(sends) = &mut self.sends {
+            sends.serve(frames, read, skips_sends, out);
+        }
+        let latest = self.cx.latest();
+        frames.retain(|frame| !self.offset_responses.accept(latest, frame));
+        frames.extend(denied);
+    }
+
+    fn poll_owed(&mut self, context: &mut task::Context<'_>, out: &mut Outbox) -> Poll<()> {
+        if self.forwarder.as_mut().is_some_and(|it| it.poll(context, out).is_ready())
+            || self.offset_responses.poll(context, out).is_ready()
+        {
+            return Poll::Ready(());
+        }
+        self.sends.as_mut().map_or(Poll::Pending, |sends| sends.pending.poll(context, out))
+    }
+
+    fn release_memory(&mut self) {
+        self.verifier = None;
+        self.sends.iter_mut().for_each(|sends| sends.pending.release_memory());
+    }
+
+    fn handles_responses(&self) -> bool {
+        false
+    }
+
+    fn unanswered(&self) -> usize {
+        let forwarded = self.forwarder.as_ref().map_or(0, Forwarder::len);
+        let pending = self.sends.as_ref().map_or(0, |sends| sends.pending.len());
+        pending + self.offset_responses.len() + forwarded
+    }
+}

@@ -1,0 +1,6 @@
+//! Serves sends, commits and offset queries inside the connection's task, in arrival order.
+
+pub(crate) mod commits;
+pub(crate) mod connection;
+pub(crate) mod pending;
+pub(crate) mod sends;

@@ -1,0 +1,416 @@
+//! The fast path, which serves all sends from one socket read inside the connection's task.
+//!
+//! Headers are parsed in place, properties go through one reused buffer, bodies are copied once
+//! from the frame to the log, and all appends happen under one lock acquisition. A plain message
+//! costs no task, timer, lock or allocation of its own. Batches, delayed messages, half messages
+//! and transaction commits and rollbacks also take this path. Unusual sends (an unknown topic, no
+//! queue ID, an illegal size, a full segment) stay in `frames` for the ordinary path.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use message::{property, topic};
+use protocol::body::TopicConfig;
+use protocol::fast::{LastSend, end_transaction};
+use protocol::frame::Frame;
+use remoting::Outbox;
+use runtime::Monotonic;
+use state::topics;
+use store::{AppendError, Appended, QueueHandle};
+
+use crate::base::counters::send_times::Stages;
+use crate::base::{BrokerConfig, Refusal};
+use crate::handlers::fast_path::pending::{
+    Correlation, PendingResponse, PendingResponses, ResponseKind, respond_refused,
+};
+use crate::handlers::transactions::decision_of;
+use crate::log::{ack, append};
+use crate::services::delay::recall::recall_handle;
+use crate::services::send::ordinary::Sends;
+use crate::services::send::prepare::{Hosts, PreparedSend, SendBuffer, SendRequest};
+use crate::services::transactions::service::QUEUE;
+use crate::services::{admission, transactions};
+
+/// The maximum number of topics in a connection's cache. The cache is cleared when it is full.
+const TARGETS_MAX: usize = 64;
+
+/// The size in bytes of the properties buffer that is retained between reads. Batches that would
+/// exceed it take the ordinary path.
+const BUFFER_MAX: usize = 1 << 20;
+
+/// The sends of one connection to the leader.
+pub(crate) struct FastSendPath {
+    service: Arc<Sends>,
+    hosts: Hosts,
+    /// The cache of topics that this connection has sent to.
+    targets: Vec<Target>,
+    /// The version of the topic table that `targets` was built from.
+    targets_at: u64,
+    /// The half message queue, cached on first use.
+    half_messages: Option<QueueHandle>,
+
+    /// The end of the log after this connection's last append.
+    log_end: u64,
+    pub(super) pending: PendingResponses,
+}
+
+/// The working memory for one socket read. The connections of a thread use it in turn, so that it
+/// stays in the CPU cache.
+struct Scratch {
+    /// The messages of the read.
+    buffer: SendBuffer,
+    decoder: LastSend,
+    /// The sends that are ready to be appended.
+    sends: Vec<FastSend>,
+    /// The indexes in `frames` of the requests that the fast path has appended or rejected.
+    handled: Vec<usize>,
+}
+
+thread_local! {
+    static SCRATCH: Cell<Option<Box<Scratch>>> = const { Cell::new(None) };
+}
+
+impl Scratch {
+    fn new() -> Box<Self> {
+        let (buffer, decoder) = (SendBuffer::new(BUFFER_MAX), LastSend::default());
+        Box::new(Self { buffer, decoder, sends: Vec::new(), handled: Vec::new() })
+    }
+
+    /// Rejects all prepared sends immediately, for flow control.
+    fn refuse(&mut self, refusal: &Refusal, out: &mut Outbox) {
+        for send in &self.sends {
+            self.handled.push(send.frame);
+            if let Some(correlation) = send.correlation {
+                respond_refused(correlation, refusal, out);
+            }
+        }
+    }
+
+    /// Removes the requests that the fast path has handled from `frames`.
+    fn remove_handled(&mut self, frames: &mut Vec<Frame>) {
+        let mut handled = self.handled.drain(..).peekable();
+        let mut at = 0;
+        frames.retain(|_| {
+            let taken = handled.next_if_eq(&at).is_some();
+            at += 1;
+            !taken
+        });
+    }
+}
+
+/// A cached writable topic and the handles of its queues.
+struct Target {
+    config: Arc<TopicConfig>,
+    /// See [`topics::sys_flag`].
+    sys_flag: u32,
+    queues: Vec<Option<QueueHandle>>,
+}
+
+/// A send that passed every check, ready to be appended.
+struct FastSend {
+    /// The index in `frames` of the request, which contains the body.
+    frame: usize,
+    prepared: PreparedSend,
+    is_batch: bool,
+    /// The index of the send's topic in `targets`.
+    target: usize,
+    queue_id: u32,
+    /// `None` for a oneway send.
+    correlation: Option<Correlation>,
+}
+
+impl FastSend {
+    /// Returns the queue for the messages of this send that are not delayed.
+    fn queue<'a>(
+        &'a self,
+        targets: &'a [Target],
+        half_messages: &'a Option<QueueHandle>,
+    ) -> Option<&'a QueueHandle> {
+        match self.prepared.check_after_ms {
+            Some(_) => half_messages.as_ref(),
+            None => targets[self.target].queues.get(self.queue_id as usize)?.as_ref(),
+        }
+    }
+}
+
+impl FastSendPath {
+    pub(super) fn new(service: Arc<Sends>, hosts: Hosts) -> Self {
+        let (targets, targets_at, half_messages, log_end) = Default::default();
+        let pending = PendingResponses::new(service.writer.clone(), hosts.store);
+        Self { service, hosts, targets, targets_at, half_messages, log_end, pending }
+    }
+
+    /// Appends the sends and decisions in `frames`, which arrived at `read`, and removes them.
+    pub(super) fn serve(
+        &mut self,
+        frames: &mut Vec<Frame>,
+        read: Monotonic,
+        skips_sends: bool,
+        out: &mut Outbox,
+    ) {
+        self.refresh();
+        let mut scratch = SCRATCH.take().unwrap_or_else(Scratch::new);
+        if !skips_sends {
+            let config = self.service.config();
+            for (at, frame) in frames.iter().enumerate() {
+                if let Some(prepared) = self.prepare(&config, &mut scratch, at, frame) {
+                    scratch.sends.push(prepared);
+                }
+            }
+        }
+        if !scratch.sends.is_empty() {
+            let (decoded, before) = (self.service.clock.monotonic(), self.pending.len());
+            if let Err(refusal) = self.append(&mut scratch, frames, decoded, out) {
+                scratch.refuse(&refusal, out);
+            }
+            let appended = self.service.clock.monotonic();
+            let stages = Stages { read: Some(read), decoded, appended };
+            self.pending.time(self.pending.len() - before, stages);
+            scratch.sends.clear();
+            scratch.remove_handled(frames);
+            self.pending.respond_acknowledged(out);
+        }
+        scratch.buffer.clear();
+        self.end_transactions(frames, &mut scratch.handled);
+        if !scratch.handled.is_empty() {
+            scratch.remove_handled(frames);
+            self.pending.respond_acknowledged(out);
+        }
+        SCRATCH.set(Some(scratch));
+    }
+
+    /// Clears the topic cache if it is full or if any topic has changed.
+    fn refresh(&mut self) {
+        let changes = self.service.machine.topics_changed.reached();
+        if changes != self.targets_at || self.targets.len() > TARGETS_MAX {
+            self.targets.clear();
+            self.targets_at = changes;
+        }
+    }
+
+    /// Prepares one frame. Returns `None` to leave it to the ordinary path.
+    fn prepare(
+        &mut self,
+        config: &BrokerConfig,
+        scratch: &mut Scratch,
+        at: usize,
+        frame: &Frame,
+    ) -> Option<FastSend> {
+        let view = scratch.decoder.view(frame)?;
+        // The ordinary path deduplicates batches.
+        if view.batch && self.service.writer.deduplicator.is_some() {
+            return None;
+        }
+        let queue_id = u32::try_from(view.queue_id).ok()?;
+        let target = self.target(view.topic, queue_id)?;
+        let request = SendRequest {
+            writer: &self.service.writer,
+            config,
+            topic: &self.targets[target].config.topic_name,
+            queue_id,
+            topic_sys_flag: self.targets[target].sys_flag,
+            is_dead_letter: false,
+            is_batch: view.batch,
+            producer_group: view.group,
+            sys_flag: view.sys_flag,
+            flag: view.message_flag,
+            born_timestamp: view.born_timestamp,
+            reconsume_times: u32::try_from(view.reconsume_times).ok()?,
+            properties: view.properties,
+            body: &frame.body,
+        };
+        let prepared = scratch.buffer.prepare(&request).ok()?;
+        if prepared.check_after_ms.is_some() && self.half_messages.is_none() {
+            // The ordinary path creates the half message topic.
+            self.service.tables.topic(topic::TRANS_HALF)?;
+            self.half_messages = Some(self.service.store.queue(topic::TRANS_HALF, QUEUE));
+        }
+        let correlation = Correlation::of(frame, view.opaque, view.flag);
+        Some(FastSend { frame: at, prepared, is_batch: view.batch, target, queue_id, correlation })
+    }
+
+    /// Returns the index of the topic in `targets`, caching it if it exists and is writable.
+    /// Returns `None` if the topic lacks this queue.
+    fn target(&mut self, topic: &[u8], queue_id: u32) -> Option<usize> {
+        let at = match self
+            .targets
+            .iter()
+            .position(|target| target.config.topic_name.as_bytes() == topic)
+        {
+            Some(at) => at,
+            None => self.add_target(std::str::from_utf8(topic).ok()?)?,
+        };
+        let Target { config, queues, .. } = &mut self.targets[at];
+        let slot = queues.get_mut(queue_id as usize)?;
+        slot.get_or_insert_with(|| self.service.store.queue(&config.topic_name, queue_id));
+        Some(at)
+    }
+
+    fn add_target(&mut self, name: &str) -> Option<usize> {
+        let config = self.service.tables.topic(name)?;
+        if topic::is_retry(name)
+            || !self.service.is_ready()
+            || admission::check_name(name).is_err()
+            || admission::check_permission(&self.service.config(), &config).is_err()
+        {
+            return None;
+        }
+        let queues = vec![None; admission::queue_nums(&config) as usize];
+        let sys_flag = topics::sys_flag(&config);
+        self.targets.push(Target { config, sys_flag, queues });
+        Some(self.targets.len() - 1)
+    }
+
+    /// Appends the prepared sends under one lock acquisition. Sends that cannot be appended now are
+    /// left to the ordinary path.
+    ///
+    /// # Errors
+    /// Returns the response for all sends if flow control rejects them.
+    fn append(
+        &mut self,
+        scratch: &mut Scratch,
+        frames: &[Frame],
+        now: Monotonic,
+        out: &mut Outbox,
+    ) -> Result<(), Refusal> {
+        let Scratch { buffer, sends, handled, .. } = scratch;
+        let service = &*self.service;
+        let due = now + service.ack_timeout();
+        let queues = sends.iter().filter_map(|it| it.queue(&self.targets, &self.half_messages));
+        queues.for_each(|queue| queue.touch());
+        let admitted = service.store.admit();
+        let mut appender = match admitted.and_then(|it| it.has_room(0).map(|()| it)) {
+            Ok(appender) => appender,
+            Err(busy @ AppendError::Busy { .. }) => return Err(append::refuse(&busy)),
+            // The ordinary path reports a store that has already failed.
+            Err(_) => return Ok(()),
+        };
+        let (mut must_wake, mut unwaited) = (false, Vec::new());
+        for send in &*sends {
+            let Some(queue) = send.queue(&self.targets, &self.half_messages) else { continue };
+            let body = &frames[send.frame].body;
+            let messages = buffer.messages(&send.prepared);
+            let first = [buffer.properties(&messages[0])];
+            let appends =
+                |properties| buffer.appends(&send.prepared, body, queue, properties, self.hosts);
+            let single = if send.is_batch { None } else { appends(&first).next() };
+            let fingerprint = messages[0].fingerprint.filter(|_| !send.is_batch);
+            let once = service.writer.deduplicator.as_ref().zip(fingerprint);
+            if once.is_some_and(|(deduplicator, key)| deduplicator.find(key).is_some()) {
+                // The ordinary path responds with the offsets of the original message.
+                continue;
+            }
+            let stored = match single {
+                Some(message) => match appender.append(&message) {
+                    Ok(location) => {
+                        service.activity.lock().record_messages(&[message], &[location]);
+                        Ok((location, self.response_kind(buffer, send, &location)))
+                    }
+                    // The disk failed during this write, so part of the data may have been stored.
+                    Err(AppendError::Poisoned(closed)) => Err(ack::store_failed(&closed.reason)),
+                    Err(_) => break,
+                },
+                None => {
+                    // `sendThreadPoolQueueCapacity` limits the number of batches that are waiting
+                    // for a response.
+                    let Some(permit) = service.limiter.try_acquire() else { break };
+                    let all: Vec<_> = messages.iter().map(|it| buffer.properties(it)).collect();
+                    let appends: Vec<_> = appends(&all).collect();
+                    let locations = append::append_all(&mut appender, &appends, &mut |_| ());
+                    let Some(locations) = locations.transpose() else { break };
+                    locations.map(|locations| {
+                        service.activity.lock().record_messages(&appends, &locations);
+                        let all =
+                            Appended { end: locations[appends.len() - 1].end, ..locations[0] };
+                        (all, ResponseKind::Batch(send.queue_id, Box::new((locations, permit))))
+                    })
+                }
+            };
+            handled.push(send.frame);
+            if let (Ok((location, _)), Some((deduplicator, key))) = (&stored, once) {
+                deduplicator.remember(key, queue, *location);
+            }
+            if let (Ok((location, _)), Some(ms)) = (&stored, send.prepared.check_after_ms) {
+                must_wake |= transactions::register_half(&service.transactions, location, ms);
+            }
+            let Some(correlation) = send.correlation else { continue };
+            match stored {
+                Ok((location, kind)) => {
+                    let pending = PendingResponse { location, correlation, kind, due };
+                    match send.prepared.no_wait {
+                        true => unwaited.push(pending),
+                        false => self.pending.push(pending),
+                    }
+                }
+                Err(refusal) => {
+                    respond_refused(correlation, &refusal, out);
+                    break;
+                }
+            }
+        }
+        // A `WAIT=false` response and a deduplication check both need the record to be written.
+        match unwaited.is_empty() && service.writer.deduplicator.is_none() {
+            true => self.log_end = service.store.release_combining(appender, self.log_end),
+            false => drop(appender),
+        }
+        unwaited.into_iter().for_each(|pending| self.pending.respond_appended(pending, out));
+        if must_wake {
+            service.transactions.wake();
+        }
+        Ok(())
+    }
+
+    /// Returns the kind of response for the message stored at `location`.
+    fn response_kind(
+        &self,
+        buffer: &SendBuffer,
+        send: &FastSend,
+        location: &Appended,
+    ) -> ResponseKind {
+        let message = &buffer.messages(&send.prepared)[0];
+        let properties = buffer.properties(message);
+        let kind = match (&message.delay_queue, send.prepared.check_after_ms) {
+            (Some(queue), _) => {
+                let topic = &self.targets[send.target].config.topic_name;
+                recall_handle(&self.service.config(), topic, queue, properties, location)
+                    .map(|handle| ResponseKind::Delayed(send.queue_id, handle.into()))
+            }
+            (None, Some(_)) => property::find(properties, property::UNIQ_KEY)
+                .and_then(|key| std::str::from_utf8(key).ok())
+                .map(|key| ResponseKind::Half(send.queue_id, key.into())),
+            (None, None) => None,
+        };
+        kind.unwrap_or(ResponseKind::Message(send.queue_id))
+    }
+
+    /// Applies the transaction commits and rollbacks in `frames` that can be appended without
+    /// waiting.
+    fn end_transactions(&mut self, frames: &[Frame], handled: &mut Vec<usize>) {
+        let (mut decisions, mut requests) = (Vec::new(), Vec::new());
+        for (at, frame) in frames.iter().enumerate() {
+            let Some(request) = end_transaction(frame) else { continue };
+            let Some(decision) = decision_of(&request) else { continue };
+            decisions.push(decision);
+            requests.push((at, Correlation::of(frame, request.opaque, request.flag)));
+        }
+        if decisions.is_empty() || !self.service.is_ready() {
+            return;
+        }
+        let due = self.service.clock.monotonic() + self.service.ack_timeout();
+        for ((at, correlation), location) in requests
+            .into_iter()
+            .zip(transactions::try_resolve_all(&self.service.transactions, &decisions))
+        {
+            let Some(location) = location else { continue };
+            handled.push(at);
+            if let Some(correlation) = correlation {
+                self.pending.push(PendingResponse {
+                    location,
+                    correlation,
+                    kind: ResponseKind::Decision,
+                    due,
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Replication administration: GET_BROKER_HA_STATUS (907), PROMOTE_BROKER (330010) and
+//! CHANGE_MEMBERS (330011).
+
+use ha::{Change, Ha};
+use protocol::RemotingCommand;
+use protocol::header::ChangeMembersRequestHeader;
+use serde_json::json;
+
+use crate::base::{HandlerResult, Refusal, success};
+use crate::handlers::context::Context;
+
+/// Returns the replication status in RocketMQ 5's format, with the full status under the key
+/// `hotfire`.
+pub(crate) fn status(ha: Option<&Ha>, request: &RemotingCommand) -> HandlerResult {
+    let Some(ha) = ha else { return Err(replication_disabled()) };
+    let status = ha.status();
+    let connections = status.replicas.iter().map(|replica| {
+        json!({
+            "addr": replica.address,
+            "slaveAckOffset": replica.appended,
+            "diff": replica.behind_bytes,
+            "inSync": replica.in_sync,
+            "transferredByteInSecond": 0,
+            "transferFromWhere": replica.appended,
+        })
+    });
+    let mut body = json!({
+        "master": status.leads,
+        "haServerAddr": ha.ha_address(),
+        "masterCommitLogMaxOffset": if status.leads { status.end } else { 0 },
+        "inSyncSlaveNums": status.replicas.iter().filter(|replica| replica.in_sync).count(),
+        "haConnectionInfo": connections.collect::<Vec<_>>(),
+        "haClientRuntimeInfo": {
+            "masterAddr": status.master.as_ref().map(|(address, _)| address),
+            "transferredByteInSecond": 0,
+            "maxOffset": status.end,
+            "lastReadTimestamp": 0,
+            "lastWriteTimestamp": 0,
+            "masterFlushOffset": 0,
+            "isActivated": status.master.as_ref().is_some_and(|(_, is_connected)| *is_connected),
+        },
+    });
+    body["hotfire"] = serde_json::to_value(&status).map_err(Refusal::system)?;
+    Ok(success(request).with_body(body.to_string()).into())
+}
+
+/// Promotes this slave to master. The promotion requires a restart, so the response is sent before
+/// it completes.
+pub(crate) async fn promote(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let Some(ha) = cx.ha.as_ref() else { return Err(replication_disabled()) };
+    if cx.is_leader() {
+        return Err(Refusal::system("this broker is already the master"));
+    }
+    let promoted = ha.promote().await;
+    promoted.map_err(Refusal::system)?;
+    Ok(success(request).into())
+}
+
+/// Adds or removes a replica of an elected group, or accepts the loss of replicas. The response is
+/// sent before the change is committed; GET_BROKER_HA_STATUS reports the resulting membership.
+pub(crate) async fn change_members(ha: Option<&Ha>, request: &RemotingCommand) -> HandlerResult {
+    let election = ha.and_then(|ha| ha.election());
+    let election = election.ok_or_else(|| {
+        Refusal::system("this broker is not in an elected replica group; see enableDLegerCommitLog")
+    })?;
+    let header: ChangeMembersRequestHeader = request.header()?;
+    let id = u64::try_from(header.member).unwrap_or_default();
+    let change = match (header.change.as_str(), header.address) {
+        ("acceptLoss", _) => {
+            election.accept_loss().await.map_err(Refusal::system)?;
+            return Ok(success(request).into());
+        }
+        (change @ ("add" | "learn"), Some(address)) if id > 0 && address.contains(':') => {
+            Change::Add { id, address, learner: change == "learn" }
+        }
+        ("remove", _) => Change::Remove { id },
+        (other, _) => {
+            return Err(Refusal::system(format!(
+                "invalid membership change {other:?} for replica {id}"
+            )));
+        }
+    };
+    election.change(change).map_err(Refusal::system)?;
+    Ok(success(request).into())
+}
+
+fn replication_disabled() -> Refusal {
+    let remark = "replication is disabled on this broker; see haListenPort";
+    Refusal::system(remark)
+}

@@ -1,0 +1,32 @@
+//! Decodes and authorizes requests, calls the services, and encodes the responses.
+
+pub(crate) mod accounts;
+pub(crate) mod acks;
+pub(crate) mod assignment;
+pub(crate) mod authorize;
+pub(crate) mod clean;
+pub(crate) mod config;
+pub(crate) mod connections;
+pub(crate) mod context;
+pub(crate) mod delayed;
+pub(crate) mod fast_path;
+pub(crate) mod groups;
+pub(crate) mod ha_admin;
+pub(crate) mod heartbeat;
+pub(crate) mod loading;
+pub(crate) mod locks;
+pub(crate) mod offsets;
+pub(crate) mod overrides;
+pub(crate) mod pop;
+pub(crate) mod progress;
+pub(crate) mod pull;
+pub(crate) mod query;
+pub(crate) mod queue_offsets;
+pub(crate) mod relay;
+pub(crate) mod requests;
+pub(crate) mod reset_offset;
+pub(crate) mod runtime_info;
+pub(crate) mod send;
+pub(crate) mod topic_attributes;
+pub(crate) mod topics;
+pub(crate) mod transactions;

@@ -1,0 +1,127 @@
+//! QUERY_CONSUMER_OFFSET (14), UPDATE_CONSUMER_OFFSET (15), GET_ALL_CONSUMER_OFFSET (43) and
+//! GET_ALL_DELAY_OFFSET (45).
+
+use std::time::Duration;
+
+use protocol::header::{
+    COMMIT_DISCARDED_REMARK, QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader,
+    UpdateConsumerOffsetRequestHeader,
+};
+use protocol::{RemotingCommand, ResponseCode};
+use remoting::{Connection, Reply};
+
+use crate::base::{HandlerResult, Refusal, success};
+use crate::handlers::context::Context;
+use crate::services::consume::commit::{self, QUERY_WAIT_MAX};
+use crate::services::consume::new_groups::{is_first_message_recent, must_read_all};
+use crate::services::queues::find_recovered_within;
+
+/// Maximum time that a new group's offset query waits for its queue to be recovered after a
+/// restart. No client waits longer for a response.
+const NEW_GROUP_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// Returns a group's committed offset in a queue.
+///
+/// While the queue is being recovered after a restart, a new group receives a late response or
+/// none, but never an error. Java clients before 5.0 and the C++ and Node clients treat any error
+/// as "no offset" and start at the end of the queue, which skips all earlier messages. After a
+/// timeout, they repeat the query.
+pub(crate) async fn query(
+    cx: &Context,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let header: QueryConsumerOffsetRequestHeader = request.header()?;
+    // An error would make the client skip messages, so it receives no response instead.
+    let ready = cx.tables.wait_until_ready().await;
+    ready.map_err(|refusal| Refusal { suppress_response: true, ..refusal })?;
+    let deadline = cx.clock.monotonic() + QUERY_WAIT_MAX;
+    if let Some(log) = &cx.tables.log
+        && let Some(ticket) =
+            log.unapplied_commit(&header.topic, &header.consumer_group, header.queue_id)
+    {
+        // If the commit is stuck, the older offset is correct.
+        let _ = log.wait_until(ticket, deadline).await;
+    }
+    let committed = cx.machine.offset(&header.topic, &header.consumer_group, header.queue_id);
+    let offset = match committed {
+        Some(offset) => offset,
+        None => starting_offset(cx, connection, &header).await?.ok_or_else(|| {
+            let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
+            Refusal::new(ResponseCode::QUERY_NOT_FOUND, remark)
+        })?,
+    };
+    Ok(success(request).with_header(&QueryConsumerOffsetResponseHeader { offset }).into())
+}
+
+/// Returns the offset at which a group without a committed offset must start, or `None` if the
+/// consumer's own policy applies.
+///
+/// # Errors
+/// Returns an error that suppresses the response if the queue is not recovered in time.
+async fn starting_offset(
+    cx: &Context,
+    connection: &Connection,
+    header: &QueryConsumerOffsetRequestHeader,
+) -> Result<Option<i64>, Refusal> {
+    let (topic, group) = (&header.topic, &header.consumer_group);
+    let skippable = cx.pulls.new_groups.skippable_before(topic, group, cx);
+    let is_exact = header.set_zero_if_not_found == Some(false);
+    if is_exact && skippable == u64::MAX {
+        return Ok(None);
+    }
+    let finding = find_recovered_within(cx, &header.topic, header.queue_id, NEW_GROUP_WAIT_MAX);
+    let ended =
+        || Refusal::unavailable("the broker is shutting down and has not recovered the queue");
+    let found = tokio::select! {
+        biased;
+        found = finding => found,
+        () = cx.draining.stopped() => Err(ended()),
+        _ = connection.closed() => Err(ended()),
+    };
+    let queue = found.map_err(|refusal| Refusal { suppress_response: true, ..refusal })?;
+    let Some(queue) = queue else { return Ok(Some(0)) };
+    let from_first = must_read_all(&cx.store, &queue, skippable).await
+        || !is_exact && is_first_message_recent(cx, &queue).await;
+    Ok(from_first.then(|| queue.min_offset().0 as i64))
+}
+
+/// Queues the commit in `request`, and returns a future for the response.
+pub(crate) fn begin_commit(
+    cx: &Context,
+    request: &RemotingCommand,
+) -> Result<impl Future<Output = Result<RemotingCommand, Refusal>> + use<>, Refusal> {
+    let header: UpdateConsumerOffsetRequestHeader = request.header()?;
+    let (id, offset) = (header.queue_id, header.commit_offset);
+    let ticket = commit::queue(&cx.pulls, (&header.topic, &header.consumer_group, id), offset)?;
+    let (log, reply) = (cx.tables.log.clone(), success(request));
+    let deadline = cx.clock.monotonic() + cx.ack_timeout();
+    Ok(async move {
+        let Some((log, ticket)) = log.zip(ticket) else { return Ok(reply) };
+        log.wait_until(ticket, deadline).await?;
+        log.check_replicated(ticket)?;
+        // As in RocketMQ 5, a discarded commit is not an error. mqadmin commits before each reset
+        // of a single queue, and an error would abort the command.
+        Ok(match log.state().offsets.pending_reset(&header.topic, &header.consumer_group, id) {
+            Some(target) if target != offset => reply.with_remark(COMMIT_DISCARDED_REMARK),
+            _ => reply,
+        })
+    })
+}
+
+/// Applies an offset commit that the connection's task left to the ordinary path.
+pub(crate) async fn update(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let reply = begin_commit(cx, request)?;
+    Ok(if request.is_oneway() { success(request) } else { reply.await? }.into())
+}
+
+/// Returns all committed offsets. Slaves use this request to replicate them.
+pub(crate) fn all(cx: &Context, request: &RemotingCommand) -> Reply {
+    let table = cx.state().offsets.to_json();
+    success(request).with_body(table).into()
+}
+
+/// Returns the progress of the delay levels. Slaves use this request to replicate it.
+pub(crate) fn delays(cx: &Context, request: &RemotingCommand) -> Reply {
+    success(request).with_body(cx.state().delays.to_json()).into()
+}

@@ -1,0 +1,192 @@
+//! Serves the requests that change accounts and settings.
+//!
+//! | Broker | Action |
+//! |---|---|
+//! | Leader or master | Validates the change against its own files, and appends the result to the log |
+//! | Follower in a group | Forwards the request, and waits until it has applied the change itself |
+//! | Slave | Changes only its own files |
+//!
+//! Settings that describe one machine always change only on the broker that receives the request.
+
+use std::time::Duration;
+
+use protocol::{RemotingCommand, ResponseCode};
+use state::{Change, Override};
+
+use crate::base::config::settings;
+use crate::base::{HandlerResult, Refusal, success};
+use crate::handlers::context::{ActiveRole, Context, Leader};
+use crate::services::cluster::forward::{self, Upstream};
+use crate::services::cluster::registration;
+use crate::services::overrides::update;
+use crate::services::security::accounts::{self, Edit};
+
+/// Precedes the follower's address in the remark of a forwarded request. A follower cannot add a
+/// header field, because the request's signature covers all fields.
+const FORWARDED_BY: &str = "forwarded by ";
+/// The response field with the log offset of the change. Older leaders replicate nothing and omit it.
+const OFFSET_FIELD: &str = "stateRecordOffset";
+/// The maximum time that a follower waits to apply a change that the leader has committed.
+const LOCAL_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Handles UPDATE_BROKER_CONFIG (25). Changes nothing if any setting is invalid.
+pub(crate) async fn change_settings(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let (own, changes) = (&cx.reconciler.settings, update::parse(request)?);
+    update::validate(&cx.config(), &changes)?;
+    let (local, shared): (Vec<_>, Vec<_>) = changes.iter().partition(|it| settings::is_local(it.0));
+    let route = if shared.is_empty() { Route::Local } else { route(cx, request)? };
+    let leader = match route {
+        Route::Commit(leader) => leader,
+        Route::Local => {
+            return update::apply(own, &changes).await.map(|()| success(request).into());
+        }
+        Route::Forward(upstream) => {
+            let (response, is_replicated) = forward_to_leader(cx, upstream, request).await?;
+            if response.response_code() == ResponseCode::SUCCESS {
+                update::apply(own, if is_replicated { &local } else { &changes }).await?;
+            }
+            return Ok(response.into());
+        }
+    };
+    let setting =
+        |(name, value): (&str, &str)| Override::Setting { name: name.into(), value: value.into() };
+    let committed = commit(cx, leader, request, shared.into_iter().map(setting).collect()).await?;
+    if forwarded_by(request).is_none() {
+        update::apply(own, &local).await?;
+    }
+    committed
+}
+
+/// Handles the requests that change an account or the white list.
+pub(crate) async fn change_accounts(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let (edit, access) = (Edit::parse(request)?, cx.access()?);
+    let route = route(cx, request)?;
+    if let Route::Forward(upstream) = route {
+        let (response, is_replicated) = forward_to_leader(cx, upstream, request).await?;
+        // An account that only this follower's files contain can be changed only here.
+        let is_local = match response.response_code() {
+            ResponseCode::SUCCESS => !is_replicated,
+            code => code == ResponseCode::USER_NOT_EXIST,
+        };
+        if !is_local {
+            return Ok(response.into());
+        }
+    }
+    // An edit builds on the result of the previous edit, even if that outcome was unknown.
+    let _editing = cx.shared.account_edits.lock().await;
+    if let Route::Commit(leader) = route {
+        leader.log.wait(leader.log.last()).await.map_err(|_| {
+            Refusal::unavailable(
+                "the leader has not committed its earlier changes; nothing changed",
+            )
+        })?;
+    }
+    cx.reconciler.reconcile().await;
+    if let Some(offset) = repeated_change(cx, request, &edit).await? {
+        return Ok(success_at(request, offset).into());
+    }
+    if let Route::Commit(leader) = route {
+        return commit(cx, leader, request, vec![accounts::prepare(access, &edit).await?]).await?;
+    }
+    accounts::edit_locally(access, &edit).await?;
+    Ok(success(request).into())
+}
+
+/// The way in which this broker performs a cluster-wide change.
+#[derive(Clone, Copy)]
+enum Route<'a> {
+    Commit(&'a Leader),
+    Forward(&'a Upstream),
+    Local,
+}
+
+fn route<'a>(cx: &'a Context, request: &RemotingCommand) -> Result<Route<'a>, Refusal> {
+    match &cx.active {
+        ActiveRole::Leader(leader) => cx.check_quorum().map(|()| Route::Commit(leader)),
+        ActiveRole::Follower(None) => Ok(Route::Local),
+        ActiveRole::Follower(Some(it)) if forwarded_by(request).is_none() => Ok(Route::Forward(it)),
+        ActiveRole::Follower(_) => Err(Refusal::unavailable("the broker is no longer the leader")),
+    }
+}
+
+fn forwarded_by(request: &RemotingCommand) -> Option<&str> {
+    request.remark.as_deref()?.strip_prefix(FORWARDED_BY)
+}
+
+fn own_address(cx: &Context) -> String {
+    registration::advertised_address(&cx.config(), &cx.advertised)
+}
+
+/// Returns the address of the replica to which the administrator sent the request.
+fn receiver(cx: &Context, request: &RemotingCommand) -> String {
+    forwarded_by(request).map_or_else(|| own_address(cx), str::to_owned)
+}
+
+fn success_at(request: &RemotingCommand, offset: u64) -> RemotingCommand {
+    let mut response = success(request);
+    response.ext_fields.insert(OFFSET_FIELD, offset.to_string());
+    response
+}
+
+/// Returns the log offset of the change that `edit` repeats, if another replica received the
+/// original request. Admin tools send a creation or deletion to every replica, and it must succeed
+/// at each.
+async fn repeated_change(
+    cx: &Context,
+    request: &RemotingCommand,
+    edit: &Edit,
+) -> Result<Option<u64>, Refusal> {
+    let Some(result) = edit.unrepeatable_result() else { return Ok(None) };
+    let latest = cx.state().overrides.0.get(&result.key()).cloned();
+    let Some(latest) = latest.filter(|it| it.value == result && it.via != receiver(cx, request))
+    else {
+        return Ok(None);
+    };
+    Ok(accounts::is_written(cx.access()?, &result).await?.then_some(latest.stamp.offset))
+}
+
+/// Appends `values` to the log, and writes them to this broker's files. The outer error means that
+/// the change may not be committed. The inner result is the response to a committed change.
+async fn commit(
+    cx: &Context,
+    leader: &Leader,
+    request: &RemotingCommand,
+    values: Vec<Override>,
+) -> Result<HandlerResult, Refusal> {
+    let keys: Vec<String> = values.iter().map(Override::key).collect();
+    let change = Change::Override { values, via: receiver(cx, request) };
+    let ticket = leader.log.submit(vec![change]).await?;
+    let failures = cx.reconciler.reconcile().await.failures;
+    if let Some(cause) = keys.iter().find_map(|key| failures.get(key)) {
+        let remark =
+            format!("the change is committed, but this broker failed to apply it: {cause}");
+        return Ok(Err(Refusal::system(remark)));
+    }
+    let latest = &cx.state().overrides.0;
+    let offset = keys.iter().filter_map(|key| Some(latest.get(key)?.stamp.offset)).max();
+
+    let response = success_at(request, offset.unwrap_or(0));
+    Ok(leader.log.check_replicated(ticket).map(|()| response.into()))
+}
+
+/// Forwards a request to the leader. Returns the response, and true if the leader has replicated
+/// the change. In that case, it first waits for the change to take effect on this follower.
+async fn forward_to_leader(
+    cx: &Context,
+    upstream: &Upstream,
+    request: &RemotingCommand,
+) -> Result<(RemotingCommand, bool), Refusal> {
+    // The flag is cleared because the leader's response is needed even for a oneway request.
+    let remark = Some(format!("{FORWARDED_BY}{}", own_address(cx)));
+    let forwarded = RemotingCommand { remark, flag: 0, ..request.clone() };
+    let reply = forward::forward_request(upstream, forwarded).await;
+    let response = reply.ok_or_else(|| Refusal::unavailable("the leader did not respond"))?.command;
+    let offset = response.ext_fields.get(OFFSET_FIELD).and_then(|text| text.parse::<u64>().ok());
+    if let Some(offset) = offset {
+        // The change is committed, so a lagging follower still reports success.
+        let applied = cx.machine.applied.wait(offset.saturating_add(1));
+        let _ = cx.clock.timeout(LOCAL_WAIT_MAX, applied).await;
+        cx.reconciler.reconcile().await;
+    }
+    Ok((response, offset.is_some()))
+}

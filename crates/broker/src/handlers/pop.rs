@@ -1,0 +1,84 @@
+//! POP_MESSAGE (200050), NOTIFICATION (200054) and POLLING_INFO (200055).
+
+use protocol::header::{
+    NotificationRequestHeader, NotificationResponseHeader, PollingInfoRequestHeader,
+    PollingInfoResponseHeader, PopMessageRequestHeader, PopMessageResponseHeader,
+};
+use protocol::{RemotingCommand, ResponseCode};
+use remoting::{Connection, Reply};
+
+use crate::base::{HandlerResult, success};
+use crate::handlers::context::{Context, Leader};
+use crate::services::pop::delivery::Found;
+use crate::services::pop::polling::{HOLD_MAX, LongPoll, receive, wait_for_message};
+use crate::services::pop::request::{ORDERED, PopRequest, millis};
+
+/// Leases messages to a consumer.
+pub(crate) async fn serve(
+    cx: &Context,
+    leader: &Leader,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let permit = cx.acquire_pull_permit()?;
+    let header: PopMessageRequestHeader = request.header()?;
+    let pop = PopRequest::parse(&cx.tables, &header)?;
+    let deadline = cx.clock.monotonic() + millis(header.poll_time).min(HOLD_MAX);
+    let poll = LongPoll { connection, permit, queue_id: header.queue_id, deadline };
+    let timeout = request.ext_fields.get(PopMessageRequestHeader::RESPONSE_TIMEOUT);
+    let timeout = timeout.and_then(|it| it.parse().ok()).map_or(HOLD_MAX, millis);
+    Ok(reply(request, &pop, receive(&leader.pops, &poll, &pop, timeout).await?))
+}
+
+/// Reports whether a message can be popped.
+pub(crate) async fn notify(
+    cx: &Context,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let permit = cx.acquire_pull_permit()?;
+    let header: NotificationRequestHeader = request.header()?;
+    let deadline = cx.clock.monotonic() + millis(header.poll_time).min(HOLD_MAX);
+    let poll = LongPoll { connection, permit, queue_id: header.queue_id, deadline };
+    let has_msg =
+        wait_for_message(&cx.tables, cx.as_leader().map(|it| &*it.pops), &poll, &header).await?;
+    let response = NotificationResponseHeader { has_msg, polling_full: false };
+    Ok(success(request).with_header(&response).into())
+}
+
+/// Builds the response. Clients derive each message's receipt handle from its header.
+fn reply(request: &RemotingCommand, pop: &PopRequest<'_>, found: Found) -> Reply {
+    let kind = if found.is_retry || message::topic::is_retry(pop.topic) { 1 } else { 0 };
+    let by_queue = |write: &dyn Fn(&[u64]) -> String| {
+        let lines = found.offsets.iter().map(|(id, all)| format!("{kind} {id} {}", write(all)));
+        Some(lines.collect::<Vec<_>>().join(";"))
+    };
+    let list = |all: &[u64]| all.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
+    let header = PopMessageResponseHeader {
+        pop_time: found.handle_ms,
+        invisible_time: pop.invisible_time.as_millis() as i64,
+        revive_qid: if pop.mode.is_ordered { ORDERED } else { 0 },
+        rest_num: found.rest as i64,
+        start_offset_info: by_queue(&|all| all[0].to_string()),
+        msg_offset_info: by_queue(&list),
+        // Each record contains its own redelivery count.
+        order_count_info: None,
+    };
+    let (code, remark) = match found.count {
+        0 => (ResponseCode::POLLING_TIMEOUT, "NO_MESSAGE_IN_QUEUE"),
+        _ => (ResponseCode::SUCCESS, "FOUND"),
+    };
+    let command =
+        RemotingCommand::response_to(request, code).with_header(&header).with_remark(remark);
+    Reply::with_slices(command, found.records)
+}
+
+/// Returns the number of pop requests that are waiting on a queue.
+pub(crate) fn polling_info(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let header: PollingInfoRequestHeader = request.header()?;
+    cx.tables.known_topic(&header.topic)?;
+    let (topic, group, id) = (&header.topic, &header.consumer_group, header.queue_id);
+    let waiting = cx.as_leader().map_or(0, |it| it.pops.table.waiting(topic, group, id));
+    let response = PollingInfoResponseHeader { polling_num: waiting as i32 };
+    Ok(success(request).with_header(&response).into())
+}

@@ -1,0 +1,112 @@
+//! Lookups for operators: QUERY_CONSUME_QUEUE (321), QUERY_MESSAGE (12), which finds messages by
+//! unique key or by one of their KEYS, and VIEW_MESSAGE_BY_ID (33).
+
+use message::{PhysicalOffset, QueueOffset};
+use protocol::body::{ConsumeQueueData, QueryConsumeQueueResponseBody};
+use protocol::header::{
+    QueryConsumeQueueRequestHeader, QueryMessageRequestHeader, QueryMessageResponseHeader,
+    ViewMessageRequestHeader,
+};
+use protocol::{RemotingCommand, ResponseCode};
+use remoting::Reply;
+use store::{QueryRequest, QueueEntry};
+
+use crate::base::{HandlerResult, Refusal, success};
+use crate::handlers::context::Context;
+use crate::services::queues::visible_message;
+
+/// The maximum number of entries in a response.
+const COUNT_MAX: u64 = 10_000;
+
+/// Returns the requested range of queue entries.
+pub(crate) async fn queue_entries(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let header: QueryConsumeQueueRequestHeader = request.header()?;
+    let (topic, id, index) = (&header.topic, header.queue_id, header.index);
+    let queue = u32::try_from(id).ok().and_then(|id| cx.store.find_queue(topic, id));
+    let queue = queue.ok_or_else(|| Refusal::system(format!("{id}@{topic} is not exist!")))?;
+    let mut body = QueryConsumeQueueResponseBody {
+        max_queue_index: queue.max_offset().0 as i64,
+        min_queue_index: queue.min_offset().0 as i64,
+        ..QueryConsumeQueueResponseBody::default()
+    };
+    if let Some(group) = &header.consumer_group {
+        let wanted = cx.clients.consumers().subscription(group, topic);
+        body.subscription_data = wanted.map(|wanted| wanted.data.clone());
+        body.filter_data = Some(match body.subscription_data {
+            Some(_) => "null".to_owned(),
+            None => format!("{group}@{topic} is not online!"),
+        });
+    }
+    let count = u64::try_from(header.count).unwrap_or(0).min(COUNT_MAX);
+    let from = u64::try_from(index).ok().filter(|_| index < body.max_queue_index);
+    let Some(from) = from else {
+        let remark = format!("Index {index} of {id}@{topic} is not exist!");
+        return Ok(success(request).with_remark(remark).with_body(body.encode()).into());
+    };
+    let entries = cx.store.queue_entries(&queue, QueueOffset(from), count).await;
+    let entries = entries.map_err(Refusal::system)?;
+    let entry = |entry: QueueEntry| ConsumeQueueData {
+        physic_offset: entry.physical.0 as i64,
+        physic_size: entry.len as i32,
+        tags_code: entry.tags_code,
+        ..ConsumeQueueData::default()
+    };
+    body.queue_data = Some(entries.into_iter().map(entry).collect());
+    Ok(success(request).with_body(body.encode()).into())
+}
+
+/// Returns the newest matching records in log order, without copying them.
+pub(crate) async fn by_key(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let header: QueryMessageRequestHeader = request.header()?;
+
+    // A query by unique key ignores the client's limit.
+    let wanted = match header.unique_key_query {
+        Some(true) => cx.config().query_count_default,
+        _ => usize::try_from(header.max_num).unwrap_or(0),
+    };
+    let query = QueryRequest {
+        topic: &header.topic,
+        key: &header.key,
+        count_max: wanted.min(cx.config().query_count_max),
+        begin_ms: u64::try_from(header.begin_timestamp).unwrap_or(0),
+        end_ms: u64::try_from(header.end_timestamp).unwrap_or(0),
+    };
+    let mut found = cx.store.query(&query).await;
+    let unbounded = QueryRequest { begin_ms: 0, end_ms: i64::MAX as u64, ..query };
+    if header.unique_key_query == Some(true)
+        && (query.begin_ms, query.end_ms) != (unbounded.begin_ms, unbounded.end_ms)
+        && found.as_ref().is_ok_and(|found| found.messages.is_empty())
+    {
+        // Clients derive the range from the ID, which depends on the producer's clock and time zone.
+        found = cx.store.query(&unbounded).await;
+    }
+    let found = found.map_err(Refusal::system)?;
+    if found.messages.is_empty() {
+        let remark = match found.cut_short && wanted > 0 {
+            false => "can not find message, maybe time range not correct",
+            true => "too many index entries match this key; query a later time range",
+        };
+        return Err(Refusal::new(ResponseCode::QUERY_NOT_FOUND, remark));
+    }
+    let reply = success(request).with_header(&QueryMessageResponseHeader {
+        index_last_update_timestamp: found.index_timestamp as i64,
+        index_last_update_phyoffset: found.index_physical as i64,
+    });
+    Ok(Reply::with_slices(reply, found.messages))
+}
+
+/// Returns the record without copying it.
+pub(crate) async fn by_offset(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let header: ViewMessageRequestHeader = request.header()?;
+    let found = match u64::try_from(header.offset) {
+        Ok(offset) => visible_message(&cx.store, PhysicalOffset(offset)).await?,
+        Err(_) => None,
+    };
+    match found {
+        Some(record) => Ok(Reply::with_slices(success(request), vec![record])),
+        None => {
+            let remark = format!("can not find message by the offset, {}", header.offset);
+            Err(Refusal::system(remark))
+        }
+    }
+}

@@ -1,0 +1,367 @@
+//! The request table, which maps each request code to its handler, the replicas that may serve it,
+//! whether it is audited, and its queueing limit. [`acl::Permission::for_code`] defines the required
+//! permissions.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use remoting::{Connection, Reply};
+
+use crate::base::{BrokerConfig, HandlerResult, Refusal};
+use crate::handlers::authorize::{Grant, authorize};
+use crate::handlers::context::Context;
+use crate::handlers::overrides::{change_accounts, change_settings};
+use crate::handlers::{
+    accounts, acks, assignment, clean, config, connections, delayed, groups, ha_admin, heartbeat,
+    loading, locks, offsets, pop, progress, pull, query, queue_offsets, relay, reset_offset,
+    runtime_info, send, topics, transactions,
+};
+use crate::services::cluster::forward;
+
+/// The replicas that may serve a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ServedBy {
+    /// Every replica.
+    Any,
+    /// Every replica. The handler determines whether to forward the request, so it receives the
+    /// signature too.
+    AnyOrLeader,
+    /// Like `Leader`, but a slave of a pair also serves the request, without replicating it.
+    LeaderOrPair,
+    /// Only the master or a leader with a quorum, because the request changes replicated data. A
+    /// follower forwards the request, and a slave rejects it.
+    Leader,
+}
+
+/// Whether a request is recorded in the audit log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Auditing {
+    /// The request is an administrative change.
+    Audited,
+    /// The request only reads, or is part of producing and consuming. Only denials are recorded.
+    Unaudited,
+}
+
+/// Selects the `waitTimeMillsIn*Queue` setting that limits a request's queueing time.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Queue {
+    Send,
+    Pull,
+    Heartbeat,
+    Transaction,
+    /// The queueing time is unlimited.
+    Other,
+}
+
+/// The rules for one request code.
+#[derive(Clone, Copy)]
+pub(crate) struct Route {
+    served_by: ServedBy,
+    auditing: Auditing,
+    queue: Queue,
+}
+
+/// Defines `route` and `call_handler` from one table. Each row has the form
+/// `CODES => ServedBy, Auditing, Queue, handler;`.
+macro_rules! request_table {
+    (
+        |$cx:ident, $connection:ident, $request:ident, $grant:ident|
+        $($($code:ident)|+ => $served_by:ident, $auditing:ident, $queue:ident, $handler:expr;)*
+    ) => {
+        /// Returns the rules for a request code.
+        pub(crate) fn route(code: RequestCode) -> Route {
+            let (served_by, auditing, queue) = match code {
+                $($(RequestCode::$code)|+ => {
+                    (ServedBy::$served_by, Auditing::$auditing, Queue::$queue)
+                })*
+                _ => (ServedBy::Any, Auditing::Unaudited, Queue::Other),
+            };
+            Route { served_by, auditing, queue }
+        }
+
+        /// Calls the handler for the request's code.
+        async fn call_handler(
+            $cx: &Context,
+            $connection: &Connection,
+            $request: &RemotingCommand,
+            $grant: Option<&Grant<'_>>,
+        ) -> HandlerResult {
+            let code = $request.request_code();
+            loading::wait_until_loaded($cx, code, route(code).served_by == ServedBy::Leader).await?;
+            match code {
+                // Without the boxes, every request would allocate and copy the largest future.
+                $($(RequestCode::$code)|+ => Box::pin(async { $handler }).await,)*
+                _ => Err(unsupported($request)),
+            }
+        }
+    };
+}
+
+request_table! {
+    |cx, connection, request, grant|
+
+    // Sends
+    SEND_MESSAGE | SEND_MESSAGE_V2 | SEND_BATCH_MESSAGE => Leader, Unaudited, Send,
+        Ok(send::send(&cx.leader()?.sends, connection, request).await);
+    SEND_REPLY_MESSAGE | SEND_REPLY_MESSAGE_V2 => Leader, Unaudited, Other,
+        send::reply(cx, connection, request, |it| grant.is_none_or(|by| by.may_reply_to(it))).await;
+
+    // Pull consumption
+    PULL_MESSAGE | LITE_PULL_MESSAGE => Any, Unaudited, Pull,
+        pull::serve(cx, connection, request).await;
+    QUERY_CONSUMER_OFFSET => Any, Unaudited, Other, offsets::query(cx, connection, request).await;
+    UPDATE_CONSUMER_OFFSET => LeaderOrPair, Unaudited, Other, offsets::update(cx, request).await;
+    GET_ALL_CONSUMER_OFFSET => Any, Unaudited, Other, Ok(offsets::all(cx, request));
+    GET_ALL_DELAY_OFFSET => Any, Unaudited, Other, Ok(offsets::delays(cx, request));
+    GET_TOPIC_STATS_INFO => Any, Unaudited, Other, progress::topic(cx, request).await;
+    GET_CONSUME_STATS => Any, Unaudited, Other, progress::group(cx, request).await;
+    QUERY_CONSUME_TIME_SPAN => Any, Unaudited, Other, progress::time_span(cx, request).await;
+    QUERY_CORRECTION_OFFSET => Any, Unaudited, Other, progress::correction(cx, request);
+    GET_BROKER_CONSUME_STATS => Any, Unaudited, Other, progress::all_groups(cx, request).await;
+    INVOKE_BROKER_TO_RESET_OFFSET => Leader, Audited, Other,
+        reset_offset::reset(cx, cx.leader()?, request).await;
+    CLONE_GROUP_OFFSET => Leader, Audited, Other,
+        reset_offset::clone(cx, cx.leader()?, request).await;
+    LOCK_BATCH_MQ => Leader, Unaudited, Other, locks::lock(cx.leader()?, request).await;
+    UNLOCK_BATCH_MQ => Leader, Unaudited, Other, locks::unlock(cx.leader()?, request).await;
+    CHECK_CLIENT_CONFIG => Any, Unaudited, Other, pull::check_client_config(cx, request);
+    QUERY_ASSIGNMENT => Any, Unaudited, Other, assignment::query(cx, request).await;
+    GET_ALL_MESSAGE_REQUEST_MODE => Any, Unaudited, Other, Ok(assignment::all_modes(cx, request));
+    SET_MESSAGE_REQUEST_MODE => Leader, Audited, Other,
+        assignment::set_mode(cx, cx.leader()?, request).await;
+
+    // Pop consumption
+    POP_MESSAGE => Leader, Unaudited, Other,
+        pop::serve(cx, cx.leader()?, connection, request).await;
+    NOTIFICATION => Any, Unaudited, Other, pop::notify(cx, connection, request).await;
+    ACK_MESSAGE => Leader, Unaudited, Other, acks::ack(&cx.leader()?.pops, request).await;
+    BATCH_ACK_MESSAGE => Leader, Unaudited, Other,
+        acks::batch_ack(&cx.leader()?.pops, request).await;
+    CHANGE_MESSAGE_INVISIBLETIME => Leader, Unaudited, Other,
+        acks::change_time(&cx.leader()?.pops, request).await;
+    DEAD_LETTER_POPPED => Leader, Unaudited, Other,
+        acks::dead_letter(&cx.leader()?.pops, request).await;
+    POLLING_INFO => Any, Unaudited, Other, pop::polling_info(cx, request);
+    PEEK_MESSAGE => Any, Unaudited, Other, Err(unsupported(request));
+
+    // Retries and delayed messages
+    CONSUMER_SEND_MSG_BACK => Leader, Unaudited, Other, send::back(cx.leader()?, request).await;
+    RECALL_MESSAGE => Leader, Unaudited, Other, delayed::recall(cx, request).await;
+    LIST_DELAYED => Any, Unaudited, Other, delayed::list(cx, request).await;
+
+    // Transactions
+    END_TRANSACTION => Leader, Unaudited, Transaction,
+        transactions::end(&cx.leader()?.transactions, request).await;
+    LIST_TRANSACTIONS => Any, Unaudited, Other,
+        transactions::list(&cx.leader()?.transactions, request).await;
+    RESUME_CHECK_HALF_MESSAGE => Leader, Audited, Other,
+        transactions::resume(&cx.leader()?.transactions, request).await;
+
+    // Message and queue lookups
+    QUERY_MESSAGE => Any, Unaudited, Other, query::by_key(cx, request).await;
+    VIEW_MESSAGE_BY_ID => Any, Unaudited, Other, query::by_offset(cx, request).await;
+    QUERY_CONSUME_QUEUE => Any, Unaudited, Other, query::queue_entries(cx, request).await;
+    SEARCH_OFFSET_BY_TIMESTAMP => Any, Unaudited, Other, queue_offsets::search(cx, request).await;
+    GET_MAX_OFFSET => Any, Unaudited, Other, queue_offsets::max(cx, request).await;
+    GET_MIN_OFFSET => Any, Unaudited, Other, queue_offsets::min(cx, request);
+    GET_EARLIEST_MSG_STORETIME => Any, Unaudited, Other,
+        queue_offsets::earliest_time(cx, request).await;
+
+    // Clients
+    HEART_BEAT => Any, Unaudited, Heartbeat, heartbeat::serve(cx, connection, request).await;
+    UNREGISTER_CLIENT => Any, Unaudited, Other, heartbeat::unregister(cx, connection, request);
+    GET_CONSUMER_LIST_BY_GROUP => Any, Unaudited, Other, connections::consumer_list(cx, request);
+    GET_CONSUMER_CONNECTION_LIST => Any, Unaudited, Other, connections::consumers(cx, request);
+    GET_PRODUCER_CONNECTION_LIST => Any, Unaudited, Other, connections::producers(cx, request);
+    QUERY_TOPIC_CONSUME_BY_WHO => Any, Unaudited, Other, connections::groups_of_topic(cx, request);
+    GET_ALL_PRODUCER_INFO => Any, Unaudited, Other, Ok(connections::all_producers(cx, request));
+    QUERY_TOPICS_BY_CONSUMER => Any, Unaudited, Other, connections::topics_of_group(cx, request);
+    QUERY_SUBSCRIPTION_BY_CONSUMER => Any, Unaudited, Other, connections::subscription(cx, request);
+    INVOKE_BROKER_TO_GET_CONSUMER_STATUS => Any, Unaudited, Other,
+        relay::status(&cx.clients, connection, request).await;
+    GET_CONSUMER_RUNNING_INFO => Any, Unaudited, Other,
+        relay::running_info(&cx.clients, connection, request).await;
+    CONSUME_MESSAGE_DIRECTLY => Any, Audited, Other,
+        relay::consume_directly(cx, connection, request).await;
+
+    // Topics and groups
+    UPDATE_AND_CREATE_TOPIC => Leader, Audited, Other,
+        topics::serve(cx, cx.leader()?, request).await;
+    AUTO_CREATE_TOPIC => Leader, Unaudited, Other, topics::auto_create(cx, request).await;
+    GET_ALL_TOPIC_CONFIG => Any, Unaudited, Other, Ok(topics::all(&cx.tables, request));
+    GET_SYSTEM_TOPIC_LIST_FROM_BROKER => Any, Unaudited, Other,
+        Ok(topics::system_names(cx, request));
+    GET_TOPIC_CONFIG => Any, Unaudited, Other, topics::get(&cx.tables, request);
+    UPDATE_AND_CREATE_TOPIC_LIST => Leader, Audited, Other,
+        topics::serve_list(cx, cx.leader()?, request).await;
+    UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => Leader, Audited, Other,
+        groups::update(cx, cx.leader()?, request).await;
+    GET_ALL_SUBSCRIPTIONGROUP_CONFIG => Any, Unaudited, Other, Ok(groups::all(&cx.tables, request));
+    GET_SUBSCRIPTIONGROUP_CONFIG => Any, Unaudited, Other, groups::get(&cx.tables, request);
+    UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST => Leader, Audited, Other,
+        groups::update_list(cx, cx.leader()?, request).await;
+    DELETE_TOPIC_IN_BROKER => Leader, Audited, Other,
+        topics::delete(cx, cx.leader()?, request).await;
+    DELETE_SUBSCRIPTIONGROUP => Leader, Audited, Other,
+        groups::delete(cx, cx.leader()?, request).await;
+    DELETE_EXPIRED_COMMITLOG => Any, Audited, Other, Ok(clean::delete_expired(&cx.store, request));
+    CLEAN_EXPIRED_CONSUMEQUEUE => Any, Audited, Other,
+        clean::clean_queues(&cx.store, request).await;
+    CLEAN_UNUSED_TOPIC => Leader, Audited, Other,
+        clean::unused_topics(cx, cx.leader()?, request).await;
+
+    // Configuration and statistics
+    GET_BROKER_CONFIG => Any, Unaudited, Other, config::serve(cx, request);
+    UPDATE_BROKER_CONFIG => AnyOrLeader, Audited, Other, change_settings(cx, request).await;
+    VIEW_BROKER_STATS_DATA => Any, Unaudited, Other, runtime_info::view(cx, request);
+    GET_BROKER_RUNTIME_INFO => Any, Unaudited, Other, runtime_info::serve(cx, request).await;
+
+    // Replication
+    GET_BROKER_HA_STATUS => Any, Unaudited, Other, ha_admin::status(cx.ha.as_ref(), request);
+    PROMOTE_BROKER => Any, Audited, Other, ha_admin::promote(cx, request).await;
+    CHANGE_MEMBERS => Any, Audited, Other, ha_admin::change_members(cx.ha.as_ref(), request).await;
+
+    // Accounts
+    UPDATE_AND_CREATE_ACL_CONFIG | DELETE_ACL_CONFIG
+    | UPDATE_GLOBAL_WHITE_ADDRS_CONFIG => AnyOrLeader, Audited, Other,
+        change_accounts(cx, request).await;
+    GET_BROKER_CLUSTER_ACL_INFO | GET_BROKER_CLUSTER_ACL_CONFIG => Any, Unaudited, Other,
+        accounts::serve(cx, request).await;
+    AUTH_CREATE_USER | AUTH_UPDATE_USER | AUTH_DELETE_USER
+    | AUTH_CREATE_ACL | AUTH_UPDATE_ACL | AUTH_DELETE_ACL => AnyOrLeader, Audited, Other,
+        change_accounts(cx, request).await;
+    AUTH_GET_USER | AUTH_LIST_USER | AUTH_GET_ACL | AUTH_LIST_ACL => Any, Unaudited, Other,
+        accounts::serve_users(cx, request).await;
+}
+
+impl Route {
+    /// Returns the queueing time after which the request is rejected, if it has a limit.
+    pub(crate) fn queue_time_max(self, config: &BrokerConfig) -> Option<Duration> {
+        let ms = match self.queue {
+            Queue::Send => config.send_wait_ms_max,
+            Queue::Pull => config.pull_wait_ms_max,
+            Queue::Heartbeat => config.heartbeat_wait_ms_max,
+            Queue::Transaction => config.transaction_wait_ms_max,
+            Queue::Other => return None,
+        };
+        config.fast_failure.then(|| Duration::from_millis(ms))
+    }
+
+    /// Returns true if the request may run in the connection's task, because it usually needs little
+    /// CPU time.
+    pub(crate) fn starts_inline(self) -> bool {
+        self.queue == Queue::Pull
+    }
+}
+
+/// Serves one request on the ordinary path. Returns `None` if no response is to be sent.
+pub(crate) async fn serve(
+    cx: Arc<Context>,
+    connection: Connection,
+    request: RemotingCommand,
+) -> Option<Reply> {
+    let suppress_errors = send::must_suppress_errors(&request);
+    let reply = respond(cx, connection, request).await?;
+    if suppress_errors && reply.command.response_code() != ResponseCode::SUCCESS {
+        tracing::warn!(
+            cause = reply.command.remark,
+            "failed to store a retry message; not responding, so that the Go client consumes it \
+             again"
+        );
+        return None;
+    }
+    Some(reply)
+}
+
+/// Authorizes the request, executes it, and checks the messages in the response.
+async fn respond(
+    cx: Arc<Context>,
+    connection: Connection,
+    mut request: RemotingCommand,
+) -> Option<Reply> {
+    let grant = match authorize(&cx, &connection, &request).await {
+        Ok(grant) => grant,
+        Err(refusal) => {
+            return (!request.is_oneway()).then(|| refusal.reply_to(&request).into());
+        }
+    };
+    let reply = execute(&cx, &connection, &mut request, grant.as_ref()).await?;
+    match grant.map(|grant| grant.check_response(&cx, &connection, &request, &reply)) {
+        Some(Err(refusal)) => Some(refusal.reply_to(&request).into()),
+        _ => Some(reply),
+    }
+}
+
+/// Forwards an authorized request to the leader, or handles it and records it in the audit log.
+async fn execute(
+    cx: &Context,
+    connection: &Connection,
+    request: &mut RemotingCommand,
+    grant: Option<&Grant<'_>>,
+) -> Option<Reply> {
+    let (code, peer) = (request.request_code(), connection.peer_addr());
+    let Route { served_by, auditing, .. } = route(code);
+    if let (ServedBy::Leader | ServedBy::LeaderOrPair, Some(upstream)) = (served_by, cx.upstream())
+    {
+        return Box::pin(forward::forward_request(upstream, request.clone())).await;
+    }
+    let is_audited = auditing == Auditing::Audited;
+    let account = grant.filter(|_| is_audited).and_then(|grant| grant.account(request));
+    if served_by != ServedBy::AnyOrLeader {
+        // Some handlers relay the request's fields to a consumer.
+        acl::remove_signature(request);
+    }
+    let result = match check_role(cx, served_by) {
+        Ok(()) => call_handler(cx, connection, request, grant).await,
+        Err(refusal) => Err(refusal),
+    };
+    if is_audited {
+        let outcome = result.as_ref().map_or_else(|it| it.code, |it| it.command.response_code());
+        cx.shared.audit.record_change(cx.clock.monotonic(), (account, peer), request, outcome);
+    }
+    if request.is_oneway() {
+        if let Err(refusal) = result {
+            tracing::debug!(%code, %peer, ?refusal, "oneway request failed");
+        }
+        return None;
+    }
+    if result.as_ref().is_err_and(|refusal| refusal.suppress_response) {
+        return None;
+    }
+    Some(result.unwrap_or_else(|refusal| refusal.reply_to(request).into()))
+}
+
+/// Checks that this broker's current role allows it to serve a request.
+fn check_role(cx: &Context, served_by: ServedBy) -> Result<(), Refusal> {
+    match served_by {
+        ServedBy::Leader => cx.leader().and_then(|_| cx.check_quorum()),
+        ServedBy::LeaderOrPair if cx.is_leader() => cx.check_quorum(),
+        ServedBy::Any | ServedBy::AnyOrLeader | ServedBy::LeaderOrPair => Ok(()),
+    }
+}
+
+fn unsupported(request: &RemotingCommand) -> Refusal {
+    let remark = format!(" request type {} not supported", request.code);
+    Refusal::new(ResponseCode::REQUEST_CODE_NOT_SUPPORTED, remark)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replicated_administrator_requests_are_audited_unless_they_only_read() {
+        let reads = ["GET_", "LIST_", "QUERY_"];
+        for code in RequestCode::ALL.iter().copied() {
+            let Route { served_by, auditing, .. } = route(code);
+            let is_read = reads.iter().any(|word| code.name().is_some_and(|it| it.contains(word)));
+            if served_by == ServedBy::Leader
+                && acl::Permission::for_code(code) == acl::Permission::Admin
+            {
+                assert!(auditing == Auditing::Audited || is_read, "{code}");
+            }
+            assert!(auditing == Auditing::Unaudited || !is_read, "{code}");
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Offset resets: INVOKE_BROKER_TO_RESET_OFFSET (222) and CLONE_GROUP_OFFSET (314).
+//!
+//! As in RocketMQ 5, the broker moves the offsets itself. Consumers cache their offsets, so the
+//! broker discards the commits for a queue until its next pull, and redirects that pull with
+//! PULL_OFFSET_MOVED. As in RocketMQ 4, the broker also sends RESET_CONSUMER_CLIENT_OFFSET (220) to
+//! the connected consumers, which interrupts their long polls and reaches broadcast consumers.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use message::MessageQueue;
+use protocol::body::ResetOffsetBody;
+use protocol::header::{CloneGroupOffsetRequestHeader, ResetOffsetRequestHeader};
+use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
+use state::{Change, GroupOffset};
+use store::Boundary;
+
+use crate::base::{HandlerResult, Refusal, success};
+use crate::handlers::context::{Context, Leader};
+use crate::log::Ticket;
+use crate::services::clients::registry::ClientRegistry;
+use crate::services::queues::find_current;
+
+/// Resets a group's offsets in a topic and notifies its consumers. Responds once the reset is
+/// committed.
+pub(crate) async fn reset(
+    cx: &Context,
+    leader: &Leader,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let header: ResetOffsetRequestHeader = request.header()?;
+    let mut offset_table = BTreeMap::new();
+    for id in queue_ids(cx, &header)? {
+        let queue = MessageQueue::new(header.topic.as_str(), cx.name.as_str(), id);
+        offset_table.insert(queue, target_offset(cx, &header, id as i32).await?);
+    }
+    let body = ResetOffsetBody { offset_table };
+    let ticket = move_offsets(leader, &header, &body).await?;
+    notify_consumers(&cx.clients, header, &body);
+    leader.log.check_replicated(ticket)?;
+    Ok(success(request).with_body(body.encode()).into())
+}
+
+/// Checks that the topic and the group exist, and returns the IDs of the queues to reset.
+fn queue_ids(cx: &Context, header: &ResetOffsetRequestHeader) -> Result<Range<u32>, Refusal> {
+    let ResetOffsetRequestHeader { topic, group, .. } = header;
+    let count = cx.tables.known_topic(topic)?.read_queue_nums;
+    // Committing or cloning offsets does not create a group.
+    if cx.tables.group(group).is_none() && cx.state().offsets.of(topic, group).is_empty() {
+        let remark = format!("Group {group} does not exist");
+        return Err(Refusal::new(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, remark));
+    }
+    match header.queue_id.and_then(|id| u32::try_from(id).ok()) {
+        Some(id) if id < count => Ok(id..id + 1),
+        None if count > 0 => Ok(0..count),
+        _ => Err(Refusal::system(format!(
+            "no queue to reset; topic {topic} has {count} readable queues"
+        ))),
+    }
+}
+
+/// Returns a queue's new offset, which the request gives directly or as a timestamp.
+async fn target_offset(
+    cx: &Context,
+    header: &ResetOffsetRequestHeader,
+    queue_id: i32,
+) -> Result<i64, Refusal> {
+    let topic = &header.topic;
+    let queue = find_current(cx, topic, queue_id).await?;
+    let range = queue.as_ref().map(|queue| (queue.min_offset().0, queue.max_offset().0));
+    let (min, max) = range.map_or((0, 0), |(min, max)| (min as i64, max as i64));
+    // `isForce` does not apply here, because mqadmin never sets it together with an offset.
+    if let Some(offset) = header.offset.filter(|offset| *offset >= 0) {
+        // RocketMQ also accepts the offset after the end, which would skip the next message.
+        if !(min..=max + 1).contains(&offset) {
+            let remark = format!("Target offset {offset} not in consume queue range [{min}-{max}]");
+            return Err(Refusal::system(remark));
+        }
+        return Ok(offset.min(max));
+    }
+    let found = match (&queue, u64::try_from(header.timestamp)) {
+        (Some(queue), Ok(time)) => {
+            let found = cx.store.search_offset(queue, time, Boundary::Lower).await;
+            found.map_err(Refusal::system)?.0 as i64
+        }
+        _ => max,
+    };
+    let committed = cx.machine.offset(topic, &header.group, queue_id);
+    Ok(committed.filter(|_| !header.is_force).map_or(found, |committed| found.min(committed)))
+}
+
+/// Commits the new offsets, which drops the group's pop leases, and wakes its waiting pops.
+async fn move_offsets(
+    leader: &Leader,
+    header: &ResetOffsetRequestHeader,
+    body: &ResetOffsetBody,
+) -> Result<Ticket, Refusal> {
+    let ResetOffsetRequestHeader { topic, group, .. } = header;
+    let mut changes = Vec::new();
+    for (queue, offset) in &body.offset_table {
+        changes.push(Change::Reset(GroupOffset::new(topic, group, queue.queue_id as i32, *offset)));
+    }
+    let submitted = leader.log.submit(changes).await;
+    leader.pops.table.wake(topic, group);
+    submitted
+}
+
+/// Sends the new offsets to the group's connected consumers.
+fn notify_consumers(
+    clients: &ClientRegistry,
+    header: ResetOffsetRequestHeader,
+    body: &ResetOffsetBody,
+) {
+    let consumers = clients.consumer_channels(&header.group);
+    let header = ResetOffsetRequestHeader { queue_id: None, offset: None, ..header };
+    let notice = RemotingCommand::request(RequestCode::RESET_CONSUMER_CLIENT_OFFSET, &header);
+    for (consumer, channel) in consumers {
+        // The request's language is unreliable, because mqadmin 5 sets it to C++ for `-c CLUSTER`.
+        let is_cpp = consumer.software.language == Language::CPP;
+        let body = if is_cpp { body.encode_for_cpp() } else { body.encode() };
+        if let Err(error) = channel.oneway(notice.clone().with_body(body)) {
+            tracing::warn!(
+                client = consumer.client,
+                %error,
+                "failed to notify a consumer of an offset reset; its next pull is redirected"
+            );
+        }
+    }
+}
+
+/// Copies one group's offsets to another group.
+pub(crate) async fn clone(
+    cx: &Context,
+    leader: &Leader,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let header: CloneGroupOffsetRequestHeader = request.header()?;
+    let CloneGroupOffsetRequestHeader { src_group, dest_group, topic, offline } = &header;
+    // Include the commits that are still queued.
+    leader.log.wait(leader.log.last()).await?;
+    let mut changes = Vec::new();
+    let topics = match topic.clone().filter(|topic| !topic.trim().is_empty()) {
+        Some(topic) => vec![topic],
+        None => cx.state().offsets.topics_of(src_group),
+    };
+    for topic in topics {
+        let has_unsubscribed = cx.clients.consumers().has_unsubscribed(src_group, &topic);
+        if cx.tables.topic(&topic).is_none() || has_unsubscribed && !offline {
+            continue;
+        }
+        for (queue, offset) in cx.state().offsets.of(&topic, src_group) {
+            // Unlike a commit, this pair also overrides a pending reset.
+            let target = GroupOffset::new(&topic, dest_group, queue, offset);
+            changes.extend([Change::Reset(target.clone()), Change::EndReset(target)]);
+        }
+    }
+    leader.log.check_replicated(leader.log.submit(changes).await?)?;
+    Ok(success(request).into())
+}

@@ -1,0 +1,297 @@
+//! Appends messages to the store and waits for the durability guarantee.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use message::record::View;
+use message::{PhysicalOffset, TransactionType, message_id};
+use protocol::ResponseCode;
+use store::{Append, AppendError, Appended, Appender, Busy, QueueHandle};
+
+use crate::base::Refusal;
+use crate::base::counters::send_times::Stages;
+use crate::log::ack;
+use crate::log::deduplication::Fingerprint;
+use crate::log::writer::Writer;
+
+/// Maximum time that a send waits for the next segment to be allocated. By default producers time
+/// out and resend after 3 s, so a later append would store the message twice.
+const SEGMENT_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// The maximum size of a record without its body, topic and properties: 91 bytes, plus 12 for each
+/// IPv6 host, 1 for a long topic, and the record checksum.
+const RECORD_HEAD_MAX: u64 = 116 + message::record::CHECKSUM_LEN as u64;
+
+/// Returns an upper bound on a record's length in bytes.
+fn record_len_max(message: &Append<'_>) -> u64 {
+    let properties: usize = message.properties.iter().map(|part| part.len()).sum();
+    (message.body.len() + properties + message.queue.topic().len()) as u64 + RECORD_HEAD_MAX
+}
+
+/// Returns the record that copies a stored message to `queue`, outside any transaction.
+pub(crate) fn copy_of<'a>(
+    view: &View<'a>,
+    queue: &'a QueueHandle,
+    properties: &'a [&'a [u8]],
+) -> Append<'a> {
+    Append {
+        queue,
+        flag: view.flag,
+        sys_flag: view.sys_flag.with_transaction(TransactionType::None),
+        born_timestamp: view.born_timestamp,
+        born_host: view.born_host,
+        store_host: view.store_host,
+        reconsume_times: view.reconsume_times,
+        prepared_transaction_offset: PhysicalOffset(0),
+        body: view.body,
+        body_crc: view.body_crc,
+        properties,
+    }
+}
+
+/// The locations of stored messages and their acknowledgement status.
+#[derive(Debug)]
+pub(crate) struct Stored {
+    /// SUCCESS, or a code that means "stored, but the durability guarantee is not met".
+    pub(crate) code: ResponseCode,
+    /// The location of each message, in input order.
+    pub(crate) locations: Vec<Appended>,
+    /// The queue ID of the original messages, if this send was a duplicate and stored nothing.
+    pub(crate) earlier_queue: Option<u32>,
+}
+
+/// Appends `messages` consecutively and, unless `no_wait` is set, waits for the durability
+/// guarantee. Calls `then` with the locations under the append lock, so that callers observe them
+/// in log order. Messages with `fingerprints` are deduplicated.
+///
+/// The append is all-or-nothing, because space for the whole batch is checked before the first byte
+/// is written.
+///
+/// # Errors
+/// After an error nothing was appended, unless the error is [`ack::store_failed`] or
+/// [`ack::quorum_timeout`].
+pub(crate) async fn send(
+    writer: &Writer,
+    messages: &[Append<'_>],
+    fingerprints: Option<Vec<Fingerprint>>,
+    no_wait: bool,
+    mut then: impl FnMut(&[Appended]) + Send,
+) -> Result<Stored, Refusal> {
+    let decoded = writer.clock.monotonic();
+
+    let once = writer.deduplicator.as_ref().zip(fingerprints);
+    let mut earlier_queue = None;
+    let attempt = |appender: &mut Appender<'_>| {
+        let Some((deduplicator, keys)) = &once else {
+            return append_all(appender, messages, &mut then);
+        };
+        let earlier: Option<Vec<_>> = keys.iter().map(|key| deduplicator.find(*key)).collect();
+        if let Some(earlier) = earlier {
+            if let Some(closed) = writer.store.appended().closed() {
+                return Err(ack::store_failed(&closed.reason));
+            }
+            runtime::sometimes!("broker: a message that was sent again was stored once");
+            earlier_queue = earlier.first().map(|(queue_id, _)| *queue_id);
+            return Ok(Some(earlier.into_iter().map(|(_, location)| location).collect()));
+        }
+        let locations = append_all(appender, messages, &mut then)?;
+        for ((key, message), location) in keys.iter().zip(messages).zip(locations.iter().flatten())
+        {
+            deduplicator.remember(*key, message.queue, *location);
+        }
+        Ok(locations)
+    };
+    let locations = append(writer, attempt).await?;
+    let end = locations.iter().map(|location| location.end).max().unwrap_or(0);
+    let code = match no_wait {
+        // Wait only until the message has been written or the store has failed.
+        true => ack::wait_indefinitely(end, writer.store.appended())
+            .await
+            .map(|()| ResponseCode::SUCCESS)?,
+        false => {
+            let stages = Stages { read: None, decoded, appended: writer.clock.monotonic() };
+            let code = ack::wait(writer, end).await;
+            writer.send_times.record(stages, writer.clock.monotonic(), 1);
+            code?
+        }
+    };
+    Ok(Stored { code, locations, earlier_queue })
+}
+
+/// Like [`send`], but waits only until the messages are written. Returns the end of the last one.
+pub(crate) async fn write(
+    writer: &Writer,
+    messages: &[Append<'_>],
+    then: impl FnMut(&[Appended]) + Send,
+) -> Result<u64, Refusal> {
+    Ok(send(writer, messages, None, true, then).await?.locations.last().map_or(0, |last| last.end))
+}
+
+/// Like [`write()`], but waits for the durability guarantee without a timeout.
+pub(crate) async fn write_durably(
+    writer: &Writer,
+    messages: &[Append<'_>],
+    then: impl FnMut(&[Appended]) + Send,
+) -> Result<u64, Refusal> {
+    let end = write(writer, messages, then).await?;
+    ack::wait_indefinitely(end, writer.store.promised()).await?;
+    ack::assert_durable(&writer.store, writer.config().store.flush, end);
+    Ok(end)
+}
+
+/// Calls `attempt` under the append lock, and retries whenever it needs a segment that is not ready
+/// yet.
+async fn append(
+    writer: &Writer,
+    mut attempt: impl FnMut(&mut Appender<'_>) -> Result<Option<Vec<Appended>>, Refusal> + Send,
+) -> Result<Vec<Appended>, Refusal> {
+    let deadline = writer.clock.monotonic() + SEGMENT_WAIT_MAX;
+    loop {
+        let appended = attempt(&mut writer.store.admit().map_err(|busy| refuse(&busy))?)?;
+        match appended {
+            Some(locations) => return Ok(locations),
+            None => {
+                runtime::sometimes!("broker: a send waited for the next segment");
+                let ready = writer.store.segment_ready();
+                match writer.clock.timeout_at(deadline, ready).await {
+                    Ok(Ok(())) => {}
+                    Ok(Err(closed)) => return Err(refuse(&AppendError::Poisoned(closed))),
+                    Err(_elapsed) => return Err(refuse(&AppendError::SegmentNotReady)),
+                }
+            }
+        }
+    }
+}
+
+/// Appends all messages or none. Returns `None` if the caller must wait for the next segment.
+///
+/// Only a disk failure in mid-write can leave a partial batch, and the error then reports an
+/// unknown outcome. Running out of space within the batch would violate the contract of `has_room`.
+pub(crate) fn append_all(
+    appender: &mut Appender<'_>,
+    messages: &[Append<'_>],
+    then: &mut impl FnMut(&[Appended]),
+) -> Result<Option<Vec<Appended>>, Refusal> {
+    // A single append is atomic, so only a batch needs to reserve space.
+    let room = match messages {
+        [_] => 0,
+        batch => batch.iter().map(record_len_max).sum(),
+    };
+    match appender.has_room(room) {
+        Ok(()) => {}
+        Err(AppendError::SegmentNotReady) => return Ok(None),
+        Err(error) => return Err(refuse(&error)),
+    }
+    let mut locations = Vec::with_capacity(messages.len());
+    for message in messages {
+        match appender.append(message) {
+            Ok(location) => locations.push(location),
+            Err(AppendError::Poisoned(closed)) => return Err(ack::store_failed(&closed.reason)),
+            Err(AppendError::SegmentNotReady) if locations.is_empty() => return Ok(None),
+            Err(error) if locations.is_empty() => return Err(refuse(&error)),
+            Err(error) => {
+                let has_space =
+                    !matches!(error, AppendError::Busy { .. } | AppendError::SegmentNotReady);
+                runtime::always!(
+                    has_space,
+                    "there was room for the whole batch, and then: {error}"
+                );
+                return Err(ack::store_failed(&error.to_string()));
+            }
+        }
+    }
+    let queue = |at: usize| (messages[at].queue.topic(), messages[at].queue.queue_id());
+    let follow = |(at, pair): (usize, &[Appended])| {
+        // The delayed messages of a batch go to other queues.
+        queue(at) != queue(at + 1) || pair[0].queue_offset.0 + 1 == pair[1].queue_offset.0
+    };
+    let without_gap = locations.windows(2).enumerate().all(follow);
+    assert!(without_gap, "a batch must have consecutive queue offsets");
+    then(&locations);
+    Ok(Some(locations))
+}
+
+/// Converts an append error to the error that the client receives.
+///
+/// The code determines whether a producer tries another broker. Java clients before 5.0 and the Go
+/// and Node clients do so after SERVICE_NOT_AVAILABLE and SYSTEM_ERROR, but not after SYSTEM_BUSY.
+/// A full disk affects only this broker, so it is never reported as SYSTEM_BUSY.
+pub(crate) fn refuse(error: &AppendError) -> Refusal {
+    let code = match error {
+        AppendError::Busy { cause: cause @ Busy::Disk, .. } => {
+            runtime::sometimes!("broker: a full disk refused a send");
+            return Refusal {
+                code: ResponseCode::SERVICE_NOT_AVAILABLE,
+                ..Refusal::busy(error.to_string(), cause.retry_after_ms())
+            };
+        }
+        AppendError::Busy { cause, .. } => {
+            runtime::sometimes!("broker: flow control refused a send");
+            return Refusal::busy(error.to_string(), cause.retry_after_ms());
+        }
+        AppendError::SegmentNotReady => ResponseCode::SYSTEM_ERROR,
+        AppendError::TooLarge { .. } | AppendError::ZeroByte | AppendError::Topic { .. } => {
+            ResponseCode::MESSAGE_ILLEGAL
+        }
+        AppendError::Poisoned(_) | AppendError::IsCopy => ResponseCode::SERVICE_NOT_AVAILABLE,
+    };
+    Refusal::new(code, format!("the message was not stored: {error}"))
+}
+
+/// Returns the comma-separated offset message IDs of the stored messages.
+pub(crate) fn message_ids(store_host: SocketAddr, locations: &[Appended]) -> String {
+    let mut ids = String::with_capacity(locations.len() * (message_id::LEN_MAX + 1));
+    for location in locations {
+        if !ids.is_empty() {
+            ids.push(',');
+        }
+        let id = &mut [0; message_id::LEN_MAX];
+        ids.push_str(message_id::write(store_host, location.physical, id));
+    }
+    ids
+}
+
+#[cfg(test)]
+mod tests {
+    use runtime::sync::Closed;
+
+    use super::*;
+
+    #[test]
+    fn append_errors_map_to_response_codes() {
+        let closed = Closed { reason: "a sync failed".into() };
+        let cases = [
+            (AppendError::TooLarge { part: "body", len: 9, max: 8 }, ResponseCode::MESSAGE_ILLEGAL),
+            (AppendError::ZeroByte, ResponseCode::MESSAGE_ILLEGAL),
+            (AppendError::Poisoned(closed), ResponseCode::SERVICE_NOT_AVAILABLE),
+        ];
+        for (error, code) in cases {
+            assert_eq!(refuse(&error).code, code);
+            assert!(refuse(&error).remark.contains(&error.to_string()));
+            assert_eq!(refuse(&error).retry_after_ms, None);
+        }
+    }
+
+    #[test]
+    fn flow_control_reports_cause_and_retry_delay() {
+        let why = "9 bytes wait for their flush".into();
+        let refused = refuse(&AppendError::Busy { cause: Busy::Flush, why });
+        assert_eq!(refused.code, ResponseCode::SYSTEM_BUSY);
+        assert_eq!(refused.remark, "[FLUSH] 9 bytes wait for their flush; retry after 200 ms");
+        let request = protocol::RemotingCommand::request_without_header(
+            protocol::RequestCode::SEND_MESSAGE_V2,
+        );
+        assert_eq!(refused.reply_to(&request).ext_fields.get("retryAfterMs"), Some("200"));
+    }
+
+    #[test]
+    fn a_full_disk_sends_producers_to_another_broker() {
+        let why = "store is 99 % full".into();
+        let full = refuse(&AppendError::Busy { cause: Busy::Disk, why });
+        assert_eq!(full.code, ResponseCode::SERVICE_NOT_AVAILABLE);
+        assert_eq!(full.retry_after_ms, Some(1_000));
+        assert!(full.remark.starts_with("[DISK] "), "{}", full.remark);
+        let waited = refuse(&AppendError::SegmentNotReady);
+        assert_eq!(waited.code, ResponseCode::SYSTEM_ERROR);
+    }
+}

@@ -1,0 +1,126 @@
+//! Reports the replicated state to the simulator, which compares replicas at the same log position.
+//!
+//! The reports omit a replica's own data: table versions, system topics, built-in groups and the
+//! commits that a slave has accepted. They use `Debug` instead of the files' encoding, so that a
+//! field that the encoding loses still differs.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+
+use message::topic;
+use runtime::probe::{Occasion, report_state};
+use state::{Positions, State, UNKNOWN};
+use store::Store;
+
+use crate::base::BrokerConfig;
+use crate::log::machine::{Lineage, Machine};
+use crate::log::replica::Replica;
+use crate::log::system_topics::system_topics;
+
+/// A state with `n` entries is reported after about one in `n / ENTRIES_PER_RECORD` records, which
+/// bounds the average cost of a record.
+const ENTRIES_PER_RECORD: usize = 4;
+
+fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
+}
+
+/// Reports the state after a sample of the records. `record` is the store time and the body of the
+/// record that ends at `end`. `is_replay` is true if the files may include later records.
+pub(super) fn applied(replica: &Replica, end: u64, record: (u64, &[u8]), is_replay: bool) {
+    let (Replica { machine, store, .. }, state, config) =
+        (replica, &replica.state(), &replica.config());
+    let Lineage { base: Some(base), has_gap: false, positions, .. } = *machine.lineage.lock()
+    else {
+        return;
+    };
+    let entries =
+        state.topics.names().count() + state.offsets.committed.size() + state.offsets.lease_count();
+    // With powers of two, replicas whose sizes differ still have samples in common.
+    let interval = (entries / ENTRIES_PER_RECORD).next_power_of_two() as u64;
+    if !hash(end).is_multiple_of(interval) {
+        return;
+    }
+    let occasion = Occasion::Applied(hash((base, record)));
+    let reached = positions.map(|it| if it <= end { end } else { UNKNOWN });
+    report_marked(state, config, reached, occasion);
+    if is_replay || positions.max() > end {
+        return;
+    }
+    report_unmarked(state, config, end, occasion);
+    if store.is_intact_and_ends_at(end) {
+        report_state(&config.name, end, occasion, "queue ends", &queue_ends(state, store));
+    }
+}
+
+/// Reports the state that a leader has encoded in `files`, or a follower has installed from them.
+pub(super) fn transferred(
+    state: &State,
+    config: &BrokerConfig,
+    positions: Positions,
+    files: impl Hash,
+) {
+    let occasion = Occasion::Transferred(hash(files));
+    report_marked(state, config, positions, occasion);
+    report_unmarked(state, config, positions.rest, occasion);
+    // Startup can lower the delay progress of one replica, so only a transfer must preserve it.
+    let delays = format!("{:?}", state.delays.progress());
+    report_state(&config.name, positions.rest, occasion, "delay offsets", &delays);
+}
+
+/// Reports the state that startup has loaded, if the store has a complete snapshot.
+pub(super) fn loaded(machine: &Machine, config: &BrokerConfig) {
+    let Lineage { is_saved: true, has_gap: false, positions, .. } = *machine.lineage.lock() else {
+        return;
+    };
+    report_marked(&machine.state(), config, positions, Occasion::Loaded);
+}
+
+/// Reports the parts whose files record a position, unless that position is unknown.
+pub(super) fn report_marked(
+    state: &State,
+    config: &BrokerConfig,
+    at: Positions,
+    occasion: Occasion,
+) {
+    let report = |position, part, value: &dyn std::fmt::Debug| {
+        if position != UNKNOWN {
+            report_state(&config.name, position, occasion, part, &format!("{value:?}"));
+        }
+    };
+    let State { topics, groups, offsets, locks, overrides, .. } = state;
+    let (mut replicated, system) = (topics.all(), system_topics(config));
+    replicated.retain(|it| {
+        ![topic::AUTO_CREATE, topic::TRACE].contains(&it.topic_name.as_str())
+            && system.iter().all(|system| system.topic_name != it.topic_name)
+    });
+    replicated.sort_by(|a, b| a.topic_name.cmp(&b.topic_name));
+    report(at.topics, "topics", &replicated);
+    report(at.topics, "topic deletions", topics.deletions());
+    let names =
+        groups.names().into_iter().filter(|it| !message::group::BUILT_IN.contains(&it.as_str()));
+    report(at.groups, "groups", &names.filter_map(|it| groups.get(&it)).collect::<Vec<_>>());
+    report(at.offsets, "consumer offsets", &offsets.committed);
+    report(at.offsets, "pending resets", &offsets.pending_resets);
+    report(at.offsets, "POP states", &offsets.pops);
+    report(at.rest, "lock owners", &(locks.promotions, locks.all().collect::<Vec<_>>()));
+    report(at.rest, "settings and accounts", &overrides.0);
+}
+
+/// Reports the parts whose files can be newer than the manifest.
+fn report_unmarked(state: &State, config: &BrokerConfig, position: u64, occasion: Occasion) {
+    let report = |part, value: String| report_state(&config.name, position, occasion, part, &value);
+    report("request modes", format!("{:?}", state.request_modes));
+    report("transaction checks", format!("{:?}", state.checks));
+}
+
+/// Lists the offset that each queue would assign next if this replica became the leader.
+fn queue_ends(state: &State, store: &Store) -> String {
+    let (queues, topics) = (store.queues(), &state.topics);
+    let ends = queues.iter().map(|it| ((it.topic(), it.queue_id()), it.appended_end().0));
+    // The topic deletions determine the end of a queue without later messages.
+    let start = |topic, id| topics.queue_starts(topic).get(&id).copied().unwrap_or(0);
+    let ends: BTreeMap<_, _> =
+        ends.filter(|((topic, id), end)| *end > start(*topic, *id)).collect();
+    format!("{ends:?}")
+}

@@ -1,0 +1,142 @@
+//! The files of a snapshot, and their decoding from the disk or from a transfer.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use protocol::body::BodyError;
+use runtime::Disk;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use state::{
+    Delays, Groups, LockOwners, Offsets, Overrides, PopState, QueueTable, RequestModes, State,
+    Topics, UNKNOWN,
+};
+
+use crate::base::{BrokerConfig, StartError, table_file};
+use crate::log::mark::{self, Mark};
+
+pub(crate) const TOPICS_FILE: &str = "topics.json";
+pub(crate) const GROUPS_FILE: &str = "subscriptionGroup.json";
+pub(crate) const OFFSETS_FILE: &str = "consumerOffset.json";
+pub(crate) const MODES_FILE: &str = "messageRequestMode.json";
+pub(crate) const DELAYS_FILE: &str = "delayOffset.json";
+pub(crate) const CHECKS_FILE: &str = "transactionChecks.json";
+pub(crate) const MANIFEST_FILE: &str = "snapshot.json";
+
+/// The files that have a mark, in the order of [`Positions::all`].
+pub(super) const MARKED_FILES: [&str; 3] = [TOPICS_FILE, GROUPS_FILE, OFFSETS_FILE];
+
+/// The extra state in the mark of [`MANIFEST_FILE`].
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Manifest {
+    pub(super) base: Option<u64>,
+    pub(super) has_gap: bool,
+    /// The position in the mark of each file that is valid up to the manifest's position.
+    pub(super) files: BTreeMap<String, u64>,
+    pub(super) extras: Extras,
+}
+
+/// The replicated state that has no file in RocketMQ's format.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Extras {
+    pub(super) overrides: Overrides,
+    pub(super) locks: LockOwners,
+}
+
+/// The extra state in the mark of [`OFFSETS_FILE`].
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct ExtraOffsets {
+    pub(super) pending_resets: QueueTable,
+    /// The commits that this replica accepted as a follower.
+    pub(super) local: QueueTable,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) pops: Option<QueueTable<PopState>>,
+}
+
+/// A decoded snapshot.
+pub(super) struct Decoded {
+    pub(super) state: State,
+    pub(super) local_commits: QueueTable,
+    /// The position of each of [`MARKED_FILES`], or `None` if the file is missing.
+    pub(super) found: [Option<u64>; 3],
+    pub(super) manifest: Manifest,
+    pub(super) manifest_position: Option<u64>,
+}
+
+/// The location of a snapshot's files.
+pub(super) enum Source<'a> {
+    Disk(&'a Disk, &'a BrokerConfig),
+    /// The contents of all files by name, as the leader has sent them.
+    Transfer(&'a BTreeMap<String, String>),
+}
+
+impl Source<'_> {
+    /// Decodes the snapshot, or returns an error that names a corrupt file.
+    pub(super) async fn read_all(&self) -> Result<Decoded, StartError> {
+        let (topics, deletions, topics_at) = self.marked(TOPICS_FILE, Topics::from_json).await?;
+        let (groups, (), groups_at) = self.marked(GROUPS_FILE, Groups::from_json).await?;
+        let (offsets, extra, offsets_at) = self.marked(OFFSETS_FILE, Offsets::from_json).await?;
+        let ExtraOffsets { pending_resets, local: local_commits, pops } = extra;
+        // A manifest has no fields apart from its mark.
+        let parse = |text: &[u8]| mark::read(text)?.ok_or("it has no checksum".to_owned());
+        let mark: Option<Mark<Manifest>> = self.read(MANIFEST_FILE, parse).await?;
+        let (manifest_position, manifest) = mark.map(|it| (it.position, it.extra)).unzip();
+        let (found, manifest) = ([topics_at, groups_at, offsets_at], manifest.unwrap_or_default());
+        let mut state = State::default();
+        (state.topics, state.groups) = (topics.with_deletions(deletions), groups);
+        state.offsets = Offsets { pending_resets, pops: pops.unwrap_or_default(), ..offsets };
+        state.request_modes =
+            self.read(MODES_FILE, RequestModes::from_json).await?.unwrap_or_default();
+        state.checks =
+            self.read(CHECKS_FILE, |it| serde_json::from_slice(it)).await?.unwrap_or_default();
+        state.delays = self.read(DELAYS_FILE, Delays::from_json).await?.unwrap_or_default();
+        if !found.contains(&Some(UNKNOWN)) {
+            Extras { overrides: state.overrides, locks: state.locks } = manifest.extras.clone();
+        }
+        Ok(Decoded { state, local_commits, found, manifest, manifest_position })
+    }
+
+    /// Returns a table, the extra state in its mark, and its position unless the file is missing.
+    async fn marked<T: Default, E: Default + DeserializeOwned>(
+        &self,
+        name: &str,
+        parse: fn(&[u8]) -> Result<T, BodyError>,
+    ) -> Result<(T, E, Option<u64>), StartError> {
+        match self.read(name, |text| parse(text).map(|table| (table, mark::read(text)))).await? {
+            None => Ok(Default::default()),
+            Some((table, Ok(None))) => Ok((table, E::default(), Some(UNKNOWN))),
+            Some((table, Ok(Some(Mark { position, extra })))) => Ok((table, extra, Some(position))),
+            // An edit is indistinguishable from corruption, so using the backup could undo an edit.
+            Some((_, Err(cause))) => {
+                let cause = format!(
+                    "{cause} (to keep a manual edit, remove the key \"hotfire\" from the file; to \
+                     rebuild the file from its backup and the log, delete the file)"
+                );
+                Err(StartError::Table { path: self.path(name), cause })
+            }
+        }
+    }
+
+    async fn read<T, E: Display>(
+        &self,
+        name: &str,
+        parse: impl Fn(&[u8]) -> Result<T, E>,
+    ) -> Result<Option<T>, StartError> {
+        let text = match self {
+            Self::Disk(disk, _) => return table_file::load(disk, &self.path(name), parse).await,
+            Self::Transfer(files) => files.get(name).ok_or("it is missing".to_owned()),
+        };
+        let table = text.and_then(|text| parse(text.as_bytes()).map_err(|it| it.to_string()));
+        table.map(Some).map_err(|cause| StartError::Table { path: self.path(name), cause })
+    }
+
+    fn path(&self, name: &str) -> String {
+        match self {
+            Self::Disk(_, config) => config.table_path(name),
+            Self::Transfer(_) => format!("the leader's {name}"),
+        }
+    }
+}

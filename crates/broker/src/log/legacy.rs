@@ -1,0 +1,32 @@
+//! The table pushes for followers of release 56f54c8, which apply no state records. Delete this
+//! file in the first release that no longer supports a rolling upgrade from 56f54c8.
+
+use bytes::Bytes;
+use ha::Table;
+
+use crate::log::replica::Replica;
+
+/// Returns a positive number that changes whenever `table` does.
+pub(crate) fn table_version(replica: &Replica, table: Table) -> u64 {
+    let machine = &replica.machine;
+    match table {
+        Table::Topics => machine.topics_changed.reached(),
+        Table::Groups => machine.snapshot().versions.groups,
+        Table::Offsets | Table::Checks => machine.applied.reached() + 1,
+        Table::Delays => machine.snapshot().versions.delays + 1,
+        Table::Deletions => replica.store.deletions_made() + 1,
+    }
+}
+
+/// Encodes a whole table.
+pub(crate) fn encode_table(replica: &Replica, table: Table) -> Bytes {
+    let state = replica.state();
+    match table {
+        Table::Topics => state.topics.to_wrapper().encode(),
+        Table::Groups => state.groups.to_wrapper().encode(),
+        Table::Offsets => state.offsets.to_json(),
+        Table::Delays => state.delays.to_json(),
+        Table::Checks => serde_json::to_vec(&state.checks).unwrap_or_default().into(),
+        Table::Deletions => replica.store.deletions(),
+    }
+}

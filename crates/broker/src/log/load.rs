@@ -1,0 +1,169 @@
+//! Loads a snapshot into the [`Machine`], and determines from which offset the log applies to it.
+//!
+//! | File | Position |
+//! |---|---|
+//! | Listed in the manifest | The manifest's |
+//! | Newer than the manifest, or an older `.bak` | Its own |
+//! | Without a mark, because RocketMQ or an older version wrote it | Unknown, until a leader adopts it |
+//! | Missing, although the manifest lists it | The start of the log |
+
+use message::{delay, topic};
+use runtime::{Rng, Runtime};
+use state::{Positions, Table, UNKNOWN};
+use store::Store;
+
+use crate::base::{BrokerConfig, StartError};
+use crate::log::checks::check_pop_states;
+use crate::log::compat_files::CompatFiles;
+use crate::log::digest;
+use crate::log::files::{Decoded, MARKED_FILES, Manifest, Source};
+use crate::log::machine::{Lineage, Machine};
+use crate::log::snapshot::{Saved, Written};
+use crate::log::system_topics::system_topics;
+
+/// Loads the snapshot of a store that has just been opened. Also returns true if there was no
+/// topic file.
+///
+/// # Errors
+/// Returns an error that names the file if it is corrupt and cannot be rebuilt.
+pub(crate) async fn load(
+    runtime: &Runtime,
+    config: &BrokerConfig,
+    store: &Store,
+    is_leader: bool,
+) -> Result<(Machine, Saved, bool), StartError> {
+    let (mut machine, disk) = (Machine::default(), &runtime.disk);
+    let decoded = Source::Disk(disk, config).read_all().await?;
+    machine.compat_files = CompatFiles::read(disk, config).await?;
+    let lineage = lineage(config, store, &decoded, is_leader)?;
+    let Decoded { mut state, local_commits, found, manifest, .. } = decoded;
+    state.delays = state.delays.lowered_to(|level| match store.lost_deliveries() {
+        true => 0,
+        false => queue_end(store, topic::SCHEDULE, delay::queue_id(level)),
+    });
+    *machine.lineage.lock() = lineage;
+    machine.local.lock().commits = local_commits;
+    machine.replace(|empty| *empty = state);
+    let mut saved = Saved { position: lineage.positions.min(), ..Saved::default() };
+    for (index, version) in machine.snapshot().marked_versions().into_iter().enumerate() {
+        // The file may have been loaded from its backup.
+        let is_listed = manifest.files.get(MARKED_FILES[index]) == found[index].as_ref();
+        let position = found[index].unwrap_or(UNKNOWN);
+        saved.marked[index] = Written { version, position, copies: u8::from(is_listed) };
+    }
+    saved.has_stale_base = manifest.base.is_some() && lineage.base.is_none();
+    add_defaults(&machine, config, runtime.clock.now_ms());
+    saved.texts.extend(machine.snapshot().encode_unmarked());
+    runtime::sim_check!(digest::loaded(&machine, config));
+    runtime::sim_check!(check_pop_states(&machine.state().offsets));
+    runtime::sim_assert!(
+        saved.position <= lineage.positions.min(),
+        "retention could delete records that the replay needs"
+    );
+    Ok((machine, saved, found[0].is_none()))
+}
+
+/// Adds the system topics and groups, which each broker derives from its own configuration.
+pub(super) fn add_defaults(machine: &Machine, config: &BrokerConfig, now_ms: u64) {
+    machine.replace(|state| {
+        state.topics = state.topics.clone().with_defaults(system_topics(config), now_ms);
+        state.groups = state.groups.clone().with_built_in_groups(now_ms);
+    });
+}
+
+/// Combines the positions in the marked files with the manifest.
+fn lineage(
+    config: &BrokerConfig,
+    store: &Store,
+    decoded: &Decoded,
+    is_leader: bool,
+) -> Result<Lineage, StartError> {
+    let (first, end) = (store.min_offset().0, store.appended().reached());
+    let found = decoded.found;
+    let Some(rest) = decoded.manifest_position else {
+        let is_new = end == 0 && found == [None; 3];
+        let [topics, groups, offsets] = found.map(|it| it.map_or(UNKNOWN, |it| it.max(first)));
+        let positions = Positions { topics, groups, offsets, rest: UNKNOWN };
+        let positions = if is_new { Positions::at(0) } else { positions };
+        return Ok(Lineage { base: is_new.then_some(0), positions, ..Lineage::default() });
+    };
+    let Manifest { base, mut has_gap, ref files, .. } = decoded.manifest;
+    let mut all = [0; 3];
+    for (index, name) in MARKED_FILES.into_iter().enumerate() {
+        let listed = files.get(name).copied().unwrap_or(UNKNOWN);
+        all[index] = match found[index] {
+            Some(own) if own == listed => own.max(rest),
+            Some(own) if own < listed && own < first && listed != UNKNOWN => {
+                let cause = format!(
+                    "only an older version is readable, and retention has deleted the log between \
+                     its offset {own} and offset {first} (to use that version, remove its key \
+                     \"hotfire\"; a replica can instead start with an empty store)"
+                );
+                return Err(StartError::Table { path: config.table_path(name), cause });
+            }
+            Some(own) => own,
+            None => {
+                tracing::warn!(name, "a metadata file is missing; rebuilding it from the log");
+                has_gap |= base != Some(0);
+                0
+            }
+        };
+    }
+    let [topics, groups, offsets] = all;
+    let is_foreign = all.contains(&UNKNOWN);
+    let positions =
+        Positions { topics, groups, offsets, rest: if is_foreign { UNKNOWN } else { rest } };
+    if positions.min() < first {
+        has_gap = true;
+        if is_leader {
+            let position = positions.min();
+            tracing::error!(position, first, "metadata changes before the log's start are lost");
+        }
+    }
+    let base = base.filter(|_| !is_foreign);
+    let positions = positions.map(|position| position.max(first));
+    Ok(Lineage { base, has_gap, is_saved: base.is_some(), positions })
+}
+
+/// Prepares the state of a broker that is about to lead. If the state has no base, or includes
+/// records that the log lacks, it is adopted as the state at the end of the log under a new base.
+/// Returns true in that case.
+pub(crate) fn adopt(machine: &Machine, store: &Store, applied: u64, rng: &Rng) -> bool {
+    let end = store.appended().reached();
+    let mut lineage = machine.lineage.lock();
+    // A gap stays recorded, so that the broker requests a snapshot when it follows again.
+    let positions = lineage.positions.map(|position| position.max(applied));
+    if lineage.base.is_some() && positions.max() <= end {
+        return false;
+    }
+    let base = Some(rng.stream("broker/base").next_u64().max(1));
+    let adopted = positions.map(|position| position.min(end));
+    *lineage = Lineage { base, has_gap: false, is_saved: false, positions: adopted };
+    drop(lineage);
+    let is_ahead = positions.all().iter().any(|at| *at > end && *at != UNKNOWN);
+    machine.replace(|state| {
+        if is_ahead {
+            tracing::warn!(end, "the metadata is ahead of the log; rewinding it to the log's end");
+            state.offsets = state.offsets.clone().with_transactions_rewound();
+            (state.checks, state.delays) = (Table::default(), state.delays.lowered_to(|_| 0));
+        }
+        let topics = state.topics.clone().lowered_to(end, |topic, id| queue_end(store, topic, id));
+        state.topics = topics.with_queue_starts(&store.deleted_queues());
+        let (offsets, lowered) = state.offsets.lowered_to(|topic, id| {
+            u32::try_from(id).map_or(0, |id| queue_end(store, topic, id) as i64)
+        });
+        state.offsets = offsets;
+        if lowered > 0 {
+            tracing::warn!(
+                lowered,
+                "lowered committed offsets that were beyond their queues' ends"
+            );
+        }
+    });
+    true
+}
+
+/// Returns the offset after a queue's last message, whether or not that message is visible yet.
+fn queue_end(store: &Store, topic: &str, id: u32) -> u64 {
+    store.find_queue(topic, id).map_or(0, |queue| queue.appended_end().max(queue.known_end()).0)
+}

@@ -1,0 +1,234 @@
+//! Publishes the committed [`State`] to readers, and keeps this replica's own data in step with it.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use arc_swap::{ArcSwap, Guard};
+use protocol::body::TopicConfig;
+use runtime::sync::{Mutex, Stop, Watermark};
+use state::{Change, Effect, Effects, Positions, QueueTable, Record, State, queue_key};
+use store::QueueStarts;
+
+use crate::log::checks::check_effect;
+use crate::log::compat_files::CompatFiles;
+use crate::log::local_offsets::LocalOffsets;
+
+/// The number of changes that are remembered for incremental registrations.
+const RECENT_MAX: usize = 1_024;
+
+/// The origin of a replica's state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Lineage {
+    /// Identifies the tables that the records were applied to: 0 for empty tables, or a random
+    /// number that the leader chose when it adopted existing tables. `None` until then.
+    pub(crate) base: Option<u64>,
+    /// True if records that this state needs were corrupt or deleted.
+    pub(crate) has_gap: bool,
+    /// True once the base is durable. No record is appended before that.
+    pub(crate) is_saved: bool,
+    pub(crate) positions: Positions,
+}
+
+/// The work outside the [`Machine`] that applied changes require.
+#[derive(Default)]
+pub(crate) struct Cleanup {
+    /// The queues whose messages must be deleted.
+    pub(crate) deleted_queues: QueueStarts,
+    pub(crate) deleted_topics: Vec<String>,
+    pub(crate) deleted_groups: Vec<String>,
+}
+
+/// Counters that increase whenever a part of the state changes.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Versions {
+    pub(super) topics: u64,
+    pub(super) groups: u64,
+    pub(super) offsets: u64,
+    pub(super) delays: u64,
+}
+
+/// A consistent copy of everything that a snapshot contains.
+pub(super) struct Snapshot {
+    pub(super) state: Arc<State>,
+    pub(super) local_commits: QueueTable,
+    pub(super) lineage: Lineage,
+    pub(super) versions: Versions,
+}
+
+#[derive(Default)]
+struct History {
+    versions: Versions,
+    /// The topics of the last changes, up to and including [`Machine::topics_changed`].
+    recent_topics: VecDeque<String>,
+}
+
+/// The committed state of one broker. It is kept for as long as the store is open.
+#[derive(Default)]
+pub(crate) struct Machine {
+    state: ArcSwap<State>,
+    /// The lock on it serializes changes of `state`.
+    history: Mutex<History>,
+    /// No new state is published while this lock is held.
+    pub(crate) local: Mutex<LocalOffsets>,
+    pub(crate) compat_files: CompatFiles,
+    pub(crate) lineage: Mutex<Lineage>,
+    /// The version of the topic table, for the caches of connections and for registration.
+    pub(crate) topics_changed: Watermark,
+    /// The version of the replicated accounts and settings.
+    pub(crate) overrides_changed: Watermark,
+    /// The log offset up to which records and their effects have been applied.
+    pub(crate) applied: Watermark,
+    /// Signalled when the store must be reopened to restore messages.
+    pub(crate) must_reopen: Stop,
+}
+
+impl Machine {
+    /// Returns the current state without taking a lock. Later records do not affect the result.
+    pub(crate) fn state(&self) -> Guard<Arc<State>> {
+        self.state.load()
+    }
+
+    /// Returns a group's offset in a queue, including a commit that only this replica has.
+    pub(crate) fn offset(&self, topic: &str, group: &str, queue_id: i32) -> Option<i64> {
+        self.local.lock().get(&self.state().offsets, &queue_key(topic, group, queue_id))
+    }
+
+    /// Returns the existing topics that have changed after `version`, or `None` if any topic may
+    /// have changed.
+    pub(crate) fn topics_changed_since(&self, version: u64) -> Option<Vec<Arc<TopicConfig>>> {
+        let recent = &self.history.lock().recent_topics;
+        let count = usize::try_from(self.topics_changed.reached().checked_sub(version)?).ok()?;
+        let names = recent.range(recent.len().checked_sub(count)?..);
+        Some(names.filter_map(|name| self.state().topics.get(name)).collect())
+    }
+
+    /// Copies the state in constant time.
+    pub(super) fn snapshot(&self) -> Snapshot {
+        let lineage = *self.lineage.lock();
+        let (history, local) = (self.history.lock(), self.local.lock());
+        let mut versions = history.versions;
+        versions.offsets += local.version;
+        Snapshot {
+            state: self.state.load_full(),
+            local_commits: local.commits.clone(),
+            lineage,
+            versions,
+        }
+    }
+
+    /// Applies the changes of the record at `offset`, and publishes them together.
+    pub(crate) fn apply(&self, changes: &[Change], offset: u64, time_ms: u64, out: &mut Cleanup) {
+        let snapshot = self.lineage.lock().positions;
+        let mut history = self.history.lock();
+        let (mut state, mut effects) = (State::clone(&self.state()), Effects::new());
+        for change in changes {
+            let record = Record { change, offset, time_ms, snapshot };
+            effects.extend(state.apply(&record));
+            runtime::sim_check!(check_effect(&state, &record, &effects));
+        }
+        let (mut local, mut topic_changes) = (self.local.lock(), 0);
+        for effect in effects {
+            match effect {
+                Effect::TopicChanged(topic) => {
+                    if history.recent_topics.len() == RECENT_MAX {
+                        history.recent_topics.pop_front();
+                    }
+                    history.recent_topics.push_back(topic.to_owned());
+                    topic_changes += 1;
+                }
+                Effect::MessagesDeleted(topic) => {
+                    out.deleted_queues.insert(topic.to_owned(), state.topics.queue_starts(topic));
+                }
+                Effect::TopicDeleted(topic) => out.deleted_topics.push(topic.to_owned()),
+                Effect::GroupDeleted(group) => out.deleted_groups.push(group.to_owned()),
+                Effect::Committed(key, offset) => local.confirm(&key, offset),
+                Effect::ResetStarted(key, offset) => local.reset(key, offset),
+                Effect::ResetEnded(key) => _ = local.redirected.remove(&key),
+                Effect::OffsetsDeleted(scope) => local.delete(scope),
+            }
+        }
+        let old = self.state.swap(Arc::new(state));
+        drop(local);
+        self.advance_versions(&mut history.versions, &old, topic_changes);
+    }
+
+    /// Replaces whole tables without a record, for example with those of a snapshot.
+    pub(super) fn replace(&self, replace: impl FnOnce(&mut State)) {
+        let (mut history, old) = (self.history.lock(), self.state.load_full());
+        let mut state = State::clone(&old);
+        replace(&mut state);
+        let has_new_topics = !state.topics.is_same(&old.topics);
+        if has_new_topics {
+            history.recent_topics.clear();
+        }
+        let local = self.local.lock();
+        self.state.store(Arc::new(state));
+        drop(local);
+        self.advance_versions(&mut history.versions, &old, u64::from(has_new_topics));
+    }
+
+    /// Increments the version of the topic table, which triggers a full registration.
+    pub(crate) fn renew_topics(&self, now_ms: u64) {
+        self.replace(|state| state.topics = state.topics.renewed(now_ms));
+    }
+
+    fn advance_versions(&self, versions: &mut Versions, old: &State, topic_changes: u64) {
+        let new = self.state();
+        let has_deletions = !new.topics.deletions().ptr_eq(old.topics.deletions());
+        versions.topics += topic_changes + u64::from(has_deletions);
+        versions.groups += u64::from(!new.groups.is_same(&old.groups));
+        versions.offsets += u64::from(!new.offsets.is_same(&old.offsets));
+        versions.delays += u64::from(new.delays != old.delays);
+        self.topics_changed.raise_to(self.topics_changed.reached() + topic_changes);
+        if !new.overrides.0.ptr_eq(&old.overrides.0) {
+            self.overrides_changed.raise_to(self.overrides_changed.reached() + 1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use state::{GroupOffset, topics};
+
+    use state::topics;
+
+    use state::topics;
+
+    use state::topics;
+
+    use super::*;
+
+    impl Machine {
+        pub(crate) fn apply_one(&self, change: Change) {
+            self.apply(&[change], 0, 1, &mut Cleanup::default());
+        }
+    }
+
+    #[test]
+    fn recent_changes_are_listed_until_all_topics_change() {
+        let machine = Machine::default();
+        for config in ["A", "B"].map(|name| topics::plain(name, 1, 6)) {
+            machine.apply_one(Change::PutTopic { config, if_absent: false, ends: [].into() });
+        }
+        assert_eq!(machine.topics_changed_since(1), Some(vec![Arc::new(topics::plain("B", 1, 6))]));
+        machine.renew_topics(3);
+        assert_eq!([2, 3].map(|it| machine.topics_changed_since(it)), [None, Some(Vec::new())]);
+    }
+
+    #[test]
+    fn follower_keeps_local_commits_until_the_log_has_them() {
+        let (machine, at) = (Machine::default(), |offset| GroupOffset::new("T", "g", 0, offset));
+        let unreported = |again| machine.local.lock().unreported(again).map(|it| it.to_json());
+        for offset in [7, 6] {
+            machine.local.lock().commit(&machine.state().offsets, &queue_key("T", "g", 0), offset);
+        }
+        assert_eq!(unreported(false), Some(r#"{"offsetTable":{"T@g":{0:7}}}"#.into()));
+        assert_eq!(unreported(false), None);
+        machine.apply_one(Change::Commit(at(5)));
+        assert_eq!(machine.offset("T", "g", 0), Some(7));
+        assert!(unreported(true).is_some());
+        machine.apply_one(Change::Raise(at(7)));
+        machine.apply_one(Change::Commit(at(4)));
+        assert_eq!((machine.offset("T", "g", 0), unreported(true)), (Some(4), None));
+    }
+}

@@ -1,0 +1,36 @@
+//! Appends messages and state records, applies the records, and writes snapshots.
+//!
+//! ```text
+//! request ──► log (leader) ──► state record in the CommitLog ──► commit point
+//!                                                                    │ on every replica
+//!             response ◄── applier ──► machine ──► snapshot ──► config/*.json
+//! ```
+//!
+//! *Invariant:* the [`Machine`] changes only by applying visible records in log
+//! order or by installing a snapshot, so it never shows a change that a failover could remove.
+
+pub(crate) mod ack;
+pub(crate) mod append;
+pub(crate) mod applier;
+pub(crate) mod checks;
+pub(crate) mod compat_files;
+pub(crate) mod consumer_filters;
+pub(crate) mod deduplication;
+pub(crate) mod digest;
+pub(crate) mod files;
+pub(crate) mod legacy;
+pub(crate) mod load;
+pub(crate) mod local_offsets;
+pub(crate) mod machine;
+pub(crate) mod mark;
+pub(crate) mod replica;
+pub(crate) mod snapshot;
+pub(crate) mod state_log;
+pub(crate) mod system_topics;
+pub(crate) mod transfer;
+pub(crate) mod writer;
+
+pub(crate) use machine::Machine;
+pub(crate) use replica::{Replica, deref_to_replica};
+pub(crate) use state_log::{StateLog, Ticket};
+pub(crate) use writer::Writer;

@@ -1,0 +1,257 @@
+//! Writes the replicated state to the files in `config/`, so that startup replays only the end of
+//! the log.
+//!
+//! A table's file is written when the table has changed, and once more afterwards, so that its
+//! `.bak` is current too. [`MANIFEST_FILE`] is written last. It records up to which offset the
+//! unchanged files are still valid.
+//!
+//! *Invariant:* the log is durable up to a snapshot's position, unless the snapshot came from the
+//! leader. Retention never deletes a segment after that position.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use runtime::probe::Occasion;
+use serde::Serialize;
+use state::{Offsets, Positions, State, UNKNOWN};
+
+use crate::base::table_file;
+use crate::log::applier::{Applier, ApplyError, BUGGIFIED_DELAY, Cursor};
+use crate::log::checks::check_pop_states;
+use crate::log::files::{
+    CHECKS_FILE, DELAYS_FILE, ExtraOffsets, Extras, MANIFEST_FILE, MARKED_FILES, MODES_FILE,
+    Manifest,
+};
+use crate::log::machine::{Lineage, Machine, Snapshot};
+use crate::log::replica::{Replica, deref_to_replica};
+use crate::log::{digest, mark};
+
+/// The state of one file on disk.
+#[derive(Clone, Default)]
+pub(super) struct Written {
+    /// The version of the table.
+    pub(super) version: u64,
+    /// The position in the file's mark.
+    pub(super) position: u64,
+    /// 0 if the file is outdated, 1 if only its `.bak` is, and otherwise 2.
+    pub(super) copies: u8,
+}
+
+/// The state of the snapshot on disk. The lock on it serializes writes.
+#[derive(Default)]
+pub(crate) struct Saved {
+    pub(super) marked: [Written; 3],
+    /// The contents of the other files, by name.
+    pub(super) texts: BTreeMap<&'static str, Bytes>,
+    /// The log offset that the snapshot on disk includes.
+    pub(crate) position: u64,
+    /// True if the manifest has a base although a table's file has no mark.
+    pub(super) has_stale_base: bool,
+}
+
+impl Snapshot {
+    /// Returns the versions of the tables in [`MARKED_FILES`].
+    pub(super) fn marked_versions(&self) -> [u64; 3] {
+        [self.versions.topics, self.versions.groups, self.versions.offsets]
+    }
+
+    /// Encodes the table in `MARKED_FILES[index]`.
+    pub(super) fn encode_table(&self, index: usize, position: u64) -> Bytes {
+        let State { topics, groups, offsets, .. } = &*self.state;
+        match index {
+            0 => with_mark(topics.to_wrapper().encode(), position, topics.deletions()),
+            1 => with_mark(groups.to_wrapper().encode(), position, &()),
+            _ => {
+                let Offsets { pending_resets, pops, .. } = offsets.clone();
+                let (local, pops) =
+                    (self.local_commits.clone(), (!pops.is_empty()).then_some(pops));
+                with_mark(
+                    offsets.to_json(),
+                    position,
+                    &ExtraOffsets { pending_resets, local, pops },
+                )
+            }
+        }
+    }
+
+    /// Encodes the files without a mark, to which the manifest's position applies.
+    pub(super) fn encode_unmarked(&self) -> [(&'static str, Bytes); 3] {
+        let checks = serde_json::to_vec(&self.state.checks).expect("the keys are integers");
+        let (modes, delays) = (self.state.request_modes.encode(), self.state.delays.to_json());
+        [(MODES_FILE, modes), (DELAYS_FILE, delays), (CHECKS_FILE, checks.into())]
+    }
+
+    /// Encodes [`MANIFEST_FILE`].
+    pub(super) fn encode_manifest(&self, files: [u64; 3], position: u64) -> Bytes {
+        let Lineage { base, has_gap, .. } = self.lineage;
+        let files = MARKED_FILES.map(str::to_owned).into_iter().zip(files).collect();
+        let State { overrides, locks, .. } = State::clone(&self.state);
+        let extras = Extras { overrides, locks };
+        mark::add(b"{}", position, &Manifest { base, has_gap, files, extras })
+    }
+}
+
+fn with_mark(table: Bytes, position: u64, extra: &impl Serialize) -> Bytes {
+    if position == UNKNOWN { table } else { mark::add(&table, position, extra) }
+}
+
+/// Returns the log offset that each part of the state includes.
+pub(super) fn positions(machine: &Machine, cursor: &Cursor) -> Positions {
+    machine.lineage.lock().positions.map(|position| position.max(cursor.position()))
+}
+
+/// Writes and transfers snapshots in one role.
+pub(crate) struct Snapshots {
+    pub(crate) applier: Applier,
+    pub(crate) saved: Arc<tokio::sync::Mutex<Saved>>,
+}
+
+deref_to_replica!(Snapshots.applier);
+
+impl Snapshots {
+    /// Flushes the log if a record has been applied since the last snapshot. Cancel safe.
+    pub(crate) async fn flush_changes(&self) {
+        let last_change = self.applier.cursor.lock().await.last_change();
+        if self.store.flushed().reached() < last_change {
+            // The following save reports a failure.
+            let _ = self.store.flush().await;
+        }
+    }
+
+    /// Writes the files that are outdated. They are durable on return.
+    ///
+    /// # Errors
+    /// Returns an error that names the file. The previous snapshot remains valid.
+    pub(crate) async fn save(&self) -> io::Result<()> {
+        let mut saved = self.saved.lock().await;
+        self.save_locked(&mut saved).await
+    }
+
+    /// Like [`Snapshots::save`], for a caller that holds the lock.
+    pub(super) async fn save_locked(&self, saved: &mut Saved) -> io::Result<()> {
+        let machine = &self.machine;
+        if machine.lineage.lock().is_saved {
+            return self.write_outdated(saved).await;
+        }
+        if std::mem::take(&mut saved.has_stale_base) {
+            // Once the adopted files have marks, a crash must not leave them under the old base.
+            let manifest = mark::add(b"{}", UNKNOWN, &Manifest::default());
+            let written = self.write(MANIFEST_FILE, &manifest).await;
+            written.inspect_err(|_| saved.has_stale_base = true)?;
+        }
+        // The backups belong to another base, so they must be replaced as well.
+        saved.marked = Default::default();
+        for _ in 0..2 {
+            saved.texts.remove(MANIFEST_FILE);
+            self.write_outdated(saved).await?;
+        }
+        runtime::sim_assert!(!saved.has_stale_base, "a new base was saved under the old manifest");
+        machine.lineage.lock().is_saved = true;
+        Ok(())
+    }
+
+    async fn write_outdated(&self, saved: &mut Saved) -> io::Result<()> {
+        let Replica { store, machine, .. } = &self.applier.replica;
+        let mut cursor = self.applier.cursor.lock().await;
+        self.applier.catch_up(&mut cursor).await.map_err(|error| match error {
+            ApplyError::Disk(error) => error,
+            unknown => io::Error::other(unknown),
+        })?;
+        let positions = positions(machine, &cursor);
+        if positions.offsets == UNKNOWN && store.is_truncation_pending() {
+            // The truncation may remove commits and rollbacks that the progress has already passed.
+            machine.replace(|it| it.offsets = it.offsets.clone().with_transactions_rewound());
+        }
+        let snapshot = machine.snapshot();
+        let (mut marked, mut tables) = (saved.marked.clone(), Vec::new());
+        for (index, version) in snapshot.marked_versions().into_iter().enumerate() {
+            let file = &mut marked[index];
+            if file.version != version || file.copies == 0 {
+                *file = Written { version, position: positions.all()[index], copies: 0 };
+            }
+            if file.copies < 2 {
+                file.copies += 1;
+                tables.push(index);
+            }
+        }
+        // If no record has been applied, the position can advance without forcing an fsync.
+        let is_idle =
+            cursor.last_change() <= saved.position && positions == Positions::at(cursor.position());
+        let flushed = store.flushed().reached().max(saved.position);
+        let position =
+            if is_idle && tables.is_empty() { positions.rest.min(flushed) } else { positions.rest };
+        runtime::sim_check!(self.check_position(saved, &cursor, position));
+        drop(cursor);
+        let manifest = snapshot.encode_manifest(marked.clone().map(|it| it.position), position);
+        let mut texts = Vec::from(snapshot.encode_unmarked());
+        texts.push((MANIFEST_FILE, manifest));
+        texts.retain(|(name, text)| saved.texts.get(name) != Some(text));
+        if tables.is_empty() && texts.is_empty() {
+            return Ok(());
+        }
+        let included = if position < positions.rest { Positions::at(position) } else { positions };
+        let state = &snapshot.state;
+        runtime::sim_check!(digest::report_marked(
+            state,
+            &self.config(),
+            included,
+            Occasion::Saved
+        ));
+        if store.flushed().reached() < included.max().min(store.appended().reached()) {
+            store.flush().await.map_err(io::Error::other)?;
+        }
+        runtime::sim_assert!(
+            store.flushed().reached() >= position.min(store.visible().reached())
+                || position <= machine.lineage.lock().positions.max(),
+            "a snapshot at {position} includes records that are not durable"
+        );
+        for index in tables {
+            let text = snapshot.encode_table(index, marked[index].position);
+            self.write(MARKED_FILES[index], &text).await?;
+            saved.marked[index] = marked[index].clone();
+            runtime::sometimes!("broker: a snapshot was partly written");
+            if runtime::buggify!("broker: a snapshot is written slowly") {
+                self.clock.sleep(BUGGIFIED_DELAY).await;
+            }
+        }
+        for (name, text) in texts {
+            self.write(name, &text).await?;
+            saved.texts.insert(name, text);
+        }
+        saved.position = positions.min().min(position);
+        runtime::sim_assert!(
+            saved.marked.iter().all(|file| file.copies > 0),
+            "a snapshot omits a table"
+        );
+        store.retain_from(saved.position);
+        Ok(())
+    }
+
+    /// Checks the position of a new manifest, and that the log continues the `saved` snapshot.
+    fn check_position(&self, saved: &Saved, cursor: &Cursor, position: u64) {
+        let Replica { store, machine, .. } = &self.applier.replica;
+        let Lineage { has_gap, is_saved, positions, .. } = *machine.lineage.lock();
+        check_pop_states(&machine.state().offsets);
+        runtime::sim_assert!(
+            position >= cursor.last_change(),
+            "a replay from {position} would repeat records"
+        );
+        runtime::sim_assert!(
+            position <= cursor.position().max(positions.rest),
+            "a replay from {position} would skip records"
+        );
+        runtime::sim_assert!(
+            has_gap || !is_saved || store.min_offset().0 <= saved.position,
+            "retention deleted records after the snapshot at {}",
+            saved.position
+        );
+    }
+
+    async fn write(&self, name: &str, text: &[u8]) -> io::Result<()> {
+        let path = self.config().table_path(name);
+        let written = table_file::replace(&self.disk, &path, text).await;
+        written.map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))
+    }
+}

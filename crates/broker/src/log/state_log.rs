@@ -1,0 +1,421 @@
+//! Appends state records on the leader, and waits until they are committed and applied.
+//!
+//! Changes wait in one queue, so they reach the log in the order of the calls. All queued changes
+//! share one record, and commits of the same queue are merged while they wait.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use protocol::ResponseCode;
+use runtime::Monotonic;
+use runtime::sync::{Either, Mutex, race};
+use state::{Change, GroupOffset, QueueKey, change, queue_key};
+use store::{AppendError, Busy};
+use tokio::sync::Notify;
+
+use crate::base::response::RETRY_AFTER_OVERLOAD_MS;
+use crate::base::{Limits, Refusal};
+use crate::log::replica::{Replica, deref_to_replica};
+
+/// The maximum time that a change is queued if no request waits for it.
+pub(crate) const WRITE_DELAY: Duration = Duration::from_millis(200);
+/// The maximum number of queued changes. The queue grows only while the store rejects appends.
+const QUEUED_MAX: usize = 200_000;
+/// The host in a state record, which has no producer and no message ID.
+const NO_HOST: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
+
+/// Identifies a queued change and all changes before it. The default stands for the changes of
+/// earlier leaders.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Ticket(u64);
+
+/// The leader's writer of state records.
+pub(crate) struct StateLog {
+    replica: Replica,
+    backlog: Mutex<Backlog>,
+    queued: Notify,
+}
+
+deref_to_replica!(StateLog.replica);
+
+/// The changes that have not been applied yet.
+#[derive(Default)]
+struct Backlog {
+    /// The changes that are not in the log yet.
+    queued: VecDeque<Change>,
+    /// The number of changes that this role has appended.
+    appended: u64,
+    /// For each unapplied record, its last change and its end offset.
+    records: VecDeque<(Ticket, u64)>,
+    /// The last change and the end offset of the last record that is known to be applied.
+    applied: (Ticket, u64),
+    /// The latest unapplied commit of each queue, by `topic@group` and queue ID.
+    commits: BTreeMap<QueueKey, (i64, Ticket)>,
+    /// The last change that [overrides commits](Change::overrides_commits).
+    last_override: Ticket,
+}
+
+impl Backlog {
+    fn last(&self) -> Ticket {
+        Ticket(self.appended + self.queued.len() as u64)
+    }
+
+    fn push(&mut self, change: Change) -> Ticket {
+        let overrides_commits = change.overrides_commits();
+        if let Change::Pop(pop) = &change
+            && !self.commits.is_empty()
+        {
+            // The change may move the offset, so repeating the last commit would have an effect.
+            self.commits.remove(&queue_key(&pop.topic, &pop.group, pop.queue_id as i32));
+        }
+        self.queued.push_back(change);
+        if overrides_commits {
+            self.commits.clear();
+            self.last_override = self.last();
+        }
+        self.last()
+    }
+
+    /// Forgets the records that end at or before `applied`.
+    fn prune(&mut self, applied: u64) {
+        while let Some(record) = self.records.pop_front_if(|(_, end)| *end <= applied) {
+            self.applied = record;
+        }
+        if self.applied.0 == self.last() {
+            self.commits.clear();
+        }
+    }
+
+    /// Checks that the tickets, the records and the merged commits agree.
+    fn check(&self) {
+        let mut previous = self.applied;
+        for record in &self.records {
+            runtime::sim_assert!(
+                previous.0 < record.0 && previous.1 < record.1,
+                "state records are out of order"
+            );
+            previous = *record;
+        }
+        runtime::sim_assert!(
+            previous.0 == Ticket(self.appended),
+            "an appended change has no record"
+        );
+        for ((key, queue), (offset, ticket)) in &self.commits {
+            runtime::sim_assert!(
+                *ticket > self.last_override,
+                "a commit of {key} can be merged across a reset"
+            );
+            let Some(at) = ticket.0.checked_sub(self.appended + 1) else { continue };
+            let queued = self.queued.get(at as usize);
+            runtime::sim_assert!(
+                matches!(queued, Some(Change::Commit(it)) if (it.queue, it.offset) == (*queue, *offset)),
+                "the commit of {key} at {offset} is queued as {queued:?}"
+            );
+        }
+    }
+
+    /// Returns a log offset at or after the end of an appended change.
+    fn end_of(&self, ticket: Ticket) -> u64 {
+        if ticket <= self.applied.0 {
+            return self.applied.1;
+        }
+        self.records[self.records.partition_point(|(last, _)| *last < ticket)].1
+    }
+}
+
+impl StateLog {
+    /// Creates the writer for a role that has just begun.
+    pub(crate) fn new(replica: Replica) -> Self {
+        let backlog = Backlog { applied: (Ticket(0), replica.role_start), ..Backlog::default() };
+        Self { replica, backlog: Mutex::new(backlog), queued: Notify::new() }
+    }
+
+    /// Waits until [`Replica::is_ready`] returns true.
+    ///
+    /// # Errors
+    /// Returns SERVICE_NOT_AVAILABLE after the acknowledgement timeout, or if the role ends.
+    pub(crate) async fn wait_until_ready(&self) -> Result<(), Refusal> {
+        if self.is_ready() {
+            return Ok(());
+        }
+        self.wait(Ticket(0)).await.map_err(|_| {
+            let remark = "the broker has just become the leader and has not applied its log yet";
+            Refusal::unavailable(remark)
+        })
+    }
+
+    /// Queues a change, which is appended within [`WRITE_DELAY`].
+    ///
+    /// # Errors
+    /// Returns an error if too many changes are queued.
+    pub(crate) fn queue(&self, change: Change) -> Result<Ticket, Refusal> {
+        let mut backlog = self.backlog.lock();
+        self.admit(&backlog)?;
+        Ok(backlog.push(change))
+    }
+
+    /// Queues an offset commit, unless the queue will have that offset anyway.
+    ///
+    /// # Errors
+    /// See [`StateLog::queue`].
+    pub(crate) fn commit(
+        &self,
+        (topic, group, queue): (&str, &str, i32),
+        offset: i64,
+    ) -> Result<Ticket, Refusal> {
+        let (key, mut backlog) = (queue_key(topic, group, queue), self.backlog.lock());
+        backlog.prune(self.machine.applied.reached());
+        match backlog.commits.get(&key).copied() {
+            Some((known, ticket)) if known == offset => return Ok(ticket),
+            Some((_, ticket)) if ticket.0 > backlog.appended => {
+                let at = (ticket.0 - backlog.appended - 1) as usize;
+                if let Change::Commit(queued) = &mut backlog.queued[at] {
+                    queued.offset = offset;
+                }
+                backlog.commits.insert(key, (offset, ticket));
+                return Ok(ticket);
+            }
+            None if self.is_ready()
+                && backlog.last_override <= backlog.applied.0
+                && self.machine.offset(topic, group, queue) == Some(offset) =>
+            {
+                runtime::sim_assert!(
+                    !backlog.queued.iter().any(Change::overrides_commits),
+                    "a commit was dropped although an earlier change can move the offset"
+                );
+                return Ok(backlog.applied.0);
+            }
+            _ => {}
+        }
+        self.admit(&backlog)?;
+        let ticket = backlog.push(Change::Commit(GroupOffset::new(topic, group, queue, offset)));
+        backlog.commits.insert(key, (offset, ticket));
+        Ok(ticket)
+    }
+
+    /// Returns the ticket to wait for before a queue's committed offset is current, if any.
+    pub(crate) fn unapplied_commit(&self, topic: &str, group: &str, queue: i32) -> Option<Ticket> {
+        let mut backlog = self.backlog.lock();
+        backlog.prune(self.machine.applied.reached());
+        let commit = backlog.commits.get(&queue_key(topic, group, queue));
+        let ticket = commit.map_or(backlog.last_override, |(_, ticket)| *ticket);
+        (ticket > backlog.applied.0 || !self.is_ready()).then_some(ticket)
+    }
+
+    /// Returns the ticket of the last queued change.
+    pub(crate) fn last(&self) -> Ticket {
+        self.backlog.lock().last()
+    }
+
+    /// Checks that another change may be queued, and wakes the background writer.
+    fn admit(&self, backlog: &Backlog) -> Result<(), Refusal> {
+        if backlog.queued.len() >= QUEUED_MAX {
+            let remark = format!("{QUEUED_MAX} state changes are waiting for the store");
+            return Err(Refusal::busy(remark, RETRY_AFTER_OVERLOAD_MS));
+        }
+        if backlog.queued.is_empty() {
+            self.queued.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Returns the time at which a request that starts to wait now gives up.
+    pub(crate) fn deadline(&self) -> Monotonic {
+        self.clock.monotonic() + self.ack_timeout()
+    }
+
+    /// Appends a queued change immediately, and waits until it is committed and applied.
+    ///
+    /// # Errors
+    /// Returns SYSTEM_ERROR if the outcome is unknown. The change may still take effect.
+    pub(crate) async fn wait(&self, ticket: Ticket) -> Result<(), Refusal> {
+        self.wait_until(ticket, self.deadline()).await
+    }
+
+    /// Like [`StateLog::wait`], with an explicit deadline.
+    pub(crate) async fn wait_until(&self, ticket: Ticket, until: Monotonic) -> Result<(), Refusal> {
+        if self.is_applied(ticket) {
+            return Ok(());
+        }
+        let applied = async {
+            self.append_through(ticket).await.map_err(|error| error.to_string())?;
+            let end = self.backlog.lock().end_of(ticket);
+            self.store.expedite(end);
+            self.store.promised().wait(end).await.map_err(|closed| closed.to_string())?;
+            self.machine.applied.wait(end).await.map_err(|closed| closed.to_string())
+        };
+        match self.clock.timeout_at(until, applied).await {
+            Ok(applied) => applied.map_err(|cause| unknown(&cause)),
+            Err(_) => Err(unknown("it was not committed in time")),
+        }
+    }
+
+    /// Returns true if a change is committed and applied.
+    pub(crate) fn is_applied(&self, ticket: Ticket) -> bool {
+        let backlog = self.backlog.lock();
+        // A later role may have applied other records at the same offsets.
+        let reached = self.machine.applied.reached().min(self.store.promised().reached());
+        ticket.0 <= backlog.appended && backlog.end_of(ticket) <= reached
+    }
+
+    /// Returns true if this role has not ended.
+    pub(crate) fn is_leading(&self) -> bool {
+        self.store.promised().closed().is_none()
+    }
+
+    /// Returns true if this leader has applied all of its changes. Its tables in memory must then
+    /// equal the committed state.
+    pub(crate) fn is_quiescent(&self) -> bool {
+        self.is_leading() && self.is_applied(self.last())
+    }
+
+    /// Checks that an applied change survives the promotion of a slave.
+    ///
+    /// # Errors
+    /// Returns SLAVE_NOT_AVAILABLE if a synchronous master has no slave with the change.
+    pub(crate) fn check_replicated(&self, ticket: Ticket) -> Result<(), Refusal> {
+        runtime::sim_assert!(
+            !self.is_leading() || self.is_applied(ticket),
+            "a change was confirmed before it was applied"
+        );
+        let end = self.backlog.lock().end_of(ticket);
+        if self.ha.as_ref().is_none_or(|ha| ha.is_replicated(end)) {
+            return Ok(());
+        }
+        let remark = "the change is stored only on this broker, because no slave is in sync";
+        Err(Refusal::new(ResponseCode::SLAVE_NOT_AVAILABLE, remark))
+    }
+
+    /// Appends administrative changes and waits until they are committed, applied and fsynced.
+    /// Returns the ticket for [`StateLog::check_replicated`].
+    ///
+    /// # Errors
+    /// Returns an error that states whether the changes were rejected or their outcome is unknown.
+    pub(crate) async fn submit(&self, changes: Vec<Change>) -> Result<Ticket, Refusal> {
+        let (deadline, mut changes) = (self.deadline(), VecDeque::from(changes));
+        let count = changes.len();
+        let ticket = loop {
+            let error = match self.append(&mut changes) {
+                Ok(ticket) => break ticket,
+                Err(error) => error,
+            };
+            let ready = self.clock.timeout_at(deadline, self.store.segment_ready());
+            if matches!(error, AppendError::SegmentNotReady) && matches!(ready.await, Ok(Ok(()))) {
+                continue;
+            }
+            return Err(match changes.len() < count || matches!(error, AppendError::Poisoned(_)) {
+                true => unknown(&error.to_string()),
+                false => not_stored(&error),
+            });
+        };
+        match self.clock.timeout_at(deadline, self.store.flush()).await {
+            Ok(flushed) => flushed.map_err(|closed| unknown(&closed.reason))?,
+            Err(_) => return Err(unknown("it was not flushed in time")),
+        }
+        runtime::sim_assert!(changes.is_empty(), "a submitted change was not appended");
+        self.wait_until(ticket, deadline).await.map(|()| ticket)
+    }
+
+    /// Appends the queued changes periodically until the role ends. Sets no timer while idle.
+    pub(crate) async fn keep_writing(&self) {
+        let writing = async {
+            loop {
+                self.queued.notified().await;
+                self.clock.sleep(WRITE_DELAY).await;
+                if let Err(error) = self.append_through(self.last()).await {
+                    tracing::debug!(%error, "failed to append state changes; retrying");
+                    self.queued.notify_one();
+                }
+            }
+        };
+        let (Either::Left(()) | Either::Right(())) = race(self.draining.stopped(), writing).await;
+    }
+
+    /// Appends the queued changes if `ticket` is among them, waiting for a segment if necessary.
+    async fn append_through(&self, ticket: Ticket) -> Result<(), AppendError> {
+        while self.backlog.lock().appended < ticket.0 {
+            match self.append(&mut VecDeque::new()) {
+                Ok(_) => {}
+                Err(AppendError::SegmentNotReady) => {
+                    self.store.segment_ready().await.map_err(AppendError::Poisoned)?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends the queued changes and then `more`. Leaves in `more` what was not appended.
+    fn append(&self, more: &mut VecDeque<Change>) -> Result<Ticket, AppendError> {
+        if !self.machine.lineage.lock().is_saved {
+            let why = "the broker has not been able to write its metadata files".into();
+            return Err(AppendError::Busy { cause: Busy::Disk, why });
+        }
+        let backlog = &mut *self.backlog.lock();
+        backlog.prune(self.machine.applied.reached());
+        runtime::sim_check!(backlog.check());
+        runtime::sim_assert!(
+            self.machine.lineage.lock().base.is_some() || !self.is_leading(),
+            "a leader without a base appends state records"
+        );
+        let len_max = self.store.state_len_max().min(Limits::current().state_record_len_max);
+        while !backlog.queued.is_empty() {
+            let (body, count) = change::encode(&backlog.queued, len_max);
+            let end = self.store.state_appender().append_state(&body, NO_HOST)?;
+            backlog.queued.drain(..count);
+            backlog.appended += count as u64;
+            backlog.records.push_back((Ticket(backlog.appended), end));
+        }
+        if more.is_empty() {
+            return Ok(backlog.last());
+        }
+        // The queue ends must be those at the position of the record.
+        let mut appender = self.store.state_appender();
+        for (topic, ends) in more.iter_mut().filter_map(Change::ends_mut) {
+            *ends = self.store.next_offsets(topic);
+        }
+        while !more.is_empty() {
+            let (body, count) = change::encode(&*more, len_max);
+            let end = appender.append_state(&body, NO_HOST)?;
+            for change in more.drain(..count) {
+                backlog.push(change);
+            }
+            backlog.queued.clear();
+            backlog.appended += count as u64;
+            backlog.records.push_back((Ticket(backlog.appended), end));
+        }
+        Ok(backlog.last())
+    }
+}
+
+fn unknown(cause: &str) -> Refusal {
+    let remark = format!("the outcome is unknown: {cause}");
+    Refusal::system(remark)
+}
+
+fn not_stored(error: &AppendError) -> Refusal {
+    let code = match error {
+        AppendError::IsCopy => ResponseCode::SERVICE_NOT_AVAILABLE,
+        AppendError::SegmentNotReady => ResponseCode::SYSTEM_BUSY,
+        AppendError::Busy { cause, .. } if *cause != store::Busy::Disk => ResponseCode::SYSTEM_BUSY,
+        _ => ResponseCode::SYSTEM_ERROR,
+    };
+    Refusal::new(code, format!("the change was not stored: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use store::Busy;
+
+    use super::*;
+
+    #[test]
+    fn change_that_an_overloaded_store_rejects_can_be_retried() {
+        let code = |cause| not_stored(&AppendError::Busy { cause, why: String::new() }).code;
+        assert_eq!(code(Busy::Memory), ResponseCode::SYSTEM_BUSY);
+        assert_eq!(code(Busy::Flush), ResponseCode::SYSTEM_BUSY);
+        assert_eq!(code(Busy::Disk), ResponseCode::SYSTEM_ERROR);
+        assert_eq!(not_stored(&AppendError::SegmentNotReady).code, ResponseCode::SYSTEM_BUSY);
+    }
+}

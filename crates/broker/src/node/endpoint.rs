@@ -1,0 +1,95 @@
+//! Starts the gRPC endpoint, and gives it access to this broker.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use acl::{Acl, Denied};
+use grpc::proto::Method;
+use grpc::{Host, Leader, Server, ServerConfig};
+use protocol::RemotingCommand;
+use runtime::{Runtime, Stream, Tasks};
+
+use crate::base::{Limits, StartError};
+use crate::handlers::context::{ActiveRole, GrpcStatus};
+use crate::node::service::BrokerService;
+
+/// Starts the endpoint. Returns `None` if it is disabled, or if it is optional and its port is in use.
+pub(crate) async fn start(
+    runtime: &Runtime,
+    service: &Arc<BrokerService>,
+    remoting: &remoting::Server,
+) -> Result<Option<Server>, StartError> {
+    let cx = service.context();
+    let Some(listen) = cx.config().grpc_listen.clone() else { return Ok(None) };
+    let config = ServerConfig {
+        listen: listen.clone(),
+        broker_name: cx.name.clone(),
+        cluster: cx.cluster.clone(),
+        broker_addr: cx.advertised.get().copied().unwrap_or(remoting.local_addr()),
+        connections_max: cx.config().connections_max,
+    };
+    let host = BrokerHost { service: service.clone(), accept: remoting.acceptor() };
+    match Server::start(runtime, config, Arc::new(host)).await {
+        Ok(server) => {
+            let (address, connections) =
+                (server.local_addr(), Box::new(server.connection_counter()));
+            let _ = cx.shared.grpc.set(GrpcStatus { port: address.port(), connections });
+            tracing::info!(%address, "listening for gRPC clients");
+            Ok(Some(server))
+        }
+        Err(error) if cx.config().grpc_optional => {
+            tracing::warn!(
+                %error,
+                "failed to open the gRPC port; starting without gRPC. Set grpcServerPort to a free \
+                 port, or set grpcEnable=false"
+            );
+            Ok(None)
+        }
+        Err(source) => Err(StartError::Listen { address: listen, source }),
+    }
+}
+
+struct BrokerHost<A> {
+    service: Arc<BrokerService>,
+    accept: A,
+}
+
+impl<A: Fn(Stream, &Tasks) + Send + Sync + 'static> Host for BrokerHost<A> {
+    fn accept(&self, stream: Stream, tasks: &Tasks) {
+        (self.accept)(stream, tasks);
+    }
+
+    fn leader(&self) -> Option<Leader> {
+        let cx = self.service.context();
+        match cx.active {
+            ActiveRole::Leader(_) => Some(Leader::Host),
+            ActiveRole::Follower(_) => cx.ha.as_ref()?.master_for_clients().map(Leader::At),
+        }
+    }
+
+    fn name_servers(&self) -> Vec<String> {
+        self.service.context().registrar.servers.addresses()
+    }
+
+    fn acl(&self) -> Option<Arc<Acl>> {
+        self.service.0.lock().shared.access.as_ref().map(|access| access.acl())
+    }
+
+    fn budget_len(&self) -> usize {
+        Limits::current().grpc_budget_len
+    }
+
+    fn body_len_max(&self) -> usize {
+        self.service.0.lock().config().body_size_max
+    }
+
+    fn record_denial(&self, peer: SocketAddr, request: &RemotingCommand, denied: &Denied) {
+        let cx = self.service.context();
+        cx.shared.audit.record_denial(cx.clock.monotonic(), peer, request, denied);
+    }
+
+    fn record_call(&self, method: Method, status: &'static str, took: Duration) {
+        self.service.context().activity.lock().record_grpc_call(method.name(), status, took);
+    }
+}

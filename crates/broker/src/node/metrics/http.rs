@@ -1,0 +1,54 @@
+//! The HTTP monitoring endpoints `/metrics`, `/healthz` and `/readyz`.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use runtime::{Runtime, Task};
+use web::monitoring::{self, Monitored};
+
+use crate::node::metrics::collect;
+use crate::node::service::BrokerService;
+
+/// Listens on `address` and serves the endpoints until the broker shuts down.
+///
+/// # Errors
+/// Returns an error if the address cannot be bound.
+pub(crate) async fn start(
+    runtime: &Runtime,
+    address: &str,
+    service: Arc<BrokerService>,
+) -> io::Result<(SocketAddr, Task)> {
+    let listener = runtime.net.listen(address).await?;
+    let address = listener.local_addr();
+    let stop = service.context().stopping.clone();
+    let serving =
+        monitoring::serve(runtime.clone(), listener, "broker.http_connection", stop, service);
+    Ok((address, runtime.tasks.spawn("broker.http", serving)))
+}
+
+impl Monitored for BrokerService {
+    async fn metrics(&self, query: &str) -> String {
+        let without_exporter = query.split('&').any(|it| it.eq_ignore_ascii_case("exporter=false"));
+        collect::page(&self.context(), without_exporter).await
+    }
+
+    fn not_ready_reason(&self) -> Option<String> {
+        let cx = self.context();
+        if cx.draining.is_stopped() {
+            return Some("the broker is stopping".to_owned());
+        }
+        if let Some(failed) = cx.store.poisoned() {
+            return Some(format!("the store has failed: {failed}"));
+        }
+        if let Some(cause) = cx.store.disk_full() {
+            return Some(format!("the disk is full: {cause}"));
+        }
+        if let Some(cause) = cx.ha.as_ref().and_then(ha::Ha::not_ready_reason) {
+            return Some(cause);
+        }
+        let is_unregistered =
+            !cx.config().namesrv.is_empty() && !cx.registrar.servers.any_registered();
+        is_unregistered.then(|| "the broker is not registered with any name server".to_owned())
+    }
+}

@@ -1,0 +1,9 @@
+//! The Prometheus and health endpoints.
+
+pub(crate) mod collect;
+pub(crate) mod consumers;
+pub(crate) mod http;
+pub(crate) mod names;
+pub(crate) mod page;
+pub(crate) mod timers;
+pub(crate) mod traffic;

@@ -1,0 +1,10 @@
+//! Startup, role changes, background tasks, metrics and the gRPC host.
+
+pub(crate) mod broker;
+pub(crate) mod endpoint;
+pub(crate) mod jobs;
+pub(crate) mod metrics;
+pub(crate) mod replication;
+pub(crate) mod role;
+pub(crate) mod service;
+pub(crate) mod supervisor;

@@ -1,0 +1,435 @@
+//! Connects the broker to the `ha` crate: determines the replication role, and exchanges
+//! snapshots of the replicated state.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ha::{
+    AssignedRole, Election, ElectionConfig, ElectionError, Foreign, Ha, HaConfig, Handles,
+    ReplicaState, Status, Table, role_at_startup_with_secret,
+};
+use protocol::body::{ClusterInfo, KvTable};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use remoting::{Client, ClientConfig};
+use runtime::{Boxed, Runtime};
+use state::Offsets;
+use store::FlushMode;
+
+use crate::base::{BrokerConfig, Role, StartError};
+use crate::handlers::context::Context;
+use crate::log::replica::ResolvedRole;
+use crate::log::{Replica, legacy};
+use crate::services::cluster::addresses;
+use crate::services::consume::commit;
+use crate::services::takeover::{expired, master};
+
+const REPLICA_STATE_FILE: &str = "replication.json";
+const ELECTION_FILE: &str = "election.json";
+/// The timeout for queries that locate or identify a master.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for a RocketMQ master's runtime information. RocketMQ 5 scans its whole timer wheel
+/// for the response, which takes seconds on a busy machine.
+const RUNTIME_INFO_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Starts the leader election, if this broker belongs to an elected replica group.
+pub(crate) async fn start_election(
+    runtime: &Runtime,
+    config: &BrokerConfig,
+) -> Result<Option<Election>, StartError> {
+    let Some(peers) = &config.peers else { return Ok(None) };
+    create_root(runtime, config).await?;
+    let listen = config.ha_listen.clone().unwrap_or_default();
+    let election = ElectionConfig {
+        cluster: config.cluster.clone(),
+        name: peers.group.clone(),
+        id: peers.own,
+        members: peers.addresses.clone(),
+        listen: listen.clone(),
+        preferred: peers.preferred,
+        tick: Duration::from_millis(peers.tick_ms),
+        is_synced: config.store.flush == FlushMode::Sync,
+        path: path(config, ELECTION_FILE),
+    };
+    // Messages in the transient store pool are lost with the process, whether or not the machine
+    // reboots.
+    let boot_id = runtime.disk.boot_id().filter(|_| config.store.pool_in_use().is_none());
+    let secret = config.cluster_secret.clone();
+    let started = Election::start_with_secret(handles(runtime), election, boot_id, secret).await;
+    started.map(Some).map_err(|error| match error {
+        ElectionError::Listen(source) => StartError::Listen { address: listen, source },
+        ElectionError::File(source) => {
+            StartError::Disk { path: path(config, ELECTION_FILE), source }
+        }
+    })
+}
+
+/// Loads the persisted replication state and updates `role` from the configured one. A
+/// promoted slave becomes a master, and a master that has been replaced becomes a slave. Returns
+/// `None` if replication is disabled.
+pub(crate) async fn resolve_role(
+    runtime: &Runtime,
+    config: &BrokerConfig,
+    role: &mut ResolvedRole,
+    election: Option<&Election>,
+) -> Result<Option<ReplicaState>, StartError> {
+    if config.ha_listen.is_none() {
+        return Ok(None);
+    }
+    let path = path(config, REPLICA_STATE_FILE);
+    let known = ReplicaState::load(&runtime.disk, &path).await?;
+    let mut replica_state = known.unwrap_or_default();
+    if let (Some(election), Some(peers)) = (election, &config.peers) {
+        let is_leader = election.is_chosen();
+        (role.kind, role.id) =
+            if is_leader { (Role::SyncMaster, 0) } else { (Role::Slave, peers.own as i64) };
+        role.quorum = election.majority();
+        return Ok(Some(replica_state));
+    }
+    let is_leader = match &replica_state.seat {
+        Some(assigned) => *assigned == AssignedRole::Master,
+        None => config.role != Role::Slave,
+    };
+    // Skip the search for another master right after a promotion, which an operator has requested.
+    if is_leader && !replica_state.promoting {
+        let own = (config.cluster.as_str(), config.name.as_str(), config.id);
+        // A master on a new disk remembers no replicas, although one of them may have replaced it.
+        let mut known = replica_state.clone();
+        let mut registered = Registered::default();
+        if known.epochs.is_empty() {
+            registered = find_registered(runtime, config).await;
+            known.peers.extend(registered.master);
+        }
+        let (handles, secret) = (handles(runtime), config.cluster_secret.clone());
+        if let Some(assigned) = role_at_startup_with_secret(&handles, own, &known, secret).await {
+            tracing::warn!("another broker has become the master; starting as its slave");
+            (replica_state.seat, replica_state.promoting) = (Some(assigned), false);
+            create_root(runtime, config).await?;
+            replica_state.save(&runtime.disk, &path).await?;
+        } else if let Some(slave) = registered.follower_with_log {
+            let cause = format!(
+                "this store has never been replicated, but the slave {slave} has the log of an \
+                 earlier master; run `hotfire promote {}` and start this broker again. To discard \
+                 that log instead, stop the slave and move its store aside",
+                config.name
+            );
+            let value = format!("{:?}", config.role);
+            return Err(StartError::Config { setting: "role", value, cause });
+        }
+    }
+    match &replica_state.seat {
+        Some(AssignedRole::Master) => {
+            role.id = 0;
+            if config.role == Role::Slave {
+                role.kind = if replica_state.sync { Role::SyncMaster } else { Role::AsyncMaster };
+            }
+        }
+        Some(AssignedRole::Slave { master, id }) => {
+            (role.kind, role.id) = (Role::Slave, *id);
+            role.leader_address = Some(master.clone());
+        }
+        None => {}
+    }
+    Ok(Some(replica_state))
+}
+
+/// Creates the store's directory, for files that are written before the store opens.
+async fn create_root(runtime: &Runtime, config: &BrokerConfig) -> Result<(), StartError> {
+    let root = &config.store.root;
+    if root.is_empty() {
+        return Ok(());
+    }
+    let created = runtime.disk.create_dir(root).await;
+    created.map_err(StartError::disk(root.clone()))
+}
+
+/// The other brokers that the name servers list under a starting master's name.
+#[derive(Default)]
+struct Registered {
+    /// The replication address of another master.
+    master: Option<String>,
+    /// The client address of a slave that has replicated messages.
+    follower_with_log: Option<String>,
+}
+
+async fn find_registered(runtime: &Runtime, config: &BrokerConfig) -> Registered {
+    let client = Client::new(runtime.into(), None, ClientConfig::default());
+    let mut replicas = find_replicas(&client, &config.namesrv, &config.name).await;
+    replicas.retain(|_, address| *address != addresses(config).0);
+    let mut found = Registered::default();
+    for (id, address) in replicas {
+        let Ok(status) = request(&client, &address, RequestCode::GET_BROKER_HA_STATUS).await else {
+            continue;
+        };
+        if id == 0 {
+            // If the master is an older version or denies the request, assume the default port.
+            found.master = replication_address(&status).or_else(|| {
+                let (host, port) = address.rsplit_once(':')?;
+                Some(format!("{host}:{}", port.parse::<u16>().ok()?.checked_add(1)?))
+            });
+        } else if Status::read(&status.body).is_ok_and(|it| it.epoch > 0 && it.end > 0) {
+            found.follower_with_log = Some(address);
+        }
+    }
+    client.shutdown().await;
+    found
+}
+
+/// Returns the replication address in a hotfire broker's response to GET_BROKER_HA_STATUS.
+fn replication_address(status: &RemotingCommand) -> Option<String> {
+    let status: serde_json::Value = serde_json::from_slice(&status.body).ok()?;
+    status["haServerAddr"].as_str().map(str::to_owned)
+}
+
+fn path(config: &BrokerConfig, file: &str) -> String {
+    match config.store.root.as_str() {
+        "" => file.to_owned(),
+        root => format!("{root}/{file}"),
+    }
+}
+
+fn handles(runtime: &Runtime) -> Handles {
+    let Runtime { disk, clock, net, rng, tasks, .. } = runtime.clone();
+    Handles { disk, clock, net, rng, tasks }
+}
+
+/// Starts replication on an open store. When this returns, a master has begun its epoch. Returns
+/// `None` if the role or the log has changed and the store must be reopened.
+pub(crate) async fn start(
+    runtime: &Runtime,
+    replica: &Replica,
+    replica_state: ReplicaState,
+    tables: Arc<ReplicatedTables>,
+    election: Option<Election>,
+) -> Result<Option<Ha>, StartError> {
+    let (config, role, store) = (&replica.config(), &replica.role, replica.store.clone());
+    let [heartbeat, silence_max] = config.ha_intervals();
+    let (listen, is_optional) = (config.ha_listen.clone(), config.ha_optional);
+    let (address, ha_address) = addresses(config);
+    let (copies, secret) = (role.quorum.max(2), config.cluster_secret.clone());
+    let config = HaConfig {
+        cluster: config.cluster.clone(),
+        name: config.name.clone(),
+        id: role.id,
+        configured_id: config.configured_id,
+        leads: replica.is_leader(),
+        copies: (role.kind == Role::SyncMaster).then_some(copies),
+        address,
+        ha_address,
+        master: role.leader_address.clone(),
+        segment_size: config.store.segment_size,
+        path: path(config, REPLICA_STATE_FILE),
+        behind_max: config.slave_behind_bytes_max,
+        catch_up_rate: config.slave_catch_up_rate.filter(|_| replica.is_leader()),
+        heartbeat,
+        silence_max,
+    };
+    let ha =
+        Ha::with_secret(handles(runtime), config, store, tables, (replica_state, election), secret);
+    let started = async {
+        if let Some(address) = listen {
+            match ha.listen(&address).await {
+                Err(source) if !is_optional => {
+                    return Err(StartError::Listen { address, source });
+                }
+                Err(error) => {
+                    tracing::warn!(
+                        address,
+                        %error,
+                        "failed to open the replication port; running without slaves"
+                    );
+                }
+                Ok(()) => {}
+            }
+        }
+        Ok(ha.take_the_lead().await?)
+    };
+    match started.await {
+        Ok(true) => Ok(Some(ha)),
+        ended => {
+            ha.shutdown().await;
+            ended.map(|_| None)
+        }
+    }
+}
+
+async fn request(
+    client: &Client,
+    address: &str,
+    code: RequestCode,
+) -> Result<RemotingCommand, String> {
+    let is_slow = code == RequestCode::GET_BROKER_RUNTIME_INFO;
+    let timeout = if is_slow { RUNTIME_INFO_TIMEOUT } else { QUERY_TIMEOUT };
+    let reply = client.request(address, RemotingCommand::request_without_header(code), timeout);
+    reply.await.map_err(|error| error.to_string())
+}
+
+/// Returns the client addresses of the replicas of broker `name`, by broker id. Queries the name
+/// servers in turn until one lists a master.
+async fn find_replicas(
+    client: &Client,
+    name_servers: &[String],
+    name: &str,
+) -> BTreeMap<i64, String> {
+    let mut replicas = BTreeMap::new();
+    for namesrv in name_servers {
+        let Ok(reply) = request(client, namesrv, RequestCode::GET_BROKER_CLUSTER_INFO).await else {
+            continue;
+        };
+        let Ok(mut clusters) = ClusterInfo::decode(&reply.body) else { continue };
+        if let Some(broker) = clusters.broker_addr_table.remove(name) {
+            replicas.extend(broker.broker_addrs);
+        }
+        if replicas.contains_key(&0) {
+            break;
+        }
+    }
+    replicas
+}
+
+/// Determines whether a master is RocketMQ or hotfire. Only hotfire's replication status has the
+/// key `hotfire`. That status also provides the current replication address of the master.
+async fn identify_master(cx: &Context, client: &Client, master: &str) -> Foreign {
+    let Ok(reply) = request(client, master, RequestCode::GET_BROKER_HA_STATUS).await else {
+        return match &cx.ha {
+            Some(ha) if ha.identify_on_replication_port(master).await => Foreign::No,
+            _ => Foreign::Unknown,
+        };
+    };
+    let is_hotfire = reply.body.windows(9).any(|window| window == b"\"hotfire\"")
+        || reply.response_code() == ResponseCode::NO_PERMISSION;
+    if is_hotfire {
+        if let (Some(ha), Some(address)) = (&cx.ha, replication_address(&reply)) {
+            ha.set_master_hint(&address);
+        }
+        return Foreign::No;
+    }
+    let stats = request(client, master, RequestCode::GET_BROKER_RUNTIME_INFO).await;
+    let Some(Ok(stats)) = stats.ok().map(|reply| KvTable::decode(&reply.body)) else {
+        return Foreign::Unknown;
+    };
+    let offset = |name: &str| stats.table.get(name).and_then(|text| text.parse().ok());
+    match (offset("commitLogMinOffset"), offset("commitLogMaxOffset")) {
+        (Some(first), Some(end)) => Foreign::Yes(first..end),
+        _ => Foreign::Unknown,
+    }
+}
+
+/// Gives the `ha` crate access to the broker's metadata tables once the broker has started.
+#[derive(Default)]
+pub(crate) struct ReplicatedTables(OnceLock<Weak<Context>>);
+
+impl ReplicatedTables {
+    /// Attaches the broker's state. The reference is weak, to avoid a reference cycle.
+    pub(crate) fn set(&self, cx: &Arc<Context>) {
+        let _ = self.0.set(Arc::downgrade(cx));
+    }
+
+    fn context(&self) -> Result<Arc<Context>, &'static str> {
+        self.0.get().and_then(Weak::upgrade).ok_or("the broker is shutting down")
+    }
+
+    /// Returns the context, the client, and the client address of the registered master.
+    async fn master(&self) -> Result<(Arc<Context>, Client, String), &'static str> {
+        let cx = self.context()?;
+        let client = cx.outbound.get().ok_or("the broker is still starting")?.clone();
+        let master =
+            find_replicas(&client, &cx.registrar.servers.addresses(), &cx.name).await.remove(&0);
+        Ok((cx, client, master.ok_or("no master is registered with the name servers")?))
+    }
+}
+
+impl ha::Tables for ReplicatedTables {
+    fn version(&self, table: Table) -> u64 {
+        self.context().map_or(0, |cx| legacy::table_version(&cx, table))
+    }
+
+    fn text(&self, table: Table) -> Bytes {
+        self.context().map(|cx| legacy::encode_table(&cx, table)).unwrap_or_default()
+    }
+
+    fn take<'a>(&'a self, table: Table, text: Bytes) -> Boxed<'a, Result<(), String>> {
+        Box::pin(async move { self.context()?.snapshots.replace_table(table, &text).await })
+    }
+
+    fn state_summary(&self) -> Option<String> {
+        Some(self.context().ok()?.snapshots.summary())
+    }
+
+    fn snapshot_for<'a>(&'a self, summary: &'a str) -> Boxed<'a, Option<Bytes>> {
+        Box::pin(async move { self.context().ok()?.snapshots.snapshot_for(summary).await })
+    }
+
+    fn install(&self, snapshot: Bytes) -> Boxed<'_, Result<(), String>> {
+        Box::pin(async move { self.context()?.snapshots.install(&snapshot).await })
+    }
+
+    fn needs_snapshot(&self) -> bool {
+        self.context().is_ok_and(|cx| cx.machine.lineage.lock().has_gap)
+    }
+
+    fn commits(&self, again: bool) -> Option<Bytes> {
+        self.context().ok()?.machine.local.lock().unreported(again).map(|it| it.to_json())
+    }
+
+    fn foreign_master(&self) -> Boxed<'_, Foreign> {
+        Box::pin(async move {
+            if self.context().is_ok_and(|cx| cx.config().namesrv.is_empty()) {
+                return Foreign::No;
+            }
+            let Ok((cx, client, master)) = self.master().await else { return Foreign::Unknown };
+            identify_master(&cx, &client, &master).await
+        })
+    }
+
+    fn fetch(&self) -> Boxed<'_, Result<(), String>> {
+        Box::pin(async move {
+            let (_, client, master) = self.master().await?;
+            for (code, table) in [
+                (RequestCode::GET_ALL_TOPIC_CONFIG, Table::Topics),
+                (RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG, Table::Groups),
+                (RequestCode::GET_ALL_CONSUMER_OFFSET, Table::Offsets),
+                (RequestCode::GET_ALL_DELAY_OFFSET, Table::Delays),
+            ] {
+                let reply = request(&client, &master, code).await?;
+                if reply.response_code() != ResponseCode::SUCCESS {
+                    let (code, remark) = (reply.code, reply.remark.unwrap_or_default());
+                    return Err(format!(
+                        "failed to fetch {table:?} from {master}: code {code}: {remark}"
+                    ));
+                }
+                // The body is empty if the master has never delivered a delayed message.
+                if !reply.body.is_empty() {
+                    self.take(table, reply.body).await?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn fetch_expired_offsets(&self) -> Boxed<'_, Result<(), String>> {
+        Box::pin(async move {
+            let (cx, client, master) = self.master().await?;
+            let topics = cx.state().topics.clone();
+            expired::adopt(&client, &master, &topics, &cx.store).await
+        })
+    }
+
+    fn unsupported_master(&self) -> Boxed<'_, Result<Option<String>, String>> {
+        Box::pin(async move {
+            let (cx, client, master) = self.master().await?;
+            master::unsupported(&client, &master, &cx.store).await
+        })
+    }
+
+    fn take_commits(&self, text: &Bytes) {
+        let Some(leader) = self.context().ok().and_then(|cx| cx.as_leader().cloned()) else {
+            return;
+        };
+        match Offsets::from_json(text) {
+            Ok(commits) => commit::merge(&leader.log, &commits),
+            Err(error) => tracing::warn!(%error, "failed to parse a slave's offset commits"),
+        }
+    }
+}

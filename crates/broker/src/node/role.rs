@@ -1,0 +1,314 @@
+//! Starts and ends a replication role on an open store.
+//!
+//! Each role has its own [`Context`], its own handle to the store and its own background tasks. The
+//! store, the client connections and the committed state are [`Shared`] between roles.
+
+use std::io::ErrorKind;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use ha::{Election, Ha, ReplicaState};
+use protocol::body::KvTable;
+use runtime::sync::{Mutex, Stop};
+use runtime::{Runtime, Task};
+use store::{Copies, Store, StoreConfig};
+
+use crate::base::{BrokerConfig, Role, StartError};
+use crate::handlers::context::{ActiveRole, Context, Leader, Shared};
+use crate::log::applier::{Applier, Cursor};
+use crate::log::deduplication::Deduplicator;
+use crate::log::replica::ResolvedRole;
+use crate::log::snapshot::Snapshots;
+use crate::log::{Replica, StateLog, Writer, load};
+use crate::node::jobs;
+use crate::node::replication::{self, ReplicatedTables};
+use crate::services::cluster::discovery;
+use crate::services::cluster::forward::Upstream;
+use crate::services::cluster::name_servers::NameServers;
+use crate::services::cluster::registration::Registrar;
+use crate::services::consume::Pulls;
+use crate::services::consume::queue_locks::QueueLocks;
+use crate::services::metadata::Tables;
+use crate::services::overrides::reconcile::Reconciler;
+use crate::services::overrides::update::{self, Settings};
+use crate::services::pop::service::Pops;
+use crate::services::pop::table::PopTable;
+use crate::services::send::ordinary::Sends;
+use crate::services::send_back::SendBacks;
+use crate::services::send_back::recent::RecentSendBacks;
+use crate::services::transactions::service::Transactions;
+
+/// The settings of one role.
+pub(crate) struct RoleConfig {
+    /// The configuration with the runtime changes applied.
+    pub(crate) config: BrokerConfig,
+    pub(crate) role: ResolvedRole,
+    pub(crate) changed_settings: KvTable,
+    /// `None` if replication is disabled.
+    pub(crate) replica_state: Option<ReplicaState>,
+}
+
+impl RoleConfig {
+    /// Determines the broker's current role, and applies the runtime changes to `configured`.
+    pub(crate) async fn resolve(
+        runtime: &Runtime,
+        configured: &BrokerConfig,
+        election: Option<&Election>,
+    ) -> Result<Self, StartError> {
+        let BrokerConfig { role: kind, id, copies_wanted: quorum, .. } = *configured;
+        let mut role =
+            ResolvedRole { kind, id, leader_address: configured.ha_master.clone(), quorum };
+        let replica_state =
+            replication::resolve_role(runtime, configured, &mut role, election).await?;
+        let (config, changed_settings) = update::restore(&runtime.disk, configured.clone()).await?;
+        Ok(Self { config, role, changed_settings, replica_state })
+    }
+
+    /// Returns the options with which this role opens the store.
+    pub(crate) fn store(&self) -> StoreConfig {
+        let mut store = self.config.store.clone();
+        if self.replica_state.is_some() {
+            store.shows_found &= self.config.peers.is_none();
+            store.copies = match self.role.kind {
+                Role::AsyncMaster => Copies::Ignored,
+                Role::SyncMaster => Copies::Counted,
+                Role::Slave => Copies::Followed,
+            };
+        }
+        store
+    }
+}
+
+/// A role and its background tasks.
+pub(crate) struct RunningRole {
+    pub(crate) cx: Arc<Context>,
+    /// The tasks that end when `draining` is signalled.
+    jobs: Vec<Task>,
+    /// The task that applies state records. Requests in flight need it until the end.
+    applier: Task,
+    applier_stop: Stop,
+}
+
+impl RunningRole {
+    /// Starts replication and applies the log. Returns `None` if the role or the log has changed
+    /// in the meantime.
+    pub(crate) async fn start(
+        runtime: &Runtime,
+        shared: &Arc<Shared>,
+        store: &Store,
+        role: RoleConfig,
+        election: Option<Election>,
+    ) -> Result<Option<Self>, StartError> {
+        let mut replica = Replica {
+            role: role.role,
+            config: Arc::new(ArcSwap::from_pointee(role.config)),
+            store: store.clone(),
+            ha: None,
+            draining: Stop::new(),
+            ..Replica::clone(&shared.latest.load())
+        };
+        prepare_state(&snapshots(shared, &replica), runtime).await?;
+        let tables = Arc::new(ReplicatedTables::default());
+        if let Some(persisted) = role.replica_state {
+            let started =
+                replication::start(runtime, &replica, persisted, tables.clone(), election);
+            let Some(ha) = started.await? else { return Ok(None) };
+            replica.ha = Some(ha);
+        }
+        let ha = replica.ha.clone();
+        let cx = match (new_context(runtime, shared, replica, role.changed_settings).await, &ha) {
+            (Err(error), Some(ha)) => {
+                ha.shutdown().await;
+                return Err(error);
+            }
+            (cx, _) => Arc::new(cx?),
+        };
+        runtime::sim_check!(check_new_role(&cx));
+        tables.set(&cx);
+        shared.latest.store(Arc::new(Replica::clone(&cx)));
+        let applier_stop = Stop::new();
+        let applying = jobs::apply_records(cx.clone(), applier_stop.clone());
+        let applier = runtime.tasks.spawn("broker.apply", applying);
+        ha.iter().for_each(Ha::begin);
+        Ok(Some(Self { cx, jobs: Vec::new(), applier, applier_stop }))
+    }
+
+    /// Starts the background tasks, including the registration with the name servers.
+    pub(crate) fn start_jobs(&mut self, runtime: &Runtime, client: &remoting::Client) {
+        let (tasks, cx, jobs) = (&runtime.tasks, &self.cx, &mut self.jobs);
+        jobs.push(tasks.spawn("broker.offsets", jobs::write_snapshots(cx.clone())));
+        jobs.push(tasks.spawn("broker.expiry", jobs::expire_clients(cx.clone())));
+        jobs.push(tasks.spawn("broker.statistics", jobs::sample_statistics(cx.clone())));
+        jobs.push(tasks.spawn("broker.overrides", jobs::write_overrides(cx.clone())));
+        if let Some(leader) = cx.as_leader() {
+            jobs.push(tasks.spawn("broker.state", jobs::write_changes(leader.clone())));
+            jobs.push(tasks.spawn("broker.delay", jobs::deliver_delayed(leader.clone())));
+            jobs.push(tasks.spawn("broker.transactions", jobs::check_transactions(leader.clone())));
+            let progress = jobs::record_delay_progress(leader.clone());
+            jobs.push(tasks.spawn("broker.delay_progress", progress));
+        }
+        if cx.shared.access.is_some() {
+            jobs.push(tasks.spawn("broker.accounts", jobs::reload_accounts(cx.clone())));
+        }
+        let discovery = discovery::run(runtime.clone(), cx.registrar.clone(), client.clone());
+        jobs.push(tasks.spawn("broker.discovery", discovery));
+    }
+
+    /// Makes held requests respond, and stops the background tasks except replication.
+    pub(crate) async fn drain(&self) {
+        self.cx.draining.stop();
+        for job in &self.jobs {
+            job.join().await;
+        }
+        // The next role reads the saved settings, so wait for an update that is in flight.
+        drop(self.cx.reconciler.settings.changed.lock().await);
+    }
+
+    /// Stops replication and the application of records.
+    pub(crate) async fn stop(&self) {
+        if let Some(ha) = &self.cx.ha {
+            ha.shutdown().await;
+        }
+        self.applier_stop.stop();
+        self.applier.join().await;
+    }
+}
+
+/// Applies the visible records, adopts the state if this broker leads, and saves a new base.
+async fn prepare_state(snapshots: &Snapshots, runtime: &Runtime) -> Result<(), StartError> {
+    let (Replica { machine, store, .. }, applier) = (&**snapshots, &snapshots.applier);
+    let mut cursor = applier.cursor.lock().await;
+    // The queued ends of resets are lost in a role change, so pulls must be redirected again.
+    machine.local.lock().redirected.clear();
+    if snapshots.is_leader() && load::adopt(machine, store, cursor.position(), &runtime.rng) {
+        store.retain_from(machine.lineage.lock().positions.min().min(cursor.position()));
+        *cursor = Cursor::new(store, machine);
+    }
+    let applied = applier.catch_up(&mut cursor).await.map_err(std::io::Error::other);
+    applied.map_err(StartError::disk("commitlog"))?;
+    drop(cursor);
+    if snapshots.is_leader() {
+        // A snapshot can contain deletions that the store has not performed yet.
+        let starts = machine.state().topics.all_queue_starts();
+        store.continue_queues(&starts);
+    }
+    let lineage = *machine.lineage.lock();
+    // A follower without a base receives one from its leader.
+    if lineage.is_saved || lineage.base.is_none() {
+        return Ok(());
+    }
+    match snapshots.save().await {
+        Err(error) if error.kind() == ErrorKind::StorageFull || store.disk_full().is_some() => {
+            tracing::error!(%error, "failed to write the metadata files; free some disk space");
+            Ok(())
+        }
+        saved => saved.map_err(StartError::disk(snapshots.config().table_dir())),
+    }
+}
+
+fn snapshots(shared: &Shared, replica: &Replica) -> Snapshots {
+    let applier = Applier { replica: replica.clone(), cursor: shared.cursor.clone() };
+    Snapshots { applier, saved: shared.saved.clone() }
+}
+
+/// Creates the services of a role that begins at the current end of the log.
+async fn new_context(
+    runtime: &Runtime,
+    shared: &Arc<Shared>,
+    mut replica: Replica,
+    changed_settings: KvTable,
+) -> Result<Context, StartError> {
+    replica.role_start = replica.store.appended().reached();
+    let tables = Arc::new(Tables {
+        replica: replica.clone(),
+        log: replica.is_leader().then(|| Arc::new(StateLog::new(replica.clone()))),
+        are_new: std::mem::take(&mut *shared.is_new.lock()),
+        case_check: runtime.disk.ignores_case().then(Default::default),
+    });
+    let active = match tables.log.clone() {
+        Some(log) => ActiveRole::Leader(Arc::new(new_leader(shared, &tables, log).await?)),
+        None => ActiveRole::Follower(replica.config().peers.is_some().then(|| {
+            let (latest, send_limiter) = (shared.latest.clone(), shared.send_limiter.clone());
+            Arc::new(Upstream { replica: replica.clone(), latest, send_limiter })
+        })),
+    };
+    let servers = NameServers::new(runtime.rng.clone());
+    let registrar = Arc::new(Registrar { tables: tables.clone(), servers });
+    let settings = Settings { registrar: registrar.clone(), changed: changed_settings.into() };
+    let (access, written) = (shared.access.clone(), shared.written_overrides.clone());
+    let (clients, new_groups) = (shared.clients.clone(), shared.new_groups.clone());
+    Ok(Context {
+        shared: shared.clone(),
+        active,
+        pulls: Pulls { tables: tables.clone(), clients: clients.clone(), new_groups },
+        tables,
+        clients,
+        registrar,
+        reconciler: Reconciler { settings, access, written },
+        snapshots: snapshots(shared, &replica),
+        successor: OnceLock::new(),
+        replaced: Stop::new(),
+    })
+}
+
+async fn new_leader(
+    shared: &Shared,
+    tables: &Arc<Tables>,
+    log: Arc<StateLog>,
+) -> Result<Leader, StartError> {
+    let (window, mut deduplicator) =
+        (Duration::from_millis(log.config().duplicate_window_ms), None);
+    if !window.is_zero() {
+        let loaded = Deduplicator::load(&log.store, log.clock.clone(), window).await;
+        deduplicator = Some(loaded.map_err(StartError::disk("commitlog"))?);
+    }
+    let writer = Arc::new(Writer { replica: tables.replica.clone(), deduplicator });
+    let (tables, writer, clients) =
+        (|| tables.clone(), || writer.clone(), || shared.clients.clone());
+    let transactions =
+        Arc::new(Transactions::new(tables(), writer(), clients(), shared.access.clone()));
+    let pops = Arc::new(Pops {
+        tables: tables(),
+        clients: clients(),
+        log: log.clone(),
+        writer: writer(),
+        new_groups: shared.new_groups.clone(),
+        table: PopTable::new(log.machine.clone()),
+    });
+    let (limiter, recent) = (shared.send_limiter.clone(), RecentSendBacks::default());
+    let sends =
+        Sends { tables: tables(), writer: writer(), transactions: transactions.clone(), limiter };
+    let send_backs = SendBacks { tables: tables(), writer: writer(), pops: pops.clone(), recent };
+    let lease = Duration::from_millis(log.config().queue_lock_lease_ms);
+    let promotions = log.ha.as_ref().map_or(0, Ha::promotions);
+    let queue_locks = Mutex::new(QueueLocks::new(lease, log.clock.monotonic(), promotions));
+    Ok(Leader { log, sends: Arc::new(sends), transactions, pops, send_backs, queue_locks })
+}
+
+/// Checks that the state of a new leader describes a prefix of its log.
+fn check_new_role(cx: &Context) {
+    if !cx.is_leader() {
+        return;
+    }
+    let (lineage, start) = (*cx.machine.lineage.lock(), cx.role_start);
+    runtime::sim_assert!(
+        start == cx.store.appended().reached(),
+        "a new leader would not wait for all records of earlier leaders"
+    );
+    runtime::sim_assert!(lineage.base.is_some(), "a leader's state has no base");
+    runtime::sim_assert!(
+        lineage.positions.max() <= start,
+        "a leader would skip its own state records"
+    );
+    runtime::sim_assert!(
+        cx.machine.applied.reached() <= start,
+        "a leader's state is ahead of its log"
+    );
+    runtime::sim_assert!(
+        !cx.store.is_truncation_pending(),
+        "a leader's log is about to be truncated"
+    );
+    let redirected = &cx.machine.local.lock().redirected;
+    runtime::sim_assert!(redirected.is_empty(), "a redirection outlived its role");
+}

@@ -1,0 +1,177 @@
+//! Runs a broker from startup to shutdown, through all changes of its replication role.
+
+use std::convert::Infallible;
+use std::future::pending;
+
+use ha::Election;
+use runtime::Runtime;
+
+use crate::base::error::RunError;
+use crate::base::{BrokerConfig, StartError};
+use crate::node::broker::Broker;
+
+/// Controls and observes [`Broker::run`]. Every method has a default, and `()` uses them all.
+pub trait Supervisor: Sync {
+    /// Completes once the broker should shut down, and keeps completing on later calls. By default
+    /// it never completes.
+    fn stop_requested(&self) -> impl Future<Output = ()> + Send {
+        pending()
+    }
+
+    /// Performs each startup, including a restart that a role change requires. Override it to adjust the
+    /// configuration, report progress, or abandon the startup by returning `Ok(None)`.
+    ///
+    /// # Errors
+    /// Returns the error of [`StartAttempt::run`].
+    fn start(
+        &self,
+        attempt: StartAttempt<'_>,
+    ) -> impl Future<Output = Result<Option<Broker>, StartError>> + Send {
+        async { attempt.run().await.map(Some) }
+    }
+
+    /// Runs alongside each started broker. It is cancelled before a stop or a role change.
+    fn serving(&self, _broker: &Broker) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
+    /// Reports that the broker has changed its role or truncated its log without a restart.
+    fn role_changed(&self, _broker: &Broker) {}
+
+    /// Reports that the broker has stopped for a role change and is about to restart.
+    fn restarting(&self, _stopped_cleanly: bool) {}
+
+    /// Reports that the store has failed. The broker shuts down once this completes.
+    fn failed(&self, _reason: &str) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+}
+
+impl Supervisor for () {}
+
+/// One startup of a broker, which [`Supervisor::start`] carries out.
+pub struct StartAttempt<'a> {
+    /// The configuration for this startup. Changes to it do not affect later restarts.
+    pub config: BrokerConfig,
+    runtime: &'a Runtime,
+    /// The election that kept running during a role change.
+    election: Option<Election>,
+    is_restart: bool,
+}
+
+impl<'a> StartAttempt<'a> {
+    /// Returns the first startup of a broker.
+    pub fn first(runtime: &'a Runtime, config: BrokerConfig) -> Self {
+        Self { config, runtime, election: None, is_restart: false }
+    }
+
+    /// Returns true if this startup follows a role change.
+    pub fn is_restart(&self) -> bool {
+        self.is_restart
+    }
+
+    /// Starts the broker.
+    ///
+    /// # Errors
+    /// See [`Broker::start`].
+    pub async fn run(self) -> Result<Broker, StartError> {
+        match self.election {
+            Some(election) => Broker::start_in(self.runtime, self.config, Some(election)).await,
+            None => Broker::start(self.runtime, self.config).await,
+        }
+    }
+}
+
+impl Broker {
+    /// Starts a broker and runs it until `supervisor` requests a stop or the store fails, and then
+    /// shuts it down. A role change keeps the store open and the clients connected, unless the
+    /// store must be recovered again.
+    ///
+    /// # Errors
+    /// Returns an error if a startup fails, the store fails, or the final shutdown is not clean.
+    pub async fn run(
+        runtime: &Runtime,
+        config: &BrokerConfig,
+        supervisor: &impl Supervisor,
+    ) -> Result<(), RunError> {
+        match supervisor.start(StartAttempt::first(runtime, config.clone())).await? {
+            Some(broker) => broker.supervise(runtime, config, supervisor).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Performs the part of [`Broker::run`] that follows the first startup. Use it to start several
+    /// brokers before running any of them. `config` is the configuration for restarts.
+    ///
+    /// # Errors
+    /// See [`Broker::run`].
+    pub async fn supervise(
+        self,
+        runtime: &Runtime,
+        config: &BrokerConfig,
+        supervisor: &impl Supervisor,
+    ) -> Result<(), RunError> {
+        let mut broker = self;
+        loop {
+            match wait_for_event(&broker, supervisor).await {
+                Event::RoleChanged => {
+                    // Boxing this large future keeps the callers' stack frames small.
+                    if Box::pin(broker.change_role()).await {
+                        supervisor.role_changed(&broker);
+                        continue;
+                    }
+                    tracing::info!("replication role changed; restarting the broker");
+                }
+                Event::StopRequested => return Ok(broker.shutdown().await?),
+                Event::Failed(reason) => {
+                    supervisor.failed(&reason).await;
+                    // The store's failure is the root cause of any shutdown error.
+                    let _ = broker.shutdown().await;
+                    return Err(RunError::Failed { reason });
+                }
+            }
+            let mut election = broker.election();
+            let stopped = broker.stop().await;
+            if let Err(error) = &stopped {
+                tracing::warn!(
+                    %error,
+                    "failed to stop the broker cleanly; the store will be recovered"
+                );
+                if let Some(election) = election.take() {
+                    // The unclean stop may have lost data that this replica had acknowledged.
+                    election.shutdown(false).await;
+                }
+            }
+            drop(broker);
+            supervisor.restarting(stopped.is_ok());
+            let attempt =
+                StartAttempt { config: config.clone(), runtime, election, is_restart: true };
+            match supervisor.start(attempt).await? {
+                Some(restarted) => broker = restarted,
+                None => return Ok(()),
+            }
+        }
+    }
+}
+
+/// The reason why a running broker must stop.
+enum Event {
+    RoleChanged,
+    Failed(String),
+    StopRequested,
+}
+
+/// Runs [`Supervisor::serving`] until the broker must stop.
+async fn wait_for_event(broker: &Broker, supervisor: &impl Supervisor) -> Event {
+    let serving = async {
+        supervisor.serving(broker).await;
+        pending::<Infallible>().await
+    };
+    tokio::select! {
+        biased;
+        () = broker.changed() => Event::RoleChanged,
+        never = serving => match never {},
+        reason = broker.failed() => Event::Failed(reason),
+        () = supervisor.stop_requested() => Event::StopRequested,
+    }
+}

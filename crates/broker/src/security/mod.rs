@@ -1,8 +1,0 @@
-//! Access control, the audit log and account administration.
-
-pub(crate) mod access;
-pub(crate) mod accounts;
-pub(crate) mod audit;
-pub(crate) mod authorize;
-mod change_summary;
-pub(crate) mod recipients;

@@ -1,0 +1,575 @@
+//! Registers the broker and its topics with each name server independently.
+//!
+//! A *full registration* contains every topic, and is sent periodically and on every new
+//! connection. In between, an *increment* contains only the changed topics, so the cost of creating
+//! a topic does not depend on the number of topics.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use cluster_auth::AuthFailure;
+use message::permission;
+use protocol::body::{
+    DataVersion, KvTable, RegisterBrokerBody, TopicConfig, TopicConfigSerializeWrapper,
+};
+use protocol::header::{
+    QueryDataVersionRequestHeader, QueryDataVersionResponseHeader, RegisterBrokerRequestHeader,
+    RegisterBrokerResponseHeader, UnregisterBrokerRequestHeader,
+};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use remoting::{Client, Connection, RemotingError};
+use runtime::Monotonic;
+use runtime::sync::{Either, race};
+
+use crate::base::BrokerConfig;
+use crate::log::deref_to_replica;
+use crate::services::cluster::name_servers::{NameServer, NameServers};
+use crate::services::cluster::{addresses, namesrv_auth};
+use crate::services::metadata::Tables;
+
+/// The initial backoff after a failed registration. It doubles up to the registration interval.
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+
+/// The maximum size in bytes of the topics in one registration. A frame above 16 MiB closes the
+/// connection, so a larger table is sent in parts, which the name server merges.
+const PART_BYTES_MAX: usize = 8 << 20;
+
+/// The timeout for unregistering from one name server.
+const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Registers one role of the broker with the name servers.
+pub(crate) struct Registrar {
+    pub(crate) tables: Arc<Tables>,
+    pub(crate) servers: NameServers,
+}
+
+deref_to_replica!(Registrar.tables);
+
+/// A successful registration, on which the next increment builds.
+struct Registered {
+    /// The connection on which the registration started. A name server drops a broker when its
+    /// connection closes, so everything must be registered again once this connection has closed.
+    connection: Connection,
+    /// The value of `Machine::topics_changed` that the registration includes.
+    changes: u64,
+    /// The data version of the last full registration.
+    data_version: DataVersion,
+    /// The broker permission that masked the topics of the last full registration.
+    permission: u32,
+    /// When the next full registration is due. Increments do not postpone it.
+    full_due: Monotonic,
+    /// Whether the name server keeps the topics that a registration omits, if known.
+    merges_topics: Option<bool>,
+}
+
+/// Keeps the broker registered with `server` until shutdown. Registers periodically
+/// (every 30 s by default), whenever a topic changes, and whenever the connection breaks, because a
+/// restarted name server has no state.
+pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server: &NameServer) {
+    let address = &server.address;
+    let interval = Duration::from_millis(service.config().register_interval_ms);
+    let first_retry = INITIAL_BACKOFF.min(interval);
+    let mut retry = first_retry;
+    let mut must_unregister = service.tables.are_new;
+    let mut previous = None;
+    let mut silent = String::new();
+    loop {
+        let registering = async {
+            // Without a quorum, another replica may already be registered as the leader.
+            while service.lacks_majority().is_some() {
+                service.clock.sleep(first_retry).await;
+            }
+            if must_unregister {
+                unregister(service, client, server).await?;
+            }
+            register(service, client, server, previous.take(), &silent).await
+        };
+        let Either::Right(registered) = race(service.draining.stopped(), registering).await else {
+            return;
+        };
+        let backoff = match registered {
+            Ok(registered) => {
+                let (changes, connection) = (registered.changes, registered.connection.clone());
+                server.topics_version.raise_to(changes);
+                server.set_connection(Some(connection.clone()));
+                must_unregister = false;
+                retry = first_retry;
+                let full_due = service.clock.sleep_until(registered.full_due);
+                previous = Some(registered);
+                tokio::select! {
+                    biased;
+                    () = service.draining.stopped() => {}
+                    _ = service.machine.topics_changed.wait(changes + 1) => {}
+                    _ = connection.closed() => {}
+                    () = full_due => {}
+                    // Force a full registration even though the topics are unchanged.
+                    ids = unreachable_replicas_changed(service, &silent) => {
+                        (previous, silent) = (None, ids);
+                    }
+                }
+                Duration::ZERO
+            }
+            Err(error) => {
+                server.set_connection(None);
+                tracing::warn!(
+                    namesrv = %address,
+                    %error,
+                    "failed to register with the name server; retrying"
+                );
+                let backoff = retry;
+                retry = (retry * 2).min(interval);
+                backoff
+            }
+        };
+        if !service.sleep(backoff).await || service.draining.is_stopped() {
+            return;
+        }
+    }
+}
+
+/// On an elected leader with `dLegerWriteNames`, returns the comma-separated broker IDs of the
+/// replicas that are not following it.
+fn unreachable_replicas(service: &Registrar) -> Option<String> {
+    let has_write_names = service.config().peers.as_ref()?.write_names;
+    let status = service.ha.as_ref()?.status();
+    let ids = status.members.iter().map(|member| member.id as i64);
+    let silent = ids.filter(|id| status.replicas.iter().all(|replica| replica.id != *id));
+    let silent: Vec<String> = silent.map(|id| id.to_string()).collect();
+    (has_write_names && status.leads).then(|| silent.join(","))
+}
+
+/// Waits until the set of unreachable replicas differs from `reported`, and returns the new set.
+/// The set must be the same in two consecutive polls, because no replica is connected right after
+/// an election.
+async fn unreachable_replicas_changed(service: &Registrar, reported: &str) -> String {
+    let mut last = None;
+    while let Some(silent) = unreachable_replicas(service) {
+        if silent != reported && last.as_ref() == Some(&silent) {
+            return silent;
+        }
+        last = Some(silent);
+        service.clock.sleep(service.config().ha_intervals()[1] / 2).await;
+    }
+    std::future::pending().await
+}
+
+/// The reason why a registration failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RegisterError {
+    #[error(transparent)]
+    Remoting(#[from] RemotingError),
+    #[error("rejected with code {code}: {remark}")]
+    Refused { code: ResponseCode, remark: String },
+}
+
+/// Sends `server` an increment to the `previous` registration if possible, and otherwise a full
+/// registration.
+async fn register(
+    service: &Registrar,
+    client: &Client,
+    server: &NameServer,
+    previous: Option<Registered>,
+    silent: &str,
+) -> Result<Registered, RegisterError> {
+    let address = &server.address;
+    let connection = connect(service, client, server).await?;
+    // Read the version before the topics, so that a concurrent change is registered afterwards.
+    let (changes, permission) =
+        (service.machine.topics_changed.reached(), service.config().permission);
+    let previous = previous.filter(|previous| previous.connection.id() == connection.id());
+    let is_registered = previous.is_some();
+    let mut merges_topics = previous.as_ref().and_then(|previous| previous.merges_topics);
+    if let Some(previous) = previous
+        && previous.permission == permission
+        && service.clock.monotonic() < previous.full_due
+        && let Some(changed) = service.machine.topics_changed_since(previous.changes)
+    {
+        if merges_topics.is_none() {
+            merges_topics = Some(query_merges_topics(service, client, address).await);
+        }
+        if merges_topics == Some(true) {
+            let names: Vec<String> = changed.iter().map(|it| it.topic_name.clone()).collect();
+            // A deletion leaves nothing to send, because a registration never removes a topic.
+            if !names.is_empty() {
+                let topics = increment(&changed, placeholder(previous.data_version, changes));
+                let parts = parts(topics, permission, PART_BYTES_MAX);
+                send_parts(service, client, server, parts, silent, Some(&names)).await?;
+            }
+            return Ok(Registered { changes, merges_topics, ..previous });
+        }
+    }
+    let mut topics = service.state().topics.to_wrapper();
+    let data_version = topics.data_version;
+    if service.role.id != 0 {
+        // A name server ignores a follower's topics but records their version. After a promotion,
+        // RocketMQ's name server would therefore ignore the topics again if the version were equal.
+        topics.data_version = placeholder(data_version, changes);
+    }
+    let parts = parts(topics, permission, PART_BYTES_MAX);
+    let is_current = match &parts[..] {
+        [_, .., last] if is_registered => {
+            is_known(service, client, address, last.data_version).await?
+        }
+        _ => false,
+    };
+    if !is_current && send_parts(service, client, server, parts, silent, None).await? {
+        merges_topics = Some(true);
+    }
+    let full_due =
+        service.clock.monotonic() + Duration::from_millis(service.config().register_interval_ms);
+    Ok(Registered { connection, changes, data_version, permission, full_due, merges_topics })
+}
+
+/// Returns a data version that is unique to `changes`, and that differs from every real version and
+/// from the placeholders of [`parts`]. A name server that has recorded it therefore applies the next
+/// full registration, which also restores the topics that were deleted from the name server alone.
+fn placeholder(version: DataVersion, changes: u64) -> DataVersion {
+    DataVersion { counter: i64::from(i32::MIN).saturating_sub_unsigned(changes), ..version }
+}
+
+/// Builds a topic table that contains only the `changed` topics.
+fn increment(
+    changed: &[Arc<TopicConfig>],
+    data_version: DataVersion,
+) -> TopicConfigSerializeWrapper {
+    let entries = changed.iter().map(|topic| (topic.topic_name.clone(), (**topic).clone()));
+    TopicConfigSerializeWrapper { topic_config_table: entries.collect(), data_version }
+}
+
+/// Returns true if the name server's settings show that it keeps the topics that a registration
+/// omits. RocketMQ 5 can be configured to delete them.
+async fn query_merges_topics(service: &Registrar, client: &Client, address: &str) -> bool {
+    let request = RemotingCommand::request_without_header(RequestCode::GET_NAMESRV_CONFIG);
+    let reply = request_ok(client, address, request, timeout(&service.config())).await;
+    reply.is_ok_and(|reply| {
+        !String::from_utf8_lossy(&reply.body).contains("deleteTopicWithBrokerRegistration=true")
+    })
+}
+
+/// Sends one registration request for each part. `only` names the topics of an increment.
+///
+/// Returns true if the name server reports that it keeps the topics that a registration omits.
+async fn send_parts(
+    service: &Registrar,
+    client: &Client,
+    server: &NameServer,
+    parts: Vec<TopicConfigSerializeWrapper>,
+    silent: &str,
+    only: Option<&[String]>,
+) -> Result<bool, RegisterError> {
+    let address = &server.address;
+    let mut merges_topics = false;
+    for part in parts {
+        let body = RegisterBrokerBody {
+            filter_server_list: Vec::new(),
+            topic_config_serialize_wrapper: part,
+        }
+        .encode();
+        let header = RegisterBrokerRequestHeader {
+            broker_name: service.name.clone(),
+            broker_addr: advertised_address(&service.config(), &service.advertised),
+            cluster_name: service.cluster.clone(),
+            ha_server_addr: ha_address(service),
+            broker_id: service.role.id,
+            compressed: false,
+            body_crc32: RegisterBrokerBody::crc32(&body),
+            heartbeat_timeout_millis: None,
+            enable_acting_master: None,
+        };
+        let mut request = RemotingCommand::request(RequestCode::REGISTER_BROKER, &header);
+        // RocketMQ's name servers ignore these extra fields.
+        let epoch = service.ha.as_ref().map_or(0, |ha| ha.epoch());
+        if epoch > 0 {
+            request.ext_fields.insert("epoch", epoch.to_string());
+        }
+        let has_write_names =
+            service.config().peers.as_ref().is_some_and(|peers| peers.write_names);
+        let election = service.ha.as_ref().and_then(|ha| ha.election()).filter(|_| has_write_names);
+        if let Some(election) = election {
+            let counts = |member: &ha::Member| member.standing == Some(ha::Standing::Member);
+            let others = election.members().iter().filter(|member| counts(member)).count();
+            request.ext_fields.insert("writeNames", others.to_string());
+        }
+        if !silent.is_empty() {
+            request.ext_fields.insert("silentIds", silent.to_owned());
+        }
+        let reply =
+            request_ok(client, address, request.with_body(body), timeout(&service.config()))
+                .await?;
+        if let Some(remark) = reply.remark.as_ref().filter(|remark| !remark.is_empty()) {
+            tracing::warn!(namesrv = %address, "registered with a warning: {remark}");
+        }
+        if let (Some(ha), Ok(known)) =
+            (service.ha.as_ref(), reply.header::<RegisterBrokerResponseHeader>())
+        {
+            ha.set_master_hint(known.ha_server_addr.as_deref().unwrap_or_default());
+        }
+        // If name servers disagree about which topics are ordered, the first name server wins.
+        if service.servers.is_first(server) && !reply.body.is_empty() {
+            apply_ordered_topics(service, &reply, only);
+        }
+        merges_topics = reply.ext_fields.get("mergesTopics") == Some("true");
+    }
+    Ok(merges_topics)
+}
+
+/// Returns the connection to `server`, after authenticating it if the cluster has a secret.
+///
+/// Only the name server enforces the secret. A broker also registers with a name server that has no
+/// secret, because RocketMQ's name servers support none and the registration reveals no messages.
+async fn connect(
+    service: &Registrar,
+    client: &Client,
+    server: &NameServer,
+) -> Result<Connection, RemotingError> {
+    let connection = client.connection(&server.address).await?;
+    let Some(secret) = &service.config().cluster_secret.clone() else { return Ok(connection) };
+    if server.has_authenticated(&connection) {
+        return Ok(connection);
+    }
+    let (rng, timeout) = (&service.servers.nonces, timeout(&service.config()));
+    let result = namesrv_auth::authenticate(client, &server.address, secret, rng, timeout).await?;
+    if let Err(cause) = result {
+        server.auth_failures.report(service.clock.monotonic(), &server.address, cause, false);
+    }
+    // A mismatch is retried and logged at every registration, because it is a configuration error.
+    if result != Err(AuthFailure::Mismatch) {
+        server.set_authenticated(&connection);
+    }
+    Ok(connection)
+}
+
+/// Applies the name server's cluster-wide list of ordered topics to the topics in `only`, or to
+/// all topics. A failure does not fail the registration.
+fn apply_ordered_topics(service: &Registrar, reply: &RemotingCommand, only: Option<&[String]>) {
+    let set = match KvTable::decode(&reply.body) {
+        Ok(ordered) => service.tables.set_orders(&ordered, only),
+        Err(error) => Err(error.into()),
+    };
+    if let Err(refusal) = set {
+        tracing::warn!(
+            cause = refusal.remark,
+            "failed to apply the name server's list of ordered topics"
+        );
+    }
+}
+
+/// Returns true if the name server has this version of the broker's topics. The query also acts as
+/// a heartbeat.
+async fn is_known(
+    service: &Registrar,
+    client: &Client,
+    address: &str,
+    version: DataVersion,
+) -> Result<bool, RegisterError> {
+    let header = QueryDataVersionRequestHeader {
+        broker_name: service.name.clone(),
+        broker_addr: advertised_address(&service.config(), &service.advertised),
+        cluster_name: service.cluster.clone(),
+        broker_id: service.role.id,
+    };
+    let request = RemotingCommand::request(RequestCode::QUERY_DATA_VERSION, &header);
+    let reply = request_ok(
+        client,
+        address,
+        request.with_body(version.encode()),
+        timeout(&service.config()),
+    )
+    .await?;
+    let header = reply.header::<QueryDataVersionResponseHeader>();
+    Ok(header.is_ok_and(|header| !header.changed))
+}
+
+/// Masks the topics' permissions with the broker's `permission`, and splits the table into parts of
+/// at most `bytes_max`.
+///
+/// A name server processes a registration only if its version has changed, and never removes topics
+/// that are missing from it. Every part except the last therefore has a unique placeholder version.
+fn parts(
+    mut topics: TopicConfigSerializeWrapper,
+    permission: u32,
+    bytes_max: usize,
+) -> Vec<TopicConfigSerializeWrapper> {
+    if !permission::is_readable(permission) || !permission::is_writable(permission) {
+        for topic in topics.topic_config_table.values_mut() {
+            topic.perm &= permission;
+        }
+    }
+    // The size of the key, the value and the JSON punctuation.
+    let len = |topic: &TopicConfig| topic.encode().len() + topic.topic_name.len() + 4;
+    let mut parts = vec![TopicConfigSerializeWrapper::default()];
+    let mut bytes = 0;
+    for (name, topic) in topics.topic_config_table {
+        let more = len(&topic);
+        if bytes > 0 && bytes + more > bytes_max {
+            parts.push(TopicConfigSerializeWrapper::default());
+            bytes = 0;
+        }
+        bytes += more;
+        if let Some(part) = parts.last_mut() {
+            part.topic_config_table.insert(name, topic);
+        }
+    }
+    let last = parts.len() - 1;
+    for (number, part) in parts.iter_mut().enumerate() {
+        part.data_version = match number == last {
+            true => topics.data_version,
+            false => DataVersion { counter: -1 - number as i64, ..topics.data_version },
+        };
+    }
+    parts
+}
+
+fn timeout(config: &BrokerConfig) -> Duration {
+    Duration::from_millis(config.register_timeout_ms)
+}
+
+/// Unregisters from one name server. A broker without a topic file does this before its first
+/// registration, to clear any predecessor with the same address, name and ID.
+///
+/// A registration never removes topics, because it may be incremental. After a disk replacement, a
+/// long-running name server would therefore keep the old topics while a restarted one would not.
+/// Consumers would then rebalance against different routes, and a queue could have two owners.
+pub(crate) async fn unregister(
+    service: &Registrar,
+    client: &Client,
+    server: &NameServer,
+) -> Result<(), RegisterError> {
+    let address = &server.address;
+    if service.config().cluster_secret.is_some() {
+        let timed_out =
+            |_| RemotingError::Timeout { peer: address.clone(), timeout: UNREGISTER_TIMEOUT };
+        let connecting = connect(service, client, server);
+        // Only a shutdown needs the short timeout.
+        match service.draining.is_stopped() {
+            true => {
+                service.clock.timeout(UNREGISTER_TIMEOUT, connecting).await.map_err(timed_out)??
+            }
+            false => connecting.await?,
+        };
+    }
+    request_ok(client, address, unregister_request(service), UNREGISTER_TIMEOUT).await.map(drop)
+}
+
+/// Builds the UNREGISTER_BROKER request.
+fn unregister_request(service: &Registrar) -> RemotingCommand {
+    let header = UnregisterBrokerRequestHeader {
+        broker_name: service.name.clone(),
+        broker_addr: advertised_address(&service.config(), &service.advertised),
+        cluster_name: service.cluster.clone(),
+        broker_id: service.role.id,
+    };
+    RemotingCommand::request(RequestCode::UNREGISTER_BROKER, &header)
+}
+
+async fn request_ok(
+    client: &Client,
+    address: &str,
+    request: RemotingCommand,
+    timeout: Duration,
+) -> Result<RemotingCommand, RegisterError> {
+    let response = client.request(address, request, timeout).await?;
+    if response.response_code() != ResponseCode::SUCCESS {
+        let remark = response.remark.unwrap_or_default();
+        return Err(RegisterError::Refused { code: ResponseCode(response.code), remark });
+    }
+    Ok(response)
+}
+
+pub(crate) fn advertised_address(
+    config: &BrokerConfig,
+    advertised: &OnceLock<SocketAddr>,
+) -> String {
+    match (advertised.get(), &config.advertise_host) {
+        (Some(address), Some(host)) => format!("{host}:{}", address.port()),
+        (Some(address), None) => address.to_string(),
+        (None, _) => String::new(),
+    }
+}
+
+/// Returns the replication address to register. Without replication, it is the port after the
+/// advertised one, as in RocketMQ.
+fn ha_address(service: &Registrar) -> String {
+    if service.ha.is_some() {
+        return addresses(&service.config()).1;
+    }
+    service.advertised.get().map_or_else(String::new, |address| {
+        let mut address = *address;
+        address.set_port(address.port().wrapping_add(1));
+        address.to_string()
+    })
+}
+
+/// Maximum time that a response waits for unresponsive name servers. Admin tools time out after 5
+/// s.
+const REGISTRATION_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// Waits, up to a timeout, until the current topics are registered with every name server.
+pub(crate) async fn wait_until_registered(service: &Registrar) {
+    let changes = service.machine.topics_changed.reached();
+    let all = service.servers.wait_for_topics(changes);
+    let in_time = service.clock.timeout(REGISTRATION_WAIT_MAX, all).await;
+    if in_time.is_err() {
+        tracing::warn!(
+            "timed out waiting for a topic change to be registered with every name server"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use state::topics::plain;
+
+    use super::*;
+
+    fn table(count: u32) -> TopicConfigSerializeWrapper {
+        let topic = |n| (format!("topic-{n}"), plain(&format!("topic-{n}"), 4, 7));
+        TopicConfigSerializeWrapper {
+            topic_config_table: (0..count).map(topic).collect(),
+            data_version: DataVersion { counter: 9, state_version: 0, timestamp: 5 },
+        }
+    }
+
+    #[test]
+    fn small_table_is_sent_in_one_part() {
+        assert_eq!(parts(table(3), 6, PART_BYTES_MAX), [table(3)]);
+        assert_eq!(parts(table(0), 6, PART_BYTES_MAX), [table(0)]);
+    }
+
+    #[test]
+    fn large_table_is_split_into_parts_with_distinct_versions() {
+        let parts = parts(table(1_000), 6, 10_000);
+        assert!(parts.len() > 10);
+        let mut all = TopicConfigSerializeWrapper::default();
+        let mut known = table(0).data_version;
+        for part in parts {
+            assert!(part.encode().len() < 10_200, "{}", part.encode().len());
+            assert_ne!(part.data_version, known, "a name server would ignore this part");
+            known = part.data_version;
+            all.topic_config_table.extend(part.topic_config_table);
+        }
+        assert_eq!(known, table(0).data_version);
+        assert_eq!(all.topic_config_table, table(1_000).topic_config_table);
+    }
+
+    #[test]
+    fn placeholders_differ_from_each_other_and_from_the_versions_of_parts() {
+        let real = table(0).data_version;
+        let of_parts = parts(table(100), 6, 1).into_iter().map(|part| part.data_version);
+        let versions = of_parts.chain((0..100).map(|changes| placeholder(real, changes)));
+        let counters: std::collections::BTreeSet<i64> = versions.map(|it| it.counter).collect();
+        assert_eq!(counters.len(), 200);
+    }
+
+    #[test]
+    fn broker_permission_masks_every_topic() {
+        let perms = |permission| {
+            let parts = parts(table(2), permission, PART_BYTES_MAX);
+            parts[0].topic_config_table.values().map(|topic| topic.perm).collect::<Vec<_>>()
+        };
+        assert_eq!(perms(6), [7, 7]);
+        assert_eq!(perms(4), [4, 4]);
+        assert_eq!(perms(2), [2, 2]);
+    }
+}

@@ -1,0 +1,43 @@
+//! Commits consumer offsets.
+
+use std::time::Duration;
+
+use state::{Change, GroupOffset, Offsets, queue_key};
+
+use crate::base::Refusal;
+use crate::log::{StateLog, Ticket};
+use crate::services::consume::Pulls;
+
+/// The maximum time that an offset query waits for earlier commits to be applied.
+pub(crate) const QUERY_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Queues a consumer's offset commit. Returns `None` if there is nothing to wait for: the commit is
+/// invalid, or this broker is a follower, which keeps the commit for its leader.
+pub(crate) fn queue(
+    pulls: &Pulls,
+    queue: (&str, &str, i32),
+    offset: i64,
+) -> Result<Option<Ticket>, Refusal> {
+    let (topic, group, id) = queue;
+    let Some(log) = pulls.tables.log.as_ref().filter(|_| offset >= 0 && id >= 0) else {
+        let key = queue_key(topic, group, id);
+        pulls.machine.local.lock().commit(&pulls.state().offsets, &key, offset);
+        return Ok(None);
+    };
+    // A commit of the target leaves a reset pending, because the consumer may have pulled beyond
+    // it. With `slaveReadEnable` it must end the reset, because pulls may go to a follower.
+    if log.config().slave_read
+        && log.state().offsets.pending_reset(topic, group, id) == Some(offset)
+    {
+        log.queue(Change::EndReset(GroupOffset::new(topic, group, id, offset)))?;
+    }
+    log.commit(queue, offset).map(Some)
+}
+
+/// Queues the commits that a replica accepted as a follower.
+pub(crate) fn merge(log: &StateLog, commits: &Offsets) {
+    for commit in commits.all() {
+        // The follower sends its commits again after it has reconnected.
+        let _ = log.queue(Change::Raise(commit));
+    }
+}

@@ -1,0 +1,24 @@
+//! Pull consumption: pulls, filters, committed offsets, queue locks and queue assignment.
+
+pub(crate) mod commit;
+pub(crate) mod filtered_read;
+pub(crate) mod new_groups;
+pub(crate) mod positions;
+pub(crate) mod pull;
+pub(crate) mod queue_locks;
+
+use std::sync::Arc;
+
+use crate::log::deref_to_replica;
+use crate::services::clients::registry::ClientRegistry;
+use crate::services::consume::new_groups::NewGroups;
+use crate::services::metadata::Tables;
+
+/// Serves pulls and offsets, on the leader and on followers.
+pub(crate) struct Pulls {
+    pub(crate) tables: Arc<Tables>,
+    pub(crate) clients: Arc<ClientRegistry>,
+    pub(crate) new_groups: Arc<NewGroups>,
+}
+
+deref_to_replica!(Pulls.tables);

@@ -1,0 +1,84 @@
+//! Decides whether a group may skip the backlog of a queue in which it has no offset.
+//!
+//! Only a group that is new to the topic may. Its consumers start and commit one queue at a time,
+//! so the group stays new for a while after its first commit. That is remembered only in memory,
+//! because forgetting it causes a replay and never a loss.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use message::record::View;
+use message::{PhysicalOffset, topic};
+use runtime::Monotonic;
+use runtime::sync::Mutex;
+use store::{GetRequest, QueueHandle, Store};
+
+use crate::log::Replica;
+use crate::services::queues::bytes_behind;
+
+/// How long a group stays new after its last request without any offset in the topic.
+const NEW_FOR: Duration = Duration::from_secs(600);
+/// The maximum number of remembered pairs of a topic and a group.
+const ENTRIES_MAX: usize = 100_000;
+
+/// The time and the end of the log at which groups were last seen without an offset in a topic.
+#[derive(Default)]
+pub(crate) struct NewGroups(Mutex<BTreeMap<(String, String), (Monotonic, u64)>>);
+
+impl NewGroups {
+    /// Returns the log offset before which the group may skip the topic's messages. It is 0 unless
+    /// the group is new to the topic.
+    pub(crate) fn skippable_before(&self, topic: &str, group: &str, replica: &Replica) -> u64 {
+        let has_offsets = replica.state().offsets.has_any(topic, group);
+        let (key, mut entries) = ((topic.to_owned(), group.to_owned()), self.0.lock());
+        if has_offsets {
+            return entries.get(&key).map_or(0, |(_, log_end)| *log_end);
+        }
+        let is_valid = topic::validate(topic).is_ok() && message::group::validate(group).is_ok();
+        if is_valid && entries.len() < ENTRIES_MAX {
+            entries.insert(key, (replica.clock.monotonic(), replica.store.appended().reached()));
+        }
+        u64::MAX
+    }
+
+    /// Forgets the groups that are no longer new.
+    pub(crate) fn expire(&self, now: Monotonic) {
+        self.0.lock().retain(|_, (seen_at, _)| now.since(*seen_at) < NEW_FOR);
+    }
+}
+
+/// Returns true if the group must start at the queue's first message, given the result of
+/// [`NewGroups::skippable_before`].
+pub(crate) async fn must_read_all(
+    store: &Store,
+    queue: &QueueHandle,
+    skippable_before: u64,
+) -> bool {
+    match skippable_before {
+        0 => true,
+        u64::MAX => false,
+        before => first_record(store, queue).await.is_none_or(|first| first.0 >= before),
+    }
+}
+
+/// Returns the physical offset of the queue's first stored message.
+pub(crate) async fn first_record(store: &Store, queue: &QueueHandle) -> Option<PhysicalOffset> {
+    let from = queue.min_offset();
+    let request = GetRequest { queue, from, count_max: 1, bytes_max: 1, filter: &|_| true };
+    let result = store.get(&request).await;
+    let record = result.messages.first()?;
+    View::parse(record).ok().map(|view| view.physical_offset)
+}
+
+/// Returns true if the recovered queue still has its first message and that message is close to the
+/// end of the log. A new group starts at the beginning of such a queue regardless of its policy, so
+/// that it does not miss messages sent before its first heartbeat.
+pub(crate) async fn is_first_message_recent(replica: &Replica, queue: &QueueHandle) -> bool {
+    if queue.min_offset().0 > 0 {
+        return false;
+    }
+    let first = first_record(&replica.store, queue).await;
+    first.is_none_or(|first| {
+        bytes_behind(&replica.store, first) <= replica.config().young_queue_bytes_max
+    })
+}

@@ -1,0 +1,104 @@
+//! Changes this broker's settings at runtime.
+//!
+//! The changes are saved in `config/changedSettings.json` and override the configuration file after
+//! a restart. RocketMQ achieves the same by rewriting its configuration file.
+
+use std::sync::Arc;
+
+use protocol::RemotingCommand;
+use protocol::body::KvTable;
+use runtime::Disk;
+
+use crate::base::config::settings;
+use crate::base::{BrokerConfig, Refusal, StartError, table_file};
+use crate::log::deref_to_replica;
+use crate::services::cluster::registration::Registrar;
+
+const CHANGES_FILE: &str = "changedSettings.json";
+
+/// Applies runtime changes to the configuration of one role.
+pub(crate) struct Settings {
+    pub(crate) registrar: Arc<Registrar>,
+    /// The settings that operators have changed. The lock is held while a change is written.
+    pub(crate) changed: tokio::sync::Mutex<KvTable>,
+}
+
+deref_to_replica!(Settings.registrar);
+
+/// Returns the names and values in the body of an UPDATE_BROKER_CONFIG (25) request.
+pub(crate) fn parse(request: &RemotingCommand) -> Result<Vec<(&str, &str)>, Refusal> {
+    let text = std::str::from_utf8(&request.body)
+        .map_err(|_| Refusal::system("the settings are not valid UTF-8"))?;
+    let lines =
+        text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines
+        .map(|line| line.split_once('=').map(|(name, value)| (name.trim(), value.trim())))
+        .collect::<Option<_>>()
+        .ok_or_else(|| Refusal::system("each line must have the form name=value"))
+}
+
+/// Returns `config` with all `changes`, or the error for the first invalid change.
+pub(crate) fn validate(
+    config: &BrokerConfig,
+    changes: &[(&str, &str)],
+) -> Result<BrokerConfig, Refusal> {
+    let change = |next, (name, value): &(&str, &str)| settings::change(&next, name, value);
+    changes.iter().try_fold(config.clone(), change).map_err(Refusal::system)
+}
+
+/// Durably applies all `changes` to this broker, or none if any is invalid.
+pub(crate) async fn apply(service: &Settings, changes: &[(&str, &str)]) -> Result<(), Refusal> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let mut changed = service.changed.lock().await;
+    if service.draining.is_stopped() {
+        // The next role has its own configuration, which this update would not reach.
+        return Err(Refusal::system("the broker is changing its role or shutting down; try again"));
+    }
+    let next = validate(&service.config(), changes)?;
+    let mut table = changed.clone();
+    table.table.extend(changes.iter().map(|(name, value)| ((*name).into(), (*value).into())));
+    let path = service.config().table_path(CHANGES_FILE);
+    let written = table_file::replace(&service.disk, &path, &table.encode()).await;
+    written.map_err(|error| Refusal::system(format!("failed to write {CHANGES_FILE}: {error}")))?;
+    *changed = table;
+    let permission_changes = next.permission != service.config().permission;
+    service.config.store(Arc::new(next));
+    service.registrar.servers.request_refresh();
+    service.store.set_retention(&service.config().store.retention);
+    tracing::info!(?changes, "settings changed by an operator");
+    if permission_changes {
+        // Routes contain the permission, so the broker must register again.
+        service.machine.renew_topics(service.clock.now_ms());
+    }
+    Ok(())
+}
+
+/// Applies the saved runtime changes to `config`. Returns the result and the changes that are still
+/// valid. Call this before opening the store, so that the cleaner never uses an outdated retention
+/// time.
+pub(crate) async fn restore(
+    disk: &Disk,
+    mut config: BrokerConfig,
+) -> Result<(BrokerConfig, KvTable), StartError> {
+    let path = config.table_path(CHANGES_FILE);
+    let mut changed = table_file::load(disk, &path, KvTable::decode).await?.unwrap_or_default();
+    changed.table.retain(|name, value| match settings::change(&config, name, value) {
+        Ok(next) => {
+            tracing::warn!(
+                name,
+                value,
+                path,
+                "a saved runtime setting overrides the configuration file"
+            );
+            config = next;
+            true
+        }
+        Err(why) => {
+            tracing::warn!(why, path, "ignoring a saved runtime setting that is no longer valid");
+            false
+        }
+    });
+    Ok((config, changed))
+}

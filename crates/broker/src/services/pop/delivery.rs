@@ -1,0 +1,487 @@
+//! Selects and leases the messages for one pop request.
+//!
+//! RocketMQ redelivers a message through a retry topic. This broker redelivers it from its original
+//! queue, and moves it to the dead letter topic when the group's retry limit is reached.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use message::QueueOffset;
+use message::record::{View, views, with_reconsume_times};
+use protocol::body::SubscriptionGroupConfig;
+use runtime::Monotonic;
+use state::{Action, Lease, Update};
+use store::{GetRequest, GetResult, GetStatus, OnLoss, QueueHandle};
+
+use crate::base::{Limits, Refusal};
+use crate::log::Ticket;
+use crate::services::consume::filtered_read;
+use crate::services::consume::new_groups::{is_first_message_recent, must_read_all};
+use crate::services::consume::pull::record_read_time;
+use crate::services::pop::budget::Budget;
+use crate::services::pop::leases::{Leases, Mode};
+use crate::services::pop::request::{COUNT_MAX, PopRequest};
+use crate::services::pop::service::{GroupQueue, Pops};
+use crate::services::pop::table::GroupLeases;
+use crate::services::queues::find_recovered_within;
+use crate::services::retry;
+use crate::services::subscription::{Filter, TagFilter};
+
+/// The maximum time to wait for a queue that is still being recovered after a restart.
+const RECOVERY_WAIT_MAX: Duration = Duration::from_secs(10);
+/// The backoff after a concurrent offset reset has dropped a queue's new state.
+const RESET_BACKOFF: Duration = Duration::from_millis(100);
+/// The bound for generations, below which every JSON parser reads integers exactly.
+const GENERATION_END: u64 = 1 << 53;
+
+/// The result of one attempt to pop messages.
+#[derive(Default)]
+pub(crate) struct Found {
+    pub(crate) records: Vec<Bytes>,
+    /// The offsets of `records`, by queue ID.
+    pub(crate) offsets: Vec<(u32, Vec<u64>)>,
+    pub(crate) count: usize,
+    /// The pop time in the receipt handles.
+    pub(crate) handle_ms: i64,
+    /// The number of messages that remain in the visited queues.
+    pub(crate) rest: u64,
+    /// The last change that the attempt queued.
+    pub(crate) ticket: Option<Ticket>,
+    pub(crate) wakeups: Wakeups,
+    /// True if the messages are from the group's POP retry topic.
+    pub(crate) is_retry: bool,
+}
+
+/// The events after which a waiting request may find a message.
+#[derive(Default)]
+pub(crate) struct Wakeups {
+    /// The queues whose new messages the request may lease, each with the next offset to read.
+    pub(crate) ends: Vec<(QueueHandle, u64)>,
+    /// The time of the next redelivery.
+    pub(crate) at: Option<Monotonic>,
+}
+
+impl Wakeups {
+    /// Adds the events of one queue.
+    pub(crate) fn watch(&mut self, queue: QueueHandle, leases: &Leases, mode: Mode<'_>) {
+        self.wake_at(leases.next_redelivery(mode));
+        if leases.capacity(mode) > 0 {
+            self.ends.push((queue, leases.state().next));
+        }
+    }
+
+    /// Adds the events of `other`.
+    pub(crate) fn merge(&mut self, other: Self) {
+        self.wake_at(other.at);
+        self.ends.extend(other.ends);
+    }
+
+    fn wake_at(&mut self, at: Option<Monotonic>) {
+        self.at = self.at.into_iter().chain(at).min();
+    }
+}
+
+/// The messages that a request has selected in one queue, but not leased yet.
+struct Selection {
+    queue: QueueHandle,
+    records: Vec<Bytes>,
+    /// The offset of each message, and its lease. The lease still has its previous times.
+    delivered: Vec<(u64, Lease)>,
+    /// The leases of ordered messages that must be redelivered after this response.
+    deferred: Vec<(u64, Lease)>,
+    update: Update,
+}
+
+/// Leases the available messages of `queues` and queues the changes for the log. If an error occurs
+/// after some messages were selected, returns those messages instead of the error.
+pub(crate) async fn lease_messages(
+    pops: &Pops,
+    pop: &PopRequest<'_>,
+    group: &SubscriptionGroupConfig,
+    group_leases: &GroupLeases,
+    queues: &[u32],
+) -> Result<Found, Refusal> {
+    let mut found = Found::default();
+    let mut all = group_leases.queues.lock().await;
+    let mut failure = create_states(pops, pop, &mut all, queues).await.err();
+    let mut queues = queues.to_vec();
+    // A repeated request must receive the same messages, so other queues must not fill it first.
+    queues.sort_by_key(|id| !all.get(id).is_some_and(|leases| leases.is_repeated(pop.mode)));
+    let (mut selections, mut count) = (Vec::new(), 0);
+    let mut budget = Budget::new(Limits::current().pop_bytes_max);
+    for id in queues {
+        let Some(leases) = all.get(&id) else {
+            found.wakeups.wake_at(Some(pops.clock.monotonic() + RESET_BACKOFF));
+            continue;
+        };
+        let (queue, update) = (pops.store.queue(pop.topic, id), leases.new_update());
+        let mut selection =
+            Selection { queue, records: vec![], delivered: vec![], deferred: vec![], update };
+        let begun = pops.clock.monotonic();
+        let result =
+            selection.select(pops, pop, group, leases, pop.count_max - count, &mut budget).await;
+        record_read_time(&pops.statistics, pops.clock.monotonic().since(begun));
+        count += selection.delivered.len();
+        selections.push(selection);
+        failure = failure.or(result.err());
+        if count >= pop.count_max || budget.is_exhausted() {
+            break;
+        }
+    }
+    // A response has one pop time. It must invalidate the earlier handles of all its messages, even
+    // within one millisecond or after the clock has jumped back.
+    let now_ms = pops.clock.now_ms();
+    let leases = selections.iter().flat_map(|it| it.delivered.iter().chain(&it.deferred));
+    found.handle_ms = leases.map(|(_, lease)| lease.handle_ms + 1).fold(now_ms as i64, i64::max);
+    for mut selection in selections {
+        let id = selection.queue.queue_id();
+        let Some(leases) = all.get_mut(&id) else { continue };
+        selection.add_leases(pop, group, found.handle_ms, now_ms);
+        runtime::sim_check!(leases.check_delivery(
+            pop.mode,
+            &selection.delivered,
+            &selection.update,
+            pops.clock.monotonic()
+        ));
+        if selection.update != leases.new_update() {
+            match queue_of(pop, id).update(pops, leases, selection.update) {
+                Ok(ticket) => found.ticket = Some(ticket),
+                Err(refusal) => {
+                    failure = Some(refusal);
+                    break;
+                }
+            }
+        }
+        if !selection.delivered.is_empty() {
+            found.count += selection.delivered.len();
+            found.offsets.push((id, selection.delivered.iter().map(|(at, _)| *at).collect()));
+            found.records.extend(selection.records);
+        }
+        found.rest += selection.queue.max_offset().0.saturating_sub(leases.state().next);
+        found.wakeups.watch(selection.queue, leases, pop.mode);
+    }
+    runtime::sim_assert!(
+        found.count <= pop.count_max,
+        "a pop returns more messages than requested"
+    );
+    runtime::sim_assert!(
+        found.count == 0 || found.ticket.is_some(),
+        "a pop returns messages without a record"
+    );
+    match failure {
+        Some(refusal) if found.count == 0 => Err(refusal),
+        _ => Ok(found),
+    }
+}
+
+/// Returns the messages of `found` to their group without counting the delivery, because they never
+/// left the broker. They become visible after `delay`.
+pub(crate) async fn return_undelivered(
+    pops: &Pops,
+    topic: &str,
+    group: &str,
+    found: &Found,
+    delay: Duration,
+) {
+    runtime::sometimes!("broker: undelivered messages were returned to their group");
+    let (since_ms, invisible_ms) = (pops.clock.now_ms(), delay.as_millis() as u64);
+    let suspend = |offset, lease, update: &mut Update| {
+        update.put.push((offset, Lease { since_ms, invisible_ms, is_suspended: true, ..lease }));
+    };
+    for (queue_id, offsets) in &found.offsets {
+        let queue = GroupQueue { topic, group, queue_id: *queue_id };
+        if let Err(refusal) = queue.update_leased(pops, offsets, found.handle_ms, suspend).await {
+            tracing::warn!(
+                topic,
+                group,
+                "failed to return undelivered messages: {}",
+                refusal.remark
+            );
+        }
+    }
+}
+
+fn queue_of<'a>(pop: &PopRequest<'a>, queue_id: u32) -> GroupQueue<'a> {
+    GroupQueue { topic: pop.topic, group: pop.group, queue_id }
+}
+
+/// Loads the leases of `queues` into `all`, after committing a state for each queue that has none.
+/// This also commits a new group's starting offsets, so that they are chosen only once.
+async fn create_states(
+    pops: &Pops,
+    pop: &PopRequest<'_>,
+    all: &mut BTreeMap<u32, Leases>,
+    queues: &[u32],
+) -> Result<(), Refusal> {
+    let is_missing = |id: &u32| queue_of(pop, *id).load(pops, all).is_none();
+    let missing: Vec<u32> = queues.iter().copied().filter(is_missing).collect();
+    let mut last = None;
+    for id in &missing {
+        let action = Action::Create(starting_offset(pops, pop, *id).await?);
+        last =
+            Some(queue_of(pop, *id).queue_change(pops, pops.rng.below(GENERATION_END), action)?);
+    }
+    if let Some(ticket) = last {
+        pops.log.wait(ticket).await?;
+    }
+    for id in missing {
+        queue_of(pop, id).load(pops, all);
+    }
+    Ok(())
+}
+
+/// Returns the offset at which a group starts to pop a queue.
+async fn starting_offset(pops: &Pops, pop: &PopRequest<'_>, queue_id: u32) -> Result<u64, Refusal> {
+    let id = queue_id as i32;
+    let committed = pops.machine.offset(pop.topic, pop.group, id);
+    if let Some(committed) = committed {
+        return Ok(u64::try_from(committed).unwrap_or(0));
+    }
+    let skippable = pops.new_groups.skippable_before(pop.topic, pop.group, pops);
+    let queue = find_recovered_within(pops, pop.topic, id, RECOVERY_WAIT_MAX).await?;
+    Ok(match &queue {
+        None => 0,
+        Some(queue)
+            if pop.from_first
+                || must_read_all(&pops.store, queue, skippable).await
+                || is_first_message_recent(pops, queue).await =>
+        {
+            queue.min_offset().0
+        }
+        // As in RocketMQ, start at the last existing message.
+        Some(queue) => queue.max_offset().0.saturating_sub(1).max(queue.min_offset().0),
+    })
+}
+
+impl Selection {
+    /// Selects up to `count_max` messages: first redeliveries, then new messages. The selection
+    /// remains valid after an error.
+    async fn select(
+        &mut self,
+        pops: &Pops,
+        pop: &PopRequest<'_>,
+        group: &SubscriptionGroupConfig,
+        leases: &Leases,
+        count_max: usize,
+        budget: &mut Budget,
+    ) -> Result<(), Refusal> {
+        let now = pops.clock.monotonic();
+        let is_ordered = pop.mode.is_ordered;
+        // An ordered request handles the whole previous batch, even if it returns only a part.
+        let due = leases.due(pop.mode, now, if is_ordered { COUNT_MAX } else { count_max });
+        let is_unblocked = due.len() == leases.state().leases.size();
+        let is_repeated = leases.is_repeated(pop.mode);
+        let (mut result, mut is_head) = (Ok(()), true);
+        for (offset, lease) in due {
+            if lease.is_acknowledged && self.delivered.is_empty() && result.is_ok() {
+                // Every earlier message is done, so the acknowledgement is final.
+                continue;
+            }
+            let is_full = self.delivered.len() == count_max || budget.is_exhausted();
+            if is_ordered && (result.is_err() || is_full) {
+                self.deferred.push((offset, lease));
+                continue;
+            }
+            let is_repeated = is_repeated || lease.is_suspended;
+            let has_failed = !is_repeated && (is_head || !is_ordered);
+            is_head = false;
+            let deliveries = lease.deliveries.saturating_add(u32::from(!is_repeated));
+            let failures = lease.failures.saturating_add(u32::from(has_failed));
+            let is_dead = has_failed && failures > retry::retries_max(group);
+            let next = Lease { deliveries, failures, is_suspended: false, ..lease };
+            result = self.redeliver(pops, group, (offset, next), is_dead, budget).await.and(result);
+            match budget.is_exhausted() {
+                true if is_ordered => self.deferred.push((offset, lease)),
+                true => break,
+                // An unreadable message must follow the redelivered ones, even if it is acknowledged.
+                false if is_ordered && result.is_err() => self.deferred.push((offset, lease)),
+                false => {}
+            }
+        }
+        runtime::sim_assert!(
+            !is_ordered
+                || self.delivered.first().is_none_or(|(first, _)| {
+                    let removed =
+                        self.update.remove.iter().filter(|offset| *offset > first).count();
+                    let handled = self.delivered.len() + self.deferred.len() + removed;
+                    handled == leases.state().leases.range(*first..).count()
+                }),
+            "an ordered redelivery omits a message of its batch"
+        );
+        result?;
+        let capacity = match is_ordered {
+            true if is_unblocked && self.deferred.is_empty() => count_max,
+            _ => leases.capacity(pop.mode),
+        };
+        match capacity.min(count_max - self.delivered.len()) {
+            0 => Ok(()),
+            _ if budget.is_exhausted() => Ok(()),
+            count => self.select_new(pops, &pop.filter, count, budget).await,
+        }
+    }
+
+    /// Selects a message for redelivery with `lease` if it fits, or moves it to the dead letter topic.
+    async fn redeliver(
+        &mut self,
+        pops: &Pops,
+        group: &SubscriptionGroupConfig,
+        (offset, lease): (u64, Lease),
+        is_dead: bool,
+        budget: &mut Budget,
+    ) -> Result<(), Refusal> {
+        runtime::sim_assert!(
+            !is_dead || lease.deliveries.saturating_sub(1) > retry::retries_max(group),
+            "a message with {lease:?} became a dead letter before its last retry"
+        );
+        let read = read_leased(pops, &self.queue, offset).await?;
+        let earlier = lease.deliveries.saturating_sub(1);
+        let Some(record) = redelivered_record(&read, offset, earlier) else {
+            runtime::sim_assert!(
+                offset < self.queue.max_offset().0 || self.queue.is_caught_up(),
+                "the lease of offset {offset} was dropped before dispatch had reached its message"
+            );
+            // The message has been deleted from the store.
+            self.update.remove.push(offset);
+            return Ok(());
+        };
+        if is_dead && let Ok(view) = View::parse(&record) {
+            // The dead letter precedes the update in the log, so no crash can lose the message.
+            match retry::store_popped(&pops.writer, &pops.tables, &group.group_name, &view).await {
+                Ok(()) => {
+                    self.update.remove.push(offset);
+                    return Ok(());
+                }
+                Err(refusal) => tracing::warn!(
+                    group = group.group_name,
+                    topic = view.topic,
+                    offset,
+                    "failed to store a dead letter: {}; redelivering the message",
+                    refusal.remark
+                ),
+            }
+        }
+        if !budget.reserve(record.len() as u64) {
+            return Ok(());
+        }
+        runtime::sometimes!("broker: a popped message was redelivered");
+        self.records.push(record);
+        self.delivered.push((offset, lease));
+        Ok(())
+    }
+
+    /// Selects up to `count` messages that have never been popped.
+    async fn select_new(
+        &mut self,
+        pops: &Pops,
+        filter: &Filter,
+        count: usize,
+        budget: &mut Budget,
+    ) -> Result<(), Refusal> {
+        let mut next = self.update.next;
+        let new = read(pops, &self.queue, next, count as u64, budget.left(), filter).await?;
+        if !budget.reserve(new.bytes) {
+            return Ok(());
+        }
+        for (view, _) in new.messages.iter().flat_map(|it| views(it).map_while(Result::ok)) {
+            self.delivered.push((view.queue_offset.0, Lease { deliveries: 1, ..Lease::default() }));
+            next = next.max(view.queue_offset.0 + 1);
+        }
+        // The group's offset moves back only if it is also beyond the messages that are not visible.
+        let is_beyond_end = self.delivered.is_empty()
+            && matches!(new.status, GetStatus::OffsetOverflowBadly | GetStatus::NoMessageInQueue)
+            && next > self.queue.known_end().max(self.queue.appended_end()).0;
+        self.update.next =
+            if is_beyond_end { new.next_begin.0 } else { next.max(new.next_begin.0) };
+        self.records.extend(new.messages);
+        Ok(())
+    }
+
+    /// Adds the leases of the selected messages to the update.
+    fn add_leases(
+        &mut self,
+        pop: &PopRequest<'_>,
+        group: &SubscriptionGroupConfig,
+        handle_ms: i64,
+        since_ms: u64,
+    ) {
+        if self.delivered.is_empty() {
+            return;
+        }
+        let renew = |lease: &Lease, invisible_time: Duration| {
+            let invisible_ms = invisible_time.as_millis() as u64;
+            Lease { handle_ms, since_ms, invisible_ms, is_acknowledged: false, ..*lease }
+        };
+        let policy = group.retry_policy();
+        for (offset, lease) in &self.delivered {
+            let has_retry = lease.failures < retry::retries_max(group);
+            let backoff = retry::policy_delay(&policy, lease.failures).filter(|_| has_retry);
+            let invisible_time = pop.invisible_time.max(backoff.unwrap_or_default());
+            self.update.put.push((*offset, renew(lease, invisible_time)));
+        }
+        let deferred = self.deferred.iter().map(|(at, lease)| (*at, renew(lease, Duration::ZERO)));
+        self.update.put.extend(deferred);
+        self.update.attempt_id = pop.mode.attempt_id.map(str::to_owned);
+    }
+}
+
+/// Appends the leased message at `offset` to its group's dead letter topic, unless the message has
+/// been deleted from the store.
+pub(crate) async fn store_dead_letter(
+    pops: &Pops,
+    of: &GroupQueue<'_>,
+    (offset, lease): (u64, Lease),
+) -> Result<(), Refusal> {
+    let queue = pops.store.queue(of.topic, of.queue_id);
+    let read = read_leased(pops, &queue, offset).await?;
+    let record = redelivered_record(&read, offset, lease.deliveries);
+    match record.as_deref().map(View::parse) {
+        Some(Ok(view)) => retry::store_popped(&pops.writer, &pops.tables, of.group, &view).await,
+        _ => Ok(()),
+    }
+}
+
+/// Reads a leased message. After a restart or a failover, it first waits for dispatch to reach the
+/// message, which would otherwise appear to be deleted.
+async fn read_leased(pops: &Pops, queue: &QueueHandle, offset: u64) -> Result<GetResult, Refusal> {
+    if offset >= queue.max_offset().0 {
+        let (topic, id) = (queue.topic(), queue.queue_id() as i32);
+        find_recovered_within(pops, topic, id, RECOVERY_WAIT_MAX).await?;
+    }
+    read(pops, queue, offset, 1, u64::MAX, &Filter::Tags(TagFilter::All)).await
+}
+
+async fn read(
+    pops: &Pops,
+    queue: &QueueHandle,
+    from: u64,
+    count_max: u64,
+    bytes_max: u64,
+    filter: &Filter,
+) -> Result<GetResult, Refusal> {
+    let request = GetRequest {
+        queue,
+        from: QueueOffset(from),
+        count_max,
+        bytes_max: bytes_max.min(u64::from(pops.config().pull_bytes_max)),
+        filter: &|code| filter.matches_code(code),
+    };
+    let result = filtered_read::read(&pops.store, &request, filter, OnLoss::Skip).await;
+    if result.status == GetStatus::ReadFailed || runtime::buggify!("broker: a POP read fails") {
+        let remark = format!("failed to read the messages at offset {from} from the disk");
+        return Err(Refusal::system(remark));
+    }
+    Ok(result)
+}
+
+/// Returns the record at `offset` with its reconsume count increased by `earlier`, or `None` if
+/// `read` does not start with that record.
+fn redelivered_record(read: &GetResult, offset: u64, earlier: u32) -> Option<Bytes> {
+    let record = read.messages.first()?;
+    let (view, _) = views(record).next()?.ok()?;
+    let times = view.reconsume_times.saturating_add(earlier);
+    (view.queue_offset.0 == offset)
+        .then(|| with_reconsume_times(&record[..view.store_size as usize], times))
+        .flatten()
+        .map(Bytes::from)
+}

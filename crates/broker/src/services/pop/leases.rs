@@ -1,0 +1,339 @@
+//! The leader's view of one group's leases in one queue. It includes the updates that are not
+//! committed yet, and indexes the leases by deadline.
+//!
+//! This module performs no I/O. The log contains wall-clock times, because they must outlive the
+//! process. The deadlines here are monotonic, so a clock jump does not affect a running leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use runtime::Monotonic;
+use state::{Lease, PopState, Update};
+
+use crate::base::Limits;
+
+/// The maximum number of leases that one simulator-only check visits.
+const CHECKED_MAX: usize = 64;
+
+/// One group's leases in one queue.
+#[derive(Debug)]
+pub(crate) struct Leases {
+    state: PopState,
+    /// The time at which each unacknowledged message becomes visible, by offset.
+    deadlines: BTreeMap<u64, Monotonic>,
+    /// The entries of `deadlines`, earliest first.
+    by_deadline: BTreeSet<(Monotonic, u64)>,
+    /// The number of leases at which no new messages are delivered.
+    count_max: usize,
+}
+
+/// How a request consumes a queue.
+#[derive(Clone, Copy)]
+pub(crate) struct Mode<'a> {
+    pub(crate) is_ordered: bool,
+    /// The ID with which a client repeats an ordered pop whose response was lost.
+    pub(crate) attempt_id: Option<&'a str>,
+}
+
+/// The status of a receipt handle.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Handle {
+    /// The handle belongs to this lease, which may have expired.
+    Valid(Lease),
+    /// The message has already been acknowledged, dead-lettered or deleted.
+    Done,
+    /// The message has a newer handle, or the group's offset has been reset.
+    Stale,
+}
+
+impl Leases {
+    /// Creates the view of a committed state. No lease has more than its invisible time left, even
+    /// if the previous leader's clock was ahead of `now_ms`.
+    pub(crate) fn restore(state: PopState, now_ms: u64, now: Monotonic) -> Self {
+        let pending = state.leases.iter().filter(|(_, lease)| !lease.is_acknowledged);
+        let deadline = |(offset, lease): (&u64, &Lease)| {
+            // Both times are rounded down, so up to 1 ms less may have elapsed.
+            let elapsed_ms = now_ms.saturating_sub(lease.since_ms).saturating_sub(1);
+            (*offset, now + Duration::from_millis(lease.invisible_ms.saturating_sub(elapsed_ms)))
+        };
+        let deadlines: BTreeMap<_, _> = pending.map(deadline).collect();
+        let by_deadline = deadlines.iter().map(|(offset, at)| (*at, *offset)).collect();
+        runtime::sim_assert!(
+            deadlines.iter().all(|(offset, at)| at.since(now)
+                <= Duration::from_millis(state.leases[offset].invisible_ms)),
+            "a restored lease outlasts its invisible time"
+        );
+        Self { state, deadlines, by_deadline, count_max: Limits::current().pop_leases_max }
+    }
+
+    pub(crate) fn state(&self) -> &PopState {
+        &self.state
+    }
+
+    /// Returns an update that changes nothing, for the caller to fill in.
+    pub(crate) fn new_update(&self) -> Update {
+        let attempt_id = self.state.attempt_id.clone();
+        Update { next: self.state.next, attempt_id, ..Update::default() }
+    }
+
+    /// Applies an update. The invisible times of its leases begin at `now`.
+    pub(crate) fn apply(&mut self, update: &Update, now: Monotonic) {
+        for (offset, lease) in &update.put {
+            let deadline = now + Duration::from_millis(lease.invisible_ms);
+            self.set_deadline(*offset, (!lease.is_acknowledged).then_some(deadline));
+        }
+        let truncated: Vec<u64> = self.deadlines.range(update.next..).map(|(at, _)| *at).collect();
+        for offset in update.remove.iter().chain(&truncated) {
+            self.set_deadline(*offset, None);
+        }
+        self.state.apply(update);
+        runtime::sim_check!(self.check_indexes());
+    }
+
+    fn set_deadline(&mut self, offset: u64, deadline: Option<Monotonic>) {
+        if let Some(old) = self.deadlines.remove(&offset) {
+            self.by_deadline.remove(&(old, offset));
+        }
+        if let Some(deadline) = deadline {
+            self.deadlines.insert(offset, deadline);
+            self.by_deadline.insert((deadline, offset));
+        }
+    }
+
+    /// Returns the status of the handle with pop time `handle_ms` for the message at `offset`.
+    pub(crate) fn check(&self, offset: u64, handle_ms: i64) -> Handle {
+        match self.state.leases.get(&offset) {
+            Some(lease) if lease.handle_ms != handle_ms => Handle::Stale,
+            Some(lease) if !lease.is_acknowledged => Handle::Valid(*lease),
+            _ if offset < self.state.next => Handle::Done,
+            _ => Handle::Stale,
+        }
+    }
+
+    /// Returns true if the request repeats the ordered pop that created the current leases.
+    pub(crate) fn is_repeated(&self, mode: Mode<'_>) -> bool {
+        mode.is_ordered
+            && mode.attempt_id.is_some()
+            && mode.attempt_id == self.state.attempt_id.as_deref()
+            && !self.state.leases.is_empty()
+    }
+
+    /// Returns the time from which a request can redeliver a message. An ordered request must wait
+    /// until all leases have expired.
+    pub(crate) fn next_redelivery(&self, mode: Mode<'_>) -> Option<Monotonic> {
+        let next = if mode.is_ordered { self.by_deadline.last() } else { self.by_deadline.first() };
+        next.map(|(deadline, _)| *deadline)
+    }
+
+    /// Returns up to `count_max` leases whose messages a request can redeliver, in offset order. For
+    /// an ordered request, they include the acknowledged messages after an unacknowledged message.
+    pub(crate) fn due(
+        &self,
+        mode: Mode<'_>,
+        now: Monotonic,
+        count_max: usize,
+    ) -> Vec<(u64, Lease)> {
+        let leases = &self.state.leases;
+        if mode.is_ordered {
+            let is_due = self.is_repeated(mode) || self.next_redelivery(mode) <= Some(now);
+            let count = if is_due { count_max } else { 0 };
+            return leases.iter().take(count).map(|(offset, lease)| (*offset, *lease)).collect();
+        }
+        let expired = self.by_deadline.range(..=(now, u64::MAX)).take(count_max);
+        let mut due: Vec<_> = expired.map(|(_, offset)| (*offset, leases[offset])).collect();
+        due.sort_by_key(|(offset, _)| *offset);
+        due
+    }
+
+    /// Returns how many new messages a request may lease without redelivering any.
+    pub(crate) fn capacity(&self, mode: Mode<'_>) -> usize {
+        match self.state.leases.size() {
+            1.. if mode.is_ordered => 0,
+            count => self.count_max.saturating_sub(count),
+        }
+    }
+
+    /// Returns true if this view can be dropped, because it has no leases and `committed` includes
+    /// all of its updates.
+    pub(crate) fn is_idle(&self, committed: &PopState) -> bool {
+        self.state.leases.is_empty() && self.state == *committed
+    }
+}
+
+/// The simulator-only checks.
+impl Leases {
+    /// Returns true if this view equals `committed`, comparing at most [`CHECKED_MAX`] leases.
+    pub(crate) fn matches(&self, committed: &PopState) -> bool {
+        let PopState { generation, next, attempt_id, leases } = &self.state;
+        (*generation, *next, leases.size())
+            == (committed.generation, committed.next, committed.leases.size())
+            && *attempt_id == committed.attempt_id
+            && leases.iter().zip(committed.leases.iter()).take(CHECKED_MAX).all(|(a, b)| a == b)
+    }
+
+    /// Checks that exactly the unacknowledged messages have deadlines.
+    fn check_indexes(&self) {
+        runtime::sim_assert!(
+            self.deadlines.len() == self.by_deadline.len(),
+            "the lease indexes differ in size"
+        );
+        for (offset, lease) in self.state.leases.iter().take(CHECKED_MAX) {
+            runtime::sim_assert!(
+                self.deadlines.contains_key(offset) != lease.is_acknowledged,
+                "the deadline of offset {offset} disagrees with {lease:?}"
+            );
+        }
+        for (at, offset) in self.by_deadline.iter().take(CHECKED_MAX) {
+            runtime::sim_assert!(
+                self.deadlines.get(offset) == Some(at),
+                "offset {offset} has two deadlines"
+            );
+            runtime::sim_assert!(
+                self.state.leases.contains_key(offset),
+                "offset {offset} has a deadline but no lease"
+            );
+        }
+    }
+
+    /// Checks an update that is about to be queued at `now`.
+    pub(crate) fn check_update(&self, update: &Update, now: Monotonic) {
+        for (offset, new) in &update.put {
+            runtime::sim_assert!(
+                new.failures < new.deliveries,
+                "{new:?} has more failures than redeliveries"
+            );
+            let Some(old) = self.state.leases.get(offset) else {
+                runtime::sim_assert!(
+                    *offset >= self.state.next,
+                    "the acknowledged offset {offset} was leased again"
+                );
+                runtime::sim_assert!(
+                    new.deliveries == 1 && !new.is_acknowledged,
+                    "a first delivery has {new:?}"
+                );
+                continue;
+            };
+            let counted = (
+                new.deliveries.checked_sub(old.deliveries),
+                new.failures.checked_sub(old.failures),
+            );
+            runtime::sim_assert!(
+                matches!(counted, (Some(0), Some(0)) | (Some(1), Some(0 | 1))),
+                "the counts changed from {old:?} to {new:?}"
+            );
+            if new.deliveries > old.deliveries {
+                runtime::sim_assert!(
+                    !old.is_suspended,
+                    "a delivery of offset {offset} was returned but counted"
+                );
+                runtime::sim_assert!(
+                    self.deadlines.get(offset).is_none_or(|at| *at <= now),
+                    "offset {offset} was redelivered during its invisible time"
+                );
+            }
+        }
+    }
+
+    /// Checks the offsets and the leases of the messages that a pop delivers with `update`.
+    pub(crate) fn check_delivery(
+        &self,
+        mode: Mode<'_>,
+        delivered: &[(u64, Lease)],
+        update: &Update,
+        now: Monotonic,
+    ) {
+        let Some((last, _)) = delivered.last() else { return };
+        runtime::sim_assert!(
+            delivered.is_sorted_by(|a, b| a.0 < b.0),
+            "a pop delivers messages out of order"
+        );
+        for (offset, _) in delivered {
+            let new = update.put.iter().find(|(at, _)| at == offset).map(|(_, lease)| lease);
+            runtime::sim_assert!(
+                new.is_some_and(|it| !it.is_acknowledged && !it.is_suspended),
+                "offset {offset} is delivered with the lease {new:?}"
+            );
+            runtime::sim_assert!(
+                new.map(|it| it.handle_ms) > self.state.leases.get(offset).map(|it| it.handle_ms),
+                "an earlier receipt handle of offset {offset} remains valid"
+            );
+            runtime::sim_assert!(
+                !update.remove.contains(offset),
+                "offset {offset} is both delivered and removed"
+            );
+        }
+        if !mode.is_ordered {
+            return;
+        }
+        let is_repeated =
+            mode.attempt_id.is_some_and(|id| self.state.attempt_id.as_deref() == Some(id));
+        runtime::sim_assert!(
+            is_repeated || self.deadlines.values().all(|at| *at <= now),
+            "an ordered queue was popped while a consumer has a lease in it"
+        );
+        for (offset, _) in self.deadlines.range(..last) {
+            runtime::sim_assert!(
+                update.remove.contains(offset) || delivered.iter().any(|(at, _)| at == offset),
+                "an ordered pop skipped the unacknowledged offset {offset}"
+            );
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PLAIN: Mode<'_> = Mode { is_ordered: false, attempt_id: None };
+    const ORDERED: Mode<'_> = Mode { is_ordered: true, attempt_id: None };
+
+    fn at(ms: u64) -> Monotonic {
+        Monotonic(Duration::from_millis(ms))
+    }
+
+    /// Returns leases with these invisible times. They began at monotonic time 0 and at wall-clock
+    /// time 1,000.
+    fn leases(invisible_ms: &[u64]) -> Leases {
+        let lease = |ms: &u64| Lease { since_ms: 1_000, invisible_ms: *ms, ..Lease::default() };
+        let put = (0..).zip(invisible_ms.iter().map(lease)).collect();
+        let mut leases = Leases::restore(PopState::new(1, 0), 0, at(0));
+        leases.apply(&Update { next: invisible_ms.len() as u64, put, ..Update::default() }, at(0));
+        leases
+    }
+
+    fn due(leases: &Leases, mode: Mode<'_>, now: u64) -> Vec<u64> {
+        leases.due(mode, at(now), 32).into_iter().map(|(offset, _)| offset).collect()
+    }
+
+    #[test]
+    fn ordered_request_waits_for_the_last_deadline() {
+        let leases = leases(&[60, 3]);
+        assert_eq!((due(&leases, PLAIN, 2), due(&leases, PLAIN, 3)), (vec![], vec![1]));
+        assert_eq!((due(&leases, ORDERED, 59), due(&leases, ORDERED, 60)), (vec![], vec![0, 1]));
+        // An earlier time would make a waiting request spin.
+        assert_eq!(leases.next_redelivery(ORDERED), Some(at(60)));
+    }
+
+    #[test]
+    fn restored_deadline_is_capped_by_the_invisible_time() {
+        let deadline =
+            |now_ms| Leases::restore(leases(&[60]).state, now_ms, at(500)).next_redelivery(PLAIN);
+        assert_eq!([0, 1_021, 9_000].map(deadline), [560, 540, 500].map(|ms| Some(at(ms))));
+    }
+
+    #[test]
+    fn handle_is_valid_done_or_stale() {
+        let mut leases = leases(&[5, 5]);
+        leases.apply(&Update { remove: vec![1], ..leases.new_update() }, at(1));
+        assert!(matches!(leases.check(0, 0), Handle::Valid(_)));
+        let others = [leases.check(0, -1), leases.check(1, 0), leases.check(2, 0)];
+        assert_eq!(others, [Handle::Stale, Handle::Done, Handle::Stale]);
+    }
+
+    #[test]
+    fn rewinding_drops_the_later_leases() {
+        let mut leases = leases(&[5, 5]);
+        leases.apply(&Update { next: 1, ..Update::default() }, at(1));
+        assert_eq!((due(&leases, PLAIN, 5), due(&leases, ORDERED, 5)), (vec![0], vec![0]));
+    }
+}

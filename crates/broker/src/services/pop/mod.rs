@@ -1,0 +1,16 @@
+//! Pop consumption: leases, acknowledgements and redelivery after the invisible time.
+//!
+//! The leader decides in memory ([`leases`]) and writes each decision to the log. Every replica
+//! applies the decisions to its committed state. A response waits until its decision is
+//! committed.
+
+pub(crate) mod acks;
+pub(crate) mod budget;
+pub(crate) mod delivery;
+pub(crate) mod leases;
+pub(crate) mod polling;
+pub(crate) mod request;
+pub(crate) mod retry_relay;
+pub(crate) mod retry_topic;
+pub(crate) mod service;
+pub(crate) mod table;

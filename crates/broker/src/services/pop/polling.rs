@@ -1,0 +1,242 @@
+//! Pops messages with long polling. A pop leases messages to one consumer and hides them from the
+//! rest of the group for the invisible time.
+
+use std::pin::Pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use protocol::body::SubscriptionGroupConfig;
+use protocol::header::NotificationRequestHeader;
+use remoting::Connection;
+use runtime::Monotonic;
+use runtime::sync::Wait;
+use state::PopState;
+use store::QueueHandle;
+
+use crate::base::{Limits, Permit, Refusal};
+use crate::log::{Replica, Ticket};
+use crate::services::metadata::Tables;
+use crate::services::pop::delivery::{Found, Wakeups, lease_messages, return_undelivered};
+use crate::services::pop::leases::{Leases, Mode};
+use crate::services::pop::request::{PopRequest, resolve};
+use crate::services::pop::service::Pops;
+use crate::services::pop::{retry_relay, retry_topic};
+
+/// The maximum time that a request is held.
+pub(crate) const HOLD_MAX: Duration = Duration::from_secs(60);
+/// An upper bound on the length of the header of a response with one message.
+const HEADER_LEN_MAX: usize = 512;
+
+/// A request that may be held until a message is available.
+pub(crate) struct LongPoll<'a> {
+    pub(crate) connection: &'a Connection,
+    pub(crate) permit: Permit,
+    /// The requested queue. A negative ID selects all queues.
+    pub(crate) queue_id: i32,
+    pub(crate) deadline: Monotonic,
+}
+
+/// Pops messages, waiting up to the poll time if none are available. Returns only when the leases
+/// are committed, so that the receipt handles remain valid after a restart or failover.
+pub(crate) async fn receive(
+    pops: &Pops,
+    poll: &LongPoll<'_>,
+    pop: &PopRequest<'_>,
+    response_timeout: Duration,
+) -> Result<Found, Refusal> {
+    let abandoned_at = poll.deadline + response_timeout.min(HOLD_MAX);
+    let group_leases = pops.table.of(pop.topic, pop.group);
+    let found = loop {
+        // Register before reading, so that no notification is missed.
+        let freed = group_leases.freed.notified();
+        let (group, queues) = resolve(&pops.tables, pop.topic, pop.group, poll.queue_id).await?;
+        let relayed = retry_relay::before_pop(pops, &group, pop.topic).await;
+        let retried = lease_retried(pops, pop, &group).await?;
+        if retried.count > 0 {
+            break retried;
+        }
+        let mut found = lease_messages(pops, pop, &group, &group_leases, &queues).await?;
+        found.wakeups.merge(retried.wakeups);
+        found.wakeups.merge(relayed);
+        if found.count > 0 || pops.clock.monotonic() >= poll.deadline {
+            break found;
+        }
+        let _waiting = group_leases.wait(poll.queue_id);
+        if !hold(pops, poll, &found.wakeups, Some(freed)).await {
+            break found;
+        }
+    };
+    match found.ticket.filter(|_| found.count > 0) {
+        Some(ticket) => {
+            commit_leases(pops, poll.connection, pop, &found, ticket, abandoned_at).await?;
+            runtime::sim_assert!(
+                !pops.log.is_leading() || pops.log.is_applied(ticket),
+                "messages were delivered before their leases were committed"
+            );
+            let bytes = found.records.iter().map(|record| record.len() as u64).sum();
+            let (delivered, now) = ((found.count as u64, bytes), pops.clock.monotonic());
+            pops.statistics.lock().record_delivery(pop.group, pop.topic, delivered, now);
+        }
+        None => pops.statistics.lock().record_miss(),
+    }
+    Ok(found)
+}
+
+/// Waits until the leases of `found` are committed. If the consumer cannot receive the messages,
+/// returns them to the group, so that the delivery does not count towards the retry limit.
+async fn commit_leases(
+    pops: &Pops,
+    connection: &Connection,
+    pop: &PopRequest<'_>,
+    found: &Found,
+    ticket: Ticket,
+    abandoned_at: Monotonic,
+) -> Result<(), Refusal> {
+    let len: usize = found.records.iter().map(|record| record.len()).sum();
+    let (refusal, delay) =
+        match pops.log.wait_until(ticket, abandoned_at.min(pops.log.deadline())).await {
+            Err(refusal) => (refusal, Duration::ZERO),
+            Ok(()) if connection.is_closed() => {
+                (Refusal::system("the connection is closed"), Duration::ZERO)
+            }
+            // Only RocketMQ and older versions store such a message. It must not block the others.
+            Ok(()) if len + HEADER_LEN_MAX > Limits::current().pop_frame_len_max => {
+                let remark =
+                    format!("failed to deliver a message of {len} bytes: it exceeds a frame");
+                tracing::error!(pop.topic, pop.group, offsets = ?found.offsets, "{remark}");
+                (Refusal::system(remark), pop.invisible_time)
+            }
+            Ok(()) => return Ok(()),
+        };
+    let retry = found.is_retry.then(|| message::topic::pop_retry(pop.group, pop.topic));
+    return_undelivered(pops, retry.as_deref().unwrap_or(pop.topic), pop.group, found, delay).await;
+    pops.table.wake(pop.topic, pop.group);
+    Err(refusal)
+}
+
+/// Leases the available messages in the group's POP retry topic.
+async fn lease_retried(
+    pops: &Pops,
+    pop: &PopRequest<'_>,
+    group: &SubscriptionGroupConfig,
+) -> Result<Found, Refusal> {
+    let Some(topic) = retry_topic::find(&pops.tables, pop.group, pop.topic) else {
+        return Ok(Found::default());
+    };
+    let filter = retry_topic::filter(pop.topic)?;
+    let retry = PopRequest { topic: &topic, filter, from_first: true, ..*pop };
+    let leases = pops.table.of(&topic, pop.group);
+    let found = lease_messages(pops, &retry, group, &leases, &retry_topic::QUEUES).await?;
+    Ok(Found { is_retry: true, ..found })
+}
+
+/// Holds a request until a message may be available or its deadline passes. Returns false if the
+/// request must end because the connection, a queue or the broker is closing.
+async fn hold(
+    replica: &Replica,
+    poll: &LongPoll<'_>,
+    wakeups: &Wakeups,
+    freed: Option<tokio::sync::futures::Notified<'_>>,
+) -> bool {
+    let freed = async {
+        freed?.await;
+        Some(())
+    };
+    let _held = (poll.permit.pause(), poll.connection.suspend());
+    let until = wakeups.at.map_or(poll.deadline, |at| at.min(poll.deadline));
+    tokio::select! {
+        biased;
+        () = replica.draining.stopped() => false,
+        _ = poll.connection.closed() => false,
+        is_open = arrival(&wakeups.ends) => is_open,
+        Some(()) = freed => true,
+        () = replica.clock.sleep_until(until) => true,
+    }
+}
+
+/// Waits until one of the queues has a new message. Returns false if a queue is closed.
+async fn arrival(ends: &[(QueueHandle, u64)]) -> bool {
+    let mut waits: Vec<Wait> =
+        ends.iter().map(|(queue, end)| queue.dispatched().wait(end + 1)).collect();
+    std::future::poll_fn(|context| {
+        for wait in &mut waits {
+            if let Poll::Ready(arrived) = Pin::new(wait).poll(context) {
+                return Poll::Ready(arrived.is_ok());
+            }
+        }
+        Poll::Pending
+    })
+    .await
+}
+
+/// Waits until a message can be popped, without leasing anything. Returns false at the deadline.
+/// A follower has no POP service, and uses only the committed state.
+pub(crate) async fn wait_for_message(
+    tables: &Tables,
+    pops: Option<&Pops>,
+    poll: &LongPoll<'_>,
+    header: &NotificationRequestHeader,
+) -> Result<bool, Refusal> {
+    let (topic, group) = (header.topic.as_str(), header.consumer_group.as_str());
+    let mode = Mode { is_ordered: header.order, attempt_id: header.attempt_id.as_deref() };
+    let group_leases = pops.map(|pops| pops.table.of(topic, group));
+    loop {
+        let freed = group_leases.as_ref().map(|it| it.freed.notified());
+        let (_, queues) = resolve(tables, topic, group, poll.queue_id).await?;
+        let mut sources = vec![(topic.to_owned(), queues, mode)];
+        let retry = retry_topic::find(tables, group, topic);
+        sources.extend(retry.map(|name| (name, retry_topic::QUEUES.to_vec(), mode)));
+        let unread = pops.and_then(|pops| retry_relay::unread_pull_retries(pops, group, topic));
+        sources.extend(unread.map(|(name, queues)| (name, queues, retry_relay::MODE)));
+        let (mut wakeups, mut has_message) = (Wakeups::default(), false);
+        for (topic, queues, mode) in sources {
+            has_message |= peek(tables, pops, &topic, group, &queues, mode, &mut wakeups).await;
+        }
+        if has_message
+            || tables.clock.monotonic() >= poll.deadline
+            || !hold(tables, poll, &wakeups, freed).await
+        {
+            return Ok(has_message);
+        }
+    }
+}
+
+/// Returns true if one of the queues has a message to pop. Otherwise adds the queues to `wakeups`.
+async fn peek(
+    replica: &Replica,
+    pops: Option<&Pops>,
+    topic: &str,
+    group: &str,
+    queues: &[u32],
+    mode: Mode<'_>,
+    wakeups: &mut Wakeups,
+) -> bool {
+    let group_leases = pops.map(|pops| pops.table.of(topic, group));
+    let all = if let Some(it) = &group_leases { Some(it.queues.lock().await) } else { None };
+    let (now_ms, now) = (replica.clock.now_ms(), replica.clock.monotonic());
+    for id in queues {
+        let queue = replica.store.queue(topic, *id);
+        let offsets = &replica.state().offsets;
+        let state = offsets.pop_state(topic, group, *id);
+        let generation = state.map(|state| state.generation);
+        // A follower serves this request too, so it must not keep a view that would become stale.
+        let temporary;
+        let view = all.as_ref().and_then(|all| all.get(id));
+        let leases = match view.filter(|it| Some(it.state().generation) == generation) {
+            Some(leases) => leases,
+            None => {
+                let committed = replica.machine.offset(topic, group, *id as i32);
+                let next = committed.map_or(queue.min_offset().0, |offset| offset.max(0) as u64);
+                let state = state.cloned().unwrap_or_else(|| PopState::new(0, next));
+                temporary = Leases::restore(state, now_ms, now);
+                &temporary
+            }
+        };
+        let has_new = leases.capacity(mode) > 0 && queue.max_offset().0 > leases.state().next;
+        if has_new || !leases.due(mode, now, 1).is_empty() {
+            return true;
+        }
+        wakeups.watch(queue, leases, mode);
+    }
+    false
+}

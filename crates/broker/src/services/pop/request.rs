@@ -1,0 +1,116 @@
+//! The parameters and validation of POP requests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use message::permission;
+use protocol::ResponseCode;
+use protocol::body::SubscriptionGroupConfig;
+use protocol::header::PopMessageRequestHeader;
+
+use crate::base::Refusal;
+use crate::services::admission::SEE_FAQ;
+use crate::services::metadata::Tables;
+use crate::services::pop::leases::Mode;
+use crate::services::subscription::{Filter, TagFilter, allowed};
+
+/// RocketMQ's revive queue ID for ordered pops. Clients echo it in receipt handles.
+pub(crate) const ORDERED: i32 = 999;
+/// The maximum number of messages in a response.
+pub(crate) const COUNT_MAX: usize = 32;
+/// The maximum length of an `attemptId` in bytes. Clients send a UUID.
+const ATTEMPT_ID_LEN_MAX: usize = 256;
+/// The `initMode` with which a new group starts at the first message.
+const FROM_FIRST: i32 = 0;
+
+/// The parameters of a pop request.
+pub(crate) struct PopRequest<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) group: &'a str,
+    pub(crate) count_max: usize,
+    /// How long the popped messages are hidden from other consumers.
+    pub(crate) invisible_time: Duration,
+    pub(crate) from_first: bool,
+    pub(crate) mode: Mode<'a>,
+    pub(crate) filter: Filter,
+}
+
+impl<'a> PopRequest<'a> {
+    /// Validates the header's parameters.
+    pub(crate) fn parse(
+        tables: &Tables,
+        header: &'a PopMessageRequestHeader,
+    ) -> Result<Self, Refusal> {
+        let invalid = |remark| Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark));
+        let count_max = usize::try_from(header.max_msg_nums).unwrap_or(0).max(1);
+        if count_max > COUNT_MAX {
+            let name = &tables.name;
+            return invalid(format!("the broker[{name}] pop message's num is greater than 32"));
+        }
+        let attempt_id = header.attempt_id.as_deref().filter(|id| header.order && !id.is_empty());
+        if attempt_id.is_some_and(|id| id.len() > ATTEMPT_ID_LEN_MAX) {
+            return invalid(format!("attemptId is longer than {ATTEMPT_ID_LEN_MAX} bytes"));
+        }
+        let filter = match header.exp.as_deref().filter(|expression| !expression.is_empty()) {
+            Some(expression) => Filter::parse(header.exp_type.as_deref(), expression)?,
+            None => Filter::Tags(TagFilter::All),
+        };
+        Ok(Self {
+            topic: &header.topic,
+            group: &header.consumer_group,
+            count_max,
+            invisible_time: millis(header.invisible_time),
+            from_first: header.init_mode == FROM_FIRST,
+            mode: Mode { is_ordered: header.order, attempt_id },
+            filter: allowed(&tables.config(), filter)?,
+        })
+    }
+}
+
+/// Validates the request in RocketMQ's order, and returns the group and the IDs of the queues to
+/// read. A negative `queue_id` selects all queues.
+pub(crate) async fn resolve(
+    tables: &Tables,
+    topic: &str,
+    group: &str,
+    queue_id: i32,
+) -> Result<(Arc<SubscriptionGroupConfig>, Vec<u32>), Refusal> {
+    let forbidden = |remark: String| Refusal::new(ResponseCode::NO_PERMISSION, remark);
+    if !permission::is_readable(tables.config().permission) {
+        return Err(forbidden(format!("the broker[{}] pop message is forbidden", tables.name)));
+    }
+    let config = tables.topic(topic).ok_or_else(|| {
+        let remark = format!("topic[{topic}] not exist, apply first please! {SEE_FAQ}");
+        Refusal::new(ResponseCode::TOPIC_NOT_EXIST, remark)
+    })?;
+    if !permission::is_readable(config.perm) {
+        return Err(forbidden(format!("the topic[{topic}] peeking message is forbidden")));
+    }
+    let known = tables.group_or_default(group).await?.ok_or_else(|| {
+        let remark = format!("subscription group [{group}] does not exist, {SEE_FAQ}");
+        Refusal::new(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, remark)
+    })?;
+    if !known.consume_enable {
+        return Err(forbidden(format!("subscription group no permission, {group}")));
+    }
+    let count = config.read_queue_nums;
+    match u32::try_from(queue_id) {
+        Ok(id) if id < count => Ok((known, vec![id])),
+        Ok(id) => {
+            let remark = format!(
+                "queueId[{id}] is illegal, topic:[{topic}] topicConfig.readQueueNums:[{count}]"
+            );
+            Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark))
+        }
+        // Start at a random queue, so that the last queues do not starve.
+        Err(_) => {
+            let first = tables.rng.below(u64::from(count.max(1))) as u32;
+            Ok((known, (0..count).map(|at| (first + at) % count).collect()))
+        }
+    }
+}
+
+/// Converts a time from a request. A negative time is treated as zero.
+pub(crate) fn millis(number: i64) -> Duration {
+    Duration::from_millis(u64::try_from(number).unwrap_or(0))
+}

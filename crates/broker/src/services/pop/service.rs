@@ -1,0 +1,114 @@
+//! The leader's POP service, and its access to the log.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use state::{Action, Change, Lease, PopChange, Update};
+
+use crate::base::Refusal;
+use crate::log::{StateLog, Ticket, Writer, deref_to_replica};
+use crate::services::clients::registry::ClientRegistry;
+use crate::services::consume::new_groups::NewGroups;
+use crate::services::metadata::Tables;
+use crate::services::pop::leases::{Handle, Leases};
+use crate::services::pop::table::PopTable;
+
+/// Leases messages to consumers and records their acknowledgements.
+pub(crate) struct Pops {
+    pub(crate) tables: Arc<Tables>,
+    pub(crate) clients: Arc<ClientRegistry>,
+    pub(crate) log: Arc<StateLog>,
+    pub(crate) writer: Arc<Writer>,
+    pub(crate) new_groups: Arc<NewGroups>,
+    pub(crate) table: PopTable,
+}
+
+deref_to_replica!(Pops.tables);
+
+/// A queue as consumed by one group.
+pub(crate) struct GroupQueue<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) group: &'a str,
+    pub(crate) queue_id: u32,
+}
+
+impl GroupQueue<'_> {
+    /// Returns the queue's leases in `all`, loading them from the committed state if they are
+    /// missing or obsolete. Returns `None` if the queue has no committed state.
+    pub(crate) fn load<'l>(
+        &self,
+        pops: &Pops,
+        all: &'l mut BTreeMap<u32, Leases>,
+    ) -> Option<&'l mut Leases> {
+        let (offsets, id) = (&pops.state().offsets, self.queue_id);
+        let Some(committed) = offsets.pop_state(self.topic, self.group, id) else {
+            all.remove(&id);
+            return None;
+        };
+        if all.get(&id).is_none_or(|it| it.state().generation != committed.generation) {
+            let (now_ms, now) = (pops.clock.now_ms(), pops.clock.monotonic());
+            let leases = Leases::restore(committed.clone(), now_ms, now);
+            all.insert(id, leases);
+        }
+        runtime::sim_assert!(
+            !pops.log.is_leading() || pops.is_ready(),
+            "leases are loaded from an outdated state"
+        );
+        runtime::sim_assert!(
+            !pops.log.is_quiescent() || all.get(&id).is_some_and(|it| it.matches(committed)),
+            "the leader's leases {:?} differ from the committed {committed:?}",
+            all.get(&id).map(Leases::state)
+        );
+        all.get_mut(&id)
+    }
+
+    /// Queues an update for the log and applies it to `leases`. After an error, nothing has changed.
+    pub(crate) fn update(
+        &self,
+        pops: &Pops,
+        leases: &mut Leases,
+        update: Update,
+    ) -> Result<Ticket, Refusal> {
+        runtime::sim_check!(leases.check_update(&update, pops.clock.monotonic()));
+        let action = Action::Update(update.clone());
+        let ticket = self.queue_change(pops, leases.state().generation, action)?;
+        leases.apply(&update, pops.clock.monotonic());
+        Ok(ticket)
+    }
+
+    /// Queues the update that `change` builds from the leases at `offsets`, except for those whose
+    /// handle is no longer `handle_ms`.
+    pub(crate) async fn update_leased(
+        &self,
+        pops: &Pops,
+        offsets: &[u64],
+        handle_ms: i64,
+        change: impl Fn(u64, Lease, &mut Update),
+    ) -> Result<(), Refusal> {
+        let group_leases = pops.table.of(self.topic, self.group);
+        let mut all = group_leases.queues.lock().await;
+        let Some(leases) = self.load(pops, &mut all) else { return Ok(()) };
+        let mut update = leases.new_update();
+        for offset in offsets {
+            if let Handle::Valid(lease) = leases.check(*offset, handle_ms) {
+                change(*offset, lease, &mut update);
+            }
+        }
+        if update != leases.new_update() {
+            self.update(pops, leases, update)?;
+        }
+        Ok(())
+    }
+
+    /// Queues a change for the log.
+    pub(crate) fn queue_change(
+        &self,
+        pops: &Pops,
+        generation: u64,
+        action: Action,
+    ) -> Result<Ticket, Refusal> {
+        let (topic, group, queue_id) =
+            (self.topic.to_owned(), self.group.to_owned(), self.queue_id);
+        pops.log.queue(Change::Pop(PopChange { topic, group, queue_id, generation, action }))
+    }
+}

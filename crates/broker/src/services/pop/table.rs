@@ -1,0 +1,177 @@
+//! The leader's leases and waiting pop requests, by topic and consumer group. The table lives as
+//! long as the broker's role, and loads leases from the committed state on first use.
+
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use runtime::sync::Mutex;
+use tokio::sync::Notify;
+
+use crate::log::Machine;
+use crate::services::pop::leases::Leases;
+
+/// The pop state of all groups, keyed by topic and group.
+pub(crate) struct PopTable {
+    machine: Arc<Machine>,
+    groups: Mutex<BTreeMap<(String, String), Arc<GroupLeases>>>,
+}
+
+/// The pop state of one group in one topic.
+#[derive(Default)]
+pub(crate) struct GroupLeases {
+    /// The leases by queue ID. The lock is held while messages are read, so that no two consumers
+    /// receive the same message.
+    pub(crate) queues: tokio::sync::Mutex<BTreeMap<u32, Leases>>,
+    /// Wakes waiting requests when a message may have become available earlier than expected.
+    pub(crate) freed: Notify,
+    /// The number of waiting requests, by requested queue ID.
+    waiting: Mutex<BTreeMap<i32, u32>>,
+}
+
+/// Counts one waiting request until it is dropped.
+pub(crate) struct Waiting<'a> {
+    popped: &'a GroupLeases,
+    queue_id: i32,
+}
+
+/// A request's reference to a [`GroupLeases`]. Dropping the last reference removes an idle entry
+/// from the table.
+pub(crate) struct GroupGuard<'a> {
+    table: &'a PopTable,
+
+    key: (String, String),
+    leases: Arc<GroupLeases>,
+}
+
+impl Deref for GroupGuard<'_> {
+    type Target = GroupLeases;
+
+    fn deref(&self) -> &GroupLeases {
+        &self.leases
+    }
+}
+
+impl Drop for GroupGuard<'_> {
+    fn drop(&mut self) {
+        let mut all = self.table.groups.lock();
+        // The two references are the table's and this guard's.
+        if Arc::strong_count(&self.leases) == 2
+            && self.leases.is_idle(&self.key, &self.table.machine)
+        {
+            all.remove(&self.key);
+        }
+    }
+}
+
+impl PopTable {
+    pub(crate) fn new(machine: Arc<Machine>) -> Self {
+        Self { machine, groups: Mutex::default() }
+    }
+
+    /// Returns the group's entry for the topic, creating it if necessary.
+    pub(crate) fn of(&self, topic: &str, group: &str) -> GroupGuard<'_> {
+        let key = (topic.to_owned(), group.to_owned());
+        let leases = self.groups.lock().entry(key.clone()).or_default().clone();
+        GroupGuard { table: self, key, leases }
+    }
+
+    /// Removes the unused entries whose state has been committed or dropped, for example by a
+    /// deletion.
+    pub(crate) fn remove_idle(&self) {
+        self.groups
+            .lock()
+            .retain(|key, it| Arc::strong_count(it) > 1 || !it.is_idle(key, &self.machine));
+    }
+
+    /// Returns true if the group has leases or pop requests in progress in the topic.
+    pub(crate) fn has(&self, topic: &str, group: &str) -> bool {
+        self.groups.lock().contains_key(&(topic.to_owned(), group.to_owned()))
+    }
+
+    /// Wakes the group's waiting requests after its offsets were changed.
+    pub(crate) fn wake(&self, topic: &str, group: &str) {
+        if let Some(popped) = self.groups.lock().get(&(topic.to_owned(), group.to_owned())) {
+            popped.freed.notify_waiters();
+        }
+    }
+
+    /// Returns the number of the group's requests that are waiting on the queue.
+    pub(crate) fn waiting(&self, topic: &str, group: &str, queue_id: i32) -> u32 {
+        let all = self.groups.lock();
+        let popped = all.get(&(topic.to_owned(), group.to_owned()));
+        popped.and_then(|popped| popped.waiting.lock().get(&queue_id).copied()).unwrap_or(0)
+    }
+}
+
+impl GroupLeases {
+    /// Returns true if every queue's view is obsolete, or has no leases and no uncommitted updates.
+    fn is_idle(&self, (topic, group): &(String, String), machine: &Machine) -> bool {
+        let Ok(queues) = self.queues.try_lock() else { return false };
+        let offsets = &machine.state().offsets;
+        queues.iter().all(|(id, leases)| {
+            let committed = offsets.pop_state(topic, group, *id);
+            let current = committed.filter(|it| it.generation == leases.state().generation);
+            current.is_none_or(|committed| leases.is_idle(committed))
+        })
+    }
+
+    /// Counts a waiting request until the returned guard is dropped.
+    pub(crate) fn wait(&self, queue_id: i32) -> Waiting<'_> {
+        *self.waiting.lock().entry(queue_id).or_default() += 1;
+        Waiting { popped: self, queue_id }
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        let mut waiting = self.popped.waiting.lock();
+        if let Some(count) = waiting.get_mut(&self.queue_id) {
+            *count -= 1;
+            if *count == 0 {
+                waiting.remove(&self.queue_id);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use runtime::Monotonic;
+
+    use state::{Action, Change, PopChange, Update};
+
+    use super::*;
+    use crate::services::takeover::pop_state::PopState;
+
+    #[test]
+    fn entry_is_removed_once_its_updates_are_committed() {
+        let pops = PopTable::new(Arc::default());
+        let commit = |action| {
+            let (topic, group) = ("T".to_owned(), "g".to_owned());
+            let change = PopChange { topic, group, queue_id: 0, generation: 1, action };
+            pops.machine.apply_one(Change::Pop(change));
+        };
+        let request = pops.of("T", "g");
+        drop(pops.of("T", "g"));
+        assert!(pops.has("T", "g"), "a request is still in progress");
+        commit(Action::Create(0));
+        let leases = Leases::restore(PopState::new(1, 5), 0, Monotonic::default());
+        request.queues.try_lock().expect("the lock is free").insert(0, leases);
+        drop(request);
+        assert!(pops.has("T", "g"), "an update is not committed yet");
+        commit(Action::Update(Update { next: 5, ..Update::default() }));
+        pops.remove_idle();
+        assert!(!pops.has("T", "g"));
+    }
+
+    #[test]
+    fn waiting_requests_are_counted_by_queue() {
+        let pops = PopTable::new(Arc::default());
+        let popped = pops.of("T", "g");
+        let (_one, two) = (popped.wait(-1), popped.wait(-1));
+        assert_eq!((pops.waiting("T", "g", -1), pops.waiting("T", "g", 0)), (2, 0));
+        drop(two);
+        assert_eq!(pops.waiting("T", "g", -1), 1);
+    }
+}

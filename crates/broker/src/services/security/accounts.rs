@@ -1,0 +1,163 @@
+//! Changes of accounts and white lists, as RocketMQ 4.9 and 5.3 request them.
+
+use acl::{AclFile, EditError};
+use protocol::body::{AclInfo, UserInfo};
+use protocol::header::{
+    CreateAccessConfigRequestHeader, DeleteAccessConfigRequestHeader,
+    UpdateGlobalWhiteAddrsConfigRequestHeader,
+};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use state::Override;
+
+use crate::base::Refusal;
+use crate::services::security::access::{Access, Target};
+
+/// Returns the broker's accounts, or an error if access control is disabled.
+pub(crate) fn enabled(access: Option<&Access>) -> Result<&Access, Refusal> {
+    access.ok_or_else(|| {
+        let remark = "access control is disabled on this broker; start it with aclEnable=true";
+        Refusal::system(remark)
+    })
+}
+
+impl From<EditError> for Refusal {
+    fn from(error: EditError) -> Self {
+        match error {
+            EditError::Unknown(_) => Self::new(ResponseCode::USER_NOT_EXIST, error.to_string()),
+            _ => Self::system(error),
+        }
+    }
+}
+
+/// A requested change of an ACL file.
+pub(crate) enum Edit {
+    Put(CreateAccessConfigRequestHeader),
+    Remove(String),
+    Trust { path: Option<String>, addresses: String },
+    PutUser { user: UserInfo, is_new: bool },
+    PutRules(AclInfo),
+    RemoveRules { subject: String, resource: String },
+}
+
+impl Edit {
+    /// Parses a request that changes an account or the white list.
+    pub(crate) fn parse(request: &RemotingCommand) -> Result<Self, Refusal> {
+        let field = |name| request.ext_fields.get(name).unwrap_or_default().to_owned();
+        Ok(match request.request_code() {
+            RequestCode::UPDATE_AND_CREATE_ACL_CONFIG => Self::Put(request.header()?),
+            RequestCode::DELETE_ACL_CONFIG => {
+                Self::Remove(request.header::<DeleteAccessConfigRequestHeader>()?.access_key)
+            }
+            RequestCode::UPDATE_GLOBAL_WHITE_ADDRS_CONFIG => {
+                let header: UpdateGlobalWhiteAddrsConfigRequestHeader = request.header()?;
+                let path = Some(field("aclFileFullPath")).filter(|path| !path.is_empty());
+                Self::Trust { path, addresses: header.global_white_addrs }
+            }
+            code @ (RequestCode::AUTH_CREATE_USER | RequestCode::AUTH_UPDATE_USER) => {
+                Self::PutUser {
+                    user: UserInfo {
+                        username: field("username"),
+                        ..UserInfo::decode(&request.body)?
+                    },
+                    is_new: code == RequestCode::AUTH_CREATE_USER,
+                }
+            }
+            RequestCode::AUTH_DELETE_USER => Self::Remove(field("username")),
+            RequestCode::AUTH_DELETE_ACL => {
+                Self::RemoveRules { subject: field("subject"), resource: field("resource") }
+            }
+            _ => Self::PutRules(AclInfo {
+                subject: field("subject"),
+                ..AclInfo::decode(&request.body)?
+            }),
+        })
+    }
+
+    /// Returns the account or the file that the edit changes.
+    fn target(&self) -> Target<'_> {
+        match self {
+            Self::Put(header) => Target::Account(&header.access_key),
+            Self::Remove(name) => Target::Account(name),
+            Self::Trust { path, .. } => Target::File(path.as_deref()),
+            Self::PutUser { user, .. } => Target::Account(&user.username),
+            Self::PutRules(AclInfo { subject, .. }) | Self::RemoveRules { subject, .. } => {
+                Target::Account(subject.strip_prefix("User:").unwrap_or(subject))
+            }
+        }
+    }
+
+    fn apply(&self, file: &mut AclFile) -> Result<(), EditError> {
+        match self {
+            Self::Put(header) => file.put(header),
+            Self::Remove(name) => file.remove(name)?,
+            Self::Trust { addresses, .. } => file.trust(addresses),
+            Self::PutUser { user, is_new } => file.put_user(user, *is_new)?,
+            Self::PutRules(rules) => file.put_rules(rules)?,
+            Self::RemoveRules { subject, resource } => file.remove_rules(subject, resource)?,
+        }
+        Ok(())
+    }
+
+    /// Returns the result of an edit that fails when it is repeated, which is a creation or a
+    /// deletion. Returns `None` for any other edit.
+    pub(crate) fn unrepeatable_result(&self) -> Option<Override> {
+        let mut file = AclFile::default();
+        match self {
+            Self::Remove(name) => Some(account_in(&file, name)),
+            Self::PutUser { user, is_new: true } => {
+                self.apply(&mut file).ok().map(|()| account_in(&file, &user.username))
+            }
+            _ => None,
+        }
+    }
+}
+
+fn account_in(file: &AclFile, access_key: &str) -> Override {
+    let account = file.account(access_key).map(Box::new);
+    Override::Account { access_key: access_key.to_owned(), account }
+}
+
+/// Applies an edit to this broker's files only.
+pub(crate) async fn edit_locally(access: &Access, edit: &Edit) -> Result<(), Refusal> {
+    access.change(edit.target(), |file| edit.apply(file)).await.map_err(Refusal::from)
+}
+
+/// Validates an edit against this broker's files, and returns its result for replication.
+pub(crate) async fn prepare(access: &Access, edit: &Edit) -> Result<Override, Refusal> {
+    let file = access.preview(edit.target(), |file| edit.apply(file)).await?;
+    Ok(match edit.target() {
+        Target::Account(access_key) => account_in(&file, access_key),
+        Target::File(path) => {
+            // Replicas may keep their ACL files in different directories.
+            let other = path.filter(|path| *path != access.path());
+            let name = other.and_then(|path| path.strip_prefix(access.directory()));
+            let addresses = file.config().global_white_addrs.join(",");
+            Override::WhiteList { file: name.unwrap_or_default().to_owned(), addresses }
+        }
+    })
+}
+
+/// Writes a replicated account or white list to this broker's files.
+pub(crate) async fn write(access: &Access, value: &Override) -> Result<(), Refusal> {
+    let written = match value {
+        Override::Account { access_key, account } => {
+            let set = |file: &mut AclFile| {
+                file.set_account(access_key, account.as_deref());
+                Ok(())
+            };
+            access.change(Target::Account(access_key), set).await
+        }
+        Override::WhiteList { file, addresses } => {
+            let path = (!file.is_empty()).then(|| format!("{}{file}", access.directory()));
+            return edit_locally(access, &Edit::Trust { path, addresses: addresses.clone() }).await;
+        }
+        Override::Setting { .. } => Ok(()),
+    };
+    written.map_err(Refusal::from)
+}
+
+/// Returns true if `value` is an account that this broker's files agree with.
+pub(crate) async fn is_written(access: &Access, value: &Override) -> Result<bool, Refusal> {
+    let Override::Account { access_key, .. } = value else { return Ok(false) };
+    Ok(account_in(&access.files().await?.joined(), access_key) == *value)
+}

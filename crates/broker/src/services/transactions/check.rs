@@ -1,0 +1,208 @@
+//! Transaction checks, which query producers for the outcome of pending transactions.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use message::record::{Fields, View};
+use message::{PhysicalOffset, message_id, property, topic};
+use protocol::header::CheckTransactionStateRequestHeader;
+use protocol::{RemotingCommand, RequestCode};
+use runtime::sync::{Either, race};
+
+use crate::base::properties::text_of;
+use crate::log::append::{self, copy_of};
+use crate::services::transactions::begin::system_queue;
+use crate::services::transactions::half_messages::{Claim, HalfMessage};
+use crate::services::transactions::load::load;
+use crate::services::transactions::resolve::{
+    Decision, HalfMessageId, destination, op_record, resolve,
+};
+use crate::services::transactions::service::{
+    QUEUE, Transactions, age_ms_max, immunity_ms, monotonic_ms,
+};
+
+/// The maximum number of checks between yields to other tasks.
+const BATCH_MAX: usize = 256;
+/// The maximum sleep of the check task. A new half message wakes the task earlier.
+const SLEEP_MAX: Duration = Duration::from_secs(3_600);
+/// The backoff in ms after the store rejects an append.
+const BUSY_BACKOFF_MS: u64 = 5_000;
+
+/// Loads the pending transactions from the log, and then checks each one when it is due, until
+/// shutdown.
+pub(crate) async fn run_checks(service: &Transactions) {
+    if let Some(loader) = load(service).await {
+        race(check_when_due(service), loader.load_repaired(service)).await;
+    }
+}
+
+async fn check_when_due(service: &Transactions) {
+    while !service.draining.is_stopped() {
+        let changed = service.changed.reached();
+        let now_ms = monotonic_ms(&service.clock);
+        let due = service.half_messages().take_due(now_ms, BATCH_MAX);
+        if due.is_empty() {
+            let next_ms = service.half_messages().next_check_ms();
+            let until = next_ms.map_or(SLEEP_MAX, |next_ms| {
+                Duration::from_millis(next_ms.saturating_sub(now_ms)).min(SLEEP_MAX)
+            });
+            tokio::select! {
+                biased;
+                () = service.draining.stopped() => return,
+                _ = service.changed.wait(changed + 1) => continue,
+                () = service.clock.sleep(until) => continue,
+            }
+        }
+        let (begin, count) = (service.clock.monotonic(), due.len());
+        for (queue_offset, half) in due {
+            check(service, queue_offset, half).await;
+        }
+        let took = service.clock.monotonic().since(begin);
+        tracing::debug!(count, ?took, "checked pending transactions");
+        runtime::sync::yield_now().await;
+    }
+}
+
+/// Checks one half message. A failure affects only this message.
+async fn check(service: &Transactions, queue_offset: u64, half: HalfMessage) {
+    let half_messages = || service.half_messages();
+    let now_ms = monotonic_ms(&service.clock);
+    let record = match service.store.message_at(PhysicalOffset(half.physical)).await {
+        Ok(Some(record)) => record,
+        Ok(None) if half.physical < service.store.min_offset().0 => {
+            let offset = half.physical;
+            tracing::error!(offset, "retention deleted the half message of a pending transaction");
+            return half_messages().forget(queue_offset);
+        }
+        // The record is not durable yet, or the disk is temporarily failing.
+        _ => {
+            return half_messages()
+                .postpone(queue_offset, now_ms + service.config().transaction_timeout_ms);
+        }
+    };
+    let Ok(view) = View::parse(&record) else { return half_messages().forget(queue_offset) };
+    let group = text_of(&view, property::PGROUP).unwrap_or_default();
+    if destination(&view)
+        .is_some_and(|(to, id)| service.tables.route(to, id, half.physical).is_none())
+    {
+        // The topic has been deleted, so the outcome does not matter.
+        let id = HalfMessageId { physical: half.physical, queue_offset, group, unique_key: "" };
+        half_messages().postpone(queue_offset, now_ms + BUSY_BACKOFF_MS);
+        if let Either::Right(Err(refusal)) =
+            race(service.draining.stopped(), resolve(service, id, Decision::RollBack)).await
+        {
+            tracing::debug!(?refusal, "failed to drop a half message of a deleted topic");
+        }
+        return;
+    }
+    // Retention uses the wall clock.
+    let aside_ms = view.store_timestamp.saturating_add(age_ms_max(&service.config()));
+    let aside_in_ms = aside_ms.saturating_sub(service.clock.now_ms());
+    if half.checks >= service.config().transaction_checks_max || aside_in_ms == 0 {
+        return set_aside(service, queue_offset, half, &record).await;
+    }
+    if immunity_ms(&service.config(), view.properties) >= age_ms_max(&service.config()) {
+        // The message will be set aside before its first check is due.
+        half_messages().postpone(queue_offset, now_ms + aside_in_ms);
+    } else if send_check(service, group, half, queue_offset, &view) {
+        // The added millisecond keeps a rounding error from causing an early check.
+        let wait_ms = service.config().transaction_check_interval_ms.min(aside_in_ms + 1);
+        half_messages().record_check(queue_offset, now_ms + wait_ms);
+    } else {
+        runtime::sometimes!("broker: nobody could be asked about a half message");
+        half_messages().wait_for_producer(queue_offset, group, now_ms + aside_in_ms);
+    }
+}
+
+/// Sends a check to one producer of the group, rotating between the producers that may send to the
+/// message's topic. Returns false if no such producer is connected.
+fn send_check(
+    service: &Transactions,
+    group: &str,
+    half: HalfMessage,
+    queue_offset: u64,
+    view: &View<'_>,
+) -> bool {
+    let Some((topic, queue_id)) = destination(view) else { return false };
+    let text = |name| text_of(view, name);
+    let unique_id = text(property::UNIQ_KEY).map(str::to_owned);
+    let header = CheckTransactionStateRequestHeader {
+        tran_state_table_offset: queue_offset as i64,
+        commit_log_offset: half.physical as i64,
+        msg_id: unique_id.clone(),
+        transaction_id: text(property::TRANSACTION_ID).map(str::to_owned).or(unique_id),
+        offset_msg_id: Some(message_id::encode(view.store_host, view.physical_offset)),
+        topic: Some(topic.to_owned()),
+    };
+    let body = Fields {
+        queue_id,
+        flag: view.flag,
+        queue_offset: view.queue_offset,
+        physical_offset: view.physical_offset,
+        sys_flag: view.sys_flag,
+        born_timestamp: view.born_timestamp,
+        born_host: view.born_host,
+        store_timestamp: view.store_timestamp,
+        store_host: view.store_host,
+        reconsume_times: view.reconsume_times,
+        prepared_transaction_offset: view.prepared_transaction_offset,
+        body_crc: view.body_crc,
+        body: view.body,
+        topic,
+        properties: &[view.properties],
+    };
+    let command = RemotingCommand::request(RequestCode::CHECK_TRANSACTION_STATE, &header);
+    let command = command.with_body(Bytes::from(body.encode())).into_oneway();
+    let is_allowed = |connection| may_receive_check(service, connection, topic);
+    service.clients.send_to_producer(group, half.checks as usize, &command, is_allowed)
+}
+
+/// Returns true if the producer on `connection` may send to `topic`. Producer groups have no
+/// permissions, and a check contains the message body.
+fn may_receive_check(service: &Transactions, connection: u64, topic: &str) -> bool {
+    let Some(access) = &service.access else { return true };
+    let acl = access.acl();
+    access.recipients.caller(&acl, connection).is_some_and(|it| it.check_send(topic).is_ok())
+}
+
+/// Stops checking a half message and moves it to `TRANS_CHECK_MAX_TIME_TOPIC`, where an operator
+/// can find it.
+async fn set_aside(service: &Transactions, queue_offset: u64, half: HalfMessage, record: &Bytes) {
+    if service.half_messages().claim(queue_offset) != Claim::Granted {
+        return;
+    }
+    let Ok(view) = View::parse(record) else { return };
+    let Ok(queue) = system_queue(service, topic::TRANS_CHECK_MAX_TIME).await else {
+        return release_and_postpone(service, queue_offset);
+    };
+    let aside = copy_of(&view, &queue, std::slice::from_ref(&view.properties));
+    let ops = service.store.queue(topic::TRANS_OP_HALF, QUEUE);
+    let op_body = queue_offset.to_string();
+    let op = op_record(&view, &ops, op_body.as_bytes());
+    let decided = |locations: &[store::Appended]| {
+        if let Some(op) = locations.last() {
+            service.half_messages().mark_resolved(queue_offset, op.queue_offset.0, op.end);
+        }
+    };
+    match append::write(&service.writer, &[aside, op], decided).await {
+        Ok(_) => {
+            runtime::sometimes!("broker: a half message was set aside");
+            tracing::warn!(
+                offset = half.physical,
+                checks = half.checks,
+                "an unresolved transaction is set aside in TRANS_CHECK_MAX_TIME_TOPIC"
+            );
+        }
+        Err(refusal) => {
+            tracing::debug!(?refusal, "failed to move an unresolved transaction; retrying later");
+            release_and_postpone(service, queue_offset);
+        }
+    }
+}
+
+/// Releases the claim on a half message and schedules another attempt after a backoff.
+fn release_and_postpone(service: &Transactions, queue_offset: u64) {
+    let mut half_messages = service.half_messages();
+    half_messages.release(queue_offset);
+    half_messages.postpone(queue_offset, monotonic_ms(&service.clock) + BUSY_BACKOFF_MS);
+}

@@ -1,0 +1,140 @@
+//! The state, and the effect of each change on it.
+
+use protocol::body::TopicConfig;
+
+use crate::{
+    Change, Delays, Effect, Effects, Groups, LockOwners, Offsets, Overrides, Record, RequestModes,
+    Scope, Table, Topics,
+};
+
+/// The replicated state at one position of the log. Cloning it takes constant time.
+#[derive(Clone, Default)]
+#[expect(missing_docs, reason = "the types of the fields are documented")]
+#[non_exhaustive]
+pub struct State {
+    pub topics: Topics,
+    pub groups: Groups,
+    pub offsets: Offsets,
+    pub request_modes: RequestModes,
+    /// The number of transaction checks of each pending half message, by queue offset.
+    pub checks: Table<u64, u32>,
+    pub delays: Delays,
+    pub locks: LockOwners,
+    pub overrides: Overrides,
+}
+
+impl State {
+    /// Applies a change to the parts of the state that do not include it yet.
+    pub fn apply<'a>(&mut self, record: &Record<'a>) -> Effects<'a> {
+        let Record { change, offset, time_ms, snapshot } = *record;
+        // A change of the rest overwrites its keys, so replaying it over a newer file is harmless.
+        let [to_topics, to_groups, to_offsets, to_rest] = snapshot.all().map(|it| offset >= it);
+        let (Self { topics, groups, offsets, .. }, mut effects) = (&mut *self, Effects::new());
+        match change {
+            Change::PutTopic { config, if_absent, ends } => {
+                let (topic, known) = (&config.topic_name, topics.get(&config.topic_name));
+                if to_topics && !(known.is_some() && *if_absent) {
+                    if topics.is_deleted(topic) {
+                        effects.push(topics.delete_messages(topic, ends, offset));
+                    }
+                    // The name servers determine which topics are ordered, so keep the flag.
+                    let order = known.is_some_and(|known| known.order);
+                    topics.put(TopicConfig { order, ..config.clone() }, time_ms);
+                    effects.push(Effect::TopicChanged(topic));
+                }
+            }
+            Change::SetOrdered { topic, is_ordered } => {
+                if let Some(known) =
+                    topics.get(topic).filter(|it| to_topics && it.order != *is_ordered)
+                {
+                    topics.put(TopicConfig { order: *is_ordered, ..(*known).clone() }, time_ms);
+                    effects.push(Effect::TopicChanged(topic));
+                }
+            }
+            Change::DeleteTopic { topic, ends } => {
+                if to_topics {
+                    effects.push(topics.delete_messages(topic, ends, offset));
+                    effects.extend(topics.remove(topic, time_ms));
+                    effects.push(Effect::TopicDeleted(topic));
+                }
+                if to_offsets {
+                    effects.push(offsets.delete(Scope::Topic(topic)));
+                }
+                if to_rest {
+                    self.request_modes.forget_topic(topic);
+                }
+            }
+            Change::DeleteMessages { topic, if_absent, ends } => {
+                if to_topics && !(*if_absent && topics.get(topic).is_some()) {
+                    effects.push(topics.delete_messages(topic, ends, offset));
+                }
+            }
+            Change::PutGroup { config, if_absent } => {
+                let known = groups.get(&config.group_name);
+                if to_groups && known.is_none_or(|it| !if_absent && *it != *config) {
+                    groups.put(config.clone(), time_ms);
+                }
+            }
+            Change::DeleteGroup { group, with_offsets } => {
+                if to_groups {
+                    groups.remove(group, time_ms);
+                    effects.push(Effect::GroupDeleted(group));
+                }
+                if to_offsets && *with_offsets {
+                    effects.push(offsets.delete(Scope::Group(group)));
+                }
+                if to_rest {
+                    self.request_modes.forget_group(group);
+                }
+            }
+            Change::Commit(_) | Change::Raise(_) | Change::Pop(_) if !to_offsets => {}
+            Change::Reset(_) | Change::EndReset(_) if !to_offsets => {}
+            // Consumers cache their offsets, so a commit could undo a reset.
+            Change::Commit(it)
+                if offsets.pending_reset(&it.topic, &it.group, it.queue).is_some() => {}
+            Change::Commit(it) => effects.extend(offsets.commit(it.key(), it.offset)),
+            Change::Raise(it) => effects.extend(offsets.raise(it.key(), it.offset)),
+            Change::Reset(it) => effects.push(offsets.reset(it.key(), it.offset)),
+            Change::EndReset(it) => effects.extend(offsets.end_reset(it.key(), it.offset)),
+            Change::Pop(change) => offsets.apply_pop(change, &mut effects),
+            // The remaining changes affect only the rest. A guard does not make a match exhaustive.
+            _ if !to_rest => {}
+            Change::SetMode(mode) => self.request_modes.set(mode.clone()),
+            Change::Override { values, via } => {
+                self.overrides.set_all(values, via, offset, time_ms)
+            }
+            Change::Lock { group, client, queues } => self.locks.lock(group, client, queues),
+            Change::Unlock { group, queues } => self.locks.unlock(group, queues),
+            Change::LocksExpired { promotions } => self.locks.promotions = *promotions,
+            Change::TransactionChecks(all) => all.iter().for_each(|(half, count)| match count {
+                0 => _ = self.checks.remove(half),
+                _ => self.checks.insert(*half, *count),
+            }),
+            Change::DelayProgress(progress) => self.delays.set(progress),
+        }
+        effects
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{GroupOffset, Positions, topics};
+
+    #[test]
+    fn record_changes_neither_a_copy_nor_the_parts_that_include_it() {
+        let record = |change, snapshot| Record { change, offset: 5, time_ms: 1, snapshot };
+        let config = topics::plain("T", 1, 6);
+        let put = Change::PutTopic { config, if_absent: false, ends: [].into() };
+        let commit = Change::Commit(GroupOffset::new("T", "g", 0, 7));
+        let delete = Change::DeleteTopic { topic: "T".into(), ends: [].into() };
+        let mut state = State::default();
+        assert_eq!(state.apply(&record(&put, Positions::at(0))), [Effect::TopicChanged("T")]);
+        state.apply(&record(&commit, Positions::at(0)));
+        let copy = state.clone();
+        let effects = state.apply(&record(&delete, Positions { topics: 6, ..Positions::at(5) }));
+        assert_eq!(effects, [Effect::OffsetsDeleted(Scope::Topic("T"))]);
+        assert!(state.topics.is_same(&copy.topics));
+        assert_eq!([state, copy].map(|it| it.offsets.get("T", "g", 0)), [None, Some(7)]);
+    }
+}

@@ -1,0 +1,188 @@
+//! The changes that state records contain, and the format of a record's body.
+
+use std::collections::BTreeMap;
+
+use protocol::body::{SetMessageRequestModeRequestBody, SubscriptionGroupConfig, TopicConfig};
+use serde::{Deserialize, Serialize};
+
+use crate::{Override, PopChange, QueueKey, queue_key};
+
+/// The version of the record format. A new kind of change needs a new version.
+const VERSION: u32 = 1;
+/// The end of a record's body.
+const SUFFIX: &[u8] = b"]}";
+
+/// The next offset of each of a topic's queues, by queue ID, at the position of a record.
+pub type QueueEnds = BTreeMap<u32, u64>;
+
+/// A queue that can be locked: its topic, broker name and ID.
+pub type LockedQueue = (String, String, u32);
+
+/// A consumer group's offset in one queue.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the type describes its fields")]
+pub struct GroupOffset {
+    pub topic: String,
+    pub group: String,
+    pub queue: i32,
+    pub offset: i64,
+}
+
+impl GroupOffset {
+    /// Creates the entry.
+    pub fn new(topic: &str, group: &str, queue: i32, offset: i64) -> Self {
+        Self { topic: topic.to_owned(), group: group.to_owned(), queue, offset }
+    }
+
+    pub(crate) fn key(&self) -> QueueKey {
+        queue_key(&self.topic, &self.group, self.queue)
+    }
+}
+
+/// One change of the replicated state.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+#[non_exhaustive]
+pub enum Change {
+    /// Creates or updates a topic. If the topic was deleted, the messages before `ends` are deleted
+    /// too, because they raced with the deletion.
+    PutTopic { config: TopicConfig, if_absent: bool, ends: QueueEnds },
+    /// Marks a topic as ordered or unordered.
+    SetOrdered { topic: String, is_ordered: bool },
+    /// Deletes a topic with its messages, offsets and request modes.
+    DeleteTopic { topic: String, ends: QueueEnds },
+    /// Deletes the stored and pending messages of a topic, or only those of a topic that does not
+    /// exist.
+    DeleteMessages { topic: String, if_absent: bool, ends: QueueEnds },
+    /// Creates or updates a group.
+    PutGroup { config: SubscriptionGroupConfig, if_absent: bool },
+    /// Deletes a group with its request modes.
+    DeleteGroup { group: String, with_offsets: bool },
+    /// Sets whether a group pulls or pops a topic.
+    SetMode(SetMessageRequestModeRequestBody),
+    /// Commits an offset, unless a reset is pending.
+    Commit(GroupOffset),
+    /// Commits an offset if it is higher than the current one.
+    Raise(GroupOffset),
+    /// Moves an offset for an operator. The reset is pending until [`Change::EndReset`].
+    Reset(GroupOffset),
+    /// Ends the pending reset to this offset.
+    EndReset(GroupOffset),
+    /// Changes a group's POP state in one queue, and moves the group's offset accordingly.
+    Pop(PopChange),
+    /// Changes accounts or settings. `via` is the address of the replica that received the request.
+    Override { values: Vec<Override>, via: String },
+    /// Makes a client the owner of queues.
+    Lock { group: String, client: String, queues: Vec<LockedQueue> },
+    /// Frees queues.
+    Unlock { group: String, queues: Vec<LockedQueue> },
+    /// Records that no client still trusts a lock that was granted before this many promotions.
+    LocksExpired { promotions: u64 },
+    /// Sets the number of checks of half messages, by queue offset. Zero removes the entry.
+    TransactionChecks(BTreeMap<u64, u32>),
+    /// Sets the first undelivered offset of each delay level.
+    DelayProgress(BTreeMap<u32, u64>),
+}
+
+impl Change {
+    /// Returns the topic and its queue ends, if they must be set under the append lock.
+    pub fn ends_mut(&mut self) -> Option<(&str, &mut QueueEnds)> {
+        match self {
+            Self::PutTopic { config, ends, .. } => Some((&config.topic_name, ends)),
+            Self::DeleteTopic { topic, ends } | Self::DeleteMessages { topic, ends, .. } => {
+                Some((topic, ends))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns true if this change can move an offset, or alter the effect of a later commit.
+    pub fn overrides_commits(&self) -> bool {
+        matches!(
+            self,
+            Self::DeleteTopic { .. }
+                | Self::DeleteGroup { .. }
+                | Self::Raise(_)
+                | Self::Reset(_)
+                | Self::EndReset(_)
+        )
+    }
+}
+
+/// Encodes the body of a record. Takes changes while they fit into `len_max` bytes, but at least
+/// one, and returns the body and the number of changes in it.
+pub fn encode<'a>(
+    changes: impl IntoIterator<Item = &'a Change>,
+    len_max: usize,
+) -> (Vec<u8>, usize) {
+    let mut body = format!("{{\"version\":{VERSION},\"changes\":[").into_bytes();
+    let mut count = 0;
+    for change in changes {
+        let before = body.len();
+        if count > 0 {
+            body.push(b',');
+        }
+        serde_json::to_writer(&mut body, change).expect("changes have string or integer keys");
+        if count > 0 && body.len() + SUFFIX.len() > len_max {
+            body.truncate(before);
+            break;
+        }
+        count += 1;
+    }
+    body.extend(SUFFIX);
+    (body, count)
+}
+
+/// Decodes the body of a record.
+///
+/// # Errors
+/// Returns the cause if the record has an unknown version or an unknown kind of change.
+pub fn decode(body: &[u8]) -> Result<Vec<Change>, String> {
+    #[derive(Deserialize)]
+    struct Head {
+        version: u32,
+    }
+    #[derive(Deserialize)]
+    struct Body {
+        version: u32,
+        changes: Vec<Change>,
+    }
+    let unknown = |version| format!("it has version {version}, and this broker reads {VERSION}");
+    match serde_json::from_slice::<Body>(body) {
+        Ok(Body { version: VERSION, changes }) => Ok(changes),
+        Ok(Body { version, .. }) => Err(unknown(version)),
+        Err(error) => match serde_json::from_slice::<Head>(body) {
+            Ok(Head { version }) if version != VERSION => Err(unknown(version)),
+            _ => Err(error.to_string()),
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_are_split_into_records_that_fit_and_decode_in_order() {
+        let commit = |offset| Change::Commit(GroupOffset::new("T", "g", 0, offset));
+        let mut changes: Vec<Change> = (0..50).map(commit).collect();
+        changes.push(Change::DeleteTopic { topic: "T".into(), ends: [(3, 9)].into() });
+        let mut decoded = Vec::new();
+        while decoded.len() < changes.len() {
+            let (body, _) = encode(&changes[decoded.len()..], 300);
+            assert!(body.len() <= 300);
+            decoded.extend(decode(&body).expect("the body is valid"));
+        }
+        assert_eq!(decoded, changes);
+    }
+
+    #[test]
+    fn unknown_versions_and_changes_are_errors() {
+        for body in [r#"{"version":2,"changes":[]}"#, r#"{"version":2,"other":1}"#] {
+            assert!(decode(body.as_bytes()).is_err_and(|cause| cause.contains("version 2")));
+        }
+        let unknown = decode(br#"{"version":1,"changes":[{"rename":{}}]}"#);
+        assert!(unknown.is_err_and(|cause| cause.contains("rename")));
+    }
+}

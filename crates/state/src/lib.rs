@@ -1,0 +1,33 @@
+//! The replicated state of a broker: topics, groups, offsets, POP leases, queue locks and everything
+//! else that clients change apart from messages.
+//!
+//! *Invariants:* this crate has no I/O, clock or lock. Only [`State::apply`] modifies a table of the
+//! state. Loading and adoption build new tables instead.
+
+mod apply;
+pub mod change;
+mod delays;
+mod effect;
+pub mod groups;
+mod locks;
+mod offsets;
+mod overrides;
+mod pop;
+mod record;
+mod request_modes;
+mod table;
+pub mod topics;
+
+pub use apply::State;
+pub use change::{Change, GroupOffset, LockedQueue, QueueEnds};
+pub use delays::Delays;
+pub use effect::{Effect, Effects};
+pub use groups::Groups;
+pub use locks::LockOwners;
+pub use offsets::Offsets;
+pub use overrides::{Latest, Override, Overrides, Stamp};
+pub use pop::{Action, Lease, PopChange, PopState, Update};
+pub use record::{Positions, Record, UNKNOWN};
+pub use request_modes::RequestModes;
+pub use table::{QueueKey, QueueTable, Scope, Table, queue_key};
+pub use topics::{Deletions, Topics};
