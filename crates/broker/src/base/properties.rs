@@ -188,6 +188,8 @@ mod tests {
 
     use message::property;
 
+    use message::property;
+
     use super::*;
 
     fn single(raw: &str) -> (String, SendOptions) {

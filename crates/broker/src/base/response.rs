@@ -3,7 +3,7 @@
 use protocol::fast::peek;
 use protocol::frame::Frame;
 use protocol::limits::LimitError;
-use protocol::{BodyError, HeaderError, RemotingCommand, RequestCode, ResponseCode};
+use protocol::{BodyError, Cause, HeaderError, RemotingCommand, RequestCode, ResponseCode};
 use remoting::Reply;
 
 /// An error response: a code and a remark for the client.
@@ -11,6 +11,8 @@ use remoting::Reply;
 pub(crate) struct Refusal {
     pub(crate) code: ResponseCode,
     pub(crate) remark: String,
+    /// Distinguishes errors that share a response code.
+    pub(crate) cause: Option<Cause>,
     /// The suggested retry delay in ms. It is set only by flow control.
     pub(crate) retry_after_ms: Option<u64>,
     /// If true, no response is sent, because the client would misinterpret an error but retries
@@ -34,7 +36,8 @@ impl Refusal {
                 | ResponseCode::PULL_OFFSET_MOVED
         );
         runtime::always!(!is_pull_result, "a response with code {code} has no offsets");
-        Self { code, remark: remark.into(), retry_after_ms: None, suppress_response: false }
+        let remark = remark.into();
+        Self { code, remark, cause: None, retry_after_ms: None, suppress_response: false }
     }
 
     /// Creates a SYSTEM_ERROR.
@@ -56,6 +59,7 @@ impl Refusal {
     /// Returns this error as a response to `request`.
     pub(crate) fn reply_to(&self, request: &RemotingCommand) -> RemotingCommand {
         let mut reply = RemotingCommand::response_to(request, self.code).with_remark(&*self.remark);
+        self.cause.iter().for_each(|cause| cause.add_to(&mut reply));
         if let Some(ms) = self.retry_after_ms {
             reply.ext_fields.insert(RETRY_AFTER, ms.to_string());
         }

@@ -17,7 +17,7 @@ use protocol::header::{
     ConsumeMessageDirectlyRequestHeader, ConsumerSendMsgBackRequestHeader,
     EndTransactionRequestHeader, ViewMessageRequestHeader,
 };
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use protocol::{Cause, RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply};
 
 use crate::base::Refusal;
@@ -145,7 +145,8 @@ fn deny(
     denied: &Denied,
 ) -> Refusal {
     cx.shared.audit.record_denial(cx.clock.monotonic(), connection.peer_addr(), request, denied);
-    Refusal::new(ResponseCode::NO_PERMISSION, format!("[ACL] {denied}"))
+    let refusal = Refusal::new(ResponseCode::NO_PERMISSION, format!("[ACL] {denied}"));
+    Refusal { cause: Some(Cause::AccessDenied), ..refusal }
 }
 
 fn requested_topic(request: &RemotingCommand) -> &str {

@@ -1,8 +1,9 @@
-//! The table pushes for followers of release 56f54c8, which apply no state records. Delete this
-//! file in the first release that no longer supports a rolling upgrade from 56f54c8.
+//! Support for older replicas. Followers of release 56f54c8 apply no state records and receive
+//! whole tables. Delete each part in the first release that cannot be upgraded from its version.
 
 use bytes::Bytes;
 use ha::Table;
+use protocol::{RemotingCommand, ResponseCode};
 
 use crate::log::replica::Replica;
 
@@ -29,4 +30,10 @@ pub(crate) fn encode_table(replica: &Replica, table: Table) -> Bytes {
         Table::Checks => serde_json::to_vec(&state.checks).unwrap_or_default().into(),
         Table::Deletions => replica.store.deletions(),
     }
+}
+
+/// Returns true for an ACL denial of release 56f54c8 or 575dd3ab, which carries no cause code.
+pub(crate) fn is_denial(response: &RemotingCommand) -> bool {
+    response.response_code() == ResponseCode::NO_PERMISSION
+        && response.remark.as_ref().is_some_and(|remark| remark.starts_with("[ACL] "))
 }

@@ -196,6 +196,8 @@ mod tests {
 
     use state::topics;
 
+    use state::topics;
+
     use super::*;
 
     impl Machine {

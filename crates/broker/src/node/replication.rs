@@ -11,7 +11,7 @@ use ha::{
     ReplicaState, Status, Table, role_at_startup_with_secret,
 };
 use protocol::body::{ClusterInfo, KvTable};
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use protocol::{Cause, RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig};
 use runtime::{Boxed, Runtime};
 use state::Offsets;
@@ -297,9 +297,12 @@ async fn identify_master(cx: &Context, client: &Client, master: &str) -> Foreign
             _ => Foreign::Unknown,
         };
     };
-    let is_hotfire = reply.body.windows(9).any(|window| window == b"\"hotfire\"")
-        || reply.response_code() == ResponseCode::NO_PERMISSION;
-    if is_hotfire {
+    let status: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+    // NO_PERMISSION alone proves nothing, because RocketMQ 5.3 also responds with it.
+    if status["hotfire"].is_object()
+        || Cause::AccessDenied.is_in(&reply)
+        || legacy::is_denial(&reply)
+    {
         if let (Some(ha), Some(address)) = (&cx.ha, replication_address(&reply)) {
             ha.set_master_hint(&address);
         }

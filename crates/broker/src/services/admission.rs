@@ -128,6 +128,8 @@ mod tests {
 
     use message::topic;
 
+    use message::topic;
+
     use super::*;
 
     fn config() -> BrokerConfig {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use filter::Expression;
 use message::record::View;
-use protocol::ResponseCode;
 use protocol::body::SubscriptionData;
 use protocol::limits::{self, LimitError};
+use protocol::{Cause, ResponseCode};
 
 use crate::base::{BrokerConfig, Refusal};
 
@@ -63,7 +63,7 @@ pub(crate) fn check_limits(data: &SubscriptionData) -> Result<(), LimitError> {
 /// Returns RocketMQ's error for an unsupported or disabled filter type.
 pub(crate) fn unsupported(kind: &str) -> Refusal {
     let remark = format!("The broker does not support consumer to filter message by {kind}");
-    Refusal::system(remark)
+    Refusal { cause: Some(Cause::UnsupportedFilter), ..Refusal::system(remark) }
 }
 
 /// Filters by the tags code in the queue entry, and then by the record's tag, because two tags can

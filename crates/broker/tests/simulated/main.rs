@@ -23,6 +23,7 @@ mod flow;
 mod forward;
 mod grpc;
 mod grpc_cluster;
+mod identify_master;
 mod limits;
 mod loading;
 mod members;

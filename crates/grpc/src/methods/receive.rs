@@ -16,7 +16,7 @@ use protocol::header::{
     NotificationRequestHeader, NotificationResponseHeader, PopMessageRequestHeader,
     PopMessageResponseHeader,
 };
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use protocol::{Cause, RemotingCommand, RequestCode, ResponseCode};
 use runtime::Monotonic;
 
 use super::request::CallError;
@@ -330,7 +330,7 @@ impl<'a> Receive<'a> {
 fn failure_of(response: &RemotingCommand) -> Failure {
     match (response.response_code(), response.remark.clone().unwrap_or_default()) {
         // RocketMQ's protocol has no separate code for a disabled filter type.
-        (ResponseCode::SYSTEM_ERROR, cause) if cause.contains("to filter message by") => {
+        (ResponseCode::SYSTEM_ERROR, cause) if Cause::UnsupportedFilter.is_in(response) => {
             Status::new(Code::ILLEGAL_FILTER_EXPRESSION, cause).into()
         }
         (ResponseCode::SYSTEM_ERROR, cause) => Failure::Unknown(cause),

@@ -381,6 +381,8 @@ mod tests {
 
     use message::topic;
 
+    use message::topic;
+
     use super::*;
 
     fn at(seconds: u64) -> Monotonic {
