@@ -190,6 +190,10 @@ mod tests {
 
     use message::property;
 
+    use message::property;
+
+    use message::property;
+
     use super::*;
 
     fn single(raw: &str) -> (String, SendOptions) {

@@ -19,7 +19,8 @@ use store::DelayProgress;
 
 use crate::base::{BrokerConfig, StartError, table_file};
 use crate::log::consumer_filters::ConsumerFilters;
-use crate::log::files::DELAYS_FILE;
+
+pub(crate) const DELAYS_FILE: &str = "delayOffset.json";
 
 /// RocketMQ 5's timer checkpoint. This broker reads it but never writes it.
 const TIMERS_FILE: &str = "timercheck";

@@ -13,13 +13,14 @@ use state::{
 };
 
 use crate::base::{BrokerConfig, StartError, table_file};
+use crate::log::compat_files::DELAYS_FILE;
+use crate::log::lease_file::{self, LeaseFiles};
 use crate::log::mark::{self, Mark};
 
 pub(crate) const TOPICS_FILE: &str = "topics.json";
 pub(crate) const GROUPS_FILE: &str = "subscriptionGroup.json";
 pub(crate) const OFFSETS_FILE: &str = "consumerOffset.json";
 pub(crate) const MODES_FILE: &str = "messageRequestMode.json";
-pub(crate) const DELAYS_FILE: &str = "delayOffset.json";
 pub(crate) const CHECKS_FILE: &str = "transactionChecks.json";
 pub(crate) const MANIFEST_FILE: &str = "snapshot.json";
 
@@ -52,14 +53,18 @@ pub(super) struct ExtraOffsets {
     pub(super) pending_resets: QueueTable,
     /// The commits that this replica accepted as a follower.
     pub(super) local: QueueTable,
+    /// With a `lease_file`, this is `null`, which older versions reject instead of losing leases.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) pops: Option<QueueTable<PopState>>,
+    pub(super) pops: Option<Option<QueueTable<PopState>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) lease_file: Option<String>,
 }
 
 /// A decoded snapshot.
 pub(super) struct Decoded {
     pub(super) state: State,
     pub(super) local_commits: QueueTable,
+    pub(super) leases: LeaseFiles,
     /// The position of each of [`MARKED_FILES`], or `None` if the file is missing.
     pub(super) found: [Option<u64>; 3],
     pub(super) manifest: Manifest,
@@ -79,7 +84,12 @@ impl Source<'_> {
         let (topics, deletions, topics_at) = self.marked(TOPICS_FILE, Topics::from_json).await?;
         let (groups, (), groups_at) = self.marked(GROUPS_FILE, Groups::from_json).await?;
         let (offsets, extra, offsets_at) = self.marked(OFFSETS_FILE, Offsets::from_json).await?;
-        let ExtraOffsets { pending_resets, local: local_commits, pops } = extra;
+        let ExtraOffsets { pending_resets, local: local_commits, pops, lease_file } = extra;
+        let pops = match &lease_file {
+            Some(name) => self.leases(name).await?,
+            None => pops.flatten().unwrap_or_default(),
+        };
+        let leases = LeaseFiles::loaded(lease_file, &pops);
         // A manifest has no fields apart from its mark.
         let parse = |text: &[u8]| mark::read(text)?.ok_or("it has no checksum".to_owned());
         let mark: Option<Mark<Manifest>> = self.read(MANIFEST_FILE, parse).await?;
@@ -87,7 +97,7 @@ impl Source<'_> {
         let (found, manifest) = ([topics_at, groups_at, offsets_at], manifest.unwrap_or_default());
         let mut state = State::default();
         (state.topics, state.groups) = (topics.with_deletions(deletions), groups);
-        state.offsets = Offsets { pending_resets, pops: pops.unwrap_or_default(), ..offsets };
+        state.offsets = Offsets { pending_resets, pops, ..offsets };
         state.request_modes =
             self.read(MODES_FILE, RequestModes::from_json).await?.unwrap_or_default();
         state.checks =
@@ -96,7 +106,18 @@ impl Source<'_> {
         if !found.contains(&Some(UNKNOWN)) {
             Extras { overrides: state.overrides, locks: state.locks } = manifest.extras.clone();
         }
-        Ok(Decoded { state, local_commits, found, manifest, manifest_position })
+        Ok(Decoded { state, local_commits, leases, found, manifest, manifest_position })
+    }
+
+    async fn leases(&self, name: &str) -> Result<QueueTable<PopState>, StartError> {
+        let pops = self.read(name, |text| lease_file::decode(name, text)).await?;
+        pops.ok_or_else(|| {
+            let cause = format!(
+                "its lease file {name} is missing (to redeliver the leased messages instead, \
+                 remove the key \"hotfire\" from the file)"
+            );
+            StartError::Table { path: self.path(OFFSETS_FILE), cause }
+        })
     }
 
     /// Returns a table, the extra state in its mark, and its position unless the file is missing.

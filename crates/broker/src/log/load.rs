@@ -36,7 +36,7 @@ pub(crate) async fn load(
     let decoded = Source::Disk(disk, config).read_all().await?;
     machine.compat_files = CompatFiles::read(disk, config).await?;
     let lineage = lineage(config, store, &decoded, is_leader)?;
-    let Decoded { mut state, local_commits, found, manifest, .. } = decoded;
+    let Decoded { mut state, local_commits, leases, found, manifest, .. } = decoded;
     state.delays = state.delays.lowered_to(|level| match store.lost_deliveries() {
         true => 0,
         false => queue_end(store, topic::SCHEDULE, delay::queue_id(level)),
@@ -44,7 +44,7 @@ pub(crate) async fn load(
     *machine.lineage.lock() = lineage;
     machine.local.lock().commits = local_commits;
     machine.replace(|empty| *empty = state);
-    let mut saved = Saved { position: lineage.positions.min(), ..Saved::default() };
+    let mut saved = Saved { position: lineage.positions.min(), leases, ..Saved::default() };
     for (index, version) in machine.snapshot().marked_versions().into_iter().enumerate() {
         // The file may have been loaded from its backup.
         let is_listed = manifest.files.get(MARKED_FILES[index]) == found[index].as_ref();

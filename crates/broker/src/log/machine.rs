@@ -198,6 +198,10 @@ mod tests {
 
     use state::topics;
 
+    use state::topics;
+
+    use state::topics;
+
     use super::*;
 
     impl Machine {

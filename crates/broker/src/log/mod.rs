@@ -18,6 +18,7 @@ pub(crate) mod consumer_filters;
 pub(crate) mod deduplication;
 pub(crate) mod digest;
 pub(crate) mod files;
+pub(crate) mod lease_file;
 pub(crate) mod legacy;
 pub(crate) mod load;
 pub(crate) mod local_offsets;

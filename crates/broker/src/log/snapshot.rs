@@ -20,10 +20,12 @@ use state::{Offsets, Positions, State, UNKNOWN};
 use crate::base::table_file;
 use crate::log::applier::{Applier, ApplyError, BUGGIFIED_DELAY, Cursor};
 use crate::log::checks::check_pop_states;
+use crate::log::compat_files::DELAYS_FILE;
 use crate::log::files::{
-    CHECKS_FILE, DELAYS_FILE, ExtraOffsets, Extras, MANIFEST_FILE, MARKED_FILES, MODES_FILE,
-    Manifest,
+    CHECKS_FILE, ExtraOffsets, Extras, MANIFEST_FILE, MARKED_FILES, MODES_FILE, Manifest,
+    OFFSETS_FILE,
 };
+use crate::log::lease_file::LeaseFiles;
 use crate::log::machine::{Lineage, Machine, Snapshot};
 use crate::log::replica::{Replica, deref_to_replica};
 use crate::log::{digest, mark};
@@ -43,6 +45,7 @@ pub(super) struct Written {
 #[derive(Default)]
 pub(crate) struct Saved {
     pub(super) marked: [Written; 3],
+    pub(super) leases: LeaseFiles,
     /// The contents of the other files, by name.
     pub(super) texts: BTreeMap<&'static str, Bytes>,
     /// The log offset that the snapshot on disk includes.
@@ -58,19 +61,26 @@ impl Snapshot {
     }
 
     /// Encodes the table in `MARKED_FILES[index]`.
-    pub(super) fn encode_table(&self, index: usize, position: u64) -> Bytes {
+    pub(super) fn encode_table(
+        &self,
+        index: usize,
+        position: u64,
+        lease_file: Option<String>,
+    ) -> Bytes {
         let State { topics, groups, offsets, .. } = &*self.state;
         match index {
             0 => with_mark(topics.to_wrapper().encode(), position, topics.deletions()),
             1 => with_mark(groups.to_wrapper().encode(), position, &()),
             _ => {
                 let Offsets { pending_resets, pops, .. } = offsets.clone();
-                let (local, pops) =
-                    (self.local_commits.clone(), (!pops.is_empty()).then_some(pops));
+                let (local, pops) = (
+                    self.local_commits.clone(),
+                    (!pops.is_empty()).then(|| lease_file.is_none().then_some(pops)),
+                );
                 with_mark(
                     offsets.to_json(),
                     position,
-                    &ExtraOffsets { pending_resets, local, pops },
+                    &ExtraOffsets { pending_resets, local, pops, lease_file },
                 )
             }
         }
@@ -133,6 +143,11 @@ impl Snapshots {
     pub(super) async fn save_locked(&self, saved: &mut Saved) -> io::Result<()> {
         let machine = &self.machine;
         if machine.lineage.lock().is_saved {
+            if self.stopping.is_stopped() && saved.leases.is_in_use {
+                // Move the leases back into the offset file and its backup, for older versions.
+                saved.marked[2].copies = 0;
+                self.write_outdated(saved).await?;
+            }
             return self.write_outdated(saved).await;
         }
         if std::mem::take(&mut saved.has_stale_base) {
@@ -208,8 +223,17 @@ impl Snapshots {
             "a snapshot at {position} includes records that are not durable"
         );
         for index in tables {
-            let text = snapshot.encode_table(index, marked[index].position);
-            self.write(MARKED_FILES[index], &text).await?;
+            let (name, position) = (MARKED_FILES[index], marked[index].position);
+            let lease_file = match name == OFFSETS_FILE && position != UNKNOWN {
+                true => saved.leases.save(self, &state.offsets).await?,
+                false => None,
+            };
+            self.write(name, &snapshot.encode_table(index, position, lease_file.clone())).await?;
+            if name == OFFSETS_FILE
+                && let Err(error) = saved.leases.prune(self, lease_file).await
+            {
+                tracing::warn!(%error, "failed to delete an obsolete lease file; retrying later");
+            }
             saved.marked[index] = marked[index].clone();
             runtime::sometimes!("broker: a snapshot was partly written");
             if runtime::buggify!("broker: a snapshot is written slowly") {

@@ -52,8 +52,8 @@ impl Snapshots {
         let positions = snapshot::positions(machine, &cursor);
         let (snapshot, [topics, groups, offsets, rest]) = (machine.snapshot(), positions.all());
         drop(cursor);
-        let tables =
-            [0, 1, 2].map(|at| (MARKED_FILES[at], snapshot.encode_table(at, positions.all()[at])));
+        let tables = [0, 1, 2]
+            .map(|at| (MARKED_FILES[at], snapshot.encode_table(at, positions.all()[at], None)));
         let manifest = snapshot.encode_manifest([topics, groups, offsets], rest);
         let files = tables.into_iter().chain(snapshot.encode_unmarked());
         let files: Files = (files.chain([(MANIFEST_FILE, manifest)]))

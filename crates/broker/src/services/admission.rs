@@ -130,6 +130,10 @@ mod tests {
 
     use message::topic;
 
+    use message::topic;
+
+    use message::topic;
+
     use super::*;
 
     fn config() -> BrokerConfig {

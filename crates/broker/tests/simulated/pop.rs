@@ -624,3 +624,47 @@ fn ordered_redelivery_invalidates_the_handle_of_an_unreadable_message() {
         assert_eq!(try_ack(&scene, &first[1]).await, ResponseCode::NO_MESSAGE);
     });
 }
+
+#[test]
+fn commits_do_not_rewrite_unchanged_leases() {
+    run(7_410, config(FlushMode::Async), async |scene| {
+        let long = PopMessageRequestHeader { invisible_time: 3_600_000, ..header() };
+        let mut leased = Vec::new();
+        while leased.len() <= 1_100 {
+            for _ in 0..32 {
+                scene.send("x").await;
+            }
+            leased.extend(pop_with(&scene, &long).await);
+        }
+        scene.control.sleep(SECOND).await;
+        leased.extend(pop_with(&scene, &long).await);
+        scene.control.sleep(12 * SECOND).await;
+        let files = || scene.control.disk_image(&scene.broker).cache;
+        let lease_files = || -> Vec<String> {
+            files().into_keys().filter(|it| it.contains("popLeases-")).collect()
+        };
+        let written = lease_files();
+        assert_eq!(written.len(), 2, "{written:?}");
+        // Any rewrite would replace the backup.
+        scene.lay_file(&written[1], "{}");
+        for offset in 1..4 {
+            scene.commit("other", offset).await;
+            scene.control.sleep(6 * SECOND).await;
+        }
+        assert_eq!((lease_files(), files()[&written[1]].len()), (written.clone(), 2));
+        assert!(files()["store/config/consumerOffset.json"].len() < 500);
+
+        scene.power_cycle().await;
+        assert!(pop(&scene).await.is_empty());
+        ack(&scene, &leased[5]).await;
+        scene.control.sleep(12 * SECOND).await;
+        assert!(lease_files().len() == 2 && !lease_files().contains(&written[0]));
+
+        let broker = scene.power_cycle().await;
+        scene.control.on(&scene.broker, async move { broker.shutdown().await.unwrap() }).await;
+        assert!(lease_files().is_empty());
+        scene.power_cycle().await;
+        assert!(pop(&scene).await.is_empty());
+        ack(&scene, &leased[6]).await;
+    });
+}

@@ -383,6 +383,10 @@ mod tests {
 
     use message::topic;
 
+    use message::topic;
+
+    use message::topic;
+
     use super::*;
 
     fn at(seconds: u64) -> Monotonic {
