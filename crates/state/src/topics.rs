@@ -238,6 +238,7 @@ pub fn sys_flag(topic: &TopicConfig) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
 
     #[test]
     fn every_put_creates_a_new_version() {

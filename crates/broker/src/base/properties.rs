@@ -180,20 +180,6 @@ pub(crate) fn text_of<'a>(view: &View<'a>, name: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
-    use message::property;
-
-    use message::property;
-
-    use message::property;
-
-    use message::property;
-
-    use message::property;
-
-    use message::property;
-
-    use message::property;
-
     use super::*;
 
     fn single(raw: &str) -> (String, SendOptions) {

@@ -190,18 +190,6 @@ impl Machine {
 mod tests {
     use state::{GroupOffset, topics};
 
-    use state::topics;
-
-    use state::topics;
-
-    use state::topics;
-
-    use state::topics;
-
-    use state::topics;
-
-    use state::topics;
-
     use super::*;
 
     impl Machine {

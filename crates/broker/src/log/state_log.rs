@@ -406,8 +406,6 @@ fn not_stored(error: &AppendError) -> Refusal {
 
 #[cfg(test)]
 mod tests {
-    use store::Busy;
-
     use super::*;
 
     #[test]

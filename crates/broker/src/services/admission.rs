@@ -120,20 +120,6 @@ mod tests {
 
     use state::topics::plain;
 
-    use message::topic;
-
-    use message::topic;
-
-    use message::topic;
-
-    use message::topic;
-
-    use message::topic;
-
-    use message::topic;
-
-    use message::topic;
-
     use super::*;
 
     fn config() -> BrokerConfig {

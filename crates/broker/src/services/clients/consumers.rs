@@ -373,20 +373,6 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
-    use message::topic;
-
-    use message::topic;
-
-    use message::topic;
-
-    use message::topic;
-
-    use message::topic;
-
-    use message::topic;
-
-    use message::topic;
-
     use super::*;
 
     fn at(seconds: u64) -> Monotonic {

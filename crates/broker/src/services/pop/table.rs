@@ -139,10 +139,9 @@ impl Drop for Waiting<'_> {
 mod tests {
     use runtime::Monotonic;
 
-    use state::{Action, Change, PopChange, Update};
+    use state::{Action, Change, PopChange, PopState, Update};
 
     use super::*;
-    use crate::services::takeover::pop_state::PopState;
 
     #[test]
     fn entry_is_removed_once_its_updates_are_committed() {
