@@ -30,7 +30,7 @@ pub(crate) fn assert_durable(store: &Store, flush: FlushMode, end: u64) {
 /// Returns SYSTEM_ERROR if the store failed or no quorum confirmed the message. The message may or
 /// may not survive, so it is neither acknowledged nor reported as rejected.
 pub(crate) async fn wait(writer: &Writer, end: u64) -> Result<ResponseCode, Refusal> {
-    let acknowledgeable = writer.store.promised();
+    let acknowledgeable = writer.store.acknowledgeable();
     if is_reached(end, acknowledgeable) {
         assert_durable(&writer.store, writer.config().store.flush, end);
         return Ok(writer.ack_code(end));

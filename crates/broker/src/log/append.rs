@@ -134,7 +134,7 @@ pub(crate) async fn write_durably(
     then: impl FnMut(&[Appended]) + Send,
 ) -> Result<u64, Refusal> {
     let end = write(writer, messages, then).await?;
-    ack::wait_indefinitely(end, writer.store.promised()).await?;
+    ack::wait_indefinitely(end, writer.store.acknowledgeable()).await?;
     ack::assert_durable(&writer.store, writer.config().store.flush, end);
     Ok(end)
 }

@@ -242,7 +242,7 @@ impl StateLog {
             self.append_through(ticket).await.map_err(|error| error.to_string())?;
             let end = self.backlog.lock().end_of(ticket);
             self.store.expedite(end);
-            self.store.promised().wait(end).await.map_err(|closed| closed.to_string())?;
+            self.store.acknowledgeable().wait(end).await.map_err(|closed| closed.to_string())?;
             self.machine.applied.wait(end).await.map_err(|closed| closed.to_string())
         };
         match self.clock.timeout_at(until, applied).await {
@@ -255,13 +255,13 @@ impl StateLog {
     pub(crate) fn is_applied(&self, ticket: Ticket) -> bool {
         let backlog = self.backlog.lock();
         // A later role may have applied other records at the same offsets.
-        let reached = self.machine.applied.reached().min(self.store.promised().reached());
+        let reached = self.machine.applied.reached().min(self.store.acknowledgeable().reached());
         ticket.0 <= backlog.appended && backlog.end_of(ticket) <= reached
     }
 
     /// Returns true if this role has not ended.
     pub(crate) fn is_leading(&self) -> bool {
-        self.store.promised().closed().is_none()
+        self.store.acknowledgeable().closed().is_none()
     }
 
     /// Returns true if this leader has applied all of its changes. Its tables in memory must then

@@ -33,7 +33,7 @@ impl Snapshots {
     pub(crate) fn summary(&self) -> String {
         let Replica { machine, store, .. } = &self.applier.replica;
         let Lineage { base, has_gap, is_saved, positions } = *machine.lineage.lock();
-        let is_ahead = positions.max().max(machine.applied.reached()) > store.copied_to();
+        let is_ahead = positions.max().max(machine.applied.reached()) > store.replicated_to();
         let base = base.filter(|_| is_saved && !has_gap && !is_ahead);
         serde_json::to_string(&Summary { base }).expect("a summary contains only a number")
     }

@@ -227,7 +227,7 @@ impl Broker {
     }
 
     /// Returns the replication status, or `None` if replication is disabled.
-    pub fn copies(&self) -> Option<ha::Status> {
+    pub fn copies(&self) -> Option<protocol::replication::Status> {
         self.role.cx.ha.as_ref().map(Ha::status)
     }
 

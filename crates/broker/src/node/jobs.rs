@@ -86,7 +86,7 @@ pub(crate) async fn write_snapshots(cx: Arc<Context>) {
 /// Queues the transaction progress.
 fn record_progress(leader: &Leader) {
     merge_local_commits(leader);
-    let committed_to = leader.store.promised().reached();
+    let committed_to = leader.store.acknowledgeable().reached();
     if let Err(refusal) = leader.transactions.record_progress(&leader.log, committed_to) {
         tracing::debug!(?refusal, "failed to record the transaction progress; retrying");
     }

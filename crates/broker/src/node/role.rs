@@ -12,7 +12,7 @@ use ha::{Election, Ha, ReplicaState};
 use protocol::body::KvTable;
 use runtime::sync::{Mutex, Stop};
 use runtime::{Runtime, Task};
-use store::{Copies, Store, StoreConfig};
+use store::{ReplicationMode, Store, StoreConfig};
 
 use crate::base::{BrokerConfig, Role, StartError};
 use crate::handlers::context::{ActiveRole, Context, Leader, Shared};
@@ -71,9 +71,9 @@ impl RoleConfig {
         if self.replica_state.is_some() {
             store.shows_found &= self.config.peers.is_none();
             store.copies = match self.role.kind {
-                Role::AsyncMaster => Copies::Ignored,
-                Role::SyncMaster => Copies::Counted,
-                Role::Slave => Copies::Followed,
+                Role::AsyncMaster => ReplicationMode::Ignored,
+                Role::SyncMaster => ReplicationMode::Counted,
+                Role::Slave => ReplicationMode::Followed,
             };
         }
         store

@@ -97,10 +97,10 @@ impl Deployment {
         self.send_to(&self.address(at, 10911)).await
     }
 
-    pub(crate) async fn status(&self, at: usize) -> ha::Status {
+    pub(crate) async fn status(&self, at: usize) -> protocol::replication::Status {
         let request = RemotingCommand::request_without_header(RequestCode::GET_BROKER_HA_STATUS);
         let response = self.request(&self.address(at, 10911), request).await;
-        ha::Status::read(&response.body).expect("the body is a status")
+        protocol::replication::Status::read(&response.body).expect("the body is a status")
     }
 
     /// Returns the broker addresses that the name server on the node `name` lists.

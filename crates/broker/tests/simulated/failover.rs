@@ -93,12 +93,13 @@ impl Cluster {
     }
 
     /// Returns the first status of a broker, waiting up to two minutes for the broker to listen.
-    pub(crate) async fn status(&self, at: usize) -> ha::Status {
+    pub(crate) async fn status(&self, at: usize) -> protocol::replication::Status {
         for _ in 0..12_000 {
             let request =
                 RemotingCommand::request_without_header(RequestCode::GET_BROKER_HA_STATUS);
             if let Some(response) = self.request(at, request).await {
-                return ha::Status::read(&response.body).expect("it is a status");
+                return protocol::replication::Status::read(&response.body)
+                    .expect("it is a status");
             }
             self.control.sleep(SECOND / 100).await;
         }

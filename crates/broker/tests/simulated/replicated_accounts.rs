@@ -258,7 +258,8 @@ fn no_log_offset_reveals_a_secret_key() {
         let pair = Secured::start(on, 2).await;
         pair.ok(0, create_user("the-shop")).await;
         let status = pair.call(0, request(Code::GET_BROKER_HA_STATUS, &[])).await;
-        let end = ha::Status::read(&status.body).expect("the body is a status").end;
+        let end =
+            protocol::replication::Status::read(&status.body).expect("the body is a status").end;
         assert!(end > SECRET.len() as u64);
         // A trusted address skips the check that a queue refers to the record.
         let trusted = pair.on.control.node("client").ip().to_string();

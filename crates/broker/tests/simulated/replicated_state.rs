@@ -74,7 +74,7 @@ impl Group {
         let status = RemotingCommand::request_without_header(RequestCode::GET_BROKER_HA_STATUS);
         for index in candidates.iter().cycle().take(300) {
             let status = self.ask(*index, status.clone()).await;
-            let status = status.and_then(|it| ha::Status::read(&it.body).ok());
+            let status = status.and_then(|it| protocol::replication::Status::read(&it.body).ok());
             if status.is_some_and(|it| it.leads && it.replicas.iter().any(|it| it.in_sync)) {
                 return *index;
             }

@@ -150,7 +150,7 @@ impl PendingResponses {
         }
         let config = &self.writer.config();
         let is_reached = |writer: &Writer, pending: &PendingResponse| {
-            let is_reached = ack::is_reached(pending.location.end, writer.store.promised());
+            let is_reached = ack::is_reached(pending.location.end, writer.store.acknowledgeable());
             if is_reached {
                 ack::assert_durable(&writer.store, config.store.flush, pending.location.end);
             }
@@ -191,7 +191,8 @@ impl PendingResponses {
 
     fn poll_wait(&mut self, end: u64, context: &mut Context<'_>) -> Poll<Result<(), Closed>> {
         let held = self.wait.take().filter(|(target, _)| *target == end);
-        let (_, mut wait) = held.unwrap_or_else(|| (end, self.writer.store.promised().wait(end)));
+        let (_, mut wait) =
+            held.unwrap_or_else(|| (end, self.writer.store.acknowledgeable().wait(end)));
         let polled = Pin::new(&mut wait).poll(context);
         if polled.is_pending() {
             self.wait = Some((end, wait));

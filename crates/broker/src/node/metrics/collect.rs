@@ -128,7 +128,7 @@ fn broker_metrics(cx: &Context, page: &mut Page) {
         let labels = [&labels[..], &[("result", result)]].concat();
         page.put("hotfire_admin_changes_total", &labels, count as f64);
     }
-    let acknowledgeable = store.promised().reached();
+    let acknowledgeable = store.acknowledgeable().reached();
     let behind = acknowledgeable.saturating_sub(store.dispatched().reached());
     let stored = store.appended().reached().saturating_sub(store.min_offset().0);
     let connections = cx.clients.connection_count();

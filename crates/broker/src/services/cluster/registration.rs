@@ -287,7 +287,9 @@ async fn send_parts(
             service.config().peers.as_ref().is_some_and(|peers| peers.write_names);
         let election = service.ha.as_ref().and_then(|ha| ha.election()).filter(|_| has_write_names);
         if let Some(election) = election {
-            let counts = |member: &ha::Member| member.standing == Some(ha::Standing::Member);
+            let counts = |member: &protocol::replication::Member| {
+                member.standing == Some(ha::Standing::Member)
+            };
             let others = election.members().iter().filter(|member| counts(member)).count();
             request.ext_fields.insert("writeNames", others.to_string());
         }

@@ -37,7 +37,7 @@ pub(crate) async fn cancel(
         for waiting in &pending {
             match replica.store.recall(waiting).await.map_err(|error| append::refuse(&error))? {
                 Some(end) => {
-                    ack::wait_indefinitely(end, replica.store.promised()).await?;
+                    ack::wait_indefinitely(end, replica.store.acknowledgeable()).await?;
                     has_recalled = true;
                 }
                 // A delivery, another recall or retention is appending a record for the message.

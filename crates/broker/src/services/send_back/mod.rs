@@ -71,7 +71,7 @@ pub(crate) async fn store(
             }
         }
     };
-    ack::wait_indefinitely(end, service.store.promised()).await
+    ack::wait_indefinitely(end, service.store.acknowledgeable()).await
 }
 
 /// Stores the retry message or dead letter, and returns the end of its record. Returns `None` if

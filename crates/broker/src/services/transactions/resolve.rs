@@ -75,7 +75,7 @@ pub(crate) async fn resolve(
         Claim::Granted => {}
         Claim::Resolved => {
             let end = service.half_messages().decision_end(half.queue_offset);
-            ack::wait_indefinitely(end, service.store.promised()).await?;
+            ack::wait_indefinitely(end, service.store.acknowledgeable()).await?;
             service.writer.check_replicated(end)?;
             return Ok(Resolution::AlreadyResolved);
         }
