@@ -18,8 +18,6 @@ use crate::world::key_of;
 struct Trimmed {
     at_ms: u64,
     end: u64,
-    /// Whether the disk was too full to keep the segment.
-    is_forced: bool,
 }
 
 /// The log that the replicas of one broker name agree on at the end of a run.
@@ -68,13 +66,7 @@ impl<'a> Log<'a> {
         let mut truncations = truncation::without_records(&kept, broker, ledger);
         truncations.extend(lost.values().flatten());
         let deletions = broker.copies.iter().flat_map(|replica| ledger.deletions(&replica.node));
-        let trims = deletions
-            .map(|it| Trimmed {
-                at_ms: it.at_ms,
-                end: it.end,
-                is_forced: it.used_percent >= it.forcible_percent,
-            })
-            .collect();
+        let trims = deletions.map(|it| Trimmed { at_ms: it.at_ms, end: it.end }).collect();
         let mut complete = NodeDisk::new(name, DiskImage::new());
         complete.log = LogScan {
             records: kept.iter().map(|it| it.record.clone()).collect(),
@@ -196,11 +188,6 @@ impl<'a> Log<'a> {
     pub(crate) fn is_trimmed(&self, written: &Written, at_ms: u64) -> bool {
         let period = written.at_ms()..=at_ms;
         self.trims.iter().any(|it| written.record.address < it.end && period.contains(&it.at_ms))
-    }
-
-    /// Returns the log offset below which a full disk forced a replica to delete its log.
-    pub(crate) fn forced_start(&self) -> u64 {
-        self.trims.iter().filter(|it| it.is_forced).map(|it| it.end).max().unwrap_or(0)
     }
 
     /// Returns true if a visible record with the same queue offset was legally truncated. A consumer

@@ -18,8 +18,7 @@ const LATE_MS_MAX: u64 = 1_000;
 
 const PENDING: Claim = Claim {
     id: "Y7",
-    sentence: "Retention deletes no pending delayed message, and retention by age deletes no \
-               pending half message.",
+    sentence: "Retention deletes no pending delayed message and no pending half message.",
     source: "messages can be delayed for years, but the log is retained for 72 h",
     limits: "Checked on every running replica at the end of the run.",
 };
@@ -28,8 +27,7 @@ fn pending_survives_retention(model: &Model<'_>, found: &mut Found) {
     for log in &model.logs {
         let (delayed, halves) = (Delayed::of(&log.complete.log), Halves::of(&log.complete.log));
         let start = log.disks.iter().map(|disk| disk.log.start).max().unwrap_or(0);
-        let pending = halves.undecided().filter(|half| half.address >= log.forced_start());
-        for record in delayed.undelivered().map(|it| it.record).chain(pending) {
+        for record in delayed.undelivered().map(|it| it.record).chain(halves.undecided()) {
             let Some(sent) = record.id.and_then(|id| model.history.sent(id)) else { continue };
             found.check(record.address >= start, sent.indices(), || {
                 format!(
