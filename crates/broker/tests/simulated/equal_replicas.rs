@@ -1,0 +1,1 @@
+//! Replicas have equal state, and prove it with digests.

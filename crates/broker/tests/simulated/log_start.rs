@@ -1,0 +1,1 @@
+//! The leader decides where the log starts.

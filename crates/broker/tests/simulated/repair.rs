@@ -1,0 +1,1 @@
+//! Corruption is repaired from another replica before it is skipped.

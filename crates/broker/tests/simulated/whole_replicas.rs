@@ -1,0 +1,1 @@
+//! Only a whole replica leads, and a restored store is recognised.
