@@ -4,6 +4,7 @@ mod expired;
 mod lifecycle;
 mod queue_search;
 mod replication;
+mod retention;
 mod role;
 mod state;
 

@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use message::record::View;
@@ -26,6 +26,8 @@ const MANUAL_PASSES: u32 = 20;
 /// The disk usage above which a replica stops receiving messages, in percent. The rest is for state
 /// records, snapshots and elections.
 const RESERVE_PERCENT: u64 = 99;
+/// A disk has spare space if its usage is this many percentage points below forced deletion.
+const SPARE_PERCENT: u64 = 10;
 /// How often disk usage is checked while appends are rejected. This bounds the delay until they are
 /// accepted again.
 const POLL_WHILE_FULL: Duration = Duration::from_secs(1);
@@ -63,10 +65,16 @@ pub(crate) struct CleanerState {
     /// The minimum log offset to which the queues have been cleaned. The mutex serializes queue
     /// cleaning, because files must be removed oldest first.
     followed: tokio::sync::Mutex<u64>,
+    /// The log start that the leader has decided, if it has.
+    pub(crate) log_start: Mutex<Option<u64>>,
+    /// Whether the last measured disk usage was clearly below the level of forced deletion.
+    pub(crate) has_spare_space: AtomicBool,
+    /// The number of deleted messages that a group had not consumed, summed over the groups.
+    pub(crate) unconsumed: AtomicU64,
 }
 
 impl Cleaner {
-    fn policy(&self) -> Retention {
+    pub(super) fn policy(&self) -> Retention {
         self.policy.lock().clone()
     }
 
@@ -360,6 +368,8 @@ impl Cleaner {
     /// Blocks or unblocks appends according to the usage of the CommitLog's disk. Unknown usage
     /// leaves the state unchanged.
     fn guard(&self, space: Option<DiskSpace>) {
+        let limit = self.policy().disk_forcible_percent.saturating_sub(SPARE_PERCENT);
+        self.state.has_spare_space.store(is_above(space, limit) == Some(false), Ordering::Relaxed);
         if let Some(is_full) = is_above(space, self.policy().disk_warning_percent) {
             self.log.guard.set(Partition::Log, is_full);
             let is_in_reserve = is_full && is_above(space, RESERVE_PERCENT) == Some(true);
