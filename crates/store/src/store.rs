@@ -38,7 +38,7 @@ use crate::index::{Index, QueryRequest, QueryResult, query};
 use crate::layout::Layout;
 use crate::quarantine::Quarantined;
 use crate::retention::Retention;
-use crate::search::{message_at, recent_message_at};
+use crate::search::{message_at, recent_message_at, referenced_record_at};
 
 /// The runtime handles that a store needs. It has no network access.
 #[derive(Clone)]
@@ -383,6 +383,18 @@ impl Store {
     /// Returns a [`ReadError`] if the read fails or the record is corrupt.
     pub async fn message_at(&self, offset: PhysicalOffset) -> Result<Option<Bytes>, ReadError> {
         Ok(message_at(&self.0.log, offset).await?.filter(is_message))
+    }
+
+    /// Like [`Store::message_at`] for an offset at which a message is known to start, so that a corrupt
+    /// header is repaired or reported too.
+    ///
+    /// # Errors
+    /// Returns a [`ReadError`] if the read fails or the record is corrupt.
+    pub async fn known_message_at(
+        &self,
+        offset: PhysicalOffset,
+    ) -> Result<Option<Bytes>, ReadError> {
+        Ok(referenced_record_at(&self.0.log, offset).await?.filter(is_message))
     }
 
     /// Like [`Store::message_at`], but never waits and only finds recently appended records. `None`

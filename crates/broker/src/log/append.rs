@@ -127,6 +127,23 @@ pub(crate) async fn write(
     Ok(send(writer, messages, None, true, then).await?.locations.last().map_or(0, |last| last.end))
 }
 
+/// Appends messages that retention waits for. Bypasses flow control, which rejects all other
+/// messages until retention has freed space.
+pub(crate) async fn write_for_retention(
+    writer: &Writer,
+    messages: &[Append<'_>],
+    mut then: impl FnMut(&[Appended]) + Send,
+) -> Result<(), Refusal> {
+    let deadline = writer.clock.monotonic() + SEGMENT_WAIT_MAX;
+    while append_all(&mut writer.store.state_appender(), messages, &mut then)?.is_none() {
+        let ready = writer.clock.timeout_at(deadline, writer.store.segment_ready()).await;
+        if !matches!(ready, Ok(Ok(()))) {
+            return Err(refuse(&AppendError::SegmentNotReady));
+        }
+    }
+    Ok(())
+}
+
 /// Like [`write()`], but waits for the durability guarantee without a timeout.
 pub(crate) async fn write_durably(
     writer: &Writer,

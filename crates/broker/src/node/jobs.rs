@@ -11,6 +11,7 @@ use crate::base::counters::statistics::SAMPLE_INTERVAL;
 use crate::handlers::context::{Context, Leader};
 use crate::services::cluster::registration;
 use crate::services::consume::commit;
+use crate::services::retention::Retention;
 use crate::services::transactions;
 
 /// A snapshot is written early after this many log bytes, because startup must scan them.
@@ -226,5 +227,12 @@ pub(crate) async fn check_transactions(leader: Arc<Leader>) {
     if becomes_ready(&leader).await {
         runtime::sim_assert!(leader.is_ready(), "transactions are loaded from an outdated state");
         transactions::run_checks(&leader.transactions).await;
+    }
+}
+
+/// Takes part in retention until the role ends.
+pub(crate) async fn lead_retention(leader: Arc<Leader>) {
+    if becomes_ready(&leader).await {
+        Retention { transactions: leader.transactions.clone() }.run().await;
     }
 }

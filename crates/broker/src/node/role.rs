@@ -145,6 +145,7 @@ impl RunningRole {
             jobs.push(tasks.spawn("broker.state", jobs::write_changes(leader.clone())));
             jobs.push(tasks.spawn("broker.delay", jobs::deliver_delayed(leader.clone())));
             jobs.push(tasks.spawn("broker.transactions", jobs::check_transactions(leader.clone())));
+            jobs.push(tasks.spawn("broker.retention", jobs::lead_retention(leader.clone())));
             let progress = jobs::record_delay_progress(leader.clone());
             jobs.push(tasks.spawn("broker.delay_progress", progress));
         }

@@ -460,3 +460,19 @@ fn half_message_is_checked_although_its_send_failed_after_the_append() {
         assert!(listener.asked(&body) > 0);
     });
 }
+
+#[test]
+fn forced_deletion_sets_a_pending_half_message_aside_although_sends_are_rejected() {
+    run(1, config(FlushMode::Sync), async |scene| {
+        half(&scene, "pending").await;
+        for _ in 0..8 {
+            scene.send(&"x".repeat(20_000)).await;
+        }
+        scene.lay_file("ballast", &"x".repeat(9_200_000));
+        sim::fault::full_disk::capacity(&scene.control, &scene.broker, 10_000_000);
+        scene.control.sleep(30 * SECOND).await;
+        assert!(scene.send("rejected").await.remark.contains("[DISK]"));
+        assert_eq!(scene.pull(0).await.code, ResponseCode::PULL_OFFSET_MOVED);
+        assert_eq!(bodies(&scene, GIVEN_UP).await, ["pending"]);
+    });
+}

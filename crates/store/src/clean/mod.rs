@@ -8,7 +8,9 @@
 //! `policy` selects the segments without doing any I/O, and `task` deletes them.
 
 mod delayed;
+mod leader;
 mod policy;
 mod task;
 
+pub use leader::RetentionLeader;
 pub(crate) use task::{Cleaner, CleanerState};

@@ -1,15 +1,16 @@
 //! The background task that deletes old files and monitors disk usage.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use message::record::View;
 use runtime::sync::{Closed, Either, Mutex, Stop, Watermark, race};
 use runtime::{Clock, Disk, DiskSpace, Monotonic};
 
-use super::policy::{BATCH_MAX, Candidate, Conditions, forces, is_above, is_due, select_segments};
+use super::leader::RetentionLeader;
+use super::policy::{BATCH_MAX, Candidate, Conditions, is_above, is_due, select_segments};
 use crate::checkpointer::Checkpointer;
 use crate::commit_log::{CommitLog, Found, next_at};
 use crate::consume_queue::Queues;
@@ -59,6 +60,8 @@ pub(crate) struct CleanerState {
     retain_from: Mutex<Option<u64>>,
     /// Returns the offset in the half topic below which all transactions are resolved.
     pub(crate) transaction_progress: std::sync::OnceLock<Box<dyn Fn() -> u64 + Send + Sync>>,
+    /// The broker's leader, for as long as that role lasts.
+    pub(crate) leader: Mutex<Option<Weak<dyn RetentionLeader>>>,
     /// When an unreadable delayed message first blocked the deletion of a segment, in ms of the
     /// node's monotonic clock. 0 if no deletion is blocked.
     pub(super) unreadable_since: AtomicU64,
@@ -95,24 +98,28 @@ impl Cleaner {
         from.is_some_and(|from| segment.end() > from)
     }
 
-    /// Returns true if `segment` may contain the half message of a pending transaction. Only a leader
-    /// can set that message aside, and there may have been no leader since the message became due.
-    async fn has_pending_transaction(&self, segment: &Segment) -> bool {
+    pub(super) fn leader(&self) -> Option<Arc<dyn RetentionLeader>> {
+        self.state.leader.lock().as_ref()?.upgrade()
+    }
+
+    /// Ensures that `segment` contains no half message of a pending transaction. Only a leader can
+    /// set such a message aside.
+    async fn set_aside_transactions(&self, segment: &Segment) -> Result<(), String> {
         let progress = self.state.transaction_progress.get().map(|progress| progress());
         let Some((progress, halves)) =
             progress.zip(self.queues.find(message::topic::TRANS_HALF, 0))
         else {
-            return false;
+            return Ok(());
         };
-        match halves.entry(progress.max(halves.min_offset())).await {
-            // A corrupt half message can never be resolved.
-            Ok(entry) => entry.is_some_and(|it| {
-                !it.is_filler()
-                    && (segment.base..segment.end()).contains(&it.physical)
-                    && self.log.quarantine.end_of(it.physical).is_none()
-            }),
-            Err(_) => true,
+        let stored = halves.offsets_in(segment.base..segment.end()).await;
+        let stored =
+            stored.map_err(|error| format!("failed to read the half messages: {error}"))?;
+        if progress.max(stored.start) >= stored.end {
+            return Ok(());
         }
+        runtime::sometimes!("store: retention waited for a pending transaction");
+        let leader = self.leader().ok_or("the leader has not resolved a transaction yet")?;
+        leader.set_aside_transactions(segment.end()).await
     }
 
     /// Makes the next passes delete expired segments regardless of the hour. Returns immediately.
@@ -161,6 +168,8 @@ impl Cleaner {
                 () = stop.stopped() => return false,
                 _ = &mut requested => return true,
                 () = &mut due => return true,
+                // Reject sends now, so that the allocated space remains for the appends of retention.
+                () = self.log.allocation_failed(), if !is_full => return true,
                 _ = stale.wait(seen + 1) => seen = stale.reached(),
             }
             if self.log.refusal().is_some() || self.clean_derived().await.is_err() {
@@ -186,8 +195,12 @@ impl Cleaner {
         let mut removed = 0;
         for reason in &selected {
             let Some(first) = self.log.segments.first() else { break };
-            if !forces(self.space(), &policy) && self.has_pending_transaction(&first).await {
-                runtime::sometimes!("store: retention waited for a pending transaction");
+            if let Err(cause) = self.set_aside_transactions(&first).await {
+                tracing::warn!(
+                    base = first.base,
+                    cause,
+                    "postponed the deletion of a CommitLog segment"
+                );
                 break;
             }
             if let Err(error) =

@@ -61,6 +61,17 @@ impl CommitLog {
         self.preparations.wait(ended + 1).await
     }
 
+    /// Returns true if the last attempt to create a segment or allocate blocks has failed.
+    pub(crate) fn cannot_allocate(&self) -> bool {
+        self.preparation_failure.lock().is_some()
+    }
+
+    /// Waits for the next failure to create a segment or allocate blocks, or until the log closes.
+    pub(crate) async fn allocation_failed(&self) {
+        let attempts = &self.preparations;
+        while attempts.wait(attempts.reached() + 1).await.is_ok() && !self.cannot_allocate() {}
+    }
+
     pub(super) fn preparation_ended(&self, failure: Option<String>) {
         // Hold the lock across the increment, because two tasks call this.
         let mut slot = self.preparation_failure.lock();

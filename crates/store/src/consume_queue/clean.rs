@@ -2,6 +2,7 @@
 //! deleted from the log.
 
 use std::io;
+use std::ops::Range;
 
 use super::entry::Entry;
 use super::queue::Queue;
@@ -63,6 +64,12 @@ impl Queue {
             }
         }
         Ok(true)
+    }
+
+    /// Returns the queue offsets of the messages in `range` of the log, which must be dispatched.
+    pub(crate) async fn offsets_in(&self, range: Range<u64>) -> io::Result<Range<u64>> {
+        let end = self.first_at(range.end, self.end()).await?;
+        Ok(self.first_at(range.start, end).await?..end)
     }
 
     /// Returns the first queue offset before `end` whose record is at or after `min_physical`, or

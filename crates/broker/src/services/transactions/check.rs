@@ -4,22 +4,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use message::record::{Fields, View};
-use message::{PhysicalOffset, message_id, property, topic};
+use message::{PhysicalOffset, message_id, property};
 use protocol::header::CheckTransactionStateRequestHeader;
 use protocol::{RemotingCommand, RequestCode};
 use runtime::sync::{Either, race};
 
 use crate::base::properties::text_of;
-use crate::log::append::{self, copy_of};
-use crate::services::transactions::begin::system_queue;
-use crate::services::transactions::half_messages::{Claim, HalfMessage};
+use crate::services::transactions::half_messages::HalfMessage;
 use crate::services::transactions::load::load;
-use crate::services::transactions::resolve::{
-    Decision, HalfMessageId, destination, op_record, resolve,
-};
-use crate::services::transactions::service::{
-    QUEUE, Transactions, age_ms_max, immunity_ms, monotonic_ms,
-};
+use crate::services::transactions::resolve::{Decision, HalfMessageId, destination, resolve};
+use crate::services::transactions::service::{Transactions, age_ms_max, immunity_ms, monotonic_ms};
+use crate::services::transactions::set_aside::set_aside;
 
 /// The maximum number of checks between yields to other tasks.
 const BATCH_MAX: usize = 256;
@@ -67,7 +62,7 @@ async fn check_when_due(service: &Transactions) {
 async fn check(service: &Transactions, queue_offset: u64, half: HalfMessage) {
     let half_messages = || service.half_messages();
     let now_ms = monotonic_ms(&service.clock);
-    let record = match service.store.message_at(PhysicalOffset(half.physical)).await {
+    let record = match service.store.known_message_at(PhysicalOffset(half.physical)).await {
         Ok(Some(record)) => record,
         Ok(None) if half.physical < service.store.min_offset().0 => {
             let offset = half.physical;
@@ -99,7 +94,11 @@ async fn check(service: &Transactions, queue_offset: u64, half: HalfMessage) {
     let aside_ms = view.store_timestamp.saturating_add(age_ms_max(&service.config()));
     let aside_in_ms = aside_ms.saturating_sub(service.clock.now_ms());
     if half.checks >= service.config().transaction_checks_max || aside_in_ms == 0 {
-        return set_aside(service, queue_offset, half, &record).await;
+        if let Err(refusal) = set_aside(service, queue_offset, half, &view).await {
+            tracing::debug!(?refusal, "failed to move an unresolved transaction; retrying later");
+            half_messages().postpone(queue_offset, monotonic_ms(&service.clock) + BUSY_BACKOFF_MS);
+        }
+        return;
     }
     if immunity_ms(&service.config(), view.properties) >= age_ms_max(&service.config()) {
         // The message will be set aside before its first check is due.
@@ -163,46 +162,4 @@ fn may_receive_check(service: &Transactions, connection: u64, topic: &str) -> bo
     let Some(access) = &service.access else { return true };
     let acl = access.acl();
     access.recipients.caller(&acl, connection).is_some_and(|it| it.check_send(topic).is_ok())
-}
-
-/// Stops checking a half message and moves it to `TRANS_CHECK_MAX_TIME_TOPIC`, where an operator
-/// can find it.
-async fn set_aside(service: &Transactions, queue_offset: u64, half: HalfMessage, record: &Bytes) {
-    if service.half_messages().claim(queue_offset) != Claim::Granted {
-        return;
-    }
-    let Ok(view) = View::parse(record) else { return };
-    let Ok(queue) = system_queue(service, topic::TRANS_CHECK_MAX_TIME).await else {
-        return release_and_postpone(service, queue_offset);
-    };
-    let aside = copy_of(&view, &queue, std::slice::from_ref(&view.properties));
-    let ops = service.store.queue(topic::TRANS_OP_HALF, QUEUE);
-    let op_body = queue_offset.to_string();
-    let op = op_record(&view, &ops, op_body.as_bytes());
-    let decided = |locations: &[store::Appended]| {
-        if let Some(op) = locations.last() {
-            service.half_messages().mark_resolved(queue_offset, op.queue_offset.0, op.end);
-        }
-    };
-    match append::write(&service.writer, &[aside, op], decided).await {
-        Ok(_) => {
-            runtime::sometimes!("broker: a half message was set aside");
-            tracing::warn!(
-                offset = half.physical,
-                checks = half.checks,
-                "an unresolved transaction is set aside in TRANS_CHECK_MAX_TIME_TOPIC"
-            );
-        }
-        Err(refusal) => {
-            tracing::debug!(?refusal, "failed to move an unresolved transaction; retrying later");
-            release_and_postpone(service, queue_offset);
-        }
-    }
-}
-
-/// Releases the claim on a half message and schedules another attempt after a backoff.
-fn release_and_postpone(service: &Transactions, queue_offset: u64) {
-    let mut half_messages = service.half_messages();
-    half_messages.release(queue_offset);
-    half_messages.postpone(queue_offset, monotonic_ms(&service.clock) + BUSY_BACKOFF_MS);
 }

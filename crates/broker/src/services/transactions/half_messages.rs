@@ -252,6 +252,15 @@ impl HalfMessages {
         all.map(|(queue_offset, half)| (*queue_offset, *half)).collect()
     }
 
+    /// Returns the log offset at which the decisions about all half messages before log offset `end`
+    /// are complete, or `None` if a decision is missing.
+    pub(crate) fn decisions_end(&self, end: u64) -> Option<u64> {
+        let mut oldest = self.pending.values().take(1).chain(self.claimed.values());
+        oldest
+            .all(|half| half.physical >= end)
+            .then(|| self.not_durable.back().map_or(0, |it| it.end))
+    }
+
     /// Returns the number of pending half messages.
     pub(crate) fn len(&self) -> usize {
         self.pending.len() + self.claimed.len()

@@ -252,7 +252,7 @@ async fn store_op(
     queue_offset: u64,
     half: HalfMessage,
 ) -> Result<(), Refusal> {
-    let record = service.store.message_at(PhysicalOffset(half.physical)).await?;
+    let record = service.store.known_message_at(PhysicalOffset(half.physical)).await?;
     let Some(record) = record else {
         let mut half_messages = service.half_messages();
         half_messages.release(queue_offset);
@@ -267,7 +267,7 @@ async fn store_op(
         let op = locations[0];
         service.half_messages().mark_resolved(queue_offset, op.queue_offset.0, op.end);
     };
-    append::write(&service.writer, &[op], decided).await.map(drop)
+    append::write_for_retention(&service.writer, &[op], decided).await
 }
 
 /// The copies that RocketMQ makes of a half message on each check. After a RocketMQ crash, stale

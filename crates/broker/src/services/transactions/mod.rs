@@ -17,6 +17,7 @@ pub(crate) mod half_messages;
 pub(crate) mod load;
 pub(crate) mod resolve;
 pub(crate) mod service;
+pub(crate) mod set_aside;
 
 pub(crate) use begin::{register_half, resume, store_half, system_queue};
 pub(crate) use check::run_checks;

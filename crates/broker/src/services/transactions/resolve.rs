@@ -102,14 +102,14 @@ pub(crate) async fn resolve(
 
 /// A claim on a half message. Dropping it releases the claim unless the decision was stored, which
 /// also covers cancelled requests.
-struct ClaimGuard<'a> {
-    service: &'a Transactions,
-    queue_offset: Option<u64>,
+pub(super) struct ClaimGuard<'a> {
+    pub(super) service: &'a Transactions,
+    pub(super) queue_offset: Option<u64>,
 }
 
 impl ClaimGuard<'_> {
     /// Returns an append callback that marks the half message as resolved by the last record.
-    fn mark_resolved(&mut self) -> impl FnMut(&[Appended]) {
+    pub(super) fn mark_resolved(&mut self) -> impl FnMut(&[Appended]) {
         |locations| {
             if let (Some(op), Some(half)) = (locations.last(), self.queue_offset.take()) {
                 self.service.half_messages().mark_resolved(half, op.queue_offset.0, op.end);
