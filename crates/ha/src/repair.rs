@@ -4,8 +4,8 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use runtime::Stream;
-use runtime::sync::race;
 use store::Corruption;
 
 use crate::frame::{self, Fetch, Frame};
@@ -37,32 +37,51 @@ impl Ha {
     }
 
     /// Tries to repair quarantined ranges immediately, then with exponential backoff, and whenever a
-    /// read is about to skip a quarantined message.
+    /// read reaches a quarantined message. The backoff does not grow while readers must wait.
     async fn repair_quarantined_loop(&self) {
         let mut backoff = BACKOFF_MIN;
+        let changes = self.0.store.quarantine_changes();
         loop {
+            let changed = changes.wait(changes.reached() + 1);
             match self.0.store.repair_quarantined().await {
                 Ok(true) => self.0.changed.stop(),
                 Ok(false) => {}
                 Err(error) => tracing::error!(%error, "failed to repair quarantined ranges"),
             }
-            race(self.0.handles.clock.sleep(backoff), self.0.store.repair_requested()).await;
+            if self.0.store.awaits_repair(0..u64::MAX) {
+                backoff = BACKOFF_MIN;
+            }
+            tokio::select! {
+                biased;
+                () = self.0.handles.clock.sleep(backoff) => {}
+                () = self.0.store.repair_requested() => {}
+                _ = changed, if self.election().is_some() => {}
+            }
             backoff = BACKOFF_MAX.min(backoff * 2);
         }
     }
 
+    /// Requests a valid copy from each replica in turn. In a replica group, confirms the loss of the
+    /// range if every voter responds without one.
     async fn repair(&self, mut corruption: Corruption) {
-        let others: Vec<String> = match self.election() {
-            Some(election) => election.members().into_iter().map(|it| it.address).collect(),
-            None => self.state().peers.clone(),
+        let others: Vec<(String, bool)> = match self.election() {
+            Some(election) => {
+                let mut members = election.members();
+                members.sort_by_key(|it| it.silent_ms.unwrap_or(u64::MAX));
+                members.into_iter().map(|it| (it.address, election.votes(it.id))).collect()
+            }
+            None => self.state().peers.iter().map(|peer| (peer.clone(), false)).collect(),
         };
-        for other in others {
+        let mut is_lost = self.election().is_some_and(|election| election.knows(election.id()));
+        for (other, is_voter) in others {
             let Range { start: from, end: to } = corruption.range();
             let fetch = Frame::Fetch(Fetch { from, to, epochs: self.state().epochs.clone() });
             let response = self.0.auth.request(&other, fetch, FETCH_WAIT_MAX).await;
             if let Ok((Frame::Data { bytes, .. }, _)) = response {
                 let Err(still) = corruption.repair(bytes) else { return };
                 corruption = still;
+            } else {
+                is_lost &= !is_voter;
             }
             tracing::warn!(
                 other,
@@ -70,19 +89,32 @@ impl Ha {
                 "failed to fetch a valid copy of a corrupt range from this replica"
             );
         }
+        if is_lost {
+            corruption.confirm_loss();
+        }
     }
 
     /// Sends the requested range of the log, as far as the epochs show that both logs are identical.
+    /// An empty response means that this replica has no copy. If that is uncertain, it sends nothing.
     pub(crate) async fn send_range(&self, stream: &mut Stream, fetch: Fetch) -> io::Result<()> {
-        let (Fetch { from, to, epochs }, end) = (fetch, self.0.store.replicated_to());
-        let common = self.state().epochs.common(end, &epochs, to);
-        let Some(to) = common.filter(|common| *common > from) else {
-            return Err(io::Error::other(format!(
-                "cannot serve a repair request: the local log does not match the requester's at \
-                 offset {from}"
-            )));
+        let (Fetch { from, to, epochs }, store) = (fetch, &self.0.store);
+        let stored = store.min_offset().0..store.replicated_to();
+        let common = self.state().epochs.common(stored.end, &epochs, to);
+        let is_quarantined =
+            || store.quarantined().iter().any(|it| (it.from..it.to).contains(&from));
+        let bytes = match common {
+            _ if !stored.contains(&from) => Bytes::new(),
+            Some(common) if common <= from => Bytes::new(),
+            Some(common) => match store.unchecked(from..common).await {
+                Err(_) if is_quarantined() => Bytes::new(),
+                bytes => bytes?,
+            },
+            None => {
+                let cause = "failed to serve a repair request: the logs have no epoch in common";
+                return Err(io::Error::other(cause));
+            }
         };
-        let bytes = self.0.store.unchecked(from..to).await?;
-        frame::write(stream, &Frame::Data { from, next: to, commit_point: 0, bytes }).await
+        let next = from + bytes.len() as u64;
+        frame::write(stream, &Frame::Data { from, next, commit_point: 0, bytes }).await
     }
 }

@@ -213,6 +213,11 @@ const RECORD_HEAD_LEN_BOUND: u64 = 256;
 const POOL_BUFFERS_MIN: u64 = 2;
 
 impl StoreConfig {
+    /// Returns true if the store belongs to a member of a replica group.
+    pub(crate) fn is_in_group(&self) -> bool {
+        !self.shows_found && self.copies != ReplicationMode::Ignored
+    }
+
     /// Returns the length of the longest record that fits into a segment of the configured size.
     pub(crate) fn record_len_max(&self) -> u64 {
         self.segment_size - BLANK_HEAD_LEN

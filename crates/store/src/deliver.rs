@@ -335,7 +335,7 @@ impl Store {
     /// Reads the record of a pending message and looks up its destination queue, which is `None` if
     /// the router drops the message. Called before the append lock is taken.
     async fn waiting_record(&self, entry: &Entry) -> Result<(Bytes, Option<QueueHandle>), String> {
-        let record = self.message_at(PhysicalOffset(entry.physical)).await;
+        let record = self.known_message_at(PhysicalOffset(entry.physical)).await;
         let record = record.map_err(|error| error.to_string())?;
         let record = record.ok_or_else(|| "the record does not exist".to_owned())?;
         let view = View::parse(&record).map_err(|error| error.to_string())?;
@@ -352,6 +352,9 @@ impl Store {
     /// Records a failed delivery. The message is retried later and eventually set aside.
     fn not_delivered(&self, entry: &Entry, cause: &str) {
         let offset = entry.physical;
+        if self.awaits_repair(offset..offset + 1) {
+            self.delays().index().reset_backoff(entry);
+        }
         match self.delays().index().fail(entry, self.clock().monotonic()) {
             Some(pause) => {
                 tracing::warn!(

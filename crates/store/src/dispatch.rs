@@ -16,7 +16,7 @@ use runtime::sync::{Either, Mutex, Stop, Watermark, race, yield_now};
 use runtime::{Clock, Monotonic};
 
 use crate::checkpoint::IndexMark;
-use crate::commit_log::{CommitLog, has_queue_offset, next_valid_offset};
+use crate::commit_log::{CommitLog, has_queue_offset, next_at, next_valid_offset};
 use crate::concurrent::run_all;
 use crate::consume_queue::{Entry, Put, Queue, QueueCache, Queues};
 use crate::delay::{self as delayed, DelayIndex, RocketmqTimers};
@@ -160,6 +160,9 @@ pub(crate) enum DispatchError {
     /// The record at the dispatch position cannot be read, which can be retried.
     #[error("failed to read the CommitLog: {0}")]
     Unreadable(io::Error),
+    /// The dispatch position is in a corrupt range that another voter may supply.
+    #[error("dispatch waits for the repair of a corrupt range")]
+    AwaitsRepair,
     /// The log contains no valid record at `offset`.
     #[error("failed to dispatch CommitLog offset {offset}: {cause}")]
     Corrupt { offset: u64, cause: String },
@@ -248,6 +251,10 @@ impl Dispatcher {
                     let handled = self.handle_unreadable(&error, &clock);
                     let Either::Right(()) = race(stop.stopped(), handled).await else { return };
                 }
+                Err(DispatchError::AwaitsRepair) => {
+                    let pause = clock.sleep(PAUSE_AFTER_FAILURE);
+                    let Either::Right(()) = race(stop.stopped(), pause).await else { return };
+                }
                 Err(DispatchError::Disk(error)) => {
                     let is_full = error.kind() == io::ErrorKind::StorageFull;
                     self.log.guard.set(Partition::Queues, is_full);
@@ -325,7 +332,7 @@ impl Dispatcher {
             match buffered {
                 Err(DispatchError::Corrupt { cause, .. }) if self.is_durable() => {
                     if !self.repair_or_quarantine().await {
-                        self.skip_corrupt_range(&cause).map_err(DispatchError::Unreadable)?;
+                        self.quarantine_range(&cause).map_err(DispatchError::Unreadable)?;
                     }
                 }
                 other => other?,
@@ -397,12 +404,14 @@ impl Dispatcher {
                 || self.log.repairs() != repairs)
     }
 
-    /// Quarantines the corrupt range at the current position and skips it.
-    fn skip_corrupt_range(&mut self, cause: &str) -> io::Result<()> {
+    /// Quarantines the corrupt range at the current position.
+    fn quarantine_range(&self, cause: &str) -> io::Result<()> {
         let (from, durable_to) = (self.at.position, self.log.flushed.reached());
         let to = next_valid_offset(&self.log.segments, from + 1, durable_to)?;
+        // Every replica has the same bytes if dispatch rejects a record that passes validation.
+        let is_valid = self.log.segments.find(from).is_some_and(|it| next_at(&it, from).is_ok());
+        self.log.quarantine.set_lost(from, is_valid && self.log.config.is_in_group());
         self.log.quarantine.add(from, to, cause);
-        self.at.position = to;
         Ok(())
     }
 
@@ -464,6 +473,9 @@ impl Dispatcher {
     /// Buffers the entries for one chunk of records from one segment, stopping at `limit`.
     fn chunk(&mut self, limit: u64) -> Result<(), DispatchError> {
         let from = self.at.position;
+        if self.log.awaits_repair(from..from + 1) {
+            return Err(DispatchError::AwaitsRepair);
+        }
         if let Some(to) = self.log.quarantine.end_of(from) {
             self.at.position = to.min(limit);
             return Ok(());
@@ -482,8 +494,7 @@ impl Dispatcher {
         // Other records may come from the device, and a corrupt field would select the wrong queue.
         let is_in_memory = from >= self.log.recent().start;
         while !self.is_buffer_full() {
-            if let Some(to) = self.log.quarantine.end_of(self.at.position) {
-                self.at.position = to.min(limit);
+            if self.log.quarantine.end_of(self.at.position).is_some() {
                 return Ok(());
             }
             match View::parse(&chunk[at..]) {

@@ -94,7 +94,8 @@ pub type RecordFilter<'a> = &'a (dyn Fn(&View<'_>) -> bool + Sync);
 /// How a read treats a message that is corrupt or lost in this store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnLoss {
-    /// Continue with the next message.
+    /// Continue with the next message. In a replica group, the read instead ends before the message,
+    /// or fails, while another voter may have a valid copy.
     Skip,
     /// End the read before the message, because another replica may have it. If it is the first
     /// message, the status is [`GetStatus::MessageWasRemoving`] and `next_begin` does not advance.
@@ -193,6 +194,7 @@ async fn scan(
                 return batch.result(GetStatus::OffsetTooSmall, next, min.max(next), max);
             }
             Ok(_) if batch.count > 0 => GetStatus::Found,
+            Ok(next) if batch.awaits_repair && next == from => GetStatus::ReadFailed,
             Ok(_) if batch.removed > 0 => GetStatus::MessageWasRemoving,
             Ok(_) => GetStatus::NoMatchedMessage,
             // Return the messages before the unreadable record first.
@@ -334,6 +336,10 @@ struct Batch<'a> {
     on_disk: bool,
     /// The number of messages skipped because they are corrupt or lost.
     skipped: u64,
+    /// Whether the scan stopped at a message that another voter may supply.
+    awaits_repair: bool,
+    /// The number of changes to the quarantine when the scan began.
+    quarantine_changes: u64,
     /// A range of the log that is known to be in memory.
     loaded: Range<u64>,
     /// The segments that the scan has visited. A clone per record would contend with other readers
@@ -364,6 +370,8 @@ impl<'a> Batch<'a> {
             gone_to: 0,
             on_disk: false,
             skipped: 0,
+            quarantine_changes: log.quarantine.changes().reached(),
+            awaits_repair: false,
             loaded: log.recent(),
             segments: Vec::new(),
             runs: Vec::new(),
@@ -407,7 +415,7 @@ impl<'a> Batch<'a> {
             let entry = bytes.first_chunk().and_then(Entry::decode);
             let lost = entry.is_some_and(|entry| entry.is_filler());
             if lost || self.log.quarantine.is_corrupt_entry(queue, next) {
-                if !self.skip() {
+                if !self.skip(0..u64::MAX) {
                     break;
                 }
             } else if let Some(entry) = entry {
@@ -430,7 +438,7 @@ impl<'a> Batch<'a> {
         if self.log.quarantine.end_of(entry.physical).is_some() {
             let Some(rebuilt_entry) = Box::pin(self.rebuilt_entry(&entry, queue_offset)).await?
             else {
-                return Ok(self.skip());
+                return Ok(self.skip(entry.physical..entry.physical + 1));
             };
             entry = rebuilt_entry;
         }
@@ -528,9 +536,15 @@ impl<'a> Batch<'a> {
         Ok(before.is_none_or(|before| !within.contains(&before.physical)))
     }
 
-    /// Counts a lost message. Returns false if the scan must stop before it.
-    fn skip(&mut self) -> bool {
-        let skips = self.on_loss == OnLoss::Skip;
+    /// Counts a lost message that was in `range` of the log. Returns false if the scan must stop
+    /// before it.
+    fn skip(&mut self, range: Range<u64>) -> bool {
+        // A repair may have completed since the scan found the message missing.
+        let is_outdated = self.log.config.is_in_group()
+            && self.log.quarantine.changes().reached() != self.quarantine_changes;
+        self.awaits_repair =
+            self.on_loss == OnLoss::Skip && (is_outdated || self.log.may_restore(range));
+        let skips = self.on_loss == OnLoss::Skip && !self.awaits_repair;
         self.skipped += u64::from(skips);
         self.removed += 1;
         skips

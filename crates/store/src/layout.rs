@@ -115,6 +115,16 @@ impl Layout {
         join(&self.root, "quarantine.json")
     }
 
+    /// Returns the path of the file that exists after recovery has truncated at a corrupt record.
+    pub(crate) fn lost_tail(&self) -> String {
+        join(&self.root, "lost-tail")
+    }
+
+    /// Returns the path of the scrub's progress.
+    pub(crate) fn scrub(&self) -> String {
+        join(&self.root, "scrub.json")
+    }
+
     /// Returns the path of the file that makes the next startup truncate the log or start it at
     /// another offset. It exists only after a slave has found that its log does not match its
     /// master's.

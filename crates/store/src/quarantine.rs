@@ -1,5 +1,6 @@
 //! Tracks durable log ranges that no longer parse as records, because of bit rot or a lost segment.
-//! Such ranges are logged, skipped and left unchanged. They are never truncated.
+//! Such ranges are logged and skipped, but never truncated. In a replica group, readers wait at a
+//! range until it is repaired or every voter has responded that it has no valid copy.
 //!
 //! *Invariant:* a range starts where a record is expected and ends at a record or at the start of a
 //! segment, so that a scan of the log can skip it. Ranges never overlap.
@@ -36,6 +37,9 @@ pub struct Quarantined {
 #[derive(Default, Serialize, Deserialize)]
 struct Page {
     ranges: Vec<Quarantined>,
+    /// The start offsets of the ranges that no voter can supply.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    lost: BTreeSet<u64>,
 }
 
 /// The corrupt log ranges and queue entries of one store.
@@ -43,6 +47,8 @@ pub(crate) struct Quarantine {
     clock: Clock,
     path: String,
     ranges: RwLock<BTreeMap<u64, Quarantined>>,
+    /// The start offsets of the ranges that no voter can supply.
+    lost: RwLock<BTreeSet<u64>>,
     /// Whether there is any corrupt range or queue entry. Reads check this first, to avoid taking
     /// the locks.
     is_used: AtomicBool,
@@ -78,6 +84,7 @@ impl Quarantine {
             path,
             is_used: AtomicBool::new(!ranges.is_empty()),
             ranges: RwLock::new(ranges),
+            lost: RwLock::new(page.lost),
             changes: Watermark::default(),
             written: AtomicU64::new(0),
             corrupt_entries: RwLock::default(),
@@ -121,6 +128,29 @@ impl Quarantine {
         self.end_of(offset)?;
         let ranges = self.ranges.read();
         ranges.range(..=offset).next_back().map(|(_, range)| range.cause.clone())
+    }
+
+    /// Records whether every voter lacks a valid record at `from`.
+    pub(crate) fn set_lost(&self, from: u64, is_lost: bool) {
+        let mut lost = self.lost.write();
+        let has_changed = if is_lost { lost.insert(from) } else { lost.remove(&from) };
+        if has_changed {
+            self.changes.raise_to(self.changes.reached() + 1);
+        }
+    }
+
+    /// Returns true if `within` overlaps a quarantined range that is not known to be lost.
+    pub(crate) fn has_repairable(&self, within: std::ops::Range<u64>) -> bool {
+        let (ranges, lost) = (self.ranges.read(), self.lost.read());
+        let mut overlapping =
+            ranges.range(..within.end).rev().take_while(|it| it.1.to > within.start);
+        !within.is_empty() && overlapping.any(|(from, _)| !lost.contains(from))
+    }
+
+    /// Forgets that the entry at `queue_offset` was corrupt.
+    pub(crate) fn note_rebuilt_entry(&self, queue: &Queue, queue_offset: u64) {
+        let key = (queue.topic().to_owned(), queue.queue_id(), queue_offset);
+        self.corrupt_entries.write().remove(&key);
     }
 
     /// Returns true if the entry at `queue_offset` is known to be corrupt.
@@ -172,6 +202,7 @@ impl Quarantine {
     /// Removes `repaired`, which is the start or all of a range. Returns the rest of that range.
     pub(crate) fn release(&self, repaired: std::ops::Range<u64>) -> Option<Quarantined> {
         let mut ranges = self.ranges.write();
+        self.lost.write().remove(&repaired.start);
         let range = ranges.remove(&repaired.start).filter(|range| repaired.end < range.to);
         let rest = range.map(|range| Quarantined { from: repaired.end, ..range });
         ranges.extend(rest.clone().map(|rest| (rest.from, rest)));
@@ -189,6 +220,7 @@ impl Quarantine {
         }
         ranges.retain(|_, range| range.from < log.end && log.start < range.to);
         ranges.values_mut().for_each(|range| range.to = range.to.min(log.end));
+        self.lost.write().retain(|from| ranges.contains_key(from));
         let has_corrupt_entries = !self.corrupt_entries.read().is_empty();
         self.is_used.store(has_corrupt_entries || !ranges.is_empty(), Ordering::Release);
     }
@@ -219,7 +251,10 @@ impl Quarantine {
         if self.written.load(Ordering::Acquire) == changes {
             return Ok(());
         }
-        let json = serde_json::to_vec_pretty(&Page { ranges: self.all() });
+        let ranges = self.all();
+        let lost =
+            ranges.iter().map(|it| it.from).filter(|it| self.lost.read().contains(it)).collect();
+        let json = serde_json::to_vec_pretty(&Page { ranges, lost });
         disk.replace(&self.path, &json.map_err(io::Error::other)?).await?;
         self.written.store(changes, Ordering::Release);
         Ok(())

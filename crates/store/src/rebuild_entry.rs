@@ -14,7 +14,7 @@ use crate::commit_log::{BadRecord, CommitLog, Walk, valid_record_at};
 use crate::consume_queue::{Entry, Queue};
 use crate::verify::{is_light, is_of};
 
-/// The maximum number of log bytes searched for one entry.
+/// The maximum number of log bytes searched for one entry, except in a replica group.
 const LOOK_LEN_MAX: u64 = 64 << 20;
 
 /// The number of neighbouring entries tried on each side, because they may also be corrupt.
@@ -38,10 +38,46 @@ pub(crate) async fn rebuild_entry(
         return Ok(false);
     }
     let range = between_neighbours(log, queue, queue_offset).await?;
-    let Some(record) = find_record(log, queue, queue_offset, range).await? else {
+    let Some(record) = find_record(log, queue, queue_offset, range.clone()).await? else {
+        if log.awaits_repair(range) {
+            return Err(io::Error::other(
+                "the record may be in a corrupt range that awaits a repair",
+            ));
+        }
         return Ok(false);
     };
     let Ok(view) = View::parse(&record) else { return Ok(false) };
+    rewrite_entry(log, queue, &view).await.map(|()| true)
+}
+
+/// Rewrites the durable queue entry of a valid record if the entry is corrupt. Reads cannot detect
+/// a corrupt tags code, which only hides the message from filters.
+pub(crate) async fn verify_entry(
+    log: &CommitLog,
+    queue: &Queue,
+    view: &View<'_>,
+) -> io::Result<()> {
+    let queue_offset = view.queue_offset.0;
+    if queue_offset < queue.min_offset() || !queue.is_durable(queue_offset) {
+        return Ok(());
+    }
+    let is_valid = match queue.entry(queue_offset).await? {
+        Some(entry) if entry.physical == view.physical_offset.0 => {
+            let tags_code = view.property(property::TAGS).map_or(0, tags_code_of);
+            entry.len == view.store_size
+                && (entry.tags_code == tags_code || view.topic == topic::SCHEDULE)
+        }
+        // An older version may have assigned the offset twice.
+        _ => record_of(log, queue, queue_offset).await?.is_some(),
+    };
+    if is_valid || queue_offset < queue.min_offset() {
+        return Ok(());
+    }
+    rewrite_entry(log, queue, view).await
+}
+
+async fn rewrite_entry(log: &CommitLog, queue: &Queue, view: &View<'_>) -> io::Result<()> {
+    let queue_offset = view.queue_offset.0;
     let tags_code = match queue.entry(queue_offset).await? {
         // Keep the due time, which is not stored in the record.
         Some(entry) if view.topic == topic::SCHEDULE => entry.tags_code,
@@ -57,7 +93,8 @@ pub(crate) async fn rebuild_entry(
         physical,
         "rebuilt a corrupt ConsumeQueue entry from the CommitLog; check the disk"
     );
-    Ok(true)
+    log.quarantine.note_rebuilt_entry(queue, queue_offset);
+    Ok(())
 }
 
 /// Returns the range of the log that can contain the record for `queue_offset`.
@@ -73,7 +110,8 @@ async fn between_neighbours(
             break;
         }
     }
-    let mut to = log.flushed.reached().min(from.saturating_add(LOOK_LEN_MAX));
+    let len_max = if log.config.is_in_group() { u64::MAX } else { LOOK_LEN_MAX };
+    let mut to = log.flushed.reached().min(from.saturating_add(len_max));
     for after in queue_offset + 1..=queue_offset + NEIGHBOURS_MAX {
         if let Some(record) = record_of(log, queue, after).await? {
             to = to.min(record.start);

@@ -42,7 +42,8 @@ pub(crate) async fn restore(
                 rest = &rest[record.store_size as usize..];
             }
             if !lacking.is_empty() {
-                if !is_new && !range.cause.starts_with(UNREADABLE) {
+                let is_awaited = log.awaits_repair(range.from..range.to);
+                if !is_new && !is_awaited && !range.cause.starts_with(UNREADABLE) {
                     // Dispatch has already rejected these same bytes and would do so again after
                     // every restart.
                     continue;

@@ -6,6 +6,7 @@ mod queue_search;
 mod replication;
 mod retention;
 mod role;
+mod scrub;
 mod state;
 
 pub use queue_search::{Boundary, QueueEntry};
@@ -78,6 +79,8 @@ struct Shared {
     truncate_to: Mutex<Option<u64>>,
     /// Set once [`Store::truncate_at_next_open`] has been called.
     truncation_pending: AtomicBool,
+    has_lost_tail: AtomicBool,
+    scrubbed: scrub::Counters,
     checkpointer: Arc<Checkpointer>,
     cleaner: Arc<Cleaner>,
     running: Running,

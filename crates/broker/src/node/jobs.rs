@@ -236,3 +236,12 @@ pub(crate) async fn lead_retention(leader: Arc<Leader>) {
         Retention { transactions: leader.transactions.clone() }.run().await;
     }
 }
+
+/// Scrubs the log until the role ends, unless `scrubInterval` is 0.
+pub(crate) async fn scrub_log(cx: Arc<Context>) {
+    let (interval_ms, rate) =
+        (cx.config().scrub_interval_ms(), cx.config().scrub_bytes_per_s_max());
+    if interval_ms > 0 {
+        cx.store.keep_scrubbing(Duration::from_millis(interval_ms), rate, &cx.draining).await;
+    }
+}

@@ -139,6 +139,7 @@ impl RunningRole {
         let (tasks, cx, jobs) = (&runtime.tasks, &self.cx, &mut self.jobs);
         jobs.push(tasks.spawn("broker.offsets", jobs::write_snapshots(cx.clone())));
         jobs.push(tasks.spawn("broker.expiry", jobs::expire_clients(cx.clone())));
+        jobs.push(tasks.spawn("broker.scrub", jobs::scrub_log(cx.clone())));
         jobs.push(tasks.spawn("broker.statistics", jobs::sample_statistics(cx.clone())));
         jobs.push(tasks.spawn("broker.overrides", jobs::write_overrides(cx.clone())));
         if let Some(leader) = cx.as_leader() {

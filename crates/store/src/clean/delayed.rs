@@ -146,6 +146,13 @@ impl Cleaner {
         let mut corrupt = Held { entries: Vec::new(), ..*held };
         for entry in &held.entries {
             let segment = self.log.segments.find(entry.physical);
+            if segment.as_ref().is_none_or(|it| valid_record_at(it, entry.physical).is_err()) {
+                // The second read below reports an error that remains after the repair attempt.
+                let _ = self.log.examine(entry.physical).await;
+                if self.log.awaits_repair(entry.physical..entry.physical + 1) {
+                    return Err("a corrupt delayed message in the segment awaits a repair".into());
+                }
+            }
             match segment.map(|segment| valid_record_at(&segment, entry.physical)) {
                 Some(Ok(record)) => records.push((*entry, record)),
                 Some(Err(BadRecord::Disk(error))) if !self.gives_up_reading() => {

@@ -18,7 +18,8 @@ use crate::layout::BLANK_HEAD_LEN;
 pub struct Corruption {
     pub(super) range: Range<u64>,
     pub(super) segment_end: u64,
-    pub(super) answer: oneshot::Sender<Bytes>,
+    /// Receives valid bytes, or `None` if no voter has any.
+    pub(super) answer: oneshot::Sender<Option<Bytes>>,
 }
 
 impl Corruption {
@@ -38,8 +39,15 @@ impl Corruption {
             return Err(self);
         }
         // The reader may have been cancelled.
-        let _ = self.answer.send(bytes.slice(..len));
+        let _ = self.answer.send(Some(bytes.slice(..len)));
         Ok(())
+    }
+
+    /// Reports that no voter has a valid copy, which allows the readers in a replica group to skip the
+    /// range.
+    pub fn confirm_loss(self) {
+        // The reader may have been cancelled.
+        let _ = self.answer.send(None);
     }
 
     /// Returns the length of the longest prefix of `bytes` that is valid in the range.
@@ -66,6 +74,8 @@ pub(super) struct Repairs {
     /// The channel that reports corrupt ranges to the replication layer.
     pub(super) reports: Mutex<Option<mpsc::Sender<Corruption>>>,
     pub(super) count: AtomicU64,
+    /// The offset of the last quarantined range at which the current state reader stopped.
+    pub(super) state_reader_at: Mutex<Option<u64>>,
     /// The number of repair attempts that readers have requested for the quarantined ranges.
     pub(super) requested: Watermark,
     /// The number of those requests that a finished attempt covers. It is closed once repaired

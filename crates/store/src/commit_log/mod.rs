@@ -38,7 +38,7 @@ pub(crate) use log::{CommitLog, Opened};
 pub(crate) use prepare::keep_prepared;
 pub(crate) use read::{BadRecord, Found, check_stored, next_at, record_at, valid_record_at};
 pub use replicate::Part;
-pub(crate) use scan::next_valid_offset;
+pub(crate) use scan::{next_readable_offset, next_valid_offset};
 pub use state_feed::StateEntry;
 pub(crate) use state_feed::is_state_record;
 pub use state_reader::StateReader;

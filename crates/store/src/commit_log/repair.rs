@@ -15,11 +15,14 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::corruption::Corruption;
 use super::log::CommitLog;
+use super::read::Found;
 use super::read::next_at;
 use crate::segment_set::Segment;
 
 /// The maximum length of a repaired range, because the range is held in memory.
 const REPAIR_LEN_MAX: u64 = 64 << 20;
+/// The length of the steps in which a long quarantined range is repaired.
+const REPAIR_STEP_LEN: u64 = 16 << 20;
 /// How long a read waits for a repair attempt before it skips a quarantined message. This is below
 /// the clients' request timeouts, so that an unresponsive replica cannot stop consumption.
 const ATTEMPT_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -39,6 +42,26 @@ impl CommitLog {
     pub(crate) fn can_repair(&self) -> bool {
         let reports = self.repairs.reports.lock();
         reports.as_ref().is_some_and(|reports| !reports.is_closed())
+    }
+
+    /// Returns true if `range` has corruption that must not be skipped, because another voter may have
+    /// a valid copy.
+    pub(crate) fn awaits_repair(&self, range: Range<u64>) -> bool {
+        let first = || self.segments.first().map_or(0, |first| first.base);
+        self.quarantine.is_used()
+            && self.config.is_in_group()
+            && self.quarantine.has_repairable(range.start.max(first())..range.end)
+    }
+
+    /// Returns true if a repair or the next startup may restore a message that is missing in `range`.
+    pub(crate) fn may_restore(&self, range: Range<u64>) -> bool {
+        self.awaits_repair(range) || self.repairs.attempted.closed().is_some()
+    }
+
+    /// Returns true if the state reader waits for a repair.
+    pub(crate) fn is_state_reader_blocked(&self) -> bool {
+        let at = *self.repairs.state_reader_at.lock();
+        at.is_some_and(|at| self.awaits_repair(at..at + 1))
     }
 
     /// Returns the number of repaired ranges. A reader retries a failed read if this changed
@@ -88,16 +111,38 @@ impl CommitLog {
         &self,
         range: Range<u64>,
     ) -> io::Result<Option<(Bytes, bool)>> {
-        let limit = self.flushed.reached().min(range.start.saturating_add(REPAIR_LEN_MAX));
-        let holds =
-            |segment: &Segment| range.end <= segment.end().min(limit) && self.refusal().is_none();
-        let Some(segment) = self.segments.find(range.start).filter(holds) else { return Ok(None) };
-        self.load(&segment, range.clone()).await;
-        let is_corrupt =
-            next_at(&segment, range.start).is_err() || segment.slice(range.clone()).is_err();
-        let end =
-            if is_corrupt { self.repair(&segment, range.clone()).await } else { Some(range.end) };
+        if range.end > self.flushed.reached() || self.refusal().is_some() {
+            return Ok(None);
+        }
+        let Some(segment) = self.segment_to_repair(&range).await? else { return Ok(None) };
+        let len_max = REPAIR_STEP_LEN.max(self.config.record_len_bound()).min(REPAIR_LEN_MAX);
+        let step = range.start..range.end.min(segment.end()).min(range.start + len_max);
+        self.load(&segment, step.clone()).await;
+        let mut valid_to = step.start;
+        while valid_to < step.end {
+            match next_at(&segment, valid_to) {
+                Ok(Found::Record(record)) => valid_to += record.len() as u64,
+                Ok(Found::SegmentEnd) if segment.slice(valid_to..step.end).is_ok() => {
+                    valid_to = step.end
+                }
+                _ => break,
+            }
+        }
+        let is_corrupt = valid_to == step.start;
+        let end = if is_corrupt { self.repair(&segment, step).await } else { Some(valid_to) };
         end.map(|end| Ok((segment.slice(range.start..end)?, is_corrupt))).transpose()
+    }
+
+    /// Returns the segment at the start of a quarantined range. Creates it if its file is lost and a
+    /// voter may have the contents.
+    async fn segment_to_repair(&self, range: &Range<u64>) -> io::Result<Option<Segment>> {
+        let (from, found) = (range.start, self.segments.find(range.start));
+        if found.is_some() || !self.awaits_repair(from..from + 1) {
+            return Ok(found);
+        }
+        let next = self.segments.within(from..u64::MAX).first().map_or(range.end, |next| next.base);
+        let len = self.config.segment_size.min(next - from);
+        Ok(Some(self.segments.create_durably(&self.disk, from, (len, len)).await?))
     }
 
     /// Requests the corrupt `range` from a replica and overwrites it, or the prefix that the replica
@@ -109,6 +154,8 @@ impl CommitLog {
         // If the receiver is gone, the report is dropped, which ends the wait below with an error.
         let _ = reports?.send(Corruption { range, segment_end: segment.end(), answer }).await;
         let bytes = answered.await.ok()?;
+        self.quarantine.set_lost(from, bytes.is_none());
+        let bytes = bytes?;
         let to = from + bytes.len() as u64;
         if let Err(error) = segment.write(from, &[&bytes]) {
             tracing::error!(from, to, %error, "failed to rewrite a corrupt CommitLog range");

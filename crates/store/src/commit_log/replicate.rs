@@ -237,6 +237,7 @@ impl CommitLog {
             return Err(misfit(expected, format!("unexpected corrupt range from {from} to {to}")));
         }
         // Persist the quarantine entry before anything is appended after the range.
+        self.quarantine.set_lost(from, self.config.is_in_group());
         self.quarantine.add(from, to, "the range is unreadable on the master");
         self.quarantine.write(&self.disk).await?;
         let mut appender = self.appender();

@@ -34,7 +34,7 @@ pub(crate) fn next_valid_offset(segments: &SegmentSet, from: u64, limit: u64) ->
 ///
 /// # Errors
 /// Returns the read error if more than [`UNREADABLE_LEN_MAX`] bytes are unreadable.
-pub(super) async fn next_readable_offset(
+pub(crate) async fn next_readable_offset(
     segment: &Segment,
     from: u64,
     limit: u64,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use message::record::View;
 use runtime::Boxed;
-use runtime::sync::{Closed, Either, race, yield_now};
+use runtime::sync::{Closed, yield_now};
 
 use super::log::CommitLog;
 use super::read::{BadRecord, Found, next_at};
@@ -30,6 +30,7 @@ impl StateReader {
         let tail = log.locked();
         let number = log.state_feed.subscribe(tail.end);
         drop(tail);
+        *log.repairs.state_reader_at.lock() = None;
         Self { log, number, position: from, loaded_to: from }
     }
 
@@ -39,7 +40,8 @@ impl StateReader {
     }
 
     /// Returns the next visible entry, or `None` once [`StateReader::position`] has reached the
-    /// visible end of the log. A range that retention has deleted counts as corrupt. Cancel safe.
+    /// visible end of the log, or a corrupt range that another voter may supply. A range that retention
+    /// has deleted counts as corrupt. Cancel safe.
     ///
     /// # Errors
     /// Returns an error if a read fails, in which case the call can be retried, or if this reader
@@ -75,6 +77,10 @@ impl StateReader {
             if let Some(entry) = self.replay(limit).await? {
                 return Ok(Some(entry));
             }
+            if self.position < limit {
+                *self.log.repairs.state_reader_at.lock() = Some(self.position);
+                return Ok(None);
+            }
         }
     }
 
@@ -87,25 +93,32 @@ impl StateReader {
             let feed = &log.state_feed;
             loop {
                 let changed = feed.changes.wait(feed.changes.reached() + 1);
+                let quarantine = log.quarantine.changes();
+                let repaired = quarantine.wait(quarantine.reached() + 1);
+                let is_blocked = log.awaits_repair(position..position + 1);
                 let target = {
                     let queued = feed.locked();
                     if queued.reader != Some(number) {
                         return Ok(());
                     }
                     match position < queued.live_from {
+                        true if is_blocked => u64::MAX,
                         true => position + 1,
                         false => queued.entries.front().map_or(u64::MAX, |(end, _)| *end),
                     }
                 };
-                match race(log.visible().wait(target), changed).await {
-                    Either::Left(reached) => return reached,
-                    Either::Right(changed) => changed?,
+                tokio::select! {
+                    biased;
+                    reached = log.visible().wait(target) => return reached,
+                    changed = changed => changed?,
+                    repaired = repaired, if is_blocked => repaired?,
                 }
             }
         })
     }
 
-    /// Scans the log on disk and returns the first entry before `limit`.
+    /// Scans the log on disk and returns the first entry before `limit`. Stops at a range that awaits
+    /// a repair.
     async fn replay(&mut self, limit: u64) -> io::Result<Option<StateEntry>> {
         runtime::sim_assert!(
             limit <= self.log.visible().reached(),
@@ -116,6 +129,13 @@ impl StateReader {
         while self.position < limit {
             let at = self.position;
             if let Some(to) = log.quarantine.end_of(at) {
+                if log.awaits_repair(at..at + 1) {
+                    break;
+                }
+                if log.quarantine.end_of(at).is_none() {
+                    // Another thread has just completed the repair.
+                    continue;
+                }
                 return Ok(Some(self.skip_to(to.min(limit))));
             }
             let Some(segment) = log.segments.find(at) else {

@@ -374,6 +374,13 @@ impl DelayIndex {
         Some(pause)
     }
 
+    /// Makes the next failed delivery of a message count as its first.
+    pub(crate) fn reset_backoff(&self, entry: &Entry) {
+        if let Some(failing) = self.state.lock().failing.get_mut(&entry.physical) {
+            failing.pause = RETRY_FIRST;
+        }
+    }
+
     /// Suspends the delivery of a pending message while it is recalled or copied. The hold ends
     /// when the record derived from the message is dispatched. If the caller appends no such
     /// record, it must call [`DelayIndex::release`].

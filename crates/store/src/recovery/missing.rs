@@ -84,7 +84,7 @@ pub(super) async fn read_checkpoint(
 }
 
 /// Reads a small file. Returns `None` if it does not exist.
-pub(super) async fn read(disk: &Disk, path: &str) -> Result<Option<bytes::Bytes>, OpenError> {
+pub(crate) async fn read(disk: &Disk, path: &str) -> Result<Option<bytes::Bytes>, OpenError> {
     if_exists(disk.read(path).await).map_err(|error| OpenError::disk(path, error))
 }
 

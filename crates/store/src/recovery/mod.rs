@@ -9,6 +9,7 @@ mod missing;
 mod plan;
 mod progress;
 mod queues;
+mod torn;
 
 use std::io;
 use std::ops::Range;
@@ -34,8 +35,8 @@ use crate::quarantine::Quarantine;
 use crate::restore;
 use crate::segment_set::SegmentSet;
 
-pub(crate) use missing::refuse_missing_log;
-use missing::{read, read_checkpoint, refuse_empty_log};
+pub(crate) use missing::{read, refuse_missing_log};
+use missing::{read_checkpoint, refuse_empty_log};
 pub(crate) use plan::Plan;
 use progress::Progress;
 
@@ -275,7 +276,11 @@ async fn walk(
         progress.at(record.physical_offset.0);
         note_queue_offset(queues, record);
     };
+    let limit = range.end;
     let end = log::find_end(segments, durability, quarantine, range, on_record)?;
+    if context.config.is_in_group() && end.offset < limit {
+        torn::note_if_corrupt(context, segments, end.offset).await?;
+    }
     let noted = quarantine.write(&context.disk).await;
     noted.map_err(|error| OpenError::disk(&context.layout.quarantine(), error))?;
     Ok(end)

@@ -16,7 +16,7 @@ use crate::consume_queue::{EndsStamp, encode_ends};
 use crate::delay::SaveError;
 use crate::error::{OpenError, ShutdownError};
 use crate::layout::{Layout, parent};
-use crate::recovery::{Recovered, RecoveryContext, recover, refuse_missing_log};
+use crate::recovery::{Recovered, RecoveryContext, read, recover, refuse_missing_log};
 
 /// How long a shutdown waits for dispatch, which may stall on a full disk.
 const DISPATCH_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -57,6 +57,7 @@ impl Store {
         let RecoveryContext { disk, clock, layout, config } = context;
         let Recovered { log, queues, index, delays, deleter, expired, dispatcher, checkpointed } =
             recovered;
+        let has_lost_tail = read(&disk, &layout.lost_tail()).await?.is_some();
         let progress = dispatcher.progress.clone();
         let tenure = log.tenure().clone();
         let checkpointer = Arc::new(Checkpointer {
@@ -115,6 +116,8 @@ impl Store {
         Ok(Store(
             Arc::new(Shared {
                 truncation_pending: AtomicBool::new(false),
+                has_lost_tail: AtomicBool::new(has_lost_tail),
+                scrubbed: Default::default(),
                 disk,
                 clock,
                 layout,

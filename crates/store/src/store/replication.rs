@@ -15,6 +15,8 @@ use crate::recovery::Plan;
 
 /// The maximum size of one file of truncated records in `cut/`.
 const TRUNCATED_FILE_LEN_MAX: u64 = 64 << 20;
+/// The delay of the error for a range that awaits a repair, because followers retry immediately.
+const BACKOFF_FOR_REPAIR: std::time::Duration = std::time::Duration::from_millis(500);
 
 impl Store {
     /// Advances the commit point because enough replicas have everything before `to`. Those records
@@ -42,7 +44,7 @@ impl Store {
     /// # Errors
     /// Returns an I/O error if the read fails, or `NotFound` if retention has deleted the offset.
     pub async fn part(&self, from: u64, bytes_max: u64) -> io::Result<Option<Part>> {
-        self.refuse_unacknowledged_gap(self.0.log.part(from, bytes_max).await?)
+        self.refuse_gap(self.0.log.part(from, bytes_max).await?).await
     }
 
     /// Like [`Store::part`], but also validates recently appended records.
@@ -50,7 +52,23 @@ impl Store {
     /// # Errors
     /// Same as [`Store::part`].
     pub async fn checked_part(&self, from: u64, bytes_max: u64) -> io::Result<Option<Part>> {
-        self.refuse_unacknowledged_gap(self.0.log.read_part(from, bytes_max, false).await?)
+        self.refuse_gap(self.0.log.read_part(from, bytes_max, false).await?).await
+    }
+
+    /// Returns an error if `part` would make a follower skip records that it may still receive.
+    async fn refuse_gap(&self, part: Option<Part>) -> io::Result<Option<Part>> {
+        let log = &self.0.log;
+        match self.refuse_unacknowledged_gap(part)? {
+            Some(Part::Damaged { from, to })
+                if log.awaits_repair(from..to) || log.quarantine.end_of(from).is_none() =>
+            {
+                self.0.clock.sleep(BACKOFF_FOR_REPAIR).await;
+                Err(io::Error::other(format!(
+                    "the corrupt range at {from} awaits a repair from another voter"
+                )))
+            }
+            part => Ok(part),
+        }
     }
 
     /// Fails the store if `part` skips a corrupt record whose sender still waits for the replicas.
@@ -173,6 +191,41 @@ impl Store {
     /// next call of [`Store::repair_quarantined`].
     pub async fn repair_requested(&self) {
         self.0.log.repair_requested().await;
+    }
+
+    /// Returns true if `range` has corruption that readers do not skip, because another voter may have
+    /// a valid copy. See [`Corruption::confirm_loss`](crate::Corruption::confirm_loss).
+    pub fn awaits_repair(&self, range: std::ops::Range<u64>) -> bool {
+        self.0.log.awaits_repair(range)
+    }
+
+    /// Returns the cause and the remedy if corruption keeps the queues or the state from being rebuilt.
+    pub fn log_defect(&self) -> Option<String> {
+        let is_blocked = self.awaits_repair(self.dispatched().reached()..u64::MAX)
+            || self.0.log.is_state_reader_blocked();
+        is_blocked.then(|| {
+            "a corrupt range of the CommitLog awaits a repair; start the other voters".into()
+        })
+    }
+
+    /// Returns true if recovery in a replica group has truncated the log at a record that was corrupt
+    /// instead of torn, so that acknowledged records may be missing. Restarts do not reset this.
+    pub fn has_lost_tail(&self) -> bool {
+        self.0.has_lost_tail.load(Ordering::Acquire)
+    }
+
+    /// Durably resets [`Store::has_lost_tail`].
+    ///
+    /// # Errors
+    /// Returns an error if an I/O operation fails.
+    pub async fn clear_lost_tail(&self) -> io::Result<()> {
+        if self.has_lost_tail() {
+            let Shared { disk, layout, .. } = &*self.0;
+            crate::error::if_exists(disk.remove_file(&layout.lost_tail()).await)?;
+            disk.sync_dir(layout.root()).await?;
+            self.0.has_lost_tail.store(false, Ordering::Release);
+        }
+        Ok(())
     }
 
     /// Returns the number of corrupt ranges repaired since the store opened.

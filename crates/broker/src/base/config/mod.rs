@@ -222,6 +222,21 @@ pub struct BrokerConfig {
 }
 
 impl BrokerConfig {
+    /// Returns `scrubInterval`, the time between the starts of two scrub passes.
+    pub(crate) fn scrub_interval_ms(&self) -> u64 {
+        self.number("scrubInterval").unwrap_or(24 * 3_600_000)
+    }
+
+    /// Returns `scrubBytesPerSecondMax`.
+    pub(crate) fn scrub_bytes_per_s_max(&self) -> u64 {
+        self.number("scrubBytesPerSecondMax").unwrap_or(8 << 20)
+    }
+
+    /// Returns the value of a numeric setting that has no field.
+    fn number(&self, name: &str) -> Option<u64> {
+        self.properties.iter().rfind(|(key, _)| key == name)?.1.trim().parse().ok()
+    }
+
     /// Returns RocketMQ's default configuration for a master called `name`.
     pub fn new(name: &str, store: StoreConfig) -> Self {
         Self {

@@ -48,7 +48,11 @@ pub(crate) async fn set_aside_before(service: &Transactions, end: u64) -> Result
     let oldest = || service.half_messages().from(0, 1).pop().filter(|it| it.1.physical < end);
     while let Some((queue_offset, half)) = oldest() {
         let record = match store.known_message_at(PhysicalOffset(half.physical)).await {
-            Err(ReadError::Damaged { .. }) => None,
+            Err(ReadError::Damaged { offset, .. })
+                if !store.awaits_repair(offset.0..offset.0 + 1) =>
+            {
+                None
+            }
             record => record?,
         };
         if let Some(Ok(view)) = record.as_deref().map(View::parse) {

@@ -619,6 +619,15 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "Maximum rate, in bytes per second, of disk reads for lagging consumers. 0 means \
          unlimited. Specific to hotfire.",
     ),
+    (
+        "scrubInterval",
+        "Interval, in milliseconds, between the starts of two background verifications of the \
+         CommitLog. 0 disables them. Specific to hotfire.",
+    ),
+    (
+        "scrubBytesPerSecondMax",
+        "Maximum rate, in bytes per second, of the background verification. Specific to hotfire.",
+    ),
     // Name server keys.
     (
         "kvConfigPath",

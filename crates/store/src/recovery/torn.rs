@@ -1,0 +1,59 @@
+//! Distinguishes a torn record at the end of the log from a corrupt one, which may have been
+//! acknowledged together with the records after it.
+//!
+//! The log tail is zeroed before use, and a device writes whole sectors. A torn record therefore has
+//! a sector that contains only zeros from the start of the record on.
+
+use std::io;
+
+use message::record::{RecordError, View};
+
+use super::RecoveryContext;
+use crate::commit_log::next_valid_offset;
+use crate::error::OpenError;
+use crate::layout::BLANK_HEAD_LEN;
+use crate::segment_set::SegmentSet;
+
+const SECTOR_LEN: u64 = 512;
+
+/// Durably creates the `lost-tail` file if the log is about to be truncated at a corrupt record.
+pub(super) async fn note_if_corrupt(
+    context: &RecoveryContext,
+    segments: &SegmentSet,
+    end: u64,
+) -> Result<(), OpenError> {
+    // An unreadable record is not known to be torn.
+    if is_torn(segments, end).unwrap_or(false) {
+        return Ok(());
+    }
+    tracing::error!(
+        end,
+        "truncating the CommitLog at a corrupt record; this member must catch up with a leader \
+         before it votes. Check the disk"
+    );
+    let path = context.layout.lost_tail();
+    context.disk.replace(&path, &[]).await.map_err(|error| OpenError::disk(&path, error))
+}
+
+/// Returns true if an incomplete write, or no write, explains why no valid record starts at `offset`.
+fn is_torn(segments: &SegmentSet, offset: u64) -> io::Result<bool> {
+    let Some(segment) = segments.find(offset) else { return Ok(true) };
+    let head_end = segment.end().min(offset + BLANK_HEAD_LEN);
+    let end = match View::parse(&segment.slice(offset..head_end)?) {
+        // A corrupt length can extend beyond the next record.
+        Err(RecordError::Short { needed, .. }) => {
+            let limit = segment.allocated_to().min(offset + needed as u64);
+            next_valid_offset(segments, offset + 1, limit)?
+        }
+        _ => head_end,
+    };
+    let mut at = offset;
+    while at < end {
+        let next = segment.base + (at - segment.base + 1).next_multiple_of(SECTOR_LEN);
+        if segment.slice(at..next.min(segment.end()))?.iter().all(|byte| *byte == 0) {
+            return Ok(true);
+        }
+        at = next;
+    }
+    Ok(false)
+}
