@@ -5,6 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use runtime::Boxed;
 
+use crate::snapshot_reader::SnapshotReader;
+
 /// The replication settings of one broker.
 #[derive(Clone, Debug)]
 pub struct HaConfig {
@@ -43,7 +45,7 @@ pub struct HaConfig {
 }
 
 impl HaConfig {
-    /// Returns the time allowed for transferring and installing a snapshot, which takes many fsyncs.
+    /// Returns the time allowed for one frame of a snapshot, or for the fsyncs that install it.
     pub(crate) fn snapshot_time_max(&self) -> Duration {
         self.silence_max * 15
     }
@@ -77,6 +79,9 @@ impl Table {
         Table::Deletions,
     ];
 }
+
+/// The chunks of a snapshot, which are encoded on demand. No chunk is empty.
+pub type SnapshotChunks = Box<dyn Iterator<Item = Bytes> + Send>;
 
 /// Access to the broker's metadata tables in serialized form.
 pub trait Tables: Send + Sync {
@@ -114,13 +119,52 @@ pub trait Tables: Send + Sync {
     fn state_summary(&self) -> Option<String> {
         None
     }
-    /// On a leader, returns a snapshot if the follower that sent `summary` needs one.
+    /// On a leader, returns a whole snapshot if the older follower that sent `summary` needs one.
     fn snapshot_for<'a>(&'a self, _summary: &'a str) -> Boxed<'a, Option<Bytes>> {
         Box::pin(std::future::ready(None))
     }
-    /// On a follower, installs the leader's snapshot. The snapshot is durable on return.
+    /// On a follower, installs an older leader's snapshot. The snapshot is durable on return.
     fn install(&self, _snapshot: Bytes) -> Boxed<'_, Result<(), String>> {
         Box::pin(std::future::ready(Err("this broker does not support snapshots".to_owned())))
+    }
+    /// Returns the newest record version that the broker understands. From version 2, snapshots are
+    /// transferred in chunks.
+    fn record_version(&self) -> u32 {
+        1
+    }
+    /// Returns the cause if the replicated state may differ from that of the other replicas.
+    fn state_defect(&self) -> Option<String> {
+        None
+    }
+    /// Returns the base of the replicated state. Followers reconnect when their leader's changes.
+    fn state_base(&self) -> Option<u64> {
+        None
+    }
+    /// On a leader, returns true if the follower that sent `summary` must receive a snapshot. An
+    /// error is the reason for refusing that follower.
+    fn must_send_snapshot(&self, _summary: &str) -> Result<bool, String> {
+        Ok(false)
+    }
+    /// Returns a snapshot, unless the state has a defect.
+    fn snapshot_chunks(&self) -> Boxed<'_, Result<SnapshotChunks, String>> {
+        Box::pin(std::future::ready(Err("this broker does not support snapshots".to_owned())))
+    }
+    /// On a follower, reads all chunks and installs the snapshot, which is durable on return.
+    fn install_chunks<'a>(
+        &'a self,
+        _from: &'a mut SnapshotReader,
+    ) -> Boxed<'a, Result<(), String>> {
+        Box::pin(std::future::ready(Err("this broker does not support snapshots".to_owned())))
+    }
+    /// Like [`Tables::take_commits`], for a slave whose log ends at `end`. Returns false if the call
+    /// must be repeated later.
+    fn try_take_commits(&self, text: &Bytes, _end: u64) -> bool {
+        self.take_commits(text);
+        true
+    }
+    /// Returns the cause if the master denied the last query of [`Tables::foreign_master`].
+    fn master_denial(&self) -> Option<String> {
+        None
     }
     /// On a follower, returns true if it must reconnect to request a snapshot.
     fn needs_snapshot(&self) -> bool {

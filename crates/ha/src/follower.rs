@@ -45,6 +45,12 @@ pub(crate) enum FollowError {
 }
 
 impl Ha {
+    /// Returns the highest log offset that the leader has reported, if this follower is connected.
+    pub fn leader_progress(&self) -> Option<u64> {
+        let link = self.link();
+        link.is_connected.then_some(link.progress)
+    }
+
     /// Connects to `address` and performs the replication handshake.
     pub(crate) async fn handshake(
         &self,
@@ -76,11 +82,7 @@ impl Ha {
             ));
         }
         if welcome.snapshot_follows == Some(true) {
-            let (timeout, read) = (shared.config.snapshot_time_max(), frame::read(&mut stream));
-            let Frame::Snapshot(snapshot) = shared.handles.within(timeout, read).await? else {
-                return Err(FollowError::Io(io::ErrorKind::InvalidData.into()));
-            };
-            shared.tables.install(snapshot).await.map_err(FollowError::Snapshot)?;
+            stream = self.install_snapshot(stream, &welcome).await?;
         }
         if let Some(theirs) = welcome.expired.take() {
             shared.store.adopt_expired_offsets(&theirs).await.map_err(ReplicateError::Disk)?;
@@ -103,11 +105,31 @@ impl Ha {
         // unknown history.
         saved.await.map_err(|error| FollowError::Io(io::Error::other(error)))?;
         self.link().client_address.clone_from(&welcome.address);
+        self.link().record_version = Some(welcome.record_version);
+        self.link().progress = welcome.end.unwrap_or(0);
+        if let Some(start) = welcome.log_start {
+            // The next leader may continue the log at this follower's end.
+            shared.store.release_to(start.min(hello.end));
+        }
         self.record_connected(master);
         runtime::sim_check!(self.check_following(&hello, &welcome));
         runtime::sometimes!("ha: a follower saved its leader's epochs");
         tracing::info!(master, from = hello.end, "following the master");
         self.replicate_from(stream, &welcome, term).await
+    }
+
+    /// Installs the snapshot that follows `welcome`, and returns the stream.
+    async fn install_snapshot(
+        &self,
+        stream: Stream,
+        welcome: &Welcome,
+    ) -> Result<Stream, FollowError> {
+        let (tables, mut reader) = (&self.0.tables, self.snapshot_reader(stream));
+        let installed = match self.uses_chunks(welcome.record_version) {
+            true => tables.install_chunks(&mut reader).await,
+            false => tables.install(reader.next_chunk().await?.unwrap_or_default()).await,
+        };
+        installed.map(|()| reader.stream).map_err(FollowError::Snapshot)
     }
 
     /// Appends and acknowledges the log of the replica that sent `welcome`.
@@ -217,6 +239,10 @@ impl Ha {
         let (from, mut has_offsets) = (&mut BufReader::new(from), false);
         loop {
             let frame = shared.handles.within(shared.config.silence_max, frame::read(from)).await?;
+            if let Frame::Data { commit_point: end, .. } | Frame::Heartbeat { end, .. } = frame {
+                let mut link = self.link();
+                link.progress = link.progress.max(end);
+            }
             let latest_commit_point = match frame {
                 Frame::Data { from, next, commit_point, bytes } => {
                     self.append(Part::Records { from, bytes, next }).await?;

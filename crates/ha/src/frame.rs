@@ -52,6 +52,12 @@ pub(crate) struct Hello {
     /// tables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) summary: Option<String>,
+    /// The newest version of state records that the sender understands.
+    #[serde(default = "first_record_version")]
+    pub(crate) record_version: u32,
+    /// True if the restarting master requests a snapshot instead of the log tail.
+    #[serde(default)]
+    pub(crate) recovers_state: bool,
 }
 
 /// The response that accepts a [`Hello`].
@@ -75,6 +81,15 @@ pub(crate) struct Welcome {
     /// accept [`Frame::Expired`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) expired: Option<ExpiredOffsets>,
+    /// The newest version of state records that the sender understands.
+    #[serde(default = "first_record_version")]
+    pub(crate) record_version: u32,
+    /// The committed log start.
+    pub(crate) log_start: Option<u64>,
+}
+
+fn first_record_version() -> u32 {
+    1
 }
 
 /// The code and the cause of a [`Refused`] from a broker that has the wrong role or is changing its
@@ -180,7 +195,8 @@ pub(crate) enum Frame {
     Auth(Bytes),
     /// An empty frame that a replica echoes to show that it uses this protocol.
     Identify,
-    /// A snapshot of the replicated state, which directly follows a [`Welcome`].
+    /// A chunk of the snapshot that follows a [`Welcome`]. The last chunk is empty. Older versions
+    /// exchange the whole snapshot in one frame.
     Snapshot(Bytes),
     /// The queue offsets at the start of a slave's log, which precede its first acknowledgement.
     Expired(ExpiredOffsets),

@@ -53,6 +53,9 @@ impl Ha {
                 }
                 Some(Frame::Fetch(fetch)) => self.send_range(&mut stream, fetch).await?,
                 Some(Frame::Hello(hello)) => match self.validate_hello(&hello).await? {
+                    Ok(epochs) if hello.recovers_state => {
+                        Box::pin(self.welcome(&mut stream, &hello, epochs)).await?;
+                    }
                     Ok(epochs) => Box::pin(self.replicate_to(stream, &hello, epochs)).await?,
                     Err(refused) => {
                         self.log_refusal(&hello.address, &refused.cause);
@@ -112,6 +115,12 @@ impl Ha {
         }
         if config.leads == hello.recovers_tail || self.0.changed.is_stopped() {
             return Ok(Err(Refused::not_leader()));
+        }
+        if hello.recovers_state {
+            return match self.0.started.is_stopped() {
+                true => Ok(Ok(self.state().epochs.clone())),
+                false => refuse("the slave is still starting".into()),
+            };
         }
         if !hello.recovers_tail && !self.0.started.is_stopped() {
             return refuse("the master is still starting".into());
@@ -181,16 +190,37 @@ impl Ha {
         let mut peers = self.state().peers.clone();
         peers.push(config.ha_address.clone());
         let (sync, address) = (config.copies.is_some(), config.address.clone());
-        let snapshot = match &hello.summary {
-            Some(summary) => self.0.tables.snapshot_for(summary).await,
-            None => None,
+        let (tables, is_chunked) = (&self.0.tables, self.uses_chunks(hello.record_version));
+        let is_needed = match hello.summary.as_ref().map(|it| tables.must_send_snapshot(it)) {
+            Some(Ok(is_needed)) => is_needed,
+            Some(Err(cause)) => {
+                frame::write(to, &Frame::Refused(Refused::new(cause.clone()))).await?;
+                return Err(io::Error::other(cause));
+            }
+            None => hello.recovers_state && end > Some(0) && tables.state_defect().is_none(),
         };
-        let snapshot_follows = Some(snapshot.is_some());
-        let expired = Some(self.expired_offsets(hello.first, hello.first == hello.end).await?);
-        let welcome = Welcome { epochs, sync, address, peers, end, snapshot_follows, expired };
+        let whole = match &hello.summary {
+            Some(summary) if !is_chunked => tables.snapshot_for(summary).await,
+            _ => None,
+        };
+        let welcome = Welcome {
+            epochs,
+            sync,
+            address,
+            peers,
+            end,
+            snapshot_follows: Some(is_needed || whole.is_some()),
+            expired: Some(self.expired_offsets(hello.first, hello.first == hello.end).await?),
+            record_version: tables.record_version(),
+            log_start: self.0.store.log_start(),
+        };
         frame::write(to, &Frame::Welcome(welcome)).await?;
-        let Some(snapshot) = snapshot else { return Ok(config.silence_max) };
-        frame::write(to, &Frame::Snapshot(snapshot)).await?;
+        match whole {
+            Some(snapshot) => frame::write(to, &Frame::Snapshot(snapshot)).await?,
+            None if !is_needed => return Ok(config.silence_max),
+            None if is_chunked => self.send_chunks(to).await?,
+            None => return Err(io::Error::other("failed to create a snapshot")),
+        }
         Ok(config.snapshot_time_max())
     }
 
@@ -202,6 +232,7 @@ impl Ha {
         epochs: Epochs,
     ) -> io::Result<()> {
         let epoch = epochs.last().map_or(0, |epoch| epoch.number);
+        let base = self.0.tables.state_base();
         let first_ack_within = self.welcome(&mut stream, hello, epochs).await?;
         runtime::sim_assert!(
             self.0.config.leads != hello.recovers_tail,
@@ -213,11 +244,12 @@ impl Ha {
         let mut from = BufReader::new(from);
         let acked = Watermark::new(hello.end);
         if !hello.recovers_tail {
+            self.record_follower_version(hello);
             replicas.join(connection, hello.id, &hello.address, hello.end);
             tracing::info!(slave = hello.address, from = hello.end, "a slave connected");
         }
         let receiving = async {
-            let mut timeout = first_ack_within;
+            let (mut timeout, mut commits) = (first_ack_within, None::<(bytes::Bytes, u64)>);
             loop {
                 let received = self.0.handles.within(timeout, frame::read(&mut from)).await;
                 timeout = self.0.config.silence_max;
@@ -238,8 +270,13 @@ impl Ha {
                         // The slave's first acknowledgement is still to come.
                         timeout = first_ack_within;
                     }
-                    Frame::Commits(text) => self.0.tables.take_commits(&text),
+                    // Each frame contains all pending commits of the follower.
+                    Frame::Commits(text) => commits = Some((text, acked.reached())),
                     _ => return Err(io::ErrorKind::InvalidData.into()),
+                }
+                commits.take_if(|(text, end)| self.0.tables.try_take_commits(text, *end));
+                if self.0.config.leads && self.0.tables.state_base() != base {
+                    return Err(io::Error::other("the leader's state has a new base"));
                 }
             }
         };

@@ -38,9 +38,11 @@ mod repair;
 mod replica_state;
 mod replicas;
 mod rocketmq;
+mod snapshot;
+mod snapshot_reader;
 
 pub use compat::*;
-pub use config::{Foreign, HaConfig, Table, Tables};
+pub use config::{Foreign, HaConfig, SnapshotChunks, Table, Tables};
 pub use consensus::{Election, ElectionError};
 pub use election::epochs::{Epoch, Epochs};
 pub use election::{Change, ElectionConfig};
@@ -49,3 +51,4 @@ pub use node::Ha;
 pub use pair::{role_at_startup, role_at_startup_with_secret};
 pub use protocol::replication::{Member, Replica, Standing, Status};
 pub use replica_state::{AssignedRole, ReplicaState, ReplicaStateError};
+pub use snapshot_reader::SnapshotReader;

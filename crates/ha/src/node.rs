@@ -38,6 +38,8 @@ pub(crate) struct Shared {
     state: Mutex<ReplicaState>,
     /// The number of conflicting queues in the last comparison with each peer.
     pub(crate) conflicts: Mutex<BTreeMap<String, usize>>,
+    /// The record version of each follower, by member id or, in a pair, by replication address.
+    pub(crate) record_versions: Mutex<BTreeMap<String, u32>>,
     /// The durable offset when the disk last made progress, and the time of that observation.
     pub(crate) disk_progress: Mutex<Option<(u64, Monotonic)>>,
     /// Serializes updates of the replica state file.
@@ -62,6 +64,10 @@ pub(crate) struct LeaderLink {
     /// The master's address for clients, known after the first successful handshake.
     pub(crate) client_address: String,
     pub(crate) is_connected: bool,
+    /// The record version in the last accepted handshake.
+    pub(crate) record_version: Option<u32>,
+    /// The highest log offset that the leader has reported on the current connection.
+    pub(crate) progress: u64,
     /// The reason why this slave is not replicating.
     pub(crate) last_error: Option<String>,
     pub(crate) outage_log: OutageLog,
@@ -105,6 +111,7 @@ impl Ha {
             mode,
             state: Mutex::new(state),
             conflicts: Mutex::default(),
+            record_versions: Mutex::default(),
             disk_progress: Mutex::default(),
             saving: tokio::sync::Mutex::default(),
             link: Mutex::new(master),
@@ -246,6 +253,8 @@ impl Ha {
             epochs: self.state().epochs.clone(),
             recovers_tail,
             summary,
+            record_version: tables.record_version(),
+            recovers_state: false,
         }
     }
 }

@@ -177,6 +177,7 @@ impl Ha {
             }
         }
         if found.is_none() {
+            causes.extend(self.0.tables.master_denial());
             if causes.is_empty() {
                 causes.push(format!(
                     "no master of broker {} is both registered with the name servers and \

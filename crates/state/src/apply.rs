@@ -21,6 +21,8 @@ pub struct State {
     pub delays: Delays,
     pub locks: LockOwners,
     pub overrides: Overrides,
+    /// The log offset before which replicas may delete segments. `None` before the first release.
+    pub log_start: Option<u64>,
 }
 
 impl State {
@@ -30,6 +32,9 @@ impl State {
         // A change of the rest overwrites its keys, so replaying it over a newer file is harmless.
         let [to_topics, to_groups, to_offsets, to_rest] = snapshot.all().map(|it| offset >= it);
         let (Self { topics, groups, offsets, .. }, mut effects) = (&mut *self, Effects::new());
+        if let Some((topic, group)) = change.fence().filter(|_| to_offsets) {
+            offsets.fences.add(topic, group, offset);
+        }
         match change {
             Change::PutTopic { config, if_absent, ends } => {
                 let (topic, known) = (&config.topic_name, topics.get(&config.topic_name));
@@ -111,6 +116,8 @@ impl State {
                 _ => self.checks.insert(*half, *count),
             }),
             Change::DelayProgress(progress) => self.delays.set(progress),
+            Change::Release { to } => self.log_start = self.log_start.max(Some(*to)),
+            Change::DigestRequest | Change::Digest(_) => {}
         }
         effects
     }

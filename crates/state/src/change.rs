@@ -7,8 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Override, PopChange, QueueKey, queue_key};
 
-/// The version of the record format. A new kind of change needs a new version.
+/// The version in a body. A new kind of change needs a new version, unless it can be ignored.
 const VERSION: u32 = 1;
+/// The newest record version that this build understands, which replicas report to each other.
+/// Version 2 adds releases and digests as optional fields, so its bodies still have version 1.
+pub const NEWEST_VERSION: u32 = 2;
 /// The end of a record's body.
 const SUFFIX: &[u8] = b"]}";
 
@@ -37,6 +40,21 @@ impl GroupOffset {
     pub(crate) fn key(&self) -> QueueKey {
         queue_key(&self.topic, &self.group, self.queue)
     }
+}
+
+/// The leader's description of its state, with which each replica compares its own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Digest {
+    /// The base of the state.
+    pub base: u64,
+    /// The log offset of the [`Change::DigestRequest`] at which `parts` was computed.
+    pub at: u64,
+    /// The hash of each part of the state.
+    pub parts: BTreeMap<String, u64>,
+    /// The ends that some queues had reached before this record, by topic.
+    pub ends: BTreeMap<String, QueueEnds>,
 }
 
 /// One change of the replicated state.
@@ -83,9 +101,41 @@ pub enum Change {
     TransactionChecks(BTreeMap<u64, u32>),
     /// Sets the first undelivered offset of each delay level.
     DelayProgress(BTreeMap<u32, u64>),
+    /// Raises the log start, so that replicas may delete the segments before offset `to`.
+    #[serde(skip)]
+    Release { to: u64 },
+    /// Makes each replica compute its digest. The leader cannot append a digest directly, because it
+    /// may not have applied the records before the end of its log.
+    #[serde(skip)]
+    DigestRequest,
+    /// Publishes the leader's result for the last [`Change::DigestRequest`].
+    #[serde(skip)]
+    Digest(Digest),
 }
 
 impl Change {
+    /// Returns the topic and the group whose offsets this change resets or deletes. An empty name
+    /// stands for all topics or groups.
+    pub fn fence(&self) -> Option<(&str, &str)> {
+        match self {
+            Self::Reset(it) => Some((&it.topic, &it.group)),
+            Self::DeleteTopic { topic, .. } => Some((topic, "")),
+            Self::DeleteGroup { group, with_offsets: true } => Some(("", group)),
+            _ => None,
+        }
+    }
+
+    /// Returns the optional field of a body that represents this change, if older versions must
+    /// ignore the change.
+    fn optional_field(&self) -> Option<(&str, serde_json::Value)> {
+        match self {
+            Self::Release { to } => Some(("release", (*to).into())),
+            Self::DigestRequest => Some(("digestRequest", true.into())),
+            Self::Digest(digest) => Some(("digest", serde_json::json!(digest))),
+            _ => None,
+        }
+    }
+
     /// Returns the topic and its queue ends, if they must be set under the append lock.
     pub fn ends_mut(&mut self) -> Option<(&str, &mut QueueEnds)> {
         match self {
@@ -119,6 +169,14 @@ pub fn encode<'a>(
     let mut body = format!("{{\"version\":{VERSION},\"changes\":[").into_bytes();
     let mut count = 0;
     for change in changes {
+        // A field has no order relative to the changes, so it gets a record of its own.
+        if let Some((name, value)) = change.optional_field() {
+            if count > 0 {
+                break;
+            }
+            body.extend(format!("],\"{name}\":{value}}}").bytes());
+            return (body, 1);
+        }
         let before = body.len();
         if count > 0 {
             body.push(b',');
@@ -147,10 +205,19 @@ pub fn decode(body: &[u8]) -> Result<Vec<Change>, String> {
     struct Body {
         version: u32,
         changes: Vec<Change>,
+        release: Option<u64>,
+        #[serde(default, rename = "digestRequest")]
+        digest_request: bool,
+        digest: Option<Digest>,
     }
     let unknown = |version| format!("it has version {version}, and this broker reads {VERSION}");
     match serde_json::from_slice::<Body>(body) {
-        Ok(Body { version: VERSION, changes }) => Ok(changes),
+        Ok(Body { version: VERSION, mut changes, release, digest_request, digest }) => {
+            changes.extend(release.map(|to| Change::Release { to }));
+            changes.extend(digest_request.then_some(Change::DigestRequest));
+            changes.extend(digest.map(Change::Digest));
+            Ok(changes)
+        }
         Ok(Body { version, .. }) => Err(unknown(version)),
         Err(error) => match serde_json::from_slice::<Head>(body) {
             Ok(Head { version }) if version != VERSION => Err(unknown(version)),
@@ -168,6 +235,9 @@ mod tests {
         let commit = |offset| Change::Commit(GroupOffset::new("T", "g", 0, offset));
         let mut changes: Vec<Change> = (0..50).map(commit).collect();
         changes.push(Change::DeleteTopic { topic: "T".into(), ends: [(3, 9)].into() });
+        let digest = Change::Digest(Digest { base: u64::MAX, ..Digest::default() });
+        changes.splice(7..7, [Change::Release { to: 5 }, Change::DigestRequest, digest]);
+        assert_eq!(encode(&changes[7..], 300).0, br#"{"version":1,"changes":[],"release":5}"#);
         let mut decoded = Vec::new();
         while decoded.len() < changes.len() {
             let (body, _) = encode(&changes[decoded.len()..], 300);

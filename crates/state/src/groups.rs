@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use protocol::body::{BodyError, DataVersion, SubscriptionGroupConfig, SubscriptionGroupWrapper};
 
+use crate::hash::{self, Hashed};
 use crate::table::Table;
 
 /// A snapshot of the subscription groups.
@@ -11,6 +12,13 @@ use crate::table::Table;
 pub struct Groups {
     configs: Table<String, Arc<SubscriptionGroupConfig>>,
     data_version: DataVersion,
+}
+
+impl Hashed for Groups {
+    fn hashed(&self) -> u64 {
+        let built_in = message::group::BUILT_IN.map(|name| self.configs.get_key_value(name));
+        self.configs.hashed() ^ hash::of_entries(built_in.into_iter().flatten())
+    }
 }
 
 impl Groups {

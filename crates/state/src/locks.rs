@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::hash::Hashed;
 use crate::{LockedQueue, Table};
 
 /// The client that owns each locked queue.
@@ -42,6 +43,12 @@ impl LockOwners {
     /// Returns the group, queue and owner of each lock.
     pub fn all(&self) -> impl Iterator<Item = (&str, &LockedQueue, &Arc<str>)> {
         self.owners.iter().map(|((group, queue), client)| (group.as_str(), queue, client))
+    }
+}
+
+impl Hashed for LockOwners {
+    fn hashed(&self) -> u64 {
+        (&self.owners, self.promotions).hashed()
     }
 }
 

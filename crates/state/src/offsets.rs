@@ -10,7 +10,7 @@ use message::{group, topic};
 use protocol::body::{BodyError, ConsumerOffsetSerializeWrapper};
 
 use crate::table::{QueueKey, QueueTable, Scope, Table, queue_key, split};
-use crate::{Action, Effect, Effects, GroupOffset, PopChange, PopState};
+use crate::{Action, Effect, Effects, Fences, GroupOffset, PopChange, PopState};
 
 /// The progress of all groups.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +21,8 @@ pub struct Offsets {
     pub pending_resets: QueueTable,
     /// The state of each queue that a group pops. Any other change of the queue's offset drops it.
     pub pops: QueueTable<PopState>,
+    /// The positions of the resets and deletions.
+    pub fences: Fences,
 }
 
 impl Offsets {
@@ -105,6 +107,7 @@ impl Offsets {
         self.committed.ptr_eq(&other.committed)
             && self.pending_resets.ptr_eq(&other.pending_resets)
             && self.pops.ptr_eq(&other.pops)
+            && self.fences.is_same(&other.fences)
     }
 
     /// Records a commit. A negative offset is ignored, because some clients use it to mean "no

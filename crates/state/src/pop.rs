@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::hash::{self, Hashed};
 use crate::table::Table;
 
 /// A change to one group's POP state in one queue.
@@ -127,6 +128,22 @@ impl From<Lease> for StoredLease {
             it.is_acknowledged,
             it.is_suspended,
         )
+    }
+}
+
+impl Hashed for Lease {
+    fn hashed(&self) -> u64 {
+        let Self { handle_ms, since_ms, invisible_ms, deliveries, failures, .. } = *self;
+        let counts = u64::from(deliveries) << 32 | u64::from(failures);
+        let flags = u64::from(self.is_acknowledged) << 1 | u64::from(self.is_suspended);
+        hash::of_words([handle_ms as u64, since_ms, invisible_ms, counts, flags])
+    }
+}
+
+impl Hashed for PopState {
+    fn hashed(&self) -> u64 {
+        let attempt = self.attempt_id.as_ref().map_or(0, String::hashed);
+        hash::of_words([self.generation, self.next, attempt, self.leases.hashed()])
     }
 }
 

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use protocol::body::{MessageQueueAssignment, SetMessageRequestModeRequestBody};
 use serde::{Deserialize, Serialize};
 
+use crate::hash::Hashed;
 use crate::table::Table;
 
 /// Modes by topic and group.
@@ -12,6 +13,12 @@ use crate::table::Table;
 #[serde(default, rename_all = "camelCase")]
 pub struct RequestModes {
     message_request_mode_map: Table<String, Table<String, SetMessageRequestModeRequestBody>>,
+}
+
+impl Hashed for RequestModes {
+    fn hashed(&self) -> u64 {
+        self.message_request_mode_map.hashed()
+    }
 }
 
 impl RequestModes {

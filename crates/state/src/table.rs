@@ -4,17 +4,20 @@ use std::borrow::Borrow;
 use std::fmt;
 
 use rpds::RedBlackTreeMapSync;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::hash::{self, Hashed};
 
 /// An ordered map that is cloned in constant time. A write copies only the path to its entry.
 ///
-/// *Invariant:* every change goes through [`Table::insert`] or [`Table::remove`].
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Table<K: Ord, V>(RedBlackTreeMapSync<K, V>);
+/// *Invariant:* the second field is the hash of all entries, which every change updates.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Table<K: Ord, V>(RedBlackTreeMapSync<K, V>, u64);
 
-impl<K: Ord + Clone, V> Table<K, V> {
+impl<K: Ord + Clone + Hashed, V: Hashed> Table<K, V> {
     /// Adds or replaces an entry.
     pub fn insert(&mut self, key: K, value: V) {
+        self.1 ^= hash::of_entries(self.0.get_key_value(&key)) ^ (&key, &value).hashed();
         self.0.insert_mut(key, value);
     }
 
@@ -24,7 +27,9 @@ impl<K: Ord + Clone, V> Table<K, V> {
         K: Borrow<Q>,
     {
         // Removing a missing key would copy its path, and the table would appear to have changed.
-        self.0.contains_key(key) && self.0.remove_mut(key)
+        let Some(entry) = self.0.get_key_value(key) else { return false };
+        self.1 ^= entry.hashed();
+        self.0.remove_mut(key)
     }
 
     /// Removes the entries for which `keep` returns false.
@@ -36,7 +41,7 @@ impl<K: Ord + Clone, V> Table<K, V> {
 }
 
 /// Access to a table of tables by a pair of keys.
-impl<K: Ord + Clone, V: Clone> Table<String, Table<K, V>> {
+impl<K: Ord + Clone + Hashed, V: Clone + Hashed> Table<String, Table<K, V>> {
     /// Returns an inner value.
     pub fn get_in(&self, (outer, inner): &(String, K)) -> Option<&V> {
         self.get(outer)?.get(inner)
@@ -77,13 +82,42 @@ impl<K: Ord, V> std::ops::Deref for Table<K, V> {
 
 impl<K: Ord, V> Default for Table<K, V> {
     fn default() -> Self {
-        Self(RedBlackTreeMapSync::default())
+        Self(RedBlackTreeMapSync::default(), 0)
     }
 }
 
-impl<K: Ord, V> FromIterator<(K, V)> for Table<K, V> {
+impl<K: Ord + Hashed, V: Hashed> From<RedBlackTreeMapSync<K, V>> for Table<K, V> {
+    fn from(map: RedBlackTreeMapSync<K, V>) -> Self {
+        let hash = hash::of_entries(&map);
+        Self(map, hash)
+    }
+}
+
+impl<K: Ord + Hashed, V: Hashed> FromIterator<(K, V)> for Table<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
-        Self(entries.into_iter().collect())
+        RedBlackTreeMapSync::from_iter(entries).into()
+    }
+}
+
+impl<K: Ord, V> Hashed for Table<K, V> {
+    fn hashed(&self) -> u64 {
+        self.1
+    }
+}
+
+impl<K: Ord + Serialize, V: Serialize> Serialize for Table<K, V> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        self.0.serialize(to)
+    }
+}
+
+impl<'de, K, V> Deserialize<'de> for Table<K, V>
+where
+    K: Ord + Hashed + Deserialize<'de>,
+    V: Hashed + Deserialize<'de>,
+{
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        RedBlackTreeMapSync::deserialize(from).map(Self::from)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The table of topics, their settings and their deletions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use protocol::body::{BodyError, DataVersion, TopicConfig, TopicConfigSerializeWr
 use rpds::HashTrieMapSync;
 use serde::{Deserialize, Serialize};
 
+use crate::hash::{self, Hashed};
 use crate::{Effect, QueueEnds, Table};
 
 /// The topics at one point of the log.
@@ -16,6 +17,8 @@ use crate::{Effect, QueueEnds, Table};
 pub struct Topics {
     /// A hash map, because every pull looks up its topic. Only `insert` and `remove` change it.
     configs: HashTrieMapSync<String, Arc<TopicConfig>, BuildHasherDefault<DefaultHasher>>,
+    /// The hash of all `configs`.
+    hash: u64,
     data_version: DataVersion,
     deletions: Deletions,
 }
@@ -33,6 +36,12 @@ pub struct Deletion {
     before: u64,
     /// True if the topic itself was deleted, and has not been created again.
     is_gone: bool,
+}
+
+impl Hashed for Deletion {
+    fn hashed(&self) -> u64 {
+        hash::of_json(self)
+    }
 }
 
 impl Topics {
@@ -67,13 +76,14 @@ impl Topics {
     }
 
     fn insert(&mut self, config: TopicConfig) {
+        self.hash ^= hash::of_entries(self.configs.get(&config.topic_name)) ^ config.hashed();
         self.configs.insert_mut(config.topic_name.clone(), Arc::new(config));
     }
 
     /// Removes a topic after [`Topics::delete_messages`].
     pub(crate) fn remove<'a>(&mut self, topic: &'a str, now_ms: u64) -> Option<Effect<'a>> {
         self.update_deletion(topic, |deletion| deletion.is_gone = true);
-        self.configs.get(topic)?;
+        self.hash ^= self.configs.get(topic)?.hashed();
         self.configs.remove_mut(topic);
         self.data_version = self.data_version.next(now_ms as i64);
         Some(Effect::TopicChanged(topic))
@@ -111,6 +121,13 @@ impl Topics {
     /// Returns true if `other` is an unchanged clone apart from its deletions. Takes constant time.
     pub fn is_same(&self, other: &Self) -> bool {
         self.configs.ptr_eq(&other.configs) && self.data_version == other.data_version
+    }
+
+    /// Returns the hash of all topics and deletions, except those of the `excluded` topics.
+    pub(crate) fn hashed_without(&self, excluded: &BTreeSet<String>) -> u64 {
+        let configs = hash::of_entries(excluded.iter().filter_map(|it| self.configs.get(it)));
+        let deletions = excluded.iter().filter_map(|it| self.deletions.get_key_value(it));
+        (self.hash ^ configs, self.deletions.hashed() ^ hash::of_entries(deletions)).hashed()
     }
 
     /// Returns the table with a new version, as if every topic had changed.
@@ -211,9 +228,11 @@ impl Topics {
     /// Reads `topics.json`.
     pub fn from_json(text: &[u8]) -> Result<Self, BodyError> {
         let wrapper = TopicConfigSerializeWrapper::decode(text)?;
+        let hash = hash::of_entries(wrapper.topic_config_table.values());
         let configs = wrapper.topic_config_table.into_iter();
         Ok(Self {
             configs: configs.map(|(name, config)| (name, Arc::new(config))).collect(),
+            hash,
             data_version: wrapper.data_version,
             ..Self::default()
         })

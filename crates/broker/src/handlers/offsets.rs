@@ -9,9 +9,12 @@ use protocol::header::{
 };
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::{Connection, Reply};
+use state::queue_key;
 
+use crate::base::response::RETRY_AFTER_OVERLOAD_MS;
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
+use crate::services::cluster::forward::forwarded_at;
 use crate::services::consume::commit::{self, QUERY_WAIT_MAX};
 use crate::services::consume::new_groups::{is_first_message_recent, must_read_all};
 use crate::services::queues::find_recovered_within;
@@ -93,16 +96,27 @@ pub(crate) fn begin_commit(
 ) -> Result<impl Future<Output = Result<RemotingCommand, Refusal>> + use<>, Refusal> {
     let header: UpdateConsumerOffsetRequestHeader = request.header()?;
     let (id, offset) = (header.queue_id, header.commit_offset);
+    if let Some(position) = forwarded_at(request)
+        && cx
+            .state()
+            .offsets
+            .fences
+            .rejects(&queue_key(&header.topic, &header.consumer_group, id).0, position)
+    {
+        let remark = "the commit was not stored, because it may precede a reset or a deletion";
+        return Err(Refusal::busy(remark.to_owned(), RETRY_AFTER_OVERLOAD_MS));
+    }
     let ticket = commit::queue(&cx.pulls, (&header.topic, &header.consumer_group, id), offset)?;
-    let (log, reply) = (cx.tables.log.clone(), success(request));
+    let (log, machine, reply) = (cx.tables.log.clone(), cx.machine.clone(), success(request));
     let deadline = cx.clock.monotonic() + cx.ack_timeout();
     Ok(async move {
-        let Some((log, ticket)) = log.zip(ticket) else { return Ok(reply) };
-        log.wait_until(ticket, deadline).await?;
-        log.check_replicated(ticket)?;
+        if let Some((log, ticket)) = log.zip(ticket) {
+            log.wait_until(ticket, deadline).await?;
+            log.check_replicated(ticket)?;
+        }
         // As in RocketMQ 5, a discarded commit is not an error. mqadmin commits before each reset
         // of a single queue, and an error would abort the command.
-        Ok(match log.state().offsets.pending_reset(&header.topic, &header.consumer_group, id) {
+        Ok(match machine.state().offsets.pending_reset(&header.topic, &header.consumer_group, id) {
             Some(target) if target != offset => reply.with_remark(COMMIT_DISCARDED_REMARK),
             _ => reply,
         })

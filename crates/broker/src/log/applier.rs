@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use runtime::sync::{Either, Stop, race, yield_now};
-use state::{UNKNOWN, change};
+use state::{Digest, UNKNOWN, change};
 use store::{StateEntry, StateReader, Store};
 
-use crate::log::digest;
+use crate::log::lineage::Gap;
 use crate::log::machine::{Cleanup, Machine};
 use crate::log::replica::{Replica, deref_to_replica};
+use crate::log::{digest, verify};
 
 /// The backoff after an I/O error.
 const BACKOFF: Duration = Duration::from_secs(1);
@@ -31,6 +32,8 @@ pub(crate) struct Cursor {
     last_change: u64,
     /// The end of the log when the cursor was created.
     replay_end: u64,
+    /// This replica's result for the last digest request.
+    pub(super) digest: Option<Digest>,
 }
 
 impl Cursor {
@@ -46,6 +49,7 @@ impl Cursor {
             reconcile_at: Some(end.max(positions.topics)),
             last_change: from,
             replay_end: end,
+            digest: None,
         }
     }
 
@@ -149,6 +153,9 @@ impl Applier {
                         "the state record at {offset} was reported as applied too early"
                     );
                     self.machine.apply(&changes, offset, store_timestamp, &mut cursor.effects);
+                    for change in &changes {
+                        verify::observe(self, &mut cursor.digest, change, offset);
+                    }
                     let (end, record) = (cursor.position(), (store_timestamp, &body[..]));
                     runtime::sim_check!(digest::applied(
                         self,
@@ -157,13 +164,16 @@ impl Applier {
                         end < cursor.replay_end
                     ));
                 }
+                // No record applies to tables that have no position.
+                StateEntry::Corrupt(_)
+                    if self.machine.lineage.lock().positions.min() == UNKNOWN => {}
                 StateEntry::Corrupt(range) => {
                     tracing::error!(
                         ?range,
                         "a corrupt CommitLog range may contain changes of topics or offsets; a \
-                         follower requests a snapshot, and any other broker continues without them"
+                         replica needs a snapshot, and a single broker continues without them"
                     );
-                    self.machine.lineage.lock().has_gap = true;
+                    self.machine.lineage.lock().add_gap(Gap::MissingRecords);
                 }
             }
             cursor.last_change = cursor.position();
@@ -189,6 +199,11 @@ impl Applier {
         }
         for group in &effects.deleted_groups {
             self.statistics.lock().forget_group(group);
+        }
+        // An installed snapshot can be ahead of the log.
+        let log_start = self.state().log_start.map(|at| at.min(self.store.appended().reached()));
+        if let Some(start) = log_start.filter(|_| log_start > self.store.log_start()) {
+            self.store.release_to(start);
         }
         let position = cursor.position();
         if cursor.reconcile_at.is_some_and(|at| at <= position.min(self.store.visible().reached()))
@@ -221,7 +236,7 @@ impl Applier {
     async fn reconcile_deletions(&self) -> io::Result<()> {
         let starts = self.state().topics.all_queue_starts();
         self.store.delete_queues(&starts).await?;
-        if self.is_leader() || self.machine.lineage.lock().has_gap {
+        if self.is_leader() || self.machine.lineage.lock().gap.is_some() {
             let deleted = self.store.deleted_queues();
             self.machine.replace(|it| it.topics = it.topics.clone().with_queue_starts(&deleted));
         } else if self.store.undelete_queues(&starts).await? {

@@ -13,7 +13,8 @@ use state::{Positions, State, UNKNOWN};
 use store::Store;
 
 use crate::base::BrokerConfig;
-use crate::log::machine::{Lineage, Machine};
+use crate::log::lineage::Lineage;
+use crate::log::machine::Machine;
 use crate::log::replica::Replica;
 use crate::log::system_topics::system_topics;
 
@@ -30,8 +31,7 @@ fn hash(value: impl Hash) -> u64 {
 pub(super) fn applied(replica: &Replica, end: u64, record: (u64, &[u8]), is_replay: bool) {
     let (Replica { machine, store, .. }, state, config) =
         (replica, &replica.state(), &replica.config());
-    let Lineage { base: Some(base), has_gap: false, positions, .. } = *machine.lineage.lock()
-    else {
+    let Lineage { base: Some(base), gap: None, positions, .. } = *machine.lineage.lock() else {
         return;
     };
     let entries =
@@ -70,7 +70,7 @@ pub(super) fn transferred(
 
 /// Reports the state that startup has loaded, if the store has a complete snapshot.
 pub(super) fn loaded(machine: &Machine, config: &BrokerConfig) {
-    let Lineage { is_saved: true, has_gap: false, positions, .. } = *machine.lineage.lock() else {
+    let Lineage { is_saved: true, gap: None, positions, .. } = *machine.lineage.lock() else {
         return;
     };
     report_marked(&machine.state(), config, positions, Occasion::Loaded);

@@ -8,13 +8,14 @@ use runtime::Disk;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use state::{
-    Delays, Groups, LockOwners, Offsets, Overrides, PopState, QueueTable, RequestModes, State,
-    Topics, UNKNOWN,
+    Delays, Fences, Groups, LockOwners, Offsets, Overrides, PopState, QueueTable, RequestModes,
+    State, Table, Topics, UNKNOWN,
 };
 
-use crate::base::{BrokerConfig, StartError, table_file};
+use crate::base::{BrokerConfig, Role, StartError, table_file};
 use crate::log::compat_files::DELAYS_FILE;
 use crate::log::lease_file::{self, LeaseFiles};
+use crate::log::lineage::Gap;
 use crate::log::mark::{self, Mark};
 
 pub(crate) const TOPICS_FILE: &str = "topics.json";
@@ -28,22 +29,32 @@ pub(crate) const MANIFEST_FILE: &str = "snapshot.json";
 pub(super) const MARKED_FILES: [&str; 3] = [TOPICS_FILE, GROUPS_FILE, OFFSETS_FILE];
 
 /// The extra state in the mark of [`MANIFEST_FILE`].
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Manifest {
     pub(super) base: Option<u64>,
     pub(super) has_gap: bool,
+    /// The cause of the gap, which older versions omit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) gap: Option<Gap>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_mirror: bool,
     /// The position in the mark of each file that is valid up to the manifest's position.
     pub(super) files: BTreeMap<String, u64>,
     pub(super) extras: Extras,
 }
 
-/// The replicated state that has no file in RocketMQ's format.
+/// The replicated state that has no marked file.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct Extras {
     pub(super) overrides: Overrides,
     pub(super) locks: LockOwners,
+    pub(super) log_start: Option<u64>,
+    /// Takes precedence over [`MODES_FILE`], whose loss could not be detected. Older versions omit it.
+    pub(super) request_modes: Option<RequestModes>,
+    /// Takes precedence over [`CHECKS_FILE`] in the same way.
+    pub(super) checks: Option<Table<u64, u32>>,
 }
 
 /// The extra state in the mark of [`OFFSETS_FILE`].
@@ -51,6 +62,8 @@ pub(super) struct Extras {
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct ExtraOffsets {
     pub(super) pending_resets: QueueTable,
+    /// Older versions omit the fences.
+    pub(super) fences: Option<Fences>,
     /// The commits that this replica accepted as a follower.
     pub(super) local: QueueTable,
     /// With a `lease_file`, this is `null`, which older versions reject instead of losing leases.
@@ -69,6 +82,8 @@ pub(super) struct Decoded {
     pub(super) found: [Option<u64>; 3],
     pub(super) manifest: Manifest,
     pub(super) manifest_position: Option<u64>,
+    /// True if [`MODES_FILE`] or [`CHECKS_FILE`] differs from the manifest.
+    pub(super) has_stale_exports: bool,
 }
 
 /// The location of a snapshot's files.
@@ -78,18 +93,17 @@ pub(super) enum Source<'a> {
     Transfer(&'a BTreeMap<String, String>),
 }
 
+/// Returns true if the configuration implies another replica, which can replace a lost file.
+pub(super) fn has_replicas(config: &BrokerConfig) -> bool {
+    config.peers.is_some() || config.role != Role::AsyncMaster
+}
+
 impl Source<'_> {
     /// Decodes the snapshot, or returns an error that names a corrupt file.
     pub(super) async fn read_all(&self) -> Result<Decoded, StartError> {
         let (topics, deletions, topics_at) = self.marked(TOPICS_FILE, Topics::from_json).await?;
         let (groups, (), groups_at) = self.marked(GROUPS_FILE, Groups::from_json).await?;
-        let (offsets, extra, offsets_at) = self.marked(OFFSETS_FILE, Offsets::from_json).await?;
-        let ExtraOffsets { pending_resets, local: local_commits, pops, lease_file } = extra;
-        let pops = match &lease_file {
-            Some(name) => self.leases(name).await?,
-            None => pops.flatten().unwrap_or_default(),
-        };
-        let leases = LeaseFiles::loaded(lease_file, &pops);
+        let (offsets, local_commits, leases, offsets_at) = self.offsets().await?;
         // A manifest has no fields apart from its mark.
         let parse = |text: &[u8]| mark::read(text)?.ok_or("it has no checksum".to_owned());
         let mark: Option<Mark<Manifest>> = self.read(MANIFEST_FILE, parse).await?;
@@ -97,27 +111,57 @@ impl Source<'_> {
         let (found, manifest) = ([topics_at, groups_at, offsets_at], manifest.unwrap_or_default());
         let mut state = State::default();
         (state.topics, state.groups) = (topics.with_deletions(deletions), groups);
-        state.offsets = Offsets { pending_resets, pops, ..offsets };
+        state.offsets = offsets;
         state.request_modes =
             self.read(MODES_FILE, RequestModes::from_json).await?.unwrap_or_default();
         state.checks =
             self.read(CHECKS_FILE, |it| serde_json::from_slice(it)).await?.unwrap_or_default();
         state.delays = self.read(DELAYS_FILE, Delays::from_json).await?.unwrap_or_default();
+        let exported = (state.request_modes.clone(), state.checks.clone());
         if !found.contains(&Some(UNKNOWN)) {
-            Extras { overrides: state.overrides, locks: state.locks } = manifest.extras.clone();
+            let Extras { overrides, locks, log_start, request_modes, checks } =
+                manifest.extras.clone();
+            (state.overrides, state.locks, state.log_start) = (overrides, locks, log_start);
+            state.request_modes = request_modes.unwrap_or(state.request_modes);
+            state.checks = checks.unwrap_or(state.checks);
         }
-        Ok(Decoded { state, local_commits, leases, found, manifest, manifest_position })
+        let has_stale_exports = exported.0 != state.request_modes || exported.1 != state.checks;
+        Ok(Decoded {
+            state,
+            local_commits,
+            leases,
+            found,
+            manifest,
+            manifest_position,
+            has_stale_exports,
+        })
     }
 
-    async fn leases(&self, name: &str) -> Result<QueueTable<PopState>, StartError> {
-        let pops = self.read(name, |text| lease_file::decode(name, text)).await?;
-        pops.ok_or_else(|| {
-            let cause = format!(
-                "its lease file {name} is missing (to redeliver the leased messages instead, \
-                 remove the key \"hotfire\" from the file)"
-            );
-            StartError::Table { path: self.path(OFFSETS_FILE), cause }
-        })
+    /// Returns the offsets, the replica's own commits, the lease files and the table's position.
+    async fn offsets(&self) -> Result<(Offsets, QueueTable, LeaseFiles, Option<u64>), StartError> {
+        let (offsets, extra, position) = self.marked(OFFSETS_FILE, Offsets::from_json).await?;
+        let ExtraOffsets { pending_resets, fences, local, pops, lease_file } = extra;
+        let pops = match &lease_file {
+            None => pops.flatten().unwrap_or_default(),
+            Some(name) => match self.read(name, |text| lease_file::decode(name, text)).await? {
+                Some(pops) => pops,
+                // The table counts as lost, so the log or another replica supplies it.
+                None if matches!(self, Self::Disk(_, config) if has_replicas(config)) => {
+                    return Ok(Default::default());
+                }
+                None => {
+                    let cause = format!(
+                        "its lease file {name} is missing (to redeliver the leased messages \
+                         instead, remove the key \"hotfire\" from the file)"
+                    );
+                    return Err(StartError::Table { path: self.path(OFFSETS_FILE), cause });
+                }
+            },
+        };
+        let last_change = position.filter(|at| *at != UNKNOWN).unwrap_or(0);
+        let fences = fences.unwrap_or_else(|| Fences::unknown_before(last_change));
+        let leases = LeaseFiles::loaded(lease_file, &pops);
+        Ok((Offsets { pending_resets, pops, fences, ..offsets }, local, leases, position))
     }
 
     /// Returns a table, the extra state in its mark, and its position unless the file is missing.

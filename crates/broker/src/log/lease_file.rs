@@ -7,13 +7,16 @@ use std::collections::BTreeSet;
 use std::io;
 
 use md5::{Digest, Md5};
-use state::{Offsets, PopState, QueueTable};
+use runtime::sync::yield_now;
+use state::{Offsets, PopState, QueueTable, pop_slices};
 
 use crate::base::table_file;
 use crate::log::replica::Replica;
 
 /// The maximum number of leases that `consumerOffset.json` contains itself.
 const INLINE_MAX: usize = 1_000;
+/// The maximum number of leases that are encoded or decoded without yielding.
+pub(super) const SLICE_LEASES_MAX: usize = 4_096;
 const PREFIX: &str = "popLeases-";
 
 /// The lease files on disk.
@@ -27,15 +30,28 @@ pub(super) struct LeaseFiles {
     referenced: BTreeSet<String>,
     /// True if a lease file may exist.
     pub(super) is_in_use: bool,
+    /// True once the files that earlier processes left have been deleted.
+    is_pruned: bool,
 }
 
-fn name_of(text: &[u8]) -> String {
-    format!("{PREFIX}{:032x}.json", u128::from_be_bytes(Md5::digest(text).into()))
+fn name_of(hash: Md5) -> String {
+    format!("{PREFIX}{:032x}.json", u128::from_be_bytes(hash.finalize().into()))
+}
+
+/// Returns the name and the contents of a lease file.
+async fn encode(pops: &QueueTable<PopState>) -> (String, Vec<u8>) {
+    let (mut hash, mut text) = (Md5::new(), Vec::new());
+    for fragment in pop_slices::json_fragments(pops, SLICE_LEASES_MAX) {
+        hash.update(&fragment);
+        text.extend(fragment);
+        yield_now().await;
+    }
+    (name_of(hash), text)
 }
 
 /// Decodes a lease file, after verifying it against its name.
 pub(super) fn decode(name: &str, text: &[u8]) -> Result<QueueTable<PopState>, String> {
-    if name_of(text) != name {
+    if name_of(Md5::new_with_prefix(text)) != name {
         return Err("its checksum does not match".into());
     }
     serde_json::from_slice(text).map_err(|error| error.to_string())
@@ -46,7 +62,7 @@ impl LeaseFiles {
     pub(super) fn loaded(name: Option<String>, pops: &QueueTable<PopState>) -> Self {
         let (referenced, is_in_use) = (name.iter().cloned().collect(), name.is_some());
         let latest = name.map(|name| (name, pops.clone()));
-        Self { latest, has_backup: false, referenced, is_in_use }
+        Self { latest, has_backup: false, referenced, is_in_use, is_pruned: false }
     }
 
     /// Writes the POP state unless it is on disk, and returns the name of its file. Returns `None`
@@ -67,8 +83,7 @@ impl LeaseFiles {
         let name = match unchanged {
             Some((name, _)) if self.has_backup => name.clone(),
             _ => {
-                let text = serde_json::to_vec(&offsets.pops).expect("the keys are valid in JSON");
-                let name = name_of(&text);
+                let (name, text) = encode(&offsets.pops).await;
                 let path = replica.config().table_path(&name);
                 self.is_in_use = true;
                 let written = table_file::replace(&replica.disk, &path, &text).await;
@@ -92,16 +107,19 @@ impl LeaseFiles {
     ) -> io::Result<()> {
         let kept = std::mem::replace(&mut self.referenced, current.into_iter().collect());
         self.latest.take_if(|(name, _)| !kept.contains(name));
-        if !self.is_in_use {
+        if !self.is_in_use && self.is_pruned {
             return Ok(());
         }
         let dir = replica.config().table_dir();
-        for name in replica.disk.list(&dir).await?.into_iter().map(|entry| entry.name) {
+        let names: BTreeSet<_> =
+            replica.disk.list(&dir).await?.into_iter().map(|it| it.name).collect();
+        // A crash must not leave a backup without its file.
+        for name in names.into_iter().rev() {
             if name.starts_with(PREFIX) && !kept.iter().any(|it| name.starts_with(it)) {
                 replica.disk.remove_file(&format!("{dir}/{name}")).await?;
             }
         }
-        self.is_in_use = !kept.is_empty();
+        (self.is_in_use, self.is_pruned) = (!kept.is_empty(), true);
         Ok(())
     }
 }

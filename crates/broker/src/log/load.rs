@@ -5,7 +5,7 @@
 //! | Listed in the manifest | The manifest's |
 //! | Newer than the manifest, or an older `.bak` | Its own |
 //! | Without a mark, because RocketMQ or an older version wrote it | Unknown, until a leader adopts it |
-//! | Missing, although the manifest lists it | The start of the log |
+//! | Lost | The start of the log, with a gap unless the log is known to contain the whole state |
 
 use message::{delay, topic};
 use runtime::{Rng, Runtime};
@@ -16,8 +16,9 @@ use crate::base::{BrokerConfig, StartError};
 use crate::log::checks::check_pop_states;
 use crate::log::compat_files::CompatFiles;
 use crate::log::digest;
-use crate::log::files::{Decoded, MARKED_FILES, Manifest, Source};
-use crate::log::machine::{Lineage, Machine};
+use crate::log::files::{Decoded, MARKED_FILES, Manifest, Source, has_replicas};
+use crate::log::lineage::{Gap, Lineage};
+use crate::log::machine::Machine;
 use crate::log::snapshot::{Saved, Written};
 use crate::log::system_topics::system_topics;
 
@@ -36,7 +37,15 @@ pub(crate) async fn load(
     let decoded = Source::Disk(disk, config).read_all().await?;
     machine.compat_files = CompatFiles::read(disk, config).await?;
     let lineage = lineage(config, store, &decoded, is_leader)?;
-    let Decoded { mut state, local_commits, leases, found, manifest, .. } = decoded;
+    let Decoded {
+        mut state,
+        local_commits,
+        leases,
+        found,
+        manifest,
+        manifest_position,
+        has_stale_exports,
+    } = decoded;
     state.delays = state.delays.lowered_to(|level| match store.lost_deliveries() {
         true => 0,
         false => queue_end(store, topic::SCHEDULE, delay::queue_id(level)),
@@ -51,9 +60,13 @@ pub(crate) async fn load(
         let position = found[index].unwrap_or(UNKNOWN);
         saved.marked[index] = Written { version, position, copies: u8::from(is_listed) };
     }
-    saved.has_stale_base = manifest.base.is_some() && lineage.base.is_none();
+    let is_import = manifest_position.is_none() && lineage.gap.is_none();
+    saved.has_stale_base = (manifest.base.is_some() || is_import) && lineage.base.is_none();
+    saved.manifest = manifest_position.map(|position| (position, manifest));
     add_defaults(&machine, config, runtime.clock.now_ms());
-    saved.texts.extend(machine.snapshot().encode_unmarked());
+    if !has_stale_exports {
+        saved.texts.extend(machine.snapshot().encode_unmarked());
+    }
     runtime::sim_check!(digest::loaded(&machine, config));
     runtime::sim_check!(check_pop_states(&machine.state().offsets));
     runtime::sim_assert!(
@@ -81,19 +94,32 @@ fn lineage(
     let (first, end) = (store.min_offset().0, store.appended().reached());
     let found = decoded.found;
     let Some(rest) = decoded.manifest_position else {
+        if end > 0 && !found.contains(&Some(UNKNOWN)) {
+            tracing::error!(
+                "config/snapshot.json is missing; rebuilding the metadata from the log"
+            );
+            let [topics, groups, offsets] = found.map(|it| it.unwrap_or(0).max(first));
+            let positions = Positions { topics, groups, offsets, rest: first };
+            return Ok(Lineage { gap: Some(Gap::LostFiles), positions, ..Lineage::default() });
+        }
         let is_new = end == 0 && found == [None; 3];
         let [topics, groups, offsets] = found.map(|it| it.map_or(UNKNOWN, |it| it.max(first)));
         let positions = Positions { topics, groups, offsets, rest: UNKNOWN };
         let positions = if is_new { Positions::at(0) } else { positions };
         return Ok(Lineage { base: is_new.then_some(0), positions, ..Lineage::default() });
     };
-    let Manifest { base, mut has_gap, ref files, .. } = decoded.manifest;
+    let Manifest { base, has_gap, gap, is_mirror, ref files, .. } = decoded.manifest;
+    let mut gap = gap.or(has_gap.then_some(Gap::MissingRecords));
     let mut all = [0; 3];
     for (index, name) in MARKED_FILES.into_iter().enumerate() {
         let listed = files.get(name).copied().unwrap_or(UNKNOWN);
         all[index] = match found[index] {
             Some(own) if own == listed => own.max(rest),
             Some(own) if own < listed && own < first && listed != UNKNOWN => {
+                if !is_leader || has_replicas(config) {
+                    gap = Some(Gap::LostFiles);
+                    continue;
+                }
                 let cause = format!(
                     "only an older version is readable, and retention has deleted the log between \
                      its offset {own} and offset {first} (to use that version, remove its key \
@@ -102,9 +128,13 @@ fn lineage(
                 return Err(StartError::Table { path: config.table_path(name), cause });
             }
             Some(own) => own,
+            // RocketMQ creates some tables only when it needs them.
+            None if files.is_empty() && gap.is_none() => UNKNOWN,
             None => {
                 tracing::warn!(name, "a metadata file is missing; rebuilding it from the log");
-                has_gap |= base != Some(0);
+                if base != Some(0) || first > 0 {
+                    gap = Some(Gap::LostFiles);
+                }
                 0
             }
         };
@@ -114,7 +144,7 @@ fn lineage(
     let positions =
         Positions { topics, groups, offsets, rest: if is_foreign { UNKNOWN } else { rest } };
     if positions.min() < first {
-        has_gap = true;
+        gap = gap.max(Some(Gap::MissingRecords));
         if is_leader {
             let position = positions.min();
             tracing::error!(position, first, "metadata changes before the log's start are lost");
@@ -122,7 +152,7 @@ fn lineage(
     }
     let base = base.filter(|_| !is_foreign);
     let positions = positions.map(|position| position.max(first));
-    Ok(Lineage { base, has_gap, is_saved: base.is_some(), positions })
+    Ok(Lineage { base, gap, is_saved: base.is_some(), is_mirror, positions })
 }
 
 /// Prepares the state of a broker that is about to lead. If the state has no base, or includes
@@ -131,14 +161,14 @@ fn lineage(
 pub(crate) fn adopt(machine: &Machine, store: &Store, applied: u64, rng: &Rng) -> bool {
     let end = store.appended().reached();
     let mut lineage = machine.lineage.lock();
-    // A gap stays recorded, so that the broker requests a snapshot when it follows again.
+    // A gap stays recorded, because another replica may have a better state.
     let positions = lineage.positions.map(|position| position.max(applied));
     if lineage.base.is_some() && positions.max() <= end {
         return false;
     }
     let base = Some(rng.stream("broker/base").next_u64().max(1));
     let adopted = positions.map(|position| position.min(end));
-    *lineage = Lineage { base, has_gap: false, is_saved: false, positions: adopted };
+    *lineage = Lineage { base, is_saved: false, is_mirror: false, positions: adopted, ..*lineage };
     drop(lineage);
     let is_ahead = positions.all().iter().any(|at| *at > end && *at != UNKNOWN);
     machine.replace(|state| {
@@ -153,6 +183,8 @@ pub(crate) fn adopt(machine: &Machine, store: &Store, applied: u64, rng: &Rng) -
             u32::try_from(id).map_or(0, |id| queue_end(store, topic, id) as i64)
         });
         state.offsets = offsets;
+        state.offsets.fences = state.offsets.fences.lowered_to(end);
+        state.log_start = state.log_start.map(|start| start.min(end));
         if lowered > 0 {
             tracing::warn!(
                 lowered,

@@ -2,7 +2,30 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use state::{Offsets, QueueKey, QueueTable, Scope};
+use bytes::Bytes;
+use state::{Fences, Offsets, QueueKey, QueueTable, Scope};
+
+use crate::log::mark;
+
+/// The commits that a replica accepted as a follower.
+pub(crate) struct PendingCommits {
+    pub(crate) offsets: Offsets,
+    /// The commits follow all resets and deletions before this log offset.
+    pub(crate) position: u64,
+}
+
+impl PendingCommits {
+    /// Encodes the commits with their position in a mark, which older leaders ignore.
+    pub(crate) fn encode(&self) -> Bytes {
+        mark::add(&self.offsets.to_json(), self.position, &())
+    }
+
+    /// Decodes the commits of a follower whose log ends at `end`. Older versions send no position.
+    pub(crate) fn decode(text: &[u8], end: u64) -> Result<Self, String> {
+        let position = mark::read::<()>(text)?.map_or(end, |mark| mark.position);
+        Ok(Self { offsets: Offsets::from_json(text).map_err(|error| error.to_string())?, position })
+    }
+}
 
 /// A replica's own offsets.
 #[derive(Default)]
@@ -20,10 +43,11 @@ pub(crate) struct LocalOffsets {
 }
 
 impl LocalOffsets {
-    /// Records a commit on a follower. A commit that moves backwards is ignored, because the leader
-    /// would ignore it too.
+    /// Records a commit on a follower. A commit that moves backwards or meets a pending reset is
+    /// ignored, because the leader would ignore it too.
     pub(crate) fn commit(&mut self, replicated: &Offsets, key: &QueueKey, offset: i64) {
-        if offset >= 0 && key.1 >= 0 && self.get(replicated, key) < Some(offset) {
+        let is_valid = offset >= 0 && key.1 >= 0 && replicated.pending_resets.get_in(key).is_none();
+        if is_valid && self.get(replicated, key) < Some(offset) {
             self.commits.insert_in(key, offset);
             (self.version, self.has_unreported) = (self.version + 1, true);
         }
@@ -52,11 +76,23 @@ impl LocalOffsets {
 
     /// Drops the commits that the leader's table includes.
     pub(super) fn confirm_all(&mut self, leader: &Offsets) {
-        leader.committed.entries().for_each(|(key, offset)| self.confirm(&key, *offset));
+        for (key, _) in self.commits.clone().entries() {
+            if let Some(offset) = leader.committed.get_in(&key) {
+                self.confirm(&key, *offset);
+            }
+        }
+    }
+
+    /// Drops the commits that a reset or a deletion after `position` has made obsolete.
+    pub(super) fn drop_fenced(&mut self, fences: &Fences, position: u64) {
+        self.commits.retain(|key, _| !fences.rejects(key, position));
+        self.version += 1;
     }
 
     pub(super) fn reset(&mut self, key: QueueKey, offset: i64) {
         self.confirm(&key, i64::MAX);
+        // The leader may have dropped the commits for the group's other queues.
+        self.has_unreported = true;
         self.redirected.remove(&key);
         self.pulled.insert(key, offset);
     }

@@ -6,27 +6,23 @@ use std::sync::Arc;
 use arc_swap::{ArcSwap, Guard};
 use protocol::body::TopicConfig;
 use runtime::sync::{Mutex, Stop, Watermark};
-use state::{Change, Effect, Effects, Positions, QueueTable, Record, State, queue_key};
+use state::{Change, Effect, Effects, QueueTable, Record, State, queue_key};
 use store::QueueStarts;
 
 use crate::log::checks::check_effect;
 use crate::log::compat_files::CompatFiles;
-use crate::log::local_offsets::LocalOffsets;
+use crate::log::lineage::Lineage;
+use crate::log::local_offsets::{LocalOffsets, PendingCommits};
 
 /// The number of changes that are remembered for incremental registrations.
 const RECENT_MAX: usize = 1_024;
 
-/// The origin of a replica's state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Lineage {
-    /// Identifies the tables that the records were applied to: 0 for empty tables, or a random
-    /// number that the leader chose when it adopted existing tables. `None` until then.
-    pub(crate) base: Option<u64>,
-    /// True if records that this state needs were corrupt or deleted.
-    pub(crate) has_gap: bool,
-    /// True once the base is durable. No record is appended before that.
-    pub(crate) is_saved: bool,
-    pub(crate) positions: Positions,
+/// The results of comparing the state with the leader's digests.
+#[derive(Default)]
+pub(super) struct DigestCounts {
+    pub(super) verified: u64,
+    pub(super) mismatches: u64,
+    pub(super) consecutive_mismatches: u64,
 }
 
 /// The work outside the [`Machine`] that applied changes require.
@@ -72,6 +68,7 @@ pub(crate) struct Machine {
     pub(crate) local: Mutex<LocalOffsets>,
     pub(crate) compat_files: CompatFiles,
     pub(crate) lineage: Mutex<Lineage>,
+    pub(super) digests: Mutex<DigestCounts>,
     /// The version of the topic table, for the caches of connections and for registration.
     pub(crate) topics_changed: Watermark,
     /// The version of the replicated accounts and settings.
@@ -86,6 +83,35 @@ impl Machine {
     /// Returns the current state without taking a lock. Later records do not affect the result.
     pub(crate) fn state(&self) -> Guard<Arc<State>> {
         self.state.load()
+    }
+
+    /// Returns the cause if the state may differ from that of the other replicas.
+    pub(crate) fn defect(&self) -> Option<String> {
+        self.lineage.lock().defect().map(str::to_owned)
+    }
+
+    /// Returns the number of digests that matched the state.
+    pub(crate) fn digests_verified(&self) -> u64 {
+        self.digests.lock().verified
+    }
+
+    /// Returns the number of digests that did not match the state.
+    pub(crate) fn digest_mismatches(&self) -> u64 {
+        self.digests.lock().mismatches
+    }
+
+    /// Returns a log offset before which this replica has applied all resets and deletions.
+    pub(crate) fn commit_position(&self) -> u64 {
+        let position = self.applied.reached().max(self.state().offsets.fences.latest());
+        self.lineage.lock().intact_base().map_or(0, |_| position)
+    }
+
+    /// Returns this replica's own commits if they have changed since the last call, or if `again` is
+    /// set.
+    pub(crate) fn pending_commits(&self, again: bool) -> Option<PendingCommits> {
+        // The lock keeps a reset from being applied between the two reads.
+        let mut local = self.local.lock();
+        Some(PendingCommits { offsets: local.unreported(again)?, position: self.commit_position() })
     }
 
     /// Returns a group's offset in a queue, including a commit that only this replica has.

@@ -26,7 +26,8 @@ use crate::log::files::{
     OFFSETS_FILE,
 };
 use crate::log::lease_file::LeaseFiles;
-use crate::log::machine::{Lineage, Machine, Snapshot};
+use crate::log::lineage::{Gap, Lineage};
+use crate::log::machine::{Machine, Snapshot};
 use crate::log::replica::{Replica, deref_to_replica};
 use crate::log::{digest, mark};
 
@@ -50,7 +51,9 @@ pub(crate) struct Saved {
     pub(super) texts: BTreeMap<&'static str, Bytes>,
     /// The log offset that the snapshot on disk includes.
     pub(crate) position: u64,
-    /// True if the manifest has a base although a table's file has no mark.
+    /// The position and the contents of the manifest, if it exists.
+    pub(super) manifest: Option<(u64, Manifest)>,
+    /// True if the manifest has a base or is missing, although a table's file has no mark.
     pub(super) has_stale_base: bool,
 }
 
@@ -72,7 +75,7 @@ impl Snapshot {
             0 => with_mark(topics.to_wrapper().encode(), position, topics.deletions()),
             1 => with_mark(groups.to_wrapper().encode(), position, &()),
             _ => {
-                let Offsets { pending_resets, pops, .. } = offsets.clone();
+                let Offsets { pending_resets, pops, fences, .. } = offsets.clone();
                 let (local, pops) = (
                     self.local_commits.clone(),
                     (!pops.is_empty()).then(|| lease_file.is_none().then_some(pops)),
@@ -80,7 +83,7 @@ impl Snapshot {
                 with_mark(
                     offsets.to_json(),
                     position,
-                    &ExtraOffsets { pending_resets, local, pops, lease_file },
+                    &ExtraOffsets { pending_resets, fences: Some(fences), local, pops, lease_file },
                 )
             }
         }
@@ -93,13 +96,15 @@ impl Snapshot {
         [(MODES_FILE, modes), (DELAYS_FILE, delays), (CHECKS_FILE, checks.into())]
     }
 
-    /// Encodes [`MANIFEST_FILE`].
-    pub(super) fn encode_manifest(&self, files: [u64; 3], position: u64) -> Bytes {
-        let Lineage { base, has_gap, .. } = self.lineage;
+    /// Returns the contents of [`MANIFEST_FILE`].
+    pub(super) fn manifest(&self, files: [u64; 3]) -> Manifest {
+        let Lineage { base, gap, is_mirror, .. } = self.lineage;
         let files = MARKED_FILES.map(str::to_owned).into_iter().zip(files).collect();
-        let State { overrides, locks, .. } = State::clone(&self.state);
-        let extras = Extras { overrides, locks };
-        mark::add(b"{}", position, &Manifest { base, has_gap, files, extras })
+        let State { overrides, locks, log_start, request_modes, checks, .. } =
+            State::clone(&self.state);
+        let (request_modes, checks) = (Some(request_modes), Some(checks));
+        let extras = Extras { overrides, locks, log_start, request_modes, checks };
+        Manifest { base, has_gap: gap.is_some(), gap, is_mirror, files, extras }
     }
 }
 
@@ -150,11 +155,12 @@ impl Snapshots {
             }
             return self.write_outdated(saved).await;
         }
-        if std::mem::take(&mut saved.has_stale_base) {
-            // Once the adopted files have marks, a crash must not leave them under the old base.
-            let manifest = mark::add(b"{}", UNKNOWN, &Manifest::default());
-            let written = self.write(MANIFEST_FILE, &manifest).await;
-            written.inspect_err(|_| saved.has_stale_base = true)?;
+        if saved.has_stale_base {
+            // Once the adopted files have marks, a crash must leave them neither under the old base nor
+            // without a manifest, which would look like a loss.
+            let gap = machine.lineage.lock().gap;
+            self.write_interim_manifest(saved, (UNKNOWN, Manifest::default()), gap).await?;
+            saved.has_stale_base = false;
         }
         // The backups belong to another base, so they must be replaced as well.
         saved.marked = Default::default();
@@ -164,6 +170,20 @@ impl Snapshots {
         }
         runtime::sim_assert!(!saved.has_stale_base, "a new base was saved under the old manifest");
         machine.lineage.lock().is_saved = true;
+        Ok(())
+    }
+
+    /// Writes a manifest that applies until the tables have been written.
+    async fn write_interim_manifest(
+        &self,
+        saved: &mut Saved,
+        (position, manifest): (u64, Manifest),
+        gap: Option<Gap>,
+    ) -> io::Result<()> {
+        let manifest = Manifest { has_gap: gap.is_some(), gap, ..manifest };
+        saved.texts.remove(MANIFEST_FILE);
+        self.write(MANIFEST_FILE, &mark::add(b"{}", position, &manifest)).await?;
+        saved.manifest = Some((position, manifest));
         Ok(())
     }
 
@@ -199,9 +219,13 @@ impl Snapshots {
             if is_idle && tables.is_empty() { positions.rest.min(flushed) } else { positions.rest };
         runtime::sim_check!(self.check_position(saved, &cursor, position));
         drop(cursor);
-        let manifest = snapshot.encode_manifest(marked.clone().map(|it| it.position), position);
+        let manifest = snapshot.manifest(marked.clone().map(|it| it.position));
+        if let Some(previous) = saved.manifest.clone().filter(|(_, it)| it.gap < manifest.gap) {
+            // After a crash, the new tables would hide the gap.
+            self.write_interim_manifest(saved, previous, manifest.gap).await?;
+        }
         let mut texts = Vec::from(snapshot.encode_unmarked());
-        texts.push((MANIFEST_FILE, manifest));
+        texts.push((MANIFEST_FILE, mark::add(b"{}", position, &manifest)));
         texts.retain(|(name, text)| saved.texts.get(name) != Some(text));
         if tables.is_empty() && texts.is_empty() {
             return Ok(());
@@ -244,6 +268,7 @@ impl Snapshots {
             self.write(name, &text).await?;
             saved.texts.insert(name, text);
         }
+        saved.manifest = Some((position, manifest));
         saved.position = positions.min().min(position);
         runtime::sim_assert!(
             saved.marked.iter().all(|file| file.copies > 0),
@@ -256,7 +281,7 @@ impl Snapshots {
     /// Checks the position of a new manifest, and that the log continues the `saved` snapshot.
     fn check_position(&self, saved: &Saved, cursor: &Cursor, position: u64) {
         let Replica { store, machine, .. } = &self.applier.replica;
-        let Lineage { has_gap, is_saved, positions, .. } = *machine.lineage.lock();
+        let Lineage { gap, is_saved, positions, .. } = *machine.lineage.lock();
         check_pop_states(&machine.state().offsets);
         runtime::sim_assert!(
             position >= cursor.last_change(),
@@ -267,7 +292,7 @@ impl Snapshots {
             "a replay from {position} would skip records"
         );
         runtime::sim_assert!(
-            has_gap || !is_saved || store.min_offset().0 <= saved.position,
+            gap.is_some() || !is_saved || store.min_offset().0 <= saved.position,
             "retention deleted records after the snapshot at {}",
             saved.position
         );

@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 
 use crate::base::response::RETRY_AFTER_OVERLOAD_MS;
 use crate::base::{Limits, Refusal};
+use crate::log::local_offsets::PendingCommits;
 use crate::log::replica::{Replica, deref_to_replica};
 
 /// The maximum time that a change is queued if no request waits for it.
@@ -54,6 +55,8 @@ struct Backlog {
     commits: BTreeMap<QueueKey, (i64, Ticket)>,
     /// The last change that [overrides commits](Change::overrides_commits).
     last_override: Ticket,
+    /// The last change that resets or deletes offsets.
+    last_fence: Ticket,
 }
 
 impl Backlog {
@@ -68,6 +71,9 @@ impl Backlog {
         {
             // The change may move the offset, so repeating the last commit would have an effect.
             self.commits.remove(&queue_key(&pop.topic, &pop.group, pop.queue_id as i32));
+        }
+        if change.fence().is_some() {
+            self.last_fence = Ticket(self.last().0 + 1);
         }
         self.queued.push_back(change);
         if overrides_commits {
@@ -178,7 +184,7 @@ impl StateLog {
             }
             None if self.is_ready()
                 && backlog.last_override <= backlog.applied.0
-                && self.machine.offset(topic, group, queue) == Some(offset) =>
+                && self.state().offsets.get(topic, group, queue) == Some(offset) =>
             {
                 runtime::sim_assert!(
                     !backlog.queued.iter().any(Change::overrides_commits),
@@ -192,6 +198,29 @@ impl StateLog {
         let ticket = backlog.push(Change::Commit(GroupOffset::new(topic, group, queue, offset)));
         backlog.commits.insert(key, (offset, ticket));
         Ok(ticket)
+    }
+
+    /// Queues a follower's commits, except those that precede a reset or a deletion. Returns false if
+    /// the call must be repeated, because such a change may not be applied yet or the queue is full.
+    pub(crate) fn merge(&self, commits: &PendingCommits) -> bool {
+        let mut backlog = self.backlog.lock();
+        backlog.prune(self.machine.applied.reached());
+        if !self.is_ready() || backlog.last_fence > backlog.applied.0 {
+            return false;
+        }
+        let offsets = &self.state().offsets;
+        for commit in commits.offsets.all() {
+            let key = queue_key(&commit.topic, &commit.group, commit.queue);
+            let is_stale = offsets.fences.rejects(&key.0, commits.position);
+            if is_stale || offsets.pending_resets.get_in(&key).is_some() {
+                continue;
+            }
+            if self.admit(&backlog).is_err() {
+                return false;
+            }
+            backlog.push(Change::Raise(commit));
+        }
+        true
     }
 
     /// Returns the ticket to wait for before a queue's committed offset is current, if any.

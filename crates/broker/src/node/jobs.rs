@@ -9,8 +9,8 @@ use state::Change;
 
 use crate::base::counters::statistics::SAMPLE_INTERVAL;
 use crate::handlers::context::{Context, Leader};
+use crate::log::{digest_writer, gaps};
 use crate::services::cluster::registration;
-use crate::services::consume::commit;
 use crate::services::retention::Retention;
 use crate::services::transactions;
 
@@ -35,14 +35,39 @@ pub(crate) async fn apply_records(cx: Arc<Context>, stop: Stop) {
 
 /// Appends the queued state changes that no request waits for.
 pub(crate) async fn write_changes(leader: Arc<Leader>) {
-    merge_local_commits(&leader);
-    leader.log.keep_writing().await;
+    let merging = async {
+        if becomes_ready(&leader).await {
+            merge_local_commits(&leader);
+        }
+    };
+    tokio::join!(merging, leader.log.keep_writing());
+}
+
+/// Appends digests on a leader, and watches for mismatches, until the role ends.
+pub(crate) async fn verify_state(cx: Arc<Context>) {
+    let Some(ha) = &cx.ha else { return };
+    let appending = async {
+        match cx.as_leader() {
+            Some(leader) => {
+                digest_writer::keep_appending(ha, &leader.log, &cx.snapshots.applier).await
+            }
+            None => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        biased;
+        () = cx.draining.stopped() => {}
+        () = appending => {}
+        () = gaps::watch_mismatch(&cx.snapshots, ha) => {}
+    }
 }
 
 /// Queues the commits that this leader accepted while it was a slave.
 fn merge_local_commits(leader: &Leader) {
-    let commits = leader.machine.local.lock().unreported(true);
-    commits.iter().for_each(|commits| commit::merge(&leader.log, commits));
+    // The next snapshot interval repeats a merge that is rejected.
+    if let Some(commits) = leader.machine.pending_commits(true) {
+        leader.log.merge(&commits);
+    }
 }
 
 /// Periodically writes a snapshot. Returns when the role ends; a shutdown performs the final write.

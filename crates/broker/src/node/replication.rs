@@ -8,21 +8,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use ha::{
     AssignedRole, Election, ElectionConfig, ElectionError, Foreign, Ha, HaConfig, Handles,
-    ReplicaState, Status, Table, role_at_startup_with_secret,
+    ReplicaState, SnapshotChunks, SnapshotReader, Status, Table, role_at_startup_with_secret,
 };
 use protocol::body::{ClusterInfo, KvTable};
 use protocol::{Cause, RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig};
+use runtime::sync::Mutex;
 use runtime::{Boxed, Runtime};
-use state::Offsets;
 use store::FlushMode;
 
 use crate::base::{BrokerConfig, Role, StartError};
 use crate::handlers::context::Context;
+use crate::log::chunks::{self, Received};
+use crate::log::lineage::Gap;
+use crate::log::local_offsets::PendingCommits;
 use crate::log::replica::ResolvedRole;
 use crate::log::{Replica, legacy};
 use crate::services::cluster::addresses;
-use crate::services::consume::commit;
 use crate::services::takeover::{expired, master};
 
 const REPLICA_STATE_FILE: &str = "replication.json";
@@ -290,7 +292,12 @@ async fn find_replicas(
 
 /// Determines whether a master is RocketMQ or hotfire. Only hotfire's replication status has the
 /// key `hotfire`. That status also provides the current replication address of the master.
-async fn identify_master(cx: &Context, client: &Client, master: &str) -> Foreign {
+async fn identify_master(
+    cx: &Context,
+    client: &Client,
+    master: &str,
+    denial: &Mutex<Option<String>>,
+) -> Foreign {
     let Ok(reply) = request(client, master, RequestCode::GET_BROKER_HA_STATUS).await else {
         return match &cx.ha {
             Some(ha) if ha.identify_on_replication_port(master).await => Foreign::No,
@@ -309,6 +316,15 @@ async fn identify_master(cx: &Context, client: &Client, master: &str) -> Foreign
         return Foreign::No;
     }
     let stats = request(client, master, RequestCode::GET_BROKER_RUNTIME_INFO).await;
+    if let Ok(reply) = &stats
+        && reply.response_code() == ResponseCode::NO_PERMISSION
+    {
+        *denial.lock() = Some(format!(
+            "the master {master} denies this slave's unsigned requests ({}); add this host to the \
+             master's white list, or disable the master's authentication during the migration",
+            reply.remark.as_deref().unwrap_or("NO_PERMISSION")
+        ));
+    }
     let Some(Ok(stats)) = stats.ok().map(|reply| KvTable::decode(&reply.body)) else {
         return Foreign::Unknown;
     };
@@ -321,16 +337,20 @@ async fn identify_master(cx: &Context, client: &Client, master: &str) -> Foreign
 
 /// Gives the `ha` crate access to the broker's metadata tables once the broker has started.
 #[derive(Default)]
-pub(crate) struct ReplicatedTables(OnceLock<Weak<Context>>);
+pub(crate) struct ReplicatedTables {
+    context: OnceLock<Weak<Context>>,
+    /// The cause if the master denied the last attempt to identify it.
+    denial: Mutex<Option<String>>,
+}
 
 impl ReplicatedTables {
     /// Attaches the broker's state. The reference is weak, to avoid a reference cycle.
     pub(crate) fn set(&self, cx: &Arc<Context>) {
-        let _ = self.0.set(Arc::downgrade(cx));
+        let _ = self.context.set(Arc::downgrade(cx));
     }
 
     fn context(&self) -> Result<Arc<Context>, &'static str> {
-        self.0.get().and_then(Weak::upgrade).ok_or("the broker is shutting down")
+        self.context.get().and_then(Weak::upgrade).ok_or("the broker is shutting down")
     }
 
     /// Returns the context, the client, and the client address of the registered master.
@@ -361,19 +381,59 @@ impl ha::Tables for ReplicatedTables {
     }
 
     fn snapshot_for<'a>(&'a self, summary: &'a str) -> Boxed<'a, Option<Bytes>> {
-        Box::pin(async move { self.context().ok()?.snapshots.snapshot_for(summary).await })
+        Box::pin(async move {
+            let snapshots = &self.context().ok()?.snapshots;
+            if snapshots.must_send(summary).ok()? { snapshots.whole().await.ok() } else { None }
+        })
     }
 
     fn install(&self, snapshot: Bytes) -> Boxed<'_, Result<(), String>> {
-        Box::pin(async move { self.context()?.snapshots.install(&snapshot).await })
+        Box::pin(async move {
+            self.context()?.snapshots.install(Received::from_whole(&snapshot).await?).await
+        })
     }
 
     fn needs_snapshot(&self) -> bool {
-        self.context().is_ok_and(|cx| cx.machine.lineage.lock().has_gap)
+        // The same leader would send the same gap again.
+        let lineage = self.context().map(|cx| *cx.machine.lineage.lock());
+        lineage.is_ok_and(|it| it.defect().is_some() && it.gap != Some(Gap::Inherited))
+    }
+
+    fn record_version(&self) -> u32 {
+        state::change::NEWEST_VERSION
+    }
+
+    fn state_defect(&self) -> Option<String> {
+        let cx = self.context().ok()?;
+        // A master resolves its gaps at startup, and a promotion adopts tables that have no base.
+        let is_slave_with_gap = !cx.is_leader() && cx.machine.lineage.lock().gap.is_some();
+        cx.machine.defect().filter(|_| cx.config().peers.is_some() || is_slave_with_gap)
+    }
+
+    fn state_base(&self) -> Option<u64> {
+        self.context().ok()?.machine.lineage.lock().base
+    }
+
+    fn must_send_snapshot(&self, summary: &str) -> Result<bool, String> {
+        self.context()?.snapshots.must_send(summary)
+    }
+
+    fn snapshot_chunks(&self) -> Boxed<'_, Result<SnapshotChunks, String>> {
+        Box::pin(async move { self.context()?.snapshots.chunks().await })
+    }
+
+    fn install_chunks<'a>(&'a self, from: &'a mut SnapshotReader) -> Boxed<'a, Result<(), String>> {
+        Box::pin(
+            async move { self.context()?.snapshots.install(chunks::receive(from).await?).await },
+        )
+    }
+
+    fn master_denial(&self) -> Option<String> {
+        self.denial.lock().clone()
     }
 
     fn commits(&self, again: bool) -> Option<Bytes> {
-        self.context().ok()?.machine.local.lock().unreported(again).map(|it| it.to_json())
+        self.context().ok()?.machine.pending_commits(again).map(|it| it.encode())
     }
 
     fn foreign_master(&self) -> Boxed<'_, Foreign> {
@@ -381,8 +441,9 @@ impl ha::Tables for ReplicatedTables {
             if self.context().is_ok_and(|cx| cx.config().namesrv.is_empty()) {
                 return Foreign::No;
             }
+            *self.denial.lock() = None;
             let Ok((cx, client, master)) = self.master().await else { return Foreign::Unknown };
-            identify_master(&cx, &client, &master).await
+            identify_master(&cx, &client, &master, &self.denial).await
         })
     }
 
@@ -427,12 +488,16 @@ impl ha::Tables for ReplicatedTables {
     }
 
     fn take_commits(&self, text: &Bytes) {
+        self.try_take_commits(text, 0);
+    }
+
+    fn try_take_commits(&self, text: &Bytes, end: u64) -> bool {
         let Some(leader) = self.context().ok().and_then(|cx| cx.as_leader().cloned()) else {
-            return;
+            return true;
         };
-        match Offsets::from_json(text) {
-            Ok(commits) => commit::merge(&leader.log, &commits),
-            Err(error) => tracing::warn!(%error, "failed to parse a slave's offset commits"),
-        }
+        PendingCommits::decode(text, end)
+            .inspect_err(|error| tracing::warn!(error, "failed to parse a slave's offset commits"))
+            .ok()
+            .is_none_or(|commits| leader.log.merge(&commits))
     }
 }

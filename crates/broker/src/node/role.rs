@@ -20,7 +20,7 @@ use crate::log::applier::{Applier, Cursor};
 use crate::log::deduplication::Deduplicator;
 use crate::log::replica::ResolvedRole;
 use crate::log::snapshot::Snapshots;
-use crate::log::{Replica, StateLog, Writer, load};
+use crate::log::{Replica, StateLog, Writer, gaps, load};
 use crate::node::jobs;
 use crate::node::replication::{self, ReplicatedTables};
 use crate::services::cluster::discovery;
@@ -110,6 +110,7 @@ impl RunningRole {
         };
         prepare_state(&snapshots(shared, &replica), runtime).await?;
         let tables = Arc::new(ReplicatedTables::default());
+        let is_promoted = role.replica_state.as_ref().is_some_and(|it| it.promoting);
         if let Some(persisted) = role.replica_state {
             let started =
                 replication::start(runtime, &replica, persisted, tables.clone(), election);
@@ -117,7 +118,11 @@ impl RunningRole {
             replica.ha = Some(ha);
         }
         let ha = replica.ha.clone();
-        let cx = match (new_context(runtime, shared, replica, role.changed_settings).await, &ha) {
+        let cx = async {
+            Box::pin(gaps::resolve_at_start(&snapshots(shared, &replica), is_promoted)).await?;
+            new_context(runtime, shared, replica, role.changed_settings).await
+        };
+        let cx = match (cx.await, &ha) {
             (Err(error), Some(ha)) => {
                 ha.shutdown().await;
                 return Err(error);
@@ -138,6 +143,7 @@ impl RunningRole {
     pub(crate) fn start_jobs(&mut self, runtime: &Runtime, client: &remoting::Client) {
         let (tasks, cx, jobs) = (&runtime.tasks, &self.cx, &mut self.jobs);
         jobs.push(tasks.spawn("broker.offsets", jobs::write_snapshots(cx.clone())));
+        jobs.push(tasks.spawn("broker.verify", jobs::verify_state(cx.clone())));
         jobs.push(tasks.spawn("broker.expiry", jobs::expire_clients(cx.clone())));
         jobs.push(tasks.spawn("broker.scrub", jobs::scrub_log(cx.clone())));
         jobs.push(tasks.spawn("broker.statistics", jobs::sample_statistics(cx.clone())));

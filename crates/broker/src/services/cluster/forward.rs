@@ -27,6 +27,9 @@ use crate::log::{Replica, deref_to_replica};
 
 /// Maximum time from the arrival of a request to its response. Clients time out after 3 s.
 const FORWARD_TIMEOUT: Duration = Duration::from_millis(2_700);
+/// Precedes the follower's log position in the remark of a forwarded commit. A header field would
+/// invalidate the request's signature.
+const FORWARDED_AT: &str = "forwarded at ";
 /// Backoff between attempts to reach a leader.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// Maximum number of forwarded sends that one poll completes.
@@ -308,6 +311,11 @@ async fn leader_replaced(upstream: &Upstream) {
     }
 }
 
+/// Returns the log position at which a follower received this commit, if a follower forwarded it.
+pub(crate) fn forwarded_at(request: &RemotingCommand) -> Option<u64> {
+    request.remark.as_ref()?.strip_prefix(FORWARDED_AT)?.parse().ok()
+}
+
 /// Forwards a request to the leader and returns its response, waiting for an election if necessary.
 ///
 /// When a leader fails, producers keep its address until their next route refresh, up to 30 s
@@ -315,8 +323,19 @@ async fn leader_replaced(upstream: &Upstream) {
 /// request waits here until a new leader is elected.
 pub(crate) async fn forward_request(
     upstream: &Upstream,
-    request: RemotingCommand,
+    mut request: RemotingCommand,
 ) -> Option<Reply> {
+    if request.request_code() == RequestCode::UPDATE_CONSUMER_OFFSET
+        && forwarded_at(&request).is_none()
+    {
+        // The next leader may overwrite the tail of a disconnected follower's log.
+        let position = match leader_address(upstream) {
+            Some(_) => upstream.store.appended().reached(),
+            None => upstream.machine.commit_position(),
+        };
+        request.remark = Some(format!("{FORWARDED_AT}{position}"));
+    }
+
     let (clock, opaque) = (&upstream.clock, request.opaque);
     let until = clock.monotonic() + FORWARD_TIMEOUT;
     let mut refusal = Refusal::unavailable("no leader is currently elected");

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use state::{Change, GroupOffset, Offsets, queue_key};
+use state::{Change, GroupOffset, queue_key};
 
 use crate::base::Refusal;
-use crate::log::{StateLog, Ticket};
+use crate::log::Ticket;
 use crate::services::consume::Pulls;
 
 /// The maximum time that an offset query waits for earlier commits to be applied.
@@ -32,12 +32,4 @@ pub(crate) fn queue(
         log.queue(Change::EndReset(GroupOffset::new(topic, group, id, offset)))?;
     }
     log.commit(queue, offset).map(Some)
-}
-
-/// Queues the commits that a replica accepted as a follower.
-pub(crate) fn merge(log: &StateLog, commits: &Offsets) {
-    for commit in commits.all() {
-        // The follower sends its commits again after it has reconnected.
-        let _ = log.queue(Change::Raise(commit));
-    }
 }

@@ -1,0 +1,60 @@
+//! Appends the digests with which followers verify their state.
+
+use std::time::Duration;
+
+use ha::Ha;
+use state::{Change, Digest};
+
+use crate::log::applier::Applier;
+use crate::log::state_log::StateLog;
+
+/// The interval between two digests while the log grows.
+const INTERVAL: Duration = Duration::from_secs(10);
+/// The first record version with digests.
+const DIGESTS_SINCE: u32 = 2;
+/// The maximum length of the queue ends in one digest. The next digest continues with other queues.
+const ENDS_LEN_MAX: usize = 16 << 10;
+/// An upper bound on the length of a digest without queue ends.
+const FIXED_LEN_MAX: usize = 512;
+/// An upper bound on the length of one queue end without its topic.
+const END_LEN_MAX: usize = 40;
+
+/// Appends a digest after each interval in which the log has grown. Never returns. Cancel safe.
+pub(crate) async fn keep_appending(ha: &Ha, log: &StateLog, applier: &Applier) {
+    let (mut covered, mut next_queue) = (log.role_start, 0);
+    loop {
+        let is_early = runtime::buggify!("broker: a digest is early");
+        log.clock.sleep(if is_early { INTERVAL / 8 } else { INTERVAL }).await;
+        let is_due = log.store.appended().reached() > covered
+            && ha.common_record_version() >= Some(DIGESTS_SINCE)
+            && log.store.state_len_max() >= FIXED_LEN_MAX
+            && log.store.disk_full().is_none()
+            && log.machine.defect().is_none();
+        if is_due {
+            append(log, applier, &mut next_queue).await;
+            covered = log.store.appended().reached();
+        }
+    }
+}
+
+/// Appends one digest. Returns `None` if a record is not committed in time.
+async fn append(log: &StateLog, applier: &Applier, next_queue: &mut usize) -> Option<()> {
+    log.wait(log.queue(Change::DigestRequest).ok()?).await.ok()?;
+    let mut digest = applier.cursor.lock().await.digest.clone()?;
+    add_queue_ends(log, &mut digest, next_queue);
+    log.wait(log.queue(Change::Digest(digest)).ok()?).await.ok()
+}
+
+/// Adds the ends of as many queues as fit, without taking the append lock.
+fn add_queue_ends(log: &StateLog, digest: &mut Digest, next_queue: &mut usize) {
+    let mut queues = log.store.queues();
+    queues.retain(|queue| queue.appended_end().0 > 0);
+    let mut space = ENDS_LEN_MAX.min((log.store.state_len_max() - FIXED_LEN_MAX) / 4);
+    for _ in 0..queues.len() {
+        let queue = &queues[*next_queue % queues.len()];
+        let Some(left) = space.checked_sub(queue.topic().len() + END_LEN_MAX) else { return };
+        (space, *next_queue) = (left, (*next_queue + 1) % queues.len());
+        let ends = digest.ends.entry(queue.topic().to_owned()).or_default();
+        ends.insert(queue.queue_id(), queue.appended_end().0);
+    }
+}

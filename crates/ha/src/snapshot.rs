@@ -1,0 +1,89 @@
+//! Transfers snapshots of the replicated state, and tracks the record versions of the peers.
+
+use std::io;
+
+use bytes::Bytes;
+use runtime::Stream;
+use runtime::sync::yield_now;
+
+use crate::auth::HANDSHAKE_TIMEOUT;
+use crate::frame::{self, Frame, Hello};
+use crate::node::Ha;
+use crate::snapshot_reader::SnapshotReader;
+
+/// The first record version whose replicas exchange snapshots in chunks.
+const CHUNKED_SINCE: u32 = 2;
+
+impl Ha {
+    /// Returns the replication addresses of the other members, or of the known replicas of a pair.
+    pub fn other_replicas(&self) -> Vec<String> {
+        let mut all: Vec<String> = match self.election() {
+            Some(election) => election.members().into_iter().map(|it| it.address).collect(),
+            None => self.state().peers.clone(),
+        };
+        all.retain(|address| address != self.ha_address());
+        all
+    }
+
+    /// Returns the newest record version that all other replicas have reported to this leader.
+    /// Returns `None` if a replica has not connected yet, or if there is no other replica.
+    pub fn common_record_version(&self) -> Option<u32> {
+        let peers = match self.election() {
+            Some(election) => election.members().iter().map(|it| it.id.to_string()).collect(),
+            None => self.other_replicas(),
+        };
+        let versions = self.0.record_versions.lock();
+        peers.iter().map(|peer| versions.get(peer).copied()).min().flatten()
+    }
+
+    /// Returns the record version of the last hotfire leader that accepted this follower.
+    pub fn leader_record_version(&self) -> Option<u32> {
+        self.link().record_version
+    }
+
+    /// Records the version of an accepted follower.
+    pub(crate) fn record_follower_version(&self, hello: &Hello) {
+        let peer = self.election().map_or(hello.ha_address.clone(), |_| hello.id.to_string());
+        self.0.record_versions.lock().insert(peer, hello.record_version);
+    }
+
+    pub(crate) fn uses_chunks(&self, peer_version: u32) -> bool {
+        peer_version.min(self.0.tables.record_version()) >= CHUNKED_SINCE
+    }
+
+    /// Sends a snapshot in chunks, followed by an empty chunk.
+    pub(crate) async fn send_chunks(&self, to: &mut Stream) -> io::Result<()> {
+        let chunks = self.0.tables.snapshot_chunks().await.map_err(io::Error::other)?;
+        for chunk in chunks.chain([Bytes::new()]) {
+            let timeout = self.0.config.snapshot_time_max();
+            self.0.handles.within(timeout, frame::write(to, &Frame::Snapshot(chunk))).await?;
+            yield_now().await;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn snapshot_reader(&self, stream: Stream) -> SnapshotReader {
+        let (handles, timeout) = (self.0.handles.clone(), self.0.config.snapshot_time_max());
+        SnapshotReader { stream, handles, timeout }
+    }
+
+    /// Requests the state of the slave at `peer`, for a master that has lost its own. Returns the
+    /// snapshot and the offset up to which both logs are identical, or `None` if the slave has no
+    /// intact state of this log.
+    ///
+    /// # Errors
+    /// Returns an error if the slave is unreachable or cannot serve the request.
+    pub async fn request_state(&self, peer: &str) -> io::Result<Option<(SnapshotReader, u64)>> {
+        let hello = Hello { recovers_state: true, ..self.hello(true) };
+        let request = self.0.auth.request(peer, Frame::Hello(hello.clone()), HANDSHAKE_TIMEOUT);
+        match request.await? {
+            (Frame::Welcome(it), stream) if self.uses_chunks(it.record_version) => {
+                let common = hello.epochs.common(hello.end, &it.epochs, it.end.unwrap_or(0));
+                let common = common.filter(|_| it.snapshot_follows == Some(true));
+                Ok(common.map(|common| (self.snapshot_reader(stream), common)))
+            }
+            (Frame::Refused(it), _) => Err(io::Error::other(it.cause)),
+            _ => Err(io::Error::other("the slave runs an older version")),
+        }
+    }
+}

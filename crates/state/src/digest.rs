@@ -1,0 +1,72 @@
+//! The hashes with which replicas compare their states.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::hash::{self, Hashed};
+use crate::{Latest, State};
+
+impl State {
+    /// Returns the hash of each part of the state, by name, without scanning a table.
+    ///
+    /// The hashes omit what may differ between replicas: data versions, `system_topics`, built-in
+    /// groups and the delay progress. They also omit the log start and the commit fences, which a
+    /// replica lacks if an older version applied their records.
+    pub fn digest(&self, system_topics: &BTreeSet<String>) -> BTreeMap<String, u64> {
+        let parts = [
+            ("topics", self.topics.hashed_without(system_topics)),
+            ("groups", self.groups.hashed()),
+            ("offsets", (&self.offsets.committed, &self.offsets.pending_resets).hashed()),
+            ("pops", self.offsets.pops.hashed()),
+            ("modes", self.request_modes.hashed()),
+            ("checks", self.checks.hashed()),
+            ("locks", self.locks.hashed()),
+            ("overrides", self.overrides.0.hashed()),
+        ];
+        parts.map(|(name, hash)| (name.to_owned(), hash)).into()
+    }
+}
+
+impl Hashed for Latest {
+    fn hashed(&self) -> u64 {
+        hash::of_json(&self.value)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Groups, Lease, Offsets, PopState, Topics, groups, queue_key, topics};
+
+    fn example() -> State {
+        let (mut state, mut pop) = (State::default(), PopState::new(1, 9));
+        for count in [1, 2] {
+            state.topics.put(topics::plain("T", count, 6), 1);
+            state.offsets.commit(queue_key("T", "g", 0), count.into());
+            pop.leases.insert(2, Lease { deliveries: count, ..Lease::default() });
+            state.offsets.pops.insert_in(&queue_key("T", "g", 0), pop.clone());
+        }
+        ["g", "h"].iter().for_each(|name| state.groups.put(groups::plain(name), 1));
+        state.groups.remove("h", 2);
+        state.locks.lock("g", "client", &[("T".into(), "broker".into(), 0)]);
+        state
+    }
+
+    #[test]
+    fn digest_depends_on_neither_the_history_nor_the_defaults() {
+        let (state, mut loaded, system) = (example(), example(), ["System".to_owned()].into());
+        let topics = Topics::from_json(&state.topics.to_wrapper().encode()).unwrap();
+        loaded.topics = topics.with_defaults(vec![topics::plain("System", 1, 6)], 5);
+        let groups = Groups::from_json(&state.groups.to_wrapper().encode()).unwrap();
+        loaded.groups = groups.with_built_in_groups(5);
+        loaded.offsets = Offsets::from_json(&state.offsets.to_json()).unwrap();
+        assert_ne!(loaded.digest(&system), state.digest(&system));
+        let pops = serde_json::to_vec(&state.offsets.pops).unwrap();
+        loaded.offsets.pops = serde_json::from_slice(&pops).unwrap();
+        assert_eq!(loaded.digest(&system), state.digest(&system));
+    }
+
+    #[test]
+    fn digest_equals_that_of_earlier_builds() {
+        assert_eq!(hash::of_entries(example().digest(&BTreeSet::new())), 0);
+    }
+}
