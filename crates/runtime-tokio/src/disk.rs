@@ -296,6 +296,17 @@ impl DiskBackend for OsDisk {
         platform::boot_id().filter(|id| !id.is_empty())
     }
 
+    fn identity<'a>(&'a self, path: &'a str) -> Boxed<'a, io::Result<Option<String>>> {
+        self.blocking("examine", path, |path| {
+            let file = std::fs::metadata(path)?;
+            let birth =
+                file.created().ok().and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
+            // The device number can change with each mount, so it only replaces a missing birth time.
+            let origin = birth.map_or(file.dev().into(), |birth| birth.as_nanos());
+            Ok(Some(format!("{}-{origin}", file.ino())))
+        })
+    }
+
     fn ignores_case(&self) -> bool {
         self.directories.iter().chain([&self.root]).any(|path| machine::ignores_case(path))
     }

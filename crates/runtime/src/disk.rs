@@ -127,6 +127,10 @@ pub trait DiskBackend: Send + Sync {
     fn boot_id(&self) -> Option<String> {
         None
     }
+    /// See [`Disk::identity`]. The default returns `None`.
+    fn identity<'a>(&'a self, _path: &'a str) -> Boxed<'a, io::Result<Option<String>>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
     /// See [`Disk::ignores_case`]. The default returns false.
     fn ignores_case(&self) -> bool {
         false
@@ -196,6 +200,15 @@ impl Disk {
     /// While it is unchanged, the page cache still contains what earlier processes wrote.
     pub fn boot_id(&self) -> Option<String> {
         self.0.boot_id()
+    }
+
+    /// Returns a string that distinguishes a file from its copies, or `None` if the platform has none.
+    /// Writes, renames, reboots and block-level snapshots preserve the identity.
+    ///
+    /// # Errors
+    /// Returns `NotFound` or another I/O error.
+    pub async fn identity(&self, path: &str) -> io::Result<Option<String>> {
+        self.0.identity(path).await
     }
 
     /// Returns true if two paths that differ only in letter case may name the same file, as on the
@@ -451,6 +464,22 @@ impl Disk {
         self.sync_dir(parent(path)).await
     }
 
+    /// Replaces a small file like [`Disk::replace`], with contents that `encode` builds from the new
+    /// file's [identity](Disk::identity). A reader can then detect contents that were copied.
+    ///
+    /// # Errors
+    /// Returns the error of `encode` or of [`Disk::replace`].
+    pub async fn replace_with_identity(
+        &self,
+        path: &str,
+        encode: impl FnOnce(Option<String>) -> io::Result<Vec<u8>>,
+    ) -> io::Result<()> {
+        let temporary = temporary_path(path);
+        self.write(&temporary, &[]).await?;
+        let bytes = encode(self.identity(&temporary).await?)?;
+        self.replace(path, &bytes).await
+    }
+
     /// Replaces a small file like [`Disk::replace`], and keeps the previous version as `kept`, in
     /// the same directory. After a crash, either `path` has the old or the new contents, or `path`
     /// is missing and `kept` has the old contents. `kept` is never more than one version behind.
@@ -475,11 +504,15 @@ impl Disk {
     /// Durably writes `bytes` to a temporary file next to `path`, and returns the temporary file's
     /// path.
     async fn write_temporary(&self, path: &str, bytes: &[u8]) -> io::Result<String> {
-        let temporary = format!("{path}.tmp");
+        let temporary = temporary_path(path);
         self.write(&temporary, bytes).await?;
         self.sync_file(&temporary).await?;
         Ok(temporary)
     }
+}
+
+fn temporary_path(path: &str) -> String {
+    format!("{path}.tmp")
 }
 
 /// Returns the parent directory of `path`, or the empty string for the node's root.

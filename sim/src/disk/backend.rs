@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use runtime::{Boxed, DiskBackend, DiskLock, DiskSpace, Entry, EntryKind, SegmentFile};
@@ -356,6 +357,14 @@ impl DiskBackend for SimDisk {
                 Ok(holder.map(|holder| format!("holder {holder} on this node")))
             })
             .await
+        })
+    }
+
+    fn identity<'a>(&'a self, path: &'a str) -> Boxed<'a, io::Result<Option<String>>> {
+        Box::pin(async move {
+            self.guard(path)?;
+            let identity = self.disk.state().file(&clean(path)?)?.identity.load(Ordering::Relaxed);
+            Ok(Some(format!("{}-{identity}", self.disk.shared().node)))
         })
     }
 

@@ -15,6 +15,8 @@ use super::page::{PAGE, Pages, SECTOR};
 pub(crate) struct Inode {
     /// The inode number, which is never reused on this disk.
     pub(crate) id: u64,
+    /// The identity that processes see. The restore of a disk snapshot resets it.
+    pub(crate) identity: AtomicU64,
     content: Mutex<Content>,
     /// The space used by all files of the disk, in bytes.
     used: Arc<AtomicU64>,
@@ -27,6 +29,7 @@ impl Inode {
     pub(crate) fn new(id: u64, used: Arc<AtomicU64>) -> Self {
         Self {
             id,
+            identity: AtomicU64::new(id),
             content: Mutex::default(),
             used,
             charged: AtomicU64::new(0),

@@ -13,6 +13,7 @@ pub(super) async fn suite(disk: &Disk) {
     entries_of_the_wrong_kind_are_rejected(disk).await;
     only_paths_below_the_root(disk).await;
     one_lock_at_a_time(disk).await;
+    a_copy_has_another_identity(disk).await;
     space(disk);
     assert_eq!(disk.boot_id(), disk.boot_id(), "the boot id changed without a reboot");
     assert!(disk.boot_id().is_some_and(|id| !id.is_empty()), "the boot id is missing");
@@ -135,6 +136,22 @@ async fn only_paths_below_the_root(disk: &Disk) {
         let result = disk.write(path, b"x").await;
         assert_eq!(error_kind(result, path), ErrorKind::InvalidInput, "{path}");
     }
+}
+
+async fn a_copy_has_another_identity(disk: &Disk) {
+    let identity = || async {
+        disk.identity("small/id").await.expect("query an identity").expect("an identity")
+    };
+    let encode = |identity: Option<String>| Ok(identity.unwrap_or_default().into_bytes());
+    disk.replace_with_identity("small/id", encode).await.expect("replace");
+    let recorded = disk.read("small/id").await.expect("read");
+    assert_eq!(recorded, identity().await, "a write or a rename changed the identity");
+    disk.replace("small/id", &recorded).await.expect("replace the file with a copy");
+    assert_ne!(recorded, identity().await, "a copy has the same identity");
+    assert_eq!(
+        error_kind(disk.identity("small/none").await, "a missing file"),
+        ErrorKind::NotFound
+    );
 }
 
 async fn one_lock_at_a_time(disk: &Disk) {
