@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use protocol::body::ClusterInfo;
 use protocol::header::ChangeMembersRequestHeader;
+use protocol::replication::ACCEPT_LOSS_FIELD;
 use protocol::{RemotingCommand, RequestCode};
 
 use crate::client::Client;
@@ -83,6 +84,17 @@ impl Client {
     /// the promotion may still have taken effect.
     pub async fn promote(&self, address: &str) -> Result<(), ClientError> {
         let command = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
+        self.0.transport.request(address, command).await.map(drop)
+    }
+
+    /// Promotes the slave at `address` even if it lacks metadata or older messages, which are then
+    /// lost. A replica group requires [`MemberChange::AcceptLoss`] instead.
+    ///
+    /// # Errors
+    /// See [`Client::promote`].
+    pub async fn promote_accepting_loss(&self, address: &str) -> Result<(), ClientError> {
+        let mut command = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
+        command.ext_fields.insert(ACCEPT_LOSS_FIELD, "true");
         self.0.transport.request(address, command).await.map(drop)
     }
 

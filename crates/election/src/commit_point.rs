@@ -22,9 +22,9 @@ pub fn may_commit(replicated: u64, start: u64) -> bool {
 /// complete. `epochs` and `end` describe the leader's log when the follower connected.
 ///
 /// Every message that the follower acknowledged before it lost data ends at or below the leader's
-/// log end. The start of the epoch is not enough, because the first epoch starts at 0 even on a
-/// store that already contains messages. An older leader does not send its log end, so any non-zero
-/// commit point is accepted.
+/// log end. The start of the epoch is not enough, because the follower may have acknowledged
+/// messages of that epoch. An older leader does not send its log end, so any non-zero commit point
+/// is accepted.
 pub fn catch_up_target(epochs: &Epochs, end: Option<u64>) -> u64 {
     let start = epochs.last().map_or(0, |epoch| epoch.start);
     end.unwrap_or(1).max(start)

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::decision::{Decision, Report, Step, choose, choose_verified};
 use crate::node::{BEGIN_TICKS, Election, SILENCE_TICKS};
+use crate::wholeness::tolerate_defects;
 
 /// How long an election waits for more reports before it relies on restarted members, in ticks.
 const UNVERIFIED_TICKS: u32 = 20;
@@ -60,7 +61,9 @@ impl Election {
         };
         // A leader with a stalled disk cannot serve clients, so it is replaced if another voter's
         // disk is healthy.
-        let is_eligible = |it: &Report| it.is_complete && !it.is_stalled && it.position.is_some();
+        let is_eligible = |it: &Report| {
+            it.is_complete && it.is_whole() && !it.is_stalled && it.position.is_some()
+        };
         let has_other =
             reports.iter().any(|(id, it)| decision.members.votes(*id) && is_eligible(it));
         if report.is_stalled && has_other && !self.has_replaced_within(STALL_TICKS) {
@@ -73,7 +76,9 @@ impl Election {
             return None;
         }
         let change = self.next_members(decision, reports);
-        change.or_else(|| self.transfer_to_preferred(decision, reports))
+        change
+            .or_else(|| self.hand_over(decision, report, reports))
+            .or_else(|| self.transfer_to_preferred(decision, reports))
     }
 
     fn has_replaced_within(&self, ticks: u32) -> bool {
@@ -90,12 +95,15 @@ impl Election {
         reports.retain(|(id, _)| members.votes(*id));
         let mut healthy = reports.clone();
         healthy.retain(|(_, it)| !it.is_stalled && !it.is_isolated);
-        healthy.sort_by_key(|(_, it)| std::cmp::Reverse(it.position));
+        healthy.sort_by_key(|(_, it)| (it.prefers_to_follow, std::cmp::Reverse(it.position)));
         let is_healthy = |id: &u64| healthy.iter().any(|(other, _)| other == id);
-        let targets = [transfer_to, self.config.preferred].into_iter().flatten().filter(is_healthy);
+        let yields = |id: &u64| reports.iter().any(|(of, it)| of == id && it.prefers_to_follow);
+        let configured = self.config.preferred.filter(|id| !yields(id));
+        let targets = [transfer_to, configured].into_iter().flatten().filter(is_healthy);
         let preferred: Vec<u64> = targets.chain(healthy.iter().map(|(id, _)| *id)).collect();
         let since = self.coordinator.decided_at.max(self.coordinator.following_at);
         let timed_out = !self.is_within(since, UNVERIFIED_TICKS);
+        let reports = tolerate_defects(decision, &reports, self.config.is_synced, timed_out);
         let member =
             choose_verified(decision, members.voters(), &reports, (&preferred, timed_out))?;
         // Wait briefly for outstanding reports. They may make the transfer target, or a member with
@@ -122,15 +130,27 @@ impl Election {
         let is_due = ![transfer_to, decision.transfer_to].contains(&decision.leader)
             && !self.is_within(self.coordinator.decided_at, backoff)
             && !self.has_replaced_within(RETURN_AFTER_STALL_TICKS);
-        let is_eligible = |(id, it): &(u64, Report)| {
-            decision.members.votes(*id)
-                && it.is_complete
-                && !(it.is_stalled || it.is_isolated || it.is_unverified)
-        };
-        let eligible: Vec<_> = reports.iter().copied().filter(is_eligible).collect();
-        let would_lead =
-            choose(decision, decision.members.voters(), &eligible, &[preferred]) == transfer_to;
-        (is_due && would_lead).then_some(Step::StartTerm { transfer_to })
+        (is_due && can_take_over(decision, reports, preferred))
+            .then_some(Step::StartTerm { transfer_to })
+    }
+
+    /// Returns a step that replaces a `leader` that prefers to follow or is not whole, if another
+    /// voter can take over.
+    fn hand_over(
+        &self,
+        decision: &Decision,
+        leader: &Report,
+        reports: &[(u64, Report)],
+    ) -> Option<Step> {
+        let has_failed = decision.transfer_to.is_some() && decision.transfer_to != decision.leader;
+        let backoff = if has_failed { RETURN_TICKS } else { SILENCE_TICKS };
+        let yields = leader.prefers_to_follow || !leader.is_whole();
+        if !yields || self.is_within(self.coordinator.decided_at, backoff) {
+            return None;
+        }
+        let targets = reports.iter().filter(|(id, _)| can_take_over(decision, reports, *id));
+        let (target, _) = targets.max_by_key(|(_, it)| (it.has_spare_space, it.position))?;
+        Some(Step::StartTerm { transfer_to: Some(*target) })
     }
 
     /// Returns the next membership change to propose, if any. The caller guarantees that a quorum
@@ -171,4 +191,16 @@ impl Election {
         // A dropped proposal is repeated for as long as it is due.
         let _ = self.raft.propose(Vec::new(), text);
     }
+}
+
+/// Returns true if `target` is willing to lead, and would win an election among the healthy voters.
+fn can_take_over(decision: &Decision, reports: &[(u64, Report)], target: u64) -> bool {
+    let is_eligible = |(id, it): &(u64, Report)| {
+        decision.members.votes(*id)
+            && it.is_complete
+            && !(it.is_stalled || it.is_isolated || it.is_unverified)
+            && !(*id == target && it.prefers_to_follow)
+    };
+    let eligible: Vec<_> = reports.iter().copied().filter(is_eligible).collect();
+    choose(decision, decision.members.voters(), &eligible, &[target]) == Some(target)
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::members::{Members, Peer};
+use crate::witness::{Counters, Verdict};
 
 /// The election state that the replica group has committed through Raft.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -177,6 +178,39 @@ pub struct Report {
     /// The highest term in the member's epoch list, or 0 while `position` is `None`. Older versions
     /// omit it.
     pub(crate) used_term: Option<u64>,
+    /// See [`BrokerStatus::has_state_defect`](crate::BrokerStatus::has_state_defect).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_state_defect: bool,
+    /// See [`BrokerStatus::is_trimmed`](crate::BrokerStatus::is_trimmed).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_trimmed: bool,
+    /// See [`BrokerStatus::log_start`](crate::BrokerStatus::log_start).
+    pub(crate) log_start: Option<u64>,
+    /// See [`BrokerStatus::commit_point`](crate::BrokerStatus::commit_point).
+    pub(crate) commit_point: u64,
+    /// See [`BrokerStatus::has_spare_space`](crate::BrokerStatus::has_spare_space).
+    pub(crate) has_spare_space: bool,
+    /// See [`BrokerStatus::prefers_to_follow`](crate::BrokerStatus::prefers_to_follow).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) prefers_to_follow: bool,
+    /// True if the member is new because its store was restored.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_restored: bool,
+    /// The member's durable counters. Older versions omit them.
+    pub(crate) counters: Option<Counters>,
+    /// The counters that the process loaded, for as long as they may come from a disk snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) startup: Option<Counters>,
+    /// The sender's verdict on the receiver's `startup`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) verdict: Option<Verdict>,
+}
+
+impl Report {
+    /// Returns true if the member has the whole replicated state and all unreleased segments.
+    pub(crate) fn is_whole(&self) -> bool {
+        !self.has_state_defect && !self.is_trimmed
+    }
 }
 
 /// Chooses the leader for the term of `decision` in a group of `members` voters. Returns the first
@@ -184,7 +218,7 @@ pub struct Report {
 ///
 /// An incomplete member may have lost messages that it acknowledged, so it does not count towards a
 /// quorum. If every voter has reported, the most up-to-date log is eligible regardless, because no
-/// better log exists.
+/// better log exists. A member that is not whole counts towards a quorum, but is not eligible.
 pub(crate) fn choose(
     decision: &Decision,
     members: usize,
@@ -200,12 +234,13 @@ pub(crate) fn choose(
         let not_ahead = positions.iter().filter(|(_, complete, other)| *complete && *other <= own);
         not_ahead.count() > members / 2 || positions.len() == members && own == longest
     };
-    let mut eligible = positions.iter().filter(|(.., position)| may_lead(*position));
+    let is_whole = |id: u64| reports.iter().any(|(other, it)| *other == id && it.is_whole());
+    let eligible =
+        positions.iter().filter(|(id, _, position)| may_lead(*position) && is_whole(*id));
     let first_preferred =
         preferred.iter().find(|id| eligible.clone().any(|(eligible, ..)| eligible == *id));
-    first_preferred
-        .copied()
-        .or_else(|| eligible.find(|(.., it)| *it == longest).map(|(id, ..)| *id))
+    let first_longest = eligible.rev().max_by_key(|(.., position)| *position);
+    first_preferred.or(first_longest.map(|(id, ..)| id)).copied()
 }
 
 /// Chooses a leader as [`choose`] does, without relying on a member whose store may be an old

@@ -110,7 +110,13 @@ impl Epochs {
     }
 
     /// Starts the epoch of the leader that was elected in `term`.
+    ///
+    /// The log of a converted single broker becomes epoch 0. A replica with only a part of that log
+    /// therefore does not outrank a backup of the single broker.
     pub fn begin_term(&mut self, term: u64, writer: u64, log: (u64, u64)) {
+        if self.0.is_empty() && log.1 > 0 {
+            self.0.push(Epoch { number: 0, writer, start: 0 });
+        }
         self.begin_numbered(Self::of_term(term), writer, log);
     }
 
@@ -222,6 +228,14 @@ mod tests {
         let successor = promoted.begin(6, (0, 250), true);
         replaced.adopt(&promoted);
         assert!(replaced.begin(4, (0, 250), false).rank() < successor.rank());
+    }
+
+    #[test]
+    fn a_part_of_a_converted_log_does_not_reach_the_first_elected_epoch() {
+        let mut epochs = Epochs::default();
+        epochs.begin_term(2, 7, (0, 100));
+        assert_eq!((epochs.number_at(99), epochs.number_at(100)), (0, Epochs::of_term(2)));
+        assert_eq!(epochs.common(100, &epochs, 40), Some(40));
     }
 
     #[test]

@@ -59,4 +59,34 @@ pub struct BrokerStatus {
     pub is_stalled: bool,
     /// True if the broker leads and has had no contact with a quorum for a while.
     pub lacks_quorum: bool,
+    /// True if the replicated state has no base, has a gap or differs from the leader's.
+    pub has_state_defect: bool,
+    /// True if the log does not reach back to the replicated log start.
+    pub is_trimmed: bool,
+    /// The offset at which the broker's own log starts.
+    pub log_start: u64,
+    /// The offset up to which the log is stored and known to be committed.
+    pub commit_point: u64,
+    /// True if the disk usage is well below the threshold for forced deletion.
+    pub has_spare_space: bool,
+    /// True if another voter should lead where possible.
+    pub prefers_to_follow: bool,
+}
+
+/// The last reported status of another voter.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Voter {
+    /// The voter's id.
+    pub id: u64,
+    /// True if the voter has reported recently. Otherwise the remaining fields have their defaults.
+    pub is_reachable: bool,
+    /// True if the voter is whole and complete, so it may lead.
+    pub is_whole: bool,
+    /// The offset at which the voter's own log starts, unless it is starting or an older version.
+    pub log_start: Option<u64>,
+    /// See [`BrokerStatus::has_spare_space`].
+    pub has_spare_space: bool,
+    /// See [`BrokerStatus::prefers_to_follow`].
+    pub prefers_to_follow: bool,
 }

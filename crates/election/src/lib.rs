@@ -35,12 +35,15 @@ mod process;
 mod raft_storage;
 mod receive;
 mod recovery;
+mod restore;
 mod step;
 mod waiting;
+mod wholeness;
+mod witness;
 
 pub use decision::{Decision, LogPosition};
 pub use handshake::Handshake;
-pub use interface::{BrokerStatus, ElectionConfig, Now};
+pub use interface::{BrokerStatus, ElectionConfig, Now, Voter};
 pub use members::{Change, Members, Peer};
 pub use node::{Election, Output, Probe};
 pub use peer_message::PeerMessage;

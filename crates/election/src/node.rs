@@ -1,17 +1,18 @@
 //! The state of one member's election, and the outputs that it produces.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use raft::{Config, INVALID_ID, RawNode, StateRole};
 
 use crate::decision::{Decision, Report, Step};
-use crate::interface::{ElectionConfig, Now};
+use crate::interface::{ElectionConfig, Now, Voter};
 use crate::members::{Change, Members};
 use crate::peer_message::PeerMessage;
 use crate::process::{Process, record_startup};
 use crate::raft_storage::PersistentState;
 use crate::recovery::RecoveryResponse;
+use crate::witness::{Counters, Verdict, Witnessed};
 
 /// A member is considered unreachable after this many ticks without a report. This is also the Raft
 /// election timeout.
@@ -27,6 +28,8 @@ const ISOLATED_TICKS: u32 = 300;
 pub enum Output {
     /// Replace the election file durably.
     Persist(PersistentState),
+    /// Replace the election file, and continue even if the write fails.
+    TryPersist(PersistentState),
     /// Send a message to a peer. The message may be lost.
     Send(u64, PeerMessage),
     /// Keep links to exactly these peers.
@@ -53,6 +56,10 @@ pub enum Probe {
     Persisted,
     /// This member declined a term that an earlier process had won.
     Declined,
+    /// A peer showed that this member's disk was rolled back.
+    RolledBack,
+    /// This member adopted the newest election state of a restored group.
+    GroupRestored,
     /// An invariant was violated.
     Violation(&'static str),
 }
@@ -65,6 +72,8 @@ pub(crate) struct PeerStatus {
     pub(crate) is_disconnected: bool,
     /// True if the peer has ever reported term 0, which means that it knew of no election.
     pub(crate) was_new: bool,
+    /// This member's verdict on the peer's startup.
+    pub(crate) verdict: Option<Verdict>,
 }
 
 /// The state with which a Raft leader paces its proposals.
@@ -98,6 +107,11 @@ pub struct Election {
     /// members are new as well.
     pub(crate) may_vote: bool,
     pub(crate) peers: BTreeMap<u64, PeerStatus>,
+    /// The progress of each peer, which outlives restarts of both members.
+    pub(crate) witnessed: BTreeMap<u64, Witnessed>,
+    pub(crate) has_unsaved_starts: bool,
+    /// The peers that have found no sign that this process started on a restored store.
+    pub(crate) checked_by: BTreeSet<u64>,
     /// The latest response from each peer, while this member recovers its election state.
     pub(crate) responses: BTreeMap<u64, RecoveryResponse>,
     /// The ids of the peers in the last [`Output::Connect`].
@@ -139,6 +153,9 @@ impl Election {
             process: Process::new(config.id, process, &state),
             is_new: state.is_new,
             may_vote: !state.is_new,
+            witnessed: std::mem::take(&mut state.witnessed),
+            has_unsaved_starts: false,
+            checked_by: BTreeSet::new(),
             raft: new_raft_node(config.id, state)?,
             tick: config.tick,
             config,
@@ -165,6 +182,7 @@ impl Election {
         let own = self.config.id;
         let members = self.raft.store().decision.members.clone();
         self.peers.retain(|id, _| members.all.contains_key(id));
+        self.witnessed.retain(|id, _| members.all.contains_key(id));
         self.unknown_members.retain(|_, (since, _)| *since > members.since);
         let known = members.all.into_iter().map(|(id, peer)| (id, peer.address));
         let new = self.unknown_members.iter().map(|(id, (_, address))| (*id, address.clone()));
@@ -178,7 +196,8 @@ impl Election {
     /// are new.
     pub(crate) fn may_vote(&mut self) -> bool {
         let new = self.peers.values().filter(|peer| peer.was_new).count();
-        self.may_vote |= !self.is_new || new == self.links.len();
+        self.may_vote |=
+            !self.is_new || new == self.links.len() && self.raft.store().backup.is_none();
         self.raft.mut_store().is_new &= !self.may_vote;
         self.may_vote
     }
@@ -212,10 +231,17 @@ impl Election {
         // Without its epoch list, a log ranks below logs that lack its acknowledged messages.
         let lacks_epochs = broker.position.is_some_and(|it| it.epoch == 0 && it.end > 0);
         let was_isolated = self.isolated_at.is_some_and(|at| self.is_within(at, ISOLATED_TICKS));
+        // A leader that finds a defect in its state restarts as a follower.
+        let has_resigned = broker.has_state_defect
+            && broker.leader_term.is_none()
+            && self.raft.store().led >= report.term;
+        let has_state = |it: &Report| !it.is_new || it.is_restored;
+        let is_group_known =
+            report.is_restored || self.peers.values().any(|it| has_state(&it.report));
         Report {
             is_complete: report.is_complete && !lacks_epochs,
-            used_term: Some(broker.used_term),
-            declines: report.declines || is_elected && has_lost_quorum,
+            used_term: Some(broker.used_term.max(self.raft.store().used_term)),
+            declines: report.declines || is_elected && (has_lost_quorum || has_resigned),
             position: broker.position,
             leader_term: broker.leader_term.filter(|_| !has_lost_quorum),
             is_isolated: has_lost_quorum || was_isolated,
@@ -224,7 +250,14 @@ impl Election {
             is_settled: broker.is_settled,
             is_stalled: broker.is_stalled,
             is_new: self.is_new,
-            requests_state: self.lacks_state() && self.peers.values().any(|it| !it.report.is_new),
+            requests_state: self.lacks_state() && is_group_known,
+            has_state_defect: broker.has_state_defect,
+            is_trimmed: broker.is_trimmed,
+            log_start: broker.position.map(|_| broker.log_start),
+            commit_point: broker.commit_point,
+            has_spare_space: broker.has_spare_space,
+            prefers_to_follow: broker.prefers_to_follow,
+            counters: Some(Counters::of(report.process, &self.saved)),
             last_index: Some(self.raft.raft.raft_log.last_index()),
             ..report
         }
@@ -238,12 +271,38 @@ impl Election {
         [(self.config.id, self.report())].into_iter().chain(others).collect()
     }
 
+    /// Returns true if this member has every message that it has acknowledged.
+    pub fn is_complete(&self) -> bool {
+        self.raft.store().is_complete
+    }
+
+    /// Returns the status of the other voters.
+    pub fn voters(&self) -> Vec<Voter> {
+        let (members, reports) =
+            (&self.raft.store().decision.members, self.reports(2 * SILENCE_TICKS));
+        let voter = |&id: &u64| match reports.iter().find(|(of, _)| *of == id) {
+            None => Voter { id, ..Voter::default() },
+            Some((_, it)) => Voter {
+                id,
+                is_reachable: true,
+                is_whole: it.is_whole() && it.is_complete && it.position.is_some(),
+                log_start: it.log_start,
+                has_spare_space: it.has_spare_space,
+                prefers_to_follow: it.prefers_to_follow,
+            },
+        };
+        self.links.iter().filter(|id| members.votes(**id)).map(voter).collect()
+    }
+
     /// Sends this member's report to the Raft leader, or to every peer if `all` is true or there is
     /// no Raft leader.
     pub(crate) fn send_report(&mut self, all: bool) {
         let (report, leader) = (self.report(), self.raft.raft.leader_id);
         let peers = self.links.iter().filter(|to| all || leader == INVALID_ID || **to == leader);
-        self.outputs.extend(peers.map(|to| Output::Send(*to, PeerMessage::Report(report))));
+        for to in peers {
+            let verdict = self.peers.get(to).and_then(|peer| peer.verdict);
+            self.outputs.push(Output::Send(*to, PeerMessage::Report(Report { verdict, ..report })));
+        }
     }
 }
 

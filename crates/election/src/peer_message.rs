@@ -11,6 +11,7 @@ use crate::handshake::Handshake;
 use crate::members::{Change, Members};
 use crate::raft_storage::{StoredEntry, to_entry, to_snapshot, to_stored};
 use crate::recovery::RecoveryResponse;
+use crate::witness::Counters;
 
 /// An election message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +53,9 @@ pub struct RaftMessage {
     /// A snapshot: its index, its Raft term and its contents.
     #[serde(rename = "decided")]
     snapshot: Option<(u64, u64, Decision)>,
+    /// See [`Report::startup`]. A vote can arrive before the first report.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) startup: Option<Counters>,
 }
 
 /// The Raft message types that members exchange.
@@ -70,7 +74,7 @@ const KINDS: [MessageType; 11] = [
 ];
 
 impl RaftMessage {
-    pub(crate) fn of(message: &Message) -> Self {
+    pub(crate) fn of(message: &Message, startup: Option<Counters>) -> Self {
         let snapshot = message.snapshot.as_ref().and_then(|snapshot| {
             let decision = serde_json::from_slice(&snapshot.data).ok()?;
             Some((snapshot.get_metadata().index, snapshot.get_metadata().term, decision))
@@ -87,6 +91,7 @@ impl RaftMessage {
             reject_hint: message.reject_hint,
             request_snapshot: message.request_snapshot,
             priority: message.priority,
+            startup,
             snapshot,
         }
     }
@@ -150,7 +155,7 @@ mod tests {
         };
         let three = Members::configured(&(1..=3).map(|id| (id, format!("{id}:1"))).collect());
         let arrived = |sent: &Message| {
-            let text = serde_json::to_vec(&PeerMessage::Raft(RaftMessage::of(sent))).unwrap();
+            let text = serde_json::to_vec(&PeerMessage::Raft(RaftMessage::of(sent, None))).unwrap();
             let Ok(PeerMessage::Raft(vote)) = serde_json::from_slice(&text) else {
                 panic!("{text:?}")
             };

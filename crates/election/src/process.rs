@@ -5,6 +5,7 @@
 
 use crate::decision::{Decision, Report};
 use crate::raft_storage::PersistentState;
+use crate::witness::Counters;
 
 /// Updates the state at startup. The member becomes incomplete if it may have lost acknowledged
 /// messages, and never leads a term that an earlier process knew.
@@ -34,13 +35,16 @@ pub(crate) struct Process {
     pub(crate) reported: u64,
     /// See [`Report::is_unverified`].
     pub(crate) is_unverified: bool,
+    /// See [`Report::startup`].
+    pub(crate) startup: Option<Counters>,
 }
 
 impl Process {
     /// Creates the state of a process that has just loaded `persistent`.
     pub(crate) fn new(member: u64, id: u64, persistent: &PersistentState) -> Self {
         let declined_through = persistent.decision.term;
-        Self { member, id, declined_through, reported: 0, is_unverified: true }
+        let startup = (!persistent.is_new).then(|| Counters::of(id, persistent));
+        Self { member, id, declined_through, reported: 0, is_unverified: true, startup }
     }
 
     /// Returns a report without the fields that describe the broker and the Raft node.
@@ -52,6 +56,8 @@ impl Process {
             is_complete: persistent.is_complete,
             process: self.id,
             is_unverified: self.is_unverified,
+            startup: self.startup,
+            is_restored: persistent.backup.is_some(),
             ..Report::default()
         }
     }
@@ -83,18 +89,26 @@ impl Process {
 
     /// Starts to lead the current term, and returns that term. Returns `None` if this member is not
     /// elected, or has already led or declined the term.
-    pub(crate) fn begin_leading(&mut self, persistent: &mut PersistentState) -> Option<u64> {
+    pub(crate) fn begin_leading(
+        &mut self,
+        persistent: &mut PersistentState,
+        wall_ms: u64,
+    ) -> Option<u64> {
         let Decision { term, leader, .. } = persistent.decision;
         if leader != Some(self.member) || term <= persistent.led {
             return None;
         }
         persistent.led = term;
-        self.mark_complete(persistent);
+        self.mark_complete(persistent, wall_ms);
         Some(term)
     }
 
     /// Records that this member has every acknowledged message.
-    pub(crate) fn mark_complete(&mut self, persistent: &mut PersistentState) {
-        (persistent.is_complete, self.is_unverified) = (true, false);
+    pub(crate) fn mark_complete(&mut self, persistent: &mut PersistentState, wall_ms: u64) {
+        if self.is_unverified {
+            // The clock lets a replaced disk pass the counter that an absent peer remembers.
+            persistent.starts = wall_ms.max(persistent.starts + 1);
+        }
+        (persistent.is_complete, self.is_unverified, self.startup) = (true, false, None);
     }
 }

@@ -3,6 +3,8 @@
 //!
 //! *Invariant:* a vote or an acknowledgement is sent only after the file contains it.
 
+use std::collections::BTreeMap;
+
 use protocol::replication::Standing;
 use raft::eraftpb::{Entry, HardState, Snapshot};
 use raft::storage::{RaftState, Storage};
@@ -11,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::decision::{Decision, Step};
 use crate::members::Members;
+use crate::witness::Witnessed;
 
 /// The number of applied entries retained for lagging members. A member that lags further receives
 /// a snapshot.
@@ -59,6 +62,21 @@ pub struct PersistentState {
     /// The existence of the file does not show this, because a failed startup also writes the file.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_new: bool,
+    /// The start counter. Each process raises it when it first leads or catches up, so that
+    /// repeated restarts cannot hide a restore.
+    pub(crate) starts: u64,
+    /// The highest term that the group may have used between its backup and its restore, or 0.
+    pub(crate) used_term: u64,
+    /// The outdated state of a restored member, until the member receives a decision.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backup: Option<Box<PersistentState>>,
+    /// The progress of each peer. This field is empty except in the file.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) witnessed: BTreeMap<u64, Witnessed>,
+    /// The identity of the file to which this state was written. The writer sets it, and the reader
+    /// calls [`PersistentState::into_restored`] if the file has another identity.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub identity: Option<String>,
 }
 
 impl PersistentState {
@@ -70,10 +88,17 @@ impl PersistentState {
             state.decision.members = configured;
         }
         state.is_new &= state.decision.term == 0;
+        state.backup.take_if(|_| !state.is_new);
         state
     }
 
-    fn last(&self) -> u64 {
+    /// Makes member `own` incomplete if it has started to join since the membership `before`. It
+    /// must catch up with the leader, whatever data it has from earlier.
+    pub(crate) fn record_joining(&mut self, own: u64, before: &Members) {
+        self.is_complete &= before.joins(own) || !self.decision.members.joins(own);
+    }
+
+    pub(crate) fn last(&self) -> u64 {
         self.from + self.entries.len() as u64
     }
 

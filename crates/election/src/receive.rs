@@ -7,6 +7,7 @@ use crate::decision::{Decision, Report, Step};
 use crate::node::{Election, Output, PeerStatus};
 use crate::peer_message::{PeerMessage, RaftMessage};
 use crate::recovery::{RecoveryResponse, is_confirmed};
+use crate::witness::Verdict;
 
 impl Election {
     pub(crate) fn handle_message(&mut self, from: u64, message: PeerMessage) {
@@ -25,16 +26,30 @@ impl Election {
                 self.update_links();
             }
             PeerMessage::TransferTo(_) | PeerMessage::Change(_) | PeerMessage::Handshake(_) => {}
-            PeerMessage::Recovery(response) => _ = self.responses.insert(from, response),
+            PeerMessage::Recovery(response) => {
+                self.forget_outdated_members(&response);
+                self.responses.insert(from, response);
+            }
             PeerMessage::Raft(message) => self.handle_raft_message(from, &message),
         }
     }
 
-    fn handle_report(&mut self, from: u64, report: Report) {
+    fn handle_report(&mut self, from: u64, mut report: Report) {
+        self.accept_verdict(from, &report);
+        let verdict = self.witness(from, &report);
+        if let Some(Verdict::Restored(_)) = verdict {
+            // No election may rely on this member until it has recovered.
+            (report.is_complete, report.position) = (false, None);
+        }
         let was_new = self.peers.get(&from).is_some_and(|peer| peer.was_new);
-        let was_new = was_new || report.term == 0;
-        let peer = PeerStatus { report, at: self.now.time, is_disconnected: false, was_new };
-        self.peers.insert(from, peer);
+        let was_new = (was_new || report.term == 0) && !report.is_restored;
+        let peer =
+            PeerStatus { report, at: self.now.time, is_disconnected: false, was_new, verdict };
+        let earlier = self.peers.insert(from, peer).and_then(|it| it.verdict);
+        if verdict.is_some() && verdict != earlier {
+            self.outputs
+                .push(Output::Send(from, PeerMessage::Report(Report { verdict, ..self.report() })));
+        }
         // Messages can be lost, and the `raft` crate would wait forever for the response to
         // a snapshot.
         let progress = self.raft.raft.prs().get(from);
@@ -66,6 +81,14 @@ impl Election {
     }
 
     fn handle_raft_message(&mut self, from: u64, message: &RaftMessage) {
+        if let Some(startup) = message.startup {
+            let verdict = self.peers.get(&from).and_then(|peer| peer.verdict);
+            if verdict == Some(Verdict::Restored(startup.process))
+                || self.has_regressed(from, startup, None)
+            {
+                return;
+            }
+        }
         let (own, members) = (self.config.id, &self.raft.store().decision.members);
         let Some(mut message) = message.message(from, own, members) else { return };
         let log = &self.raft.raft.raft_log;
@@ -89,14 +112,18 @@ impl Election {
     }
 
     /// Builds the response to a peer that recovers its election state.
-    fn recovery_response(&self) -> RecoveryResponse {
-        let Decision { term, members, .. } = &self.raft.store().decision;
+    pub(crate) fn recovery_response(&self) -> RecoveryResponse {
+        let (state, lacks_state) = (self.raft.store(), self.lacks_state());
+        let Decision { term, members, .. } = &state.decision;
         RecoveryResponse {
             raft_term: self.raft.raft.term,
             term: *term,
             last_index: self.raft.raft.raft_log.last_index(),
             is_new: self.is_new,
             voters: members.conf().voters,
+            lacks_state,
+            is_unverified: self.process.is_unverified,
+            state: if lacks_state { state.backup.clone() } else { Some(Box::new(state.clone())) },
         }
     }
 

@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::raft_storage::PersistentState;
+
 /// The election state that a member returns to a recovering member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -25,6 +27,12 @@ pub struct RecoveryResponse {
     pub(crate) is_new: bool,
     /// The ids of the voters in the responder's membership.
     pub(crate) voters: Vec<u64>,
+    /// True if the responder may not vote until it has recovered its own election state.
+    pub(crate) lacks_state: bool,
+    /// True if the responder has neither led nor caught up since its startup.
+    pub(crate) is_unverified: bool,
+    /// The responder's election state, or its backup if it `lacks_state`. Older versions omit it.
+    pub(crate) state: Option<Box<PersistentState>>,
 }
 
 /// Returns true if `responses` show that no quorum has replaced the Raft leader that sent `leader`.

@@ -6,7 +6,7 @@ use raft::INVALID_ID;
 use raft::eraftpb::{Entry, Message};
 
 use crate::interface::Now;
-use crate::node::{Election, Output, Probe, SILENCE_TICKS, new_raft_node};
+use crate::node::{Election, Output, Probe, SILENCE_TICKS};
 use crate::peer_message::{PeerMessage, RaftMessage};
 use crate::raft_storage::PersistentState;
 use crate::waiting::waiting_for;
@@ -35,6 +35,8 @@ pub enum Input {
     BeginLeading,
     /// The local broker has caught up and has every acknowledged message.
     Complete,
+    /// The store's recovery has truncated records that this member may have acknowledged.
+    Incomplete,
     /// An operator has a request for the Raft leader, which may be this member.
     Request(PeerMessage),
     /// The caller has persisted the result of [`Election::state_after_loss`].
@@ -74,13 +76,23 @@ impl Election {
                 self.send_report(true);
             }
             Input::BeginLeading => {
-                if let Some(term) = self.process.begin_leading(self.raft.mut_store()) {
+                if let Some(term) = self.process.begin_leading(self.raft.mut_store(), now.wall_ms) {
                     self.persist();
                     self.outputs.push(Output::Lead(term));
                 }
             }
+            // The broker followed a leader from a state that has since been discarded.
+            Input::Complete if self.lacks_state() => {}
             Input::Complete => {
-                self.process.mark_complete(self.raft.mut_store());
+                self.process.mark_complete(self.raft.mut_store(), now.wall_ms);
+                self.persist();
+            }
+            Input::Incomplete => {
+                let state = self.raft.mut_store();
+                state.is_complete = false;
+                // This process may already have reported its longer log.
+                self.process.decline_through(state, state.decision.term);
+                self.publish();
                 self.persist();
             }
             Input::Request(it) if self.is_coordinator() => self.handle_message(self.config.id, it),
@@ -91,7 +103,8 @@ impl Election {
             }
             Input::Shutdown(clean) => {
                 // After a failed write or fsync, the page cache cannot be trusted either.
-                let state = PersistentState { boot_id: None, ..self.raft.store().clone() };
+                let state =
+                    self.file(PersistentState { boot_id: None, ..self.raft.store().clone() });
                 return vec![Output::Persist(PersistentState { is_closed: clean, ..state })];
             }
         }
@@ -107,8 +120,14 @@ impl Election {
     }
 
     fn tick_once(&mut self) {
+        self.restore_group();
         if self.may_vote() {
             self.raft.tick();
+        }
+        let raft = &mut self.raft.raft;
+        if !raft.promotable() && raft.election_elapsed > 2 * SILENCE_TICKS as usize {
+            // A member without a vote never campaigns, so Raft would keep a silent leader forever.
+            raft.leader_id = INVALID_ID;
         }
         let term = self.raft.raft.term;
         if term != self.raft_term || self.raft.raft.leader_id == INVALID_ID {
@@ -136,11 +155,16 @@ impl Election {
         let ms = |at| time.saturating_sub(at).as_millis() as u64;
         let silent_ms = self.peers.iter().map(|(id, peer)| (*id, ms(peer.at))).collect();
         self.outputs.push(Output::Health(silent_ms, self.waiting_for()));
+        self.save_witnessed();
     }
 
     fn waiting_for(&self) -> Option<String> {
         // Members report to each other less often than to the Raft leader.
-        waiting_for(&self.raft.store().decision.members, &self.reports(2 * SILENCE_TICKS))
+        waiting_for(
+            &self.raft.store().decision,
+            self.reports(2 * SILENCE_TICKS),
+            self.config.is_synced,
+        )
     }
 
     fn handle_disconnect(&mut self, member: u64) {
@@ -176,7 +200,8 @@ impl Election {
     /// Returns the state in which this member is the only voter, with the log that it has, or the
     /// reason why an operator may not accept the loss of the other members.
     pub fn state_after_loss(&self) -> Result<PersistentState, String> {
-        if self.is_new {
+        let state = self.raft.store();
+        if self.is_new && state.backup.is_none() {
             return Err("this member's disk is new; choose a member that has messages".into());
         }
         let leader = self.raft.raft.leader_id;
@@ -186,7 +211,9 @@ impl Election {
         if leader != INVALID_ID && !is_blocked {
             return Err(format!("n{} is reachable and has a quorum", leader.saturating_sub(1)));
         }
-        let mut storage = self.raft.store().clone();
+        let mut storage = state.backup.as_deref().unwrap_or(state).clone();
+        (storage.is_closed, storage.boot_id) = (false, state.boot_id.clone());
+        storage.decision.members = state.decision.members.clone();
         storage.accept_loss(self.config.id);
         Ok(storage)
     }
@@ -195,24 +222,28 @@ impl Election {
         tracing::warn!(
             "an operator accepted the loss of the quorum; this member continues as the only voter"
         );
-        (self.process.reported, self.process.is_unverified) = (state.decision.term, false);
+        self.process.reported = state.decision.term;
         (self.saved, self.may_vote) = (state.clone(), true);
-        self.raft = new_raft_node(self.config.id, state).expect("startup validated the settings");
+        self.replace_state(state);
+        self.process.mark_complete(self.raft.mut_store(), self.now.wall_ms);
         self.announce();
         // This member is the only voter, so it wins immediately.
         self.campaign();
     }
 
     fn send_raft_messages(&mut self, messages: Vec<Message>) {
-        let send = |it: &Message| Output::Send(it.to, PeerMessage::Raft(RaftMessage::of(it)));
+        let send = |it: &Message| {
+            Output::Send(it.to, PeerMessage::Raft(RaftMessage::of(it, self.process.startup)))
+        };
         self.outputs.extend(messages.iter().map(send));
     }
 
     /// Persists the state if it has changed. Later outputs wait for the write.
-    fn persist(&mut self) {
+    pub(crate) fn persist(&mut self) {
         if self.saved != *self.raft.store() {
             self.saved = self.raft.store().clone();
-            self.outputs.push(Output::Persist(self.saved.clone()));
+            let file = self.file(self.saved.clone());
+            self.outputs.push(Output::Persist(file));
         }
     }
 
@@ -235,6 +266,7 @@ impl Election {
             if let Some(vote) = ready.hs() {
                 self.raft.mut_store().set_hard_state(vote);
             }
+            self.raft.mut_store().record_joining(self.config.id, &before.members);
             self.persist();
             self.send_raft_messages(ready.take_persisted_messages());
             self.check(self.saved == *self.raft.store(), "a vote was sent before it was durable");
@@ -248,9 +280,7 @@ impl Election {
             self.apply(&light.take_committed_entries());
             self.raft.advance_apply();
         }
-        // A joining member must catch up with the leader, whatever data it has from earlier.
-        let (state, own) = (self.raft.mut_store(), self.config.id);
-        state.is_complete &= before.members.joins(own) || !state.decision.members.joins(own);
+        self.raft.mut_store().record_joining(self.config.id, &before.members);
         let after = &self.raft.store().decision;
         let has_changed = *after != before;
         if has_changed {
@@ -263,13 +293,14 @@ impl Election {
         has_changed
     }
 
-    fn publish(&mut self) {
+    pub(crate) fn publish(&mut self) {
         let state = self.raft.store();
         self.outputs.push(Output::Publish(state.decision.clone(), state.led));
     }
 
     /// Applies a new decision locally, persists it, and only then announces it.
-    fn announce(&mut self) {
+    pub(crate) fn announce(&mut self) {
+        self.raft.mut_store().backup = None;
         self.publish();
         self.persist();
         self.update_links();

@@ -1,46 +1,69 @@
 //! Explains to an operator which members prevent an election.
 
-use crate::decision::Report;
-use crate::members::Members;
+use crate::decision::{Decision, Report, choose};
+use crate::wholeness::tolerate_defects;
 
-/// Returns a sentence that names the voters an election waits for, or `None` if it can proceed.
-/// `reports` are those of the reachable members.
-pub(crate) fn waiting_for(members: &Members, reports: &[(u64, Report)]) -> Option<String> {
-    let (mut absent, mut incomplete) = (Vec::new(), Vec::new());
+const ACCEPT_LOSS: &str = "run `hotfire replica accept-loss`";
+
+/// Returns a sentence with the cause that blocks an election and the command that applies, or
+/// `None` if an election can proceed. `reports` are those of the reachable members.
+pub(crate) fn waiting_for(
+    decision: &Decision,
+    mut reports: Vec<(u64, Report)>,
+    is_synced: bool,
+) -> Option<String> {
+    let members = &decision.members;
+    reports.retain(|(id, _)| members.votes(*id));
+    // A reachable member is about to learn the current term.
+    reports.iter_mut().for_each(|(_, it)| it.term = decision.term);
+    let with_state = reports.iter().filter(|(_, it)| !it.is_new).count();
+    let tolerated = tolerate_defects(decision, &reports, is_synced, true);
+    let has_candidate = choose(decision, members.voters(), &tolerated, &[]).is_some();
+    if has_candidate && !(1..members.quorum()).contains(&with_state) {
+        return None;
+    }
+    let (mut absent, mut causes) = (Vec::new(), Vec::new());
     for (id, peer) in members.all.iter().filter(|(id, _)| members.votes(**id)) {
         let name = format!("n{}", id.saturating_sub(1));
         match reports.iter().find(|it| it.0 == *id).map(|it| it.1) {
             None => absent.push(format!("{name} ({}, unreachable)", peer.address)),
-            Some(report) if report.position.is_none() => absent.push(format!("{name} (starting)")),
-            Some(report) if !report.is_complete => incomplete.push(name),
+            Some(it) if it.position.is_none() => absent.push(format!("{name} (starting)")),
+            Some(it) if it.has_state_defect => {
+                causes.push(format!("{name} lacks part of the replicated state"))
+            }
+            Some(it) if it.is_trimmed => {
+                causes.push(format!("{name} has deleted segments that the group retains"))
+            }
+            Some(it) if !it.is_complete => causes.push(format!(
+                "{name} may lack acknowledged messages (new disk, restore or power loss)"
+            )),
             Some(_) => {}
         }
     }
-    let able = members.voters() - absent.len() - incomplete.len();
-    if absent.is_empty() || able > members.voters() / 2 {
-        return None;
-    }
-    let mut text = format!("waiting for {}", absent.join(", "));
-    if !incomplete.is_empty() {
-        let names = incomplete.join(", ");
-        text +=
-            &format!(", because {names} may lack acknowledged messages (new disk or power loss)");
-    }
-    Some(text)
+    let because =
+        if causes.is_empty() { "" } else { ", because " }.to_owned() + &causes.join(" and ");
+    Some(match absent.join(", ").as_str() {
+        "" => format!("waiting for an operator{because}; repair those stores, or {ACCEPT_LOSS}"),
+        absent => format!(
+            "waiting for {absent}{because}; start the missing members, or {ACCEPT_LOSS} if their \
+             disks are lost"
+        ),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::decision::LogPosition;
+    use crate::{LogPosition, Members};
 
     #[test]
     fn the_missing_member_is_named_only_when_the_others_are_no_quorum() {
         let members = Members::configured(&(1..=3).map(|id| (id, format!("host{id}:1"))).collect());
+        let decision = Decision { members, ..Decision::default() };
         let waiting = |second_is_complete: bool| {
             let position = Some(LogPosition::default());
             let report = |is_complete| Report { position, is_complete, ..Report::default() };
-            waiting_for(&members, &[(1, report(true)), (2, report(second_is_complete))])
+            waiting_for(&decision, vec![(1, report(true)), (2, report(second_is_complete))], true)
         };
         assert_eq!(waiting(true), None);
         let text = waiting(false).expect("one complete member is not a quorum");

@@ -212,6 +212,7 @@ impl Ha {
         // Compute the truncation point locally instead of trusting the master.
         let common = hello.epochs.truncation_point(hello.end, &epochs, end);
         let Some(common) = common else { return Err(FollowError::Refused(refused.cause)) };
+        self.check_truncation(common).map_err(FollowError::Refused)?;
         tracing::warn!(
             from = common,
             to = hello.end,

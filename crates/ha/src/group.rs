@@ -1,10 +1,10 @@
 //! A replica group: follows the election's decisions, and reports the broker's status to it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use election::epochs::Epochs;
-use election::{BrokerStatus, LogPosition};
-use runtime::sync::race;
+use election::{BrokerStatus, LogPosition, Voter};
 use runtime::{Boxed, Stream};
 
 use crate::consensus::{Candidate, Election};
@@ -13,7 +13,48 @@ use crate::node::Ha;
 use crate::outage_log::Stage;
 use crate::replica_state::ReplicaStateError;
 
+/// The interval at which a leader checks its state. A leader with a defect also replicates for this
+/// long before it steps down, so that a follower has the whole log and can be elected.
+const DEFECT_INTERVAL: Duration = Duration::from_millis(200);
+
 impl Ha {
+    /// Sets whether another voter should lead. A leader then hands over to a whole voter that has
+    /// caught up and has no such preference. The setting outlives role changes; a pair ignores it.
+    pub fn set_prefers_to_follow(&self, prefers: bool) {
+        if let Some(election) = self.election() {
+            election.set_prefers_to_follow(prefers);
+        }
+    }
+
+    /// Returns the status of the other voters, or an empty list in a pair.
+    pub fn voters(&self) -> Vec<Voter> {
+        self.election().map(Election::voters).unwrap_or_default()
+    }
+
+    /// Returns an error if a truncation at `offset` would remove records that no leader may lack.
+    pub(crate) fn check_truncation(&self, offset: u64) -> Result<(), String> {
+        let committed = self.0.store.visible().reached();
+        if offset >= committed || !self.election().is_some_and(Election::are_commits_final) {
+            return Ok(());
+        }
+        Err(format!(
+            "the leader lacks the committed records from offset {offset} to {committed}, so another \
+             member's disk was rolled back; save them with `hotfire store dump`, then move this \
+             store aside and restart with an empty store"
+        ))
+    }
+
+    /// Completes shortly after a leader has found a defect in its state.
+    async fn wait_for_state_defect(&self) -> String {
+        loop {
+            let defect = self.0.tables.state_defect();
+            self.0.handles.clock.sleep(DEFECT_INTERVAL).await;
+            if let Some(cause) = defect {
+                return cause;
+            }
+        }
+    }
+
     /// Returns the address of the elected leader, unless this member is elected.
     pub(crate) fn find_elected(&self, election: &Election) -> Option<String> {
         let leader = election.leader().1.filter(|(id, _)| *id != election.id());
@@ -21,7 +62,28 @@ impl Ha {
             let cause = election.refusal().unwrap_or_else(|| "no leader is elected".to_owned());
             self.record_failure(Stage::Search, None, cause);
         }
-        leader.map(|(_, address)| address)
+        let (id, address) = leader?;
+        if !election.may_follow(id) {
+            let cause = election.refusal().unwrap_or_else(|| {
+                format!("waiting for an election connection from the leader at {address}")
+            });
+            self.record_failure(Stage::Search, Some(&address), cause);
+            return None;
+        }
+        Some(address)
+    }
+
+    /// Makes this member incomplete if the store's recovery has truncated a corrupt log tail.
+    pub(crate) async fn record_lost_tail(&self) -> Result<(), ReplicaStateError> {
+        if let Some(election) = self.election()
+            && self.0.store.has_lost_tail()
+            && election.mark_incomplete().await?
+        {
+            let cleared = self.0.store.clear_lost_tail().await;
+            cleared
+                .map_err(|source| ReplicaStateError::Disk { path: "lost-tail".into(), source })?;
+        }
+        Ok(())
     }
 
     /// Starts the epoch of the term for which this member was elected. Returns false if that term
@@ -72,7 +134,15 @@ impl Ha {
                     }
                 }
             }
-            race(self.0.ended.stopped(), election.wait_for_decision(count)).await;
+            tokio::select! {
+                biased;
+                () = self.0.ended.stopped() => {}
+                () = election.wait_for_decision(count) => {}
+                cause = self.wait_for_state_defect(), if own_term.is_some() => {
+                    tracing::error!(cause, "the leader's state has a defect; stepping down");
+                    return self.0.changed.stop();
+                }
+            }
         }
     }
 
@@ -103,6 +173,12 @@ impl Candidate for Ha {
         status.is_settled = self.0.replicas.is_settled();
         status.is_stalled = self.is_stalled();
         status.lacks_quorum = !self.0.replicas.has_quorum();
+        status.has_state_defect = self.0.tables.state_defect().is_some();
+        status.is_trimmed = self.trimmed_range().is_some();
+        status.log_start = self.0.store.min_offset().0;
+        status.commit_point = self.0.store.visible().reached();
+        status.has_spare_space = self.0.store.has_spare_space();
+        status.prefers_to_follow = self.0.store.log_defect().is_some();
         status
     }
 

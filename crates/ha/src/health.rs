@@ -1,5 +1,7 @@
 //! Reports a replica's status and readiness.
 
+use std::ops::Range;
+
 use protocol::replication::{Member, Status};
 
 use crate::consensus::Election;
@@ -13,7 +15,9 @@ impl Ha {
         let epoch = self.state().epochs.reached(self.0.store.replicated_to());
         let waiting = self.election().and_then(Election::waiting_for);
         let error = match (master.last_error.or_else(|| self.lacks_majority()), waiting) {
-            (Some(error), Some(waiting)) if !config.leads => Some(format!("{error}; {waiting}")),
+            (Some(error), Some(waiting)) if !config.leads || self.0.replicas.is_deposed() => {
+                Some(format!("{error}; {waiting}"))
+            }
             (error, _) => error,
         };
         Status {
@@ -32,10 +36,42 @@ impl Ha {
         }
     }
 
-    /// Returns a description of the unreachable members if this leader has no quorum and cannot
-    /// acknowledge messages.
+    /// Returns the cause and the remedy if this replica lacks data that a leader must have.
+    pub fn defect(&self) -> Option<String> {
+        if let Some(cause) = self.0.tables.state_defect() {
+            return Some(format!("{cause}; a snapshot from a whole leader repairs this replica"));
+        }
+        if let Some(cause) = self.0.store.log_defect() {
+            return Some(cause);
+        }
+        if let Some(Range { start, end }) = self.trimmed_range() {
+            return Some(format!(
+                "this replica has deleted the log from offset {start} to {end}, which the leader \
+                 has not released; wait until that range expires, or free disk space and restart \
+                 the replica with an empty store"
+            ));
+        }
+        self.election().filter(|election| !election.is_complete()).map(|_| {
+            "this replica may lack acknowledged messages (new disk, restore or power loss); keep \
+             the other members running until it has caught up"
+                .to_owned()
+        })
+    }
+
+    /// Returns the range between the replicated log start and this log's start, unless it is empty.
+    pub(crate) fn trimmed_range(&self) -> Option<Range<u64>> {
+        // Read the local start first, because a release raises the replicated start before it deletes.
+        let first = self.0.store.min_offset().0;
+        Some(self.0.store.log_start()?..first).filter(|range| !range.is_empty())
+    }
+
+    /// Returns the reason if this elected leader must reject requests, because it has no quorum or its
+    /// state has a defect.
     pub fn lacks_majority(&self) -> Option<String> {
         let election = self.election().filter(|_| self.0.config.leads)?;
+        if let Some(cause) = self.0.tables.state_defect() {
+            return Some(format!("this leader is stepping down: {cause}"));
+        }
         if self.0.replicas.has_quorum() {
             return None;
         }
@@ -51,7 +87,7 @@ impl Ha {
     }
 
     /// Returns the reason if this broker's replica group has no quorum, or if this broker is a
-    /// slave or follower that is not replicating.
+    /// slave or follower that is not replicating or has a [defect](Ha::defect).
     pub fn not_ready_reason(&self) -> Option<String> {
         if self.0.config.leads {
             return self.lacks_majority();
@@ -60,6 +96,9 @@ impl Ha {
         if !link.is_connected {
             let cause = link.last_error.as_deref().unwrap_or("not yet connected to the master");
             return Some(format!("this broker is not replicating: {cause}"));
+        }
+        if let Some(defect) = self.defect() {
+            return Some(defect);
         }
         // A follower stays connected to a leader that has lost its quorum.
         let election = self.election()?;

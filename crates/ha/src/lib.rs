@@ -45,7 +45,7 @@ pub use compat::*;
 pub use config::{Foreign, HaConfig, SnapshotChunks, Table, Tables};
 pub use consensus::{Election, ElectionError};
 pub use election::epochs::{Epoch, Epochs};
-pub use election::{Change, ElectionConfig};
+pub use election::{Change, ElectionConfig, Voter};
 pub use handles::Handles;
 pub use node::Ha;
 pub use pair::{role_at_startup, role_at_startup_with_secret};

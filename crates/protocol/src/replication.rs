@@ -1,6 +1,11 @@
 //! The replication status in a hotfire broker's response to GET_BROKER_HA_STATUS.
 
+use std::ops::Deref;
+
 use serde::{Deserialize, Serialize};
+
+/// The field of a PROMOTE_BROKER request that, if `true`, promotes a slave despite its defect.
+pub const ACCEPT_LOSS_FIELD: &str = "acceptLoss";
 
 /// The replication status of a broker and its followers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +45,41 @@ impl Status {
     ///
     /// # Errors
     /// Returns an error if the body is malformed or comes from RocketMQ, which uses another format.
+    pub fn read(body: &[u8]) -> Result<Self, String> {
+        FullStatus::read(body).map(|full| full.status)
+    }
+}
+
+/// A [`Status`] with the fields that later versions have added to the same JSON object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FullStatus {
+    /// The fields that every version reports.
+    #[serde(flatten)]
+    pub status: Status,
+    /// The cause and the remedy if the replica lacks data that a leader must have.
+    pub defect: Option<String>,
+}
+
+impl Deref for FullStatus {
+    type Target = Status;
+
+    fn deref(&self) -> &Status {
+        &self.status
+    }
+}
+
+impl From<Status> for FullStatus {
+    fn from(status: Status) -> Self {
+        Self { status, defect: None }
+    }
+}
+
+impl FullStatus {
+    /// Parses the status from the body of a GET_BROKER_HA_STATUS response.
+    ///
+    /// # Errors
+    /// See [`Status::read`].
     pub fn read(body: &[u8]) -> Result<Self, String> {
         let body: serde_json::Value =
             serde_json::from_slice(body).map_err(|error| error.to_string())?;

@@ -4,6 +4,7 @@
 use ha::{Change, Ha};
 use protocol::RemotingCommand;
 use protocol::header::ChangeMembersRequestHeader;
+use protocol::replication::{ACCEPT_LOSS_FIELD, FullStatus};
 use serde_json::json;
 
 use crate::base::{HandlerResult, Refusal, success};
@@ -13,7 +14,8 @@ use crate::handlers::context::Context;
 /// `hotfire`.
 pub(crate) fn status(ha: Option<&Ha>, request: &RemotingCommand) -> HandlerResult {
     let Some(ha) = ha else { return Err(replication_disabled()) };
-    let status = ha.status();
+    let mut status = FullStatus::from(ha.status());
+    status.defect = ha.defect();
     let connections = status.replicas.iter().map(|replica| {
         json!({
             "addr": replica.address,
@@ -50,6 +52,15 @@ pub(crate) async fn promote(cx: &Context, request: &RemotingCommand) -> HandlerR
     let Some(ha) = cx.ha.as_ref() else { return Err(replication_disabled()) };
     if cx.is_leader() {
         return Err(Refusal::system("this broker is already the master"));
+    }
+    let is_pair = ha.election().is_none();
+    let accepts_loss = is_pair && request.ext_fields.get(ACCEPT_LOSS_FIELD) == Some("true");
+    if let Some(defect) = ha.defect().filter(|_| !accepts_loss) {
+        let command = if is_pair { "promote --accept-loss" } else { "replica accept-loss" };
+        return Err(Refusal::system(format!(
+            "this replica cannot lead: {defect}. If no better replica is left, run `hotfire \
+             {command}`"
+        )));
     }
     let promoted = ha.promote().await;
     promoted.map_err(Refusal::system)?;

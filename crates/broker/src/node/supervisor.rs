@@ -169,7 +169,12 @@ async fn wait_for_event(broker: &Broker, supervisor: &impl Supervisor) -> Event 
     };
     tokio::select! {
         biased;
-        () = broker.changed() => Event::RoleChanged,
+        // A series of role changes must not postpone a shutdown.
+        () = broker.changed() => tokio::select! {
+            biased;
+            () = supervisor.stop_requested() => Event::StopRequested,
+            () = async {} => Event::RoleChanged,
+        },
         never = serving => match never {},
         reason = broker.failed() => Event::Failed(reason),
         () = supervisor.stop_requested() => Event::StopRequested,

@@ -136,7 +136,7 @@ impl Cluster {
             let stats = client.admin().figures_at(&broker.address).await?;
             let replication = client.copies(&broker.address).await.ok();
             let replication =
-                replication.and_then(|body| protocol::replication::Status::read(&body).ok());
+                replication.and_then(|body| protocol::replication::FullStatus::read(&body).ok());
             Ok(Broker { stats: Ok(stats), replication, ..broker })
         });
         let list = request.await.into_iter().map(|(broker, result)| {

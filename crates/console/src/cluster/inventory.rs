@@ -33,7 +33,7 @@ pub(crate) struct Broker {
     pub(crate) stats: Result<BTreeMap<String, String>, Error>,
     /// The replication status. `None` if the request failed or the broker is a RocketMQ broker,
     /// whose response has a different format.
-    pub(crate) replication: Option<protocol::replication::Status>,
+    pub(crate) replication: Option<protocol::replication::FullStatus>,
 }
 
 impl Broker {

@@ -160,7 +160,7 @@ pub(crate) async fn show(cx: &Context) -> Result<BrokerDetails> {
     })
 }
 
-fn replication(status: &protocol::replication::Status) -> Replication {
+fn replication(status: &protocol::replication::FullStatus) -> Replication {
     let replicas = status.replicas.iter().map(|it| Replica {
         id: it.id,
         address: it.address.clone(),
@@ -175,7 +175,7 @@ fn replication(status: &protocol::replication::Status) -> Replication {
         end_offset: status.end,
         source,
         connected,
-        error: status.trouble.clone(),
+        error: status.trouble.clone().or_else(|| status.defect.clone()),
         replicas: replicas.collect(),
     }
 }

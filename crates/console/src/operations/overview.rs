@@ -170,6 +170,11 @@ fn broker_alerts(broker: &Broker) -> Vec<Alert> {
             );
             add(Severity::Critical, "replication", message);
         }
+        if let Some(cause) = &status.defect {
+            let message =
+                t!("{name} cannot become the leader: {cause}", "{name} 无法成为主节点：{cause}");
+            add(Severity::Warning, "replication", message);
+        }
         for protocol::replication::Replica { address, .. } in
             status.replicas.iter().filter(|it| status.sync && !it.in_sync)
         {

@@ -5,8 +5,8 @@ use std::io;
 use std::time::Duration;
 
 use election::{Input, Now, Output, PeerMessage, PersistentState, Probe};
-use runtime::Monotonic;
 use runtime::sync::race;
+use runtime::{Disk, Monotonic};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::handle::{Election, Event, Shared};
@@ -25,11 +25,7 @@ pub(super) struct Driver {
 impl Driver {
     pub(super) async fn open(handle: Election, boot_id: Option<String>) -> io::Result<Self> {
         let Shared { config, handles, .. } = &*handle.0;
-        let file = match handles.disk.read(&config.path).await {
-            Ok(text) => Some(serde_json::from_slice(&text)?),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-            Err(error) => return Err(error),
-        };
+        let file = load(&handles.disk, &config.path).await?;
         let rng = handles.rng.stream("ha/election");
         let jitter = move || rng.below(1_000) as u32;
         let process = handles.rng.stream("ha/process").next_u64().max(1);
@@ -70,6 +66,9 @@ impl Driver {
                         continue;
                     }
                 },
+                Event::Incomplete(done) => {
+                    self.step(Input::Incomplete).await.map(|_| _ = done.send(()))
+                }
                 // The caller has stopped waiting.
                 Event::BeginLeading(_) | Event::AcceptLoss(_) => continue,
             };
@@ -90,6 +89,7 @@ impl Driver {
             for output in self.core.step(self.now(), input) {
                 match output {
                     Output::Persist(state) => self.persist(&state, retries).await?,
+                    Output::TryPersist(state) => _ = self.persist(&state, false).await,
                     Output::Send(to, it) => {
                         _ = self.links.get(&to).map(|link| link.1.send(it).ok())
                     }
@@ -107,6 +107,7 @@ impl Driver {
                     Output::Health(silent_ms, waiting_for) => {
                         let mut state = handle.state();
                         (state.silent_ms, state.waiting_for) = (silent_ms, waiting_for);
+                        state.voters = self.core.voters();
                     }
                     Output::SetTimer(at) => self.timer = at,
                     Output::Probe(Probe::Persisted) => {
@@ -115,11 +116,20 @@ impl Driver {
                     Output::Probe(Probe::Declined) => runtime::sometimes!(
                         "ha: a member declined a round that an earlier process had won"
                     ),
+                    Output::Probe(Probe::RolledBack) => {
+                        runtime::sometimes!("ha: a peer recognised a disk snapshot")
+                    }
+                    Output::Probe(Probe::GroupRestored) => {
+                        runtime::sometimes!("ha: a restored group adopted its newest state")
+                    }
                     Output::Probe(Probe::Violation(cause)) => runtime::always!(false, "{cause}"),
                     other => unreachable!("the election task does not handle {other:?}"),
                 }
             }
         }
+        let mut state = handle.state();
+        state.is_complete = self.core.is_complete();
+        state.permitted_leaders = self.core.permitted_leaders();
         Ok(leader_term)
     }
 
@@ -130,14 +140,23 @@ impl Driver {
             self.handle.state().recovery.bytes_read() + handles.disk.segments_opened();
         let candidate = self.handle.state().candidate.clone();
         now.broker = candidate.map(|it| it.broker_status()).unwrap_or_default();
+        let mut state = self.handle.state();
+        now.broker.prefers_to_follow |= state.prefers_to_follow;
+        if now.broker.position.is_some() && !now.broker.has_state_defect {
+            state.reported_intact_in = state.decision.term;
+        }
         now
     }
 
     /// Replaces the election file. If `retries` is true, fails only during a shutdown.
     async fn persist(&self, state: &PersistentState, retries: bool) -> io::Result<()> {
         let Shared { config, handles, closing, failed_writes, .. } = &*self.handle.0;
-        let text = serde_json::to_vec(state)?;
-        while let Err(error) = handles.disk.replace(&config.path, &text).await {
+        let encode = |identity| {
+            let mut state = state.clone();
+            state.identity = identity;
+            Ok(serde_json::to_vec(&state)?)
+        };
+        while let Err(error) = handles.disk.replace_with_identity(&config.path, encode).await {
             if !retries || closing.is_stopped() {
                 return Err(error);
             }
@@ -164,4 +183,23 @@ impl Driver {
             });
         }
     }
+}
+
+/// Reads the election file, and recognises a file that was copied from a backup.
+async fn load(disk: &Disk, path: &str) -> io::Result<Option<PersistentState>> {
+    let mut state: PersistentState = match disk.read(path).await {
+        Ok(text) => serde_json::from_slice(&text)?,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error),
+    };
+    let identities = state.identity.take().zip(disk.identity(path).await?);
+    if identities.is_some_and(|(recorded, actual)| recorded != actual) {
+        tracing::warn!(
+            path,
+            "the store was restored or moved; this member votes again once it has caught up"
+        );
+        runtime::sometimes!("ha: a member recognised its copied store");
+        state = state.into_restored();
+    }
+    Ok(Some(state))
 }

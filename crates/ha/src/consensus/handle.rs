@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 
-use election::{BrokerStatus, Change, Decision, ElectionConfig, Input, Peer, PeerMessage};
+use election::{BrokerStatus, Change, Decision, ElectionConfig, Input, Peer, PeerMessage, Voter};
 use protocol::replication::Member;
 use runtime::sync::{Mutex, Stop, Watermark, race};
 use runtime::{Boxed, Stream, Task};
@@ -35,6 +35,7 @@ pub(super) enum Event {
     Input(Input),
     BeginLeading(oneshot::Sender<Option<u64>>),
     AcceptLoss(oneshot::Sender<Result<(), String>>),
+    Incomplete(oneshot::Sender<()>),
     Close(bool, oneshot::Sender<()>),
 }
 
@@ -69,6 +70,13 @@ pub(super) struct State {
     pub(super) waiting_for: Option<String>,
     /// The progress of the store's recovery.
     pub(super) recovery: RecoveryWatch,
+    pub(super) voters: Vec<Voter>,
+    pub(super) is_complete: bool,
+    pub(super) prefers_to_follow: bool,
+    /// See [`election::Election::permitted_leaders`].
+    pub(super) permitted_leaders: Option<Vec<u64>>,
+    /// The last term in which the broker reported a state without a defect.
+    pub(super) reported_intact_in: u64,
 }
 
 impl Election {
@@ -135,6 +143,42 @@ impl Election {
     /// Returns a sentence that names the members an election is waiting for, if too few can vote.
     pub(crate) fn waiting_for(&self) -> Option<String> {
         self.state().waiting_for.clone()
+    }
+
+    pub(crate) fn voters(&self) -> Vec<Voter> {
+        self.state().voters.clone()
+    }
+
+    /// Returns true if this member has every message that it has acknowledged.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.state().is_complete
+    }
+
+    /// Returns true if every later leader must have the records that this member knows to be
+    /// committed. `accept-loss` ends that guarantee, because it removes this member's vote.
+    pub(crate) fn are_commits_final(&self) -> bool {
+        self.0.config.is_synced && self.is_complete() && self.votes(self.id())
+    }
+
+    /// Returns false until `leader` has checked this member's store for signs of a restore.
+    pub(crate) fn may_follow(&self, leader: u64) -> bool {
+        self.state().permitted_leaders.as_ref().is_none_or(|ids| ids.contains(&leader))
+    }
+
+    pub(crate) fn set_prefers_to_follow(&self, prefers: bool) {
+        self.state().prefers_to_follow = prefers;
+    }
+
+    /// Returns true if this member was elected despite a defect in its state, because no voter has
+    /// better data. A leader that finds a defect later must step down and be elected again.
+    pub fn may_adopt_state(&self) -> bool {
+        let state = self.state();
+        state.decision.leader == Some(self.id()) && state.reported_intact_in != state.decision.term
+    }
+
+    /// Durably records that this member may have lost acknowledged messages. Returns false after shutdown.
+    pub(crate) async fn mark_incomplete(&self) -> Result<bool, ReplicaStateError> {
+        Ok(self.request(Event::Incomplete).await?.is_some())
     }
 
     /// Sets the recovery to observe. An elected member is not replaced while its recovery makes

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use hotfire_client::Member;
 use hotfire_client::route::MASTER_ID;
-use protocol::replication::Status;
+use protocol::replication::FullStatus;
 use serde_json::json;
 use text::duration;
 
@@ -27,6 +27,9 @@ pub(crate) struct PromoteArgs {
     /// may be missing from the new master
     #[arg(long)]
     pub(crate) force: bool,
+    /// Promote a slave even if it lacks metadata or older messages. The missing data is lost
+    #[arg(long)]
+    pub(crate) accept_loss: bool,
     /// Wait at most this long for the new master to accept sends
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "2m")]
     pub(crate) timeout: Duration,
@@ -52,7 +55,10 @@ async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Fail
             return Err(still_reachable(member));
         }
     }
-    let promoted = tool.client.promote(&chosen.address).await;
+    let promoted = match args.accept_loss {
+        true => tool.client.promote_accepting_loss(&chosen.address).await,
+        false => tool.client.promote(&chosen.address).await,
+    };
     promoted
         .map_err(|error| tool.failed(format!("failed to promote {}", chosen.address), &error))?;
     let is_election = !status.members.is_empty();
@@ -91,7 +97,7 @@ fn still_reachable(master: &Member) -> Failure {
 
 /// Selects the slave with the longest log in the latest epoch. Unless `force` is set, fails if a
 /// static master is reachable or a replica group has a leader with a quorum.
-fn choose(found: &[ReplicaStatus], force: bool) -> Result<(&Member, &Status), Failure> {
+fn choose(found: &[ReplicaStatus], force: bool) -> Result<(&Member, &FullStatus), Failure> {
     let known = found.iter().filter_map(|(member, status)| Some((member, status.as_ref().ok()?)));
     for (master, status) in known.clone().filter(|(_, status)| status.leads && !force) {
         if status.members.is_empty() {
@@ -106,17 +112,21 @@ fn choose(found: &[ReplicaStatus], force: bool) -> Result<(&Member, &Status), Fa
         }
     }
     let slaves = known.filter(|(_, status)| !status.leads);
-    slaves.max_by_key(|(_, status)| (status.epoch, status.end)).ok_or_else(|| {
-        let causes = found.iter().filter_map(|(member, status)| {
-            Some(format!("{}: {}", member.address, status.as_ref().err()?))
-        });
-        Failure::new("no slave is available for promotion")
-            .because(causes.collect::<Vec<_>>().join("; "))
-    })
+    slaves.max_by_key(|(_, status)| (status.epoch, status.end, status.defect.is_none())).ok_or_else(
+        || {
+            let causes = found.iter().filter_map(|(member, status)| {
+                Some(format!("{}: {}", member.address, status.as_ref().err()?))
+            });
+            Failure::new("no slave is available for promotion")
+                .because(causes.collect::<Vec<_>>().join("; "))
+        },
+    )
 }
 
 #[cfg(test)]
 mod tests {
+    use protocol::replication::Status;
+
     use super::*;
 
     fn member(id: i64, leads: bool, (epoch, end): (u64, u64)) -> ReplicaStatus {
@@ -135,7 +145,7 @@ mod tests {
             members: Vec::new(),
             number: None,
         };
-        (Member { name: "b".into(), id, address }, Ok(status))
+        (Member { name: "b".into(), id, address }, Ok(status.into()))
     }
 
     #[test]

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use hotfire_client::MemberChange;
-use protocol::replication::{Standing, Status};
+use protocol::replication::{FullStatus, Standing};
 use serde_json::json;
 use text::grouped;
 
 use super::common::args::NameServers;
 use super::common::tool::Tool;
 use super::replicas::{
-    POLL_INTERVAL, ReplicaStatus, ReplicasArgs, fetch_statuses, wait_for_master,
+    POLL_INTERVAL, ReplicaStatus, ReplicasArgs, fetch_statuses, wait_for_master, with_defect,
 };
 use crate::config::address::Address;
 use crate::config::broker::member_number;
@@ -104,6 +104,9 @@ pub(crate) struct ReplicaAcceptLossArgs {
     /// Broker name of the replica group
     #[arg(value_name = "BROKER")]
     pub(crate) name: String,
+    /// ID of the replica to continue with, such as n1 [default: the replica with the longest log]
+    #[arg(value_name = "REPLICA", value_parser = number)]
+    pub(crate) member: Option<u64>,
     /// Skip the confirmation prompt
     #[arg(long)]
     pub(crate) yes: bool,
@@ -173,7 +176,7 @@ struct Row {
     /// True if any replica lists this replica as a member, regardless of its standing.
     is_known: bool,
     standing: Option<Standing>,
-    status: Option<Status>,
+    status: Option<FullStatus>,
     /// The time since the last contact, as reported by the leader or else by another reachable
     /// replica.
     silent_ms: Option<u64>,
@@ -185,7 +188,7 @@ fn rows(found: &[ReplicaStatus]) -> BTreeMap<u64, Row> {
     let mut rows: BTreeMap<u64, Row> = BTreeMap::new();
     let statuses = || found.iter().filter_map(|(_, status)| status.as_ref().ok());
     // Apply the leader's status last, because it has the most recent membership.
-    let mut all: Vec<&Status> = statuses().filter(|status| status.number.is_some()).collect();
+    let mut all: Vec<&FullStatus> = statuses().filter(|status| status.number.is_some()).collect();
     all.sort_by_key(|status| (status.leads, status.epoch));
     for status in &all {
         for member in &status.members {
@@ -233,14 +236,15 @@ async fn status(tool: &Tool, args: &ReplicasArgs) -> Result<String, Failure> {
                     "behindBytes": row.behind_bytes,
                     "silentMs": row.silent_ms,
                     "trouble": status.and_then(|status| status.trouble.clone()),
+                    "defect": status.and_then(|status| status.defect.clone()),
                 })
             );
             let role = match (leads, status.and_then(|status| status.trouble.as_ref())) {
                 (None, _) => "unreachable".to_owned(),
                 (Some(true), None) => "leader".to_owned(),
-                (Some(true), Some(trouble)) => format!("leader: {trouble}"),
+                (Some(true), Some(error)) => format!("leader: {error}"),
                 (Some(false), None) => "follower".to_owned(),
-                (Some(false), Some(trouble)) => format!("not following: {trouble}"),
+                (Some(false), Some(error)) => format!("not following: {error}"),
             };
             let or_dash = |value: Option<u64>| value.map_or("-".to_owned(), grouped);
             cells.push(vec![
@@ -251,7 +255,7 @@ async fn status(tool: &Tool, args: &ReplicasArgs) -> Result<String, Failure> {
                 or_dash(status.map(|status| status.end)),
                 or_dash(row.behind_bytes),
                 or_dash(row.silent_ms),
-                role,
+                status.into_iter().fold(role, with_defect),
             ]);
         }
     }
@@ -299,7 +303,7 @@ async fn members(
 }
 
 /// Returns the replica to send a request to: the leader, or else any reachable replica.
-fn coordinator(rows: &BTreeMap<u64, Row>) -> Option<&Status> {
+fn coordinator(rows: &BTreeMap<u64, Row>) -> Option<&FullStatus> {
     let reachable = || rows.values().filter_map(|row| row.status.as_ref());
     reachable().find(|status| status.leads).or_else(|| reachable().next())
 }
@@ -312,7 +316,8 @@ async fn transfer(tool: &Tool, args: &ReplicaTransferArgs) -> Result<String, Fai
         (row.standing == Some(Standing::Member)).then_some((*number, status))
     });
     let wanted = followers.filter(|(number, _)| args.member.is_none_or(|wanted| wanted == *number));
-    let furthest = wanted.max_by_key(|(_, status)| (status.epoch, status.end));
+    let furthest =
+        wanted.max_by_key(|(_, status)| (status.defect.is_none(), status.epoch, status.end));
     let (number, status) = furthest.ok_or_else(|| {
         let what = match args.member {
             Some(number) => format!("{} is not a reachable voting follower", name(number)),
@@ -440,7 +445,7 @@ struct RecoveryPlan {
     address: String,
 }
 
-/// Selects the reachable replica with the longest log as the survivor, and describes the data loss.
+/// Selects the survivor, by default the replica with the longest log, and describes the data loss.
 async fn plan_recovery(tool: &Tool, args: &ReplicaAcceptLossArgs) -> Result<RecoveryPlan, Failure> {
     let (_, rows) = members(tool, &args.name).await?;
     let reachable = rows.iter().filter_map(|(number, row)| Some((*number, row.status.as_ref()?)));
@@ -453,8 +458,18 @@ async fn plan_recovery(tool: &Tool, args: &ReplicaAcceptLossArgs) -> Result<Reco
             args.name
         )));
     }
-    let longest = reachable.clone().max_by_key(|(_, status)| (status.epoch, status.end));
-    let (member, status) = longest.ok_or_else(|| Failure::new("no replica is reachable"))?;
+    let wanted = reachable.filter(|(number, _)| args.member.is_none_or(|it| it == *number));
+    let longest = wanted.max_by_key(|(_, it)| (it.epoch, it.end, it.defect.is_none()));
+    let (member, status) = longest.ok_or_else(|| match args.member {
+        Some(number) => Failure::new(format!("{} is not reachable", name(number))),
+        None => Failure::new("no replica is reachable"),
+    })?;
+    if let Some(defect) = &status.defect {
+        output::warn(&format!(
+            "the group will also lose the data that {} lacks: {defect}",
+            name(member)
+        ));
+    }
     let others = rows.iter().filter(|(number, _)| **number != member).map(|(number, row)| {
         let at = row.status.as_ref().map_or("is unreachable".to_owned(), |status| {
             format!("has messages up to offset {}", grouped(status.end))

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use hotfire_client::Member;
 use hotfire_client::route::MASTER_ID;
-use protocol::replication::Status;
+use protocol::replication::FullStatus;
 use serde_json::{Value, json};
 
 use super::common::args::NameServers;
@@ -18,7 +18,7 @@ use crate::term::table::table;
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A broker with its replication status, or the error from requesting the status.
-pub(crate) type ReplicaStatus = (Member, Result<Status, String>);
+pub(crate) type ReplicaStatus = (Member, Result<FullStatus, String>);
 
 /// Arguments of `replicas` and `replica status`.
 #[derive(Debug, Args)]
@@ -56,7 +56,7 @@ pub(crate) async fn fetch_statuses(
     let mut found = Vec::new();
     for member in members.into_iter().filter(|member| name.is_none_or(|name| name == member.name)) {
         let status = match tool.client.copies(&member.address).await {
-            Ok(body) => Status::read(&body),
+            Ok(body) => FullStatus::read(&body),
             Err(error) if error.is_denied() => {
                 return Err(tool.failed(format!("{} denied the request", member.name), &error));
             }
@@ -76,7 +76,7 @@ pub(crate) async fn fetch_statuses(
 /// Returns true if the broker accepts sends: it leads, has a quorum if it needs one, and is
 /// registered as the master.
 pub(super) fn is_serving((member, status): &ReplicaStatus) -> bool {
-    let leads = |status: &Status| status.leads && status.trouble.is_none();
+    let leads = |status: &FullStatus| status.leads && status.trouble.is_none();
     member.id == MASTER_ID && status.as_ref().is_ok_and(leads)
 }
 
@@ -112,6 +112,14 @@ fn master_view<'a>(
     replicas.find(|replica| replica.address == of.address)
 }
 
+/// Appends the replica's defect, if it has one, to the description of its role.
+pub(super) fn with_defect(role: String, status: &FullStatus) -> String {
+    match &status.defect {
+        Some(defect) => format!("{role}; not whole: {defect}"),
+        None => role,
+    }
+}
+
 fn as_table(found: &[ReplicaStatus]) -> String {
     let rows = found.iter().map(|(member, status)| {
         let head = [member.name.clone(), member.id.to_string(), member.address.clone()];
@@ -130,11 +138,11 @@ fn as_table(found: &[ReplicaStatus]) -> String {
                 let role = match (status.leads, &status.trouble) {
                     (true, _) if status.sync => "SYNC_MASTER".into(),
                     (true, _) => "ASYNC_MASTER".into(),
-                    (false, Some(trouble)) => format!("SLAVE, not following: {trouble}"),
+                    (false, Some(error)) => format!("SLAVE, not following: {error}"),
                     (false, None) => "SLAVE".into(),
                 };
                 [
-                    role,
+                    with_defect(role, status),
                     status.epoch.to_string(),
                     status.end.to_string(),
                     or_dash(of.map(|it| it.behind_bytes.to_string())),
