@@ -15,6 +15,7 @@ use crate::witness::{Counters, Verdict};
 /// The election state that the replica group has committed through Raft.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
 pub struct Decision {
     /// The current term: the index of the Raft entry that started it plus `skipped`, or 0 before
     /// the first election.
@@ -132,6 +133,7 @@ pub struct LogPosition {
 /// The status that a member periodically sends to its peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
 pub struct Report {
     /// The member's current term. The member promises not to acknowledge messages of earlier terms.
     #[serde(rename = "round")]

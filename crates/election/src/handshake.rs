@@ -7,6 +7,7 @@ use crate::members::Members;
 
 /// Identifies the sender of the messages on a link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct Handshake {
     cluster: String,
     name: String,

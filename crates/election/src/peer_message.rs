@@ -38,6 +38,7 @@ pub enum PeerMessage {
 /// The serialized form of a `raft` crate message, without the unused fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
 pub struct RaftMessage {
     kind: i32,
     term: u64,

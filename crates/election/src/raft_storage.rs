@@ -35,6 +35,7 @@ pub(crate) struct StoredEntry {
 /// The contents of the election file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
 pub struct PersistentState {
     /// The current Raft term. `vote` is the member that this member voted for in it.
     pub(crate) term: u64,

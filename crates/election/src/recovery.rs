@@ -16,6 +16,7 @@ use crate::raft_storage::PersistentState;
 /// The election state that a member returns to a recovering member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
 pub struct RecoveryResponse {
     /// The responder's Raft term.
     pub(crate) raft_term: u64,

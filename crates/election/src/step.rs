@@ -325,3 +325,50 @@ impl Election {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use raft::Storage;
+    use raft::eraftpb::MessageType;
+
+    use super::*;
+    use crate::{ElectionConfig, Members};
+
+    #[test]
+    fn a_joining_member_is_never_saved_as_complete() {
+        let (cluster, name, listen, path, tick) = Default::default();
+        let members = (1..=3).map(|id| (id, String::new())).collect();
+        let mut survivor = PersistentState::load(None, Members::configured(&members));
+        survivor.accept_loss(2);
+        let mut message = Message {
+            msg_type: MessageType::MsgSnapshot,
+            term: survivor.term,
+            ..Message::default()
+        };
+        message.set_snapshot(survivor.snapshot(0, 1).unwrap());
+
+        let config = ElectionConfig {
+            cluster,
+            name,
+            id: 1,
+            members,
+            listen,
+            preferred: None,
+            tick,
+            is_synced: true,
+            path,
+        };
+        let file = PersistentState { is_complete: true, ..PersistentState::default() };
+        let mut election = Election::new(config, Some(file), None, 1, || 0).unwrap();
+        election.step(Now::default(), Input::Start);
+        let input = Input::Message(2, PeerMessage::Raft(RaftMessage::of(&message, None)));
+        let first_write =
+            election.step(Now::default(), input).into_iter().find_map(|it| match it {
+                Output::Persist(state) => {
+                    Some((state.decision.members.joins(1), state.is_complete))
+                }
+                _ => None,
+            });
+        assert_eq!(first_write, Some((true, false)));
+    }
+}

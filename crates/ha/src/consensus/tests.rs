@@ -501,6 +501,37 @@ fn leadership_returns_to_the_preferred_member_unless_its_disk_stalled() {
     });
 }
 
+#[test]
+fn a_leader_that_prefers_to_follow_hands_over() {
+    run(|world, nodes| async move {
+        let (members, _) = start_caught_up(&world, &nodes).await;
+        let before = members[0].election.leader();
+        members.iter().for_each(|it| it.election.set_prefers_to_follow(it.election.id() != 2));
+        world.sleep(Duration::from_secs(2)).await;
+        members[1].election.set_prefers_to_follow(true);
+        world.sleep(Duration::from_secs(10)).await;
+        assert_eq!(members[0].election.leader(), before, "no member is a better leader");
+        members[2].election.set_prefers_to_follow(false);
+        assert_eq!(members[0].leader_after(&world, before.0).await.1, 3);
+    });
+}
+
+#[test]
+fn a_learner_takes_over_after_accept_loss() {
+    run(|world, nodes| async move {
+        let (members, _) = start_caught_up(&world, &nodes).await;
+        let learner = Member::start(&world, &nodes[3], 30).await;
+        let add = Change::Add { id: 4, address: "four:10912".into(), learner: true };
+        members[0].election.change(add).unwrap();
+        let (term, _) = learner.leader_after(&world, 0).await;
+        assert!(learner.election.accept_loss().await.unwrap_err().contains("has a quorum"));
+        nodes[..3].iter().for_each(|node| world.control().kill(node));
+        world.sleep(Duration::from_secs(10)).await;
+        learner.election.accept_loss().await.unwrap();
+        assert_eq!(learner.leader_after(&world, term).await.1, 4);
+    });
+}
+
 // The next three tests follow scenarios from the `raft` crate's tests: `test_leader_cycle`,
 // `test_leader_transfer_timeout` and `test_disruptive_follower_pre_vote`.
 
