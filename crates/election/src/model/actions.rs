@@ -4,10 +4,10 @@
 //! A replica that takes no action is slow, paused or partitioned, so the search covers every delay.
 
 use super::exchange::{Script, exchange};
-use super::scenario::{Fault, Scenario, Start};
+use super::scenario::{Disabled, Fault, Scenario, Start};
 use super::state::{Disk, Event, Group, Leader, Replica, Role, Violation, start_node};
 use crate::commit_point::replicated_offset;
-use crate::{BrokerStatus, Change};
+use crate::{BrokerStatus, Change, PersistentState};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
@@ -19,6 +19,8 @@ pub(super) enum Action {
     Lead { id: u64 },
     /// A leader appends an entry.
     Append { leader: u64 },
+    /// A leader releases and deletes its committed entries.
+    Release { leader: u64 },
     /// A replica that knows its leader truncates its log or is accepted.
     Connect { follower: u64, leader: u64 },
     /// A follower appends the leader's next entry.
@@ -90,18 +92,19 @@ impl Group {
 
     fn list_replica_actions(&self, scenario: &Scenario, id: u64, actions: &mut Vec<Action>) {
         let replica = &self[id];
-        let is_outdated = |it: &Replica| it.decision() != self.decision();
-        let needs_current = replica.has_lost_raft_entries && scenario.learns_current_decision;
+        let has_expired = |it: Leader| it.commit_point > replica.disk.log_start;
+        if scenario.has(Fault::Trim) && replica.leader().is_some_and(has_expired) {
+            actions.push(Action::Release { leader: id });
+        }
         for coordinator in self.ids().filter(|it| self[*it].node.matched.is_some()) {
             let sender = &self[coordinator];
             if sender.node.state.applied > replica.node.state.applied
                 && sender.decision().members.all.contains_key(&id)
-                && !(needs_current && is_outdated(sender))
             {
                 actions.push(Action::Learn { id, coordinator });
             }
         }
-        match replica.decision().leader.filter(|_| replica.role == Role::Idle && !needs_current) {
+        match replica.decision().leader.filter(|_| replica.role == Role::Idle) {
             Some(leader) if leader == id => actions.push(Action::Lead { id }),
             Some(leader)
                 if self[leader].leader().is_some()
@@ -130,13 +133,13 @@ impl Group {
         for &fault in scenario.fault_kinds {
             let lost_max = match (fault, &self.backup) {
                 (Fault::PowerLoss, _) => disk.log.end() - disk.flushed,
-                (Fault::Restore | Fault::RestoreLogOnly, None) => {
+                (_, None) if fault.needs_backup() => {
                     if !actions.contains(&Action::BackUp { id }) {
                         actions.push(Action::BackUp { id });
                     }
                     continue;
                 }
-                (Fault::Restore | Fault::RestoreLogOnly, Some((of, _))) if of.id != id => continue,
+                (_, Some((of, _))) if fault.needs_backup() && of.id != id => continue,
                 _ => 0,
             };
             actions.extend((0..=lost_max).map(|lost| Action::Fail { id, fault, lost }));
@@ -151,6 +154,7 @@ impl Group {
             Action::Learn { id, coordinator } => next.learn(scenario, id, coordinator)?,
             Action::Lead { id } => next.lead(scenario, id)?,
             Action::Append { leader } => next.append(leader),
+            Action::Release { leader } => next.release(leader)?,
             Action::Connect { follower, leader } => next.connect(scenario, follower, leader)?,
             Action::Replicate { follower } => next.replicate(follower)?,
             Action::Acknowledge { follower } => next.acknowledge(scenario, follower)?,
@@ -194,19 +198,20 @@ impl Group {
     /// Runs `script` on the elections of `ids`. A replica that learns a new term leaves its role.
     fn run(&mut self, scenario: &Scenario, script: Script, ids: &[u64]) -> Option<()> {
         let status = |replica: &Replica| match script {
-            Script::Elect { .. } => replica.log_status(&scenario.rules),
+            Script::Elect { .. } | Script::Rejoin => replica.log_status(&scenario.rules),
             Script::Change(_) => replica.role_status(&scenario.rules),
             _ => BrokerStatus::default(),
         };
         let participants: Vec<_> =
             ids.iter().map(|id| (&self[*id].node, status(&self[*id]))).collect();
-        for node in exchange(&script, &participants, scenario.rules.disabled)? {
+        let may_roll_back = scenario.has(Fault::Rollback) && self.faults < scenario.faults;
+        let watched = self.backup.as_ref().filter(|_| may_roll_back).map(|(of, _)| of.id);
+        for node in exchange(&script, &participants, scenario.rules.disabled, watched)? {
             let id = node.id;
             if node.state.decision.term != self[id].decision().term {
                 self.disconnect(id);
                 self[id].role = Role::Idle;
             }
-            self[id].has_lost_raft_entries &= node.state.applied == self[id].node.state.applied;
             self[id].node = node;
         }
         Some(())
@@ -227,15 +232,8 @@ impl Group {
         let members = &self.decision().members;
         let mut voters: Vec<u64> =
             self.ids().filter(|id| members.votes(*id) && Some(*id) != partitioned).collect();
-        // A restored replica has forgotten Raft entries, so its vote could fork the Raft log.
-        let needs_current = scenario.learns_current_decision
-            && voters.iter().any(|id| self[*id].has_lost_raft_entries);
-        let may_campaign = |id: &u64| !needs_current || self[*id].decision() == self.decision();
-        voters.sort_by_key(|id| {
-            (!may_campaign(id), (*id == winner) == scenario.has_separate_coordinator)
-        });
-        let candidates = voters.iter().filter(|id| may_campaign(id)).count();
-        self.run(scenario, Script::StartTerm { candidates, winner }, &voters)?;
+        voters.sort_by_key(|id| (*id == winner) == scenario.has_separate_coordinator);
+        self.run(scenario, Script::StartTerm { winner }, &voters)?;
         // Shorter logs report first, which gives `winner` its best chance.
         voters.sort_by_key(|id| {
             (
@@ -245,8 +243,7 @@ impl Group {
             )
         });
         // A timeout only adds possible winners, so it is assumed whenever the scenario allows it.
-        let times_out =
-            !(scenario.waits_after_restore && voters.iter().any(|id| self[*id].is_restored));
+        let times_out = !voters.iter().any(|id| self[*id].is_restored);
         self.run(scenario, Script::Elect { winner, times_out }, &voters)?;
         self.elections += 1;
         self.record(partitioned.map_or(Event::ElectedByAll, |_| Event::ElectedByQuorum));
@@ -261,7 +258,9 @@ impl Group {
         let replica = &mut self[id];
         let (term, end) = (replica.decision().term, replica.disk.log.end());
         let writer = id << 8 | replica.report().process;
-        replica.disk.epochs.begin_term(term, writer, (0, end));
+        let includes_log = scenario.rules.disabled == Some(Disabled::ConvertedEpoch)
+            && replica.disk.epochs.is_empty();
+        replica.disk.epochs.begin_term(term, writer, (0, if includes_log { 0 } else { end }));
         let leader =
             Leader { start: end as u8, commit_point: 0, is_settled: false, stored: [0; 4] };
         (replica.role, replica.is_restored) = (Role::Leader(leader), false);
@@ -279,6 +278,25 @@ impl Group {
         self[leader].disk.log.push(term as u8);
         self.appends += 1;
         self.record(Event::Appended);
+    }
+
+    fn release(&mut self, leader: u64) -> Option<()> {
+        let to = self[leader].leader()?.commit_point;
+        let disk = &mut self[leader].disk;
+        (disk.log_start, disk.first) = (to, disk.first.max(to));
+        self.released = self.released.max(to);
+        self.record(Event::Released);
+        Some(())
+    }
+
+    /// Gives a follower its leader's log start. A log that ends before that offset starts again there.
+    fn follow_log_start(&mut self, id: u64, leader: u64) {
+        let Disk { log, log_start, .. } = self[leader].disk;
+        let disk = &mut self[id].disk;
+        if disk.log.end() < log_start.into() {
+            disk.log = log.prefix(log_start.into());
+        }
+        (disk.log_start, disk.first) = (disk.log_start.max(log_start), disk.first.max(log_start));
     }
 
     fn connect(&mut self, scenario: &Scenario, id: u64, leader: u64) -> Option<()> {
@@ -306,6 +324,9 @@ impl Group {
         if let Role::Leader(leader) = &mut self[leader].role {
             leader.stored[id as usize - 1] = 0;
         }
+        if std::mem::take(&mut self[id].disk.lacks_snapshot) {
+            self.record(Event::SnapshotInstalled);
+        }
         self.record(Event::Connected);
         Some(())
     }
@@ -320,6 +341,7 @@ impl Group {
 
     fn acknowledge(&mut self, scenario: &Scenario, id: u64) -> Option<()> {
         let Role::Follower { leader, target } = self[id].role else { return None };
+        self.follow_log_start(id, leader);
         let held = self[id].disk.log.end();
         self.store(scenario, id, held);
         let mut state = self[leader].leader()?;
@@ -413,22 +435,45 @@ impl Group {
                 file.iter_mut().for_each(|it| it.boot_id = Some("earlier".into()));
             }
             Fault::Wipe => (disk, file) = Default::default(),
-            Fault::Restore | Fault::RestoreLogOnly => {
+            Fault::LoseSnapshot => disk.lacks_snapshot = true,
+            Fault::Trim => disk.first = disk.log.common(self.acknowledged()) as u8,
+            Fault::RestoreLogOnly => (disk, file) = (self.backup.clone()?.1, None),
+            Fault::Restore | Fault::Rollback | Fault::RestoreGroup | Fault::MoveGroup => {
                 let (node, backup) = self.backup.clone()?;
-                (disk, file) = (backup, node.file.clone().filter(|_| fault == Fault::Restore));
+                (disk, file) = (backup, node.file.clone());
+                if fault != Fault::Rollback && scenario.rules.disabled != Some(Disabled::Identity) {
+                    file = file.map(PersistentState::into_restored);
+                }
             }
         }
+        self.restart(scenario, id, disk, file);
+        let others: Vec<u64> = self.ids().filter(|other| *other != id).collect();
+        for &other in &others {
+            if fault == Fault::RestoreGroup {
+                self.restart(scenario, other, Disk::default(), None);
+            } else if fault == Fault::MoveGroup {
+                let file = self[other].node.file.clone().map(PersistentState::into_restored);
+                self.restart(scenario, other, self[other].disk.clone(), file);
+            }
+        }
+        if fault == Fault::Rollback && scenario.reaches_peers_after_rollback {
+            self.run(scenario, Script::Rejoin, &[vec![id], others].concat())?;
+            self[id].is_restored = !self[id].node.is_new;
+            if self[id].report().is_restored {
+                self.record(Event::RollbackRecognised);
+            }
+        }
+        self.forget_destroyed_entries();
+        Some(())
+    }
+
+    fn restart(&mut self, scenario: &Scenario, id: u64, disk: Disk, file: Option<PersistentState>) {
         let acknowledged = self.acknowledged();
         if disk.log.common(acknowledged) < self[id].disk.log.common(acknowledged) {
             self.record(Event::LostAcknowledgedEntry);
         }
         let node = start_node(scenario, id, file, 1 + u64::from(self.faults));
         let replica = &mut self[id];
-        replica.has_lost_raft_entries |=
-            fault == Fault::Restore && node.state.applied < replica.node.state.applied;
         (replica.disk, replica.node, replica.role) = (disk, node, Role::Idle);
-        replica.is_restored |= fault == Fault::Restore;
-        self.forget_destroyed_entries();
-        Some(())
     }
 }

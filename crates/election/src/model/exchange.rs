@@ -13,12 +13,14 @@ use super::shared::Shared;
 use crate::node::SILENCE_TICKS;
 use crate::{BrokerStatus, Change, Input, Now, Output, PeerMessage};
 
+/// The wall clock, which is ahead of every term that precedes a restore.
+const WALL_MS: u64 = 24;
+
 /// The inputs of an exchange. The first participant receives them.
 #[derive(Hash)]
 pub(super) enum Script {
-    /// The first of the leading `candidates` participants that wins a Raft election starts a term.
+    /// The first participant that wins a Raft election starts a term.
     StartTerm {
-        candidates: usize,
         winner: u64,
     },
     /// The participants report to the Raft leader in order, which prefers `winner`.
@@ -30,6 +32,8 @@ pub(super) enum Script {
     Update,
     /// The Raft leader receives all reports, and an operator's request if there is one.
     Change(Option<Change>),
+    /// A restarted member reports to the other participants, and receives their verdicts.
+    Rejoin,
     BeginLeading,
     Complete,
     Shutdown,
@@ -46,9 +50,14 @@ pub(super) fn exchange(
     script: &Script,
     participants: &[(&Shared<Node>, BrokerStatus)],
     disabled: Option<Disabled>,
+    watched: Option<u64>,
 ) -> Option<Nodes> {
-    let key =
-        BuildHasherDefault::<DefaultHasher>::default().hash_one((script, participants, disabled));
+    let key = BuildHasherDefault::<DefaultHasher>::default().hash_one((
+        script,
+        participants,
+        disabled,
+        watched,
+    ));
     let run = || {
         let mut network = Network {
             script,
@@ -62,9 +71,13 @@ pub(super) fn exchange(
             let stays_leader = at == 0 && !matches!(script, Script::StartTerm { .. });
             network.members.push((node.resume(stays_leader), *broker));
         }
-        network
-            .run()
-            .then(|| network.members.into_iter().map(|it| Shared::new(it.0.suspend())).collect())
+        network.run().then(|| {
+            network
+                .members
+                .into_iter()
+                .map(|it| Shared::new(it.0.suspend().watching(watched)))
+                .collect()
+        })
     };
     RESULTS.with_borrow_mut(|results| results.entry(key).or_insert_with(run).clone())
 }
@@ -84,13 +97,16 @@ impl Network<'_> {
     fn run(&mut self) -> bool {
         let before = self.decision(0).clone();
         match *self.script {
-            Script::StartTerm { candidates, winner } => {
-                if self.members.iter().all(|it| it.0.election.is_new) {
+            Script::StartTerm { winner } => {
+                if self.members.iter().filter(|it| it.0.election.is_new).count() > 1 {
+                    self.report();
                     self.report();
                     (0..self.members.len()).for_each(|at| self.tick(at));
                 }
                 // The new Raft leader has no report from the leader, so it starts a term.
-                let Some(at) = (0..candidates).find(|at| self.campaign(*at)) else { return false };
+                let Some(at) = (0..self.members.len()).find(|at| self.campaign(*at)) else {
+                    return false;
+                };
                 if self.decision(at).leader.is_some() {
                     // The Raft leader is the leader itself, so an operator requests the election.
                     self.input(at, Input::Request(PeerMessage::TransferTo(winner)));
@@ -121,6 +137,10 @@ impl Network<'_> {
                 }
                 self.report();
                 return self.decision(0).members != before.members;
+            }
+            Script::Rejoin => {
+                self.input(0, Input::Changed);
+                self.members.truncate(1);
             }
             Script::BeginLeading => {
                 self.keep_leader();
@@ -188,6 +208,7 @@ impl Network<'_> {
                 (PeerMessage::Raft(_), _) if is_witness => continue,
                 _ if is_witness && from.min(to) != 1 => continue,
                 (PeerMessage::Report(it), Some(Disabled::Verification)) => it.is_unverified = false,
+                (PeerMessage::Report(it), Some(Disabled::Counters)) => it.counters = None,
                 (PeerMessage::Recovery(it), Some(Disabled::Confirmation)) if is_witness => {
                     (it.raft_term, it.term) = (0, 0)
                 }
@@ -200,7 +221,9 @@ impl Network<'_> {
 
     fn step(&mut self, at: usize, input: Input) {
         let (member, broker) = &mut self.members[at];
-        for output in member.step(Now { time: self.time, broker: *broker, ..Now::default() }, input)
+        let wall_ms = if self.disabled == Some(Disabled::Clock) { 0 } else { WALL_MS };
+        for output in
+            member.step(Now { time: self.time, wall_ms, broker: *broker, ..Now::default() }, input)
         {
             self.has_led |= matches!(output, Output::Lead(_));
             if let Output::Send(id, message) = output

@@ -8,6 +8,7 @@ use std::time::Duration;
 use raft::StateRole;
 
 use crate::process::Process;
+use crate::witness::Witnessed;
 use crate::{Election, ElectionConfig, Input, Now, Output, PersistentState};
 
 pub(super) const TICK: Duration = Duration::from_millis(100);
@@ -21,6 +22,7 @@ pub(super) struct Node {
     pub(super) process: Process,
     pub(super) is_new: bool,
     may_vote: bool,
+    witnessed: BTreeMap<u64, Witnessed>,
     /// On a Raft leader, the last index that each member has acknowledged.
     pub(super) matched: Option<BTreeMap<u64, u64>>,
 }
@@ -56,6 +58,18 @@ impl Node {
         running.suspend()
     }
 
+    /// Drops the data that recognises a disk snapshot, except for that of the `watched` peer. The data
+    /// would multiply the number of states.
+    pub(super) fn watching(mut self, watched: Option<u64>) -> Self {
+        self.witnessed.retain(|id, _| Some(*id) == watched);
+        self.witnessed.values_mut().for_each(|it| it.counters.starts = 0);
+        self.process.startup = None;
+        for state in self.file.iter_mut().chain([&mut self.state]) {
+            (state.starts, state.witnessed) = Default::default();
+        }
+        self
+    }
+
     /// Rebuilds the election. A Raft leader has stepped down meanwhile unless it `stays_leader`.
     pub(super) fn resume(&self, stays_leader: bool) -> Running {
         let file = Some(self.state.clone());
@@ -65,6 +79,7 @@ impl Node {
         election.saved = self.file.clone().unwrap_or_default();
         (election.process, election.is_new, election.may_vote) =
             (self.process, self.is_new, self.may_vote);
+        election.witnessed.clone_from(&self.witnessed);
         election.update_links();
         if let Some(matched) = self.matched.as_ref().filter(|_| stays_leader) {
             let raft = &mut election.raft.raft;
@@ -109,7 +124,7 @@ impl Running {
             outputs: _,
             saved: _,
             peers: _,
-            witnessed: _,
+            witnessed,
             has_unsaved_starts: _,
             checked_by: _,
             responses: _,
@@ -134,6 +149,7 @@ impl Running {
             process,
             is_new,
             may_vote,
+            witnessed,
             matched,
         }
     }

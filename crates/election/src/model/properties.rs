@@ -8,6 +8,7 @@ use super::state::{Event, Group, Role, Violation};
 
 pub(super) const NO_TRUNCATION: &str = "no acknowledged entry is truncated or overwritten";
 pub(super) const LEADER_COMPLETENESS: &str = "every later leader has the acknowledged entries";
+pub(super) const WHOLE_LEADER: &str = "every leader has its snapshot and all unreleased entries";
 pub(super) const ONE_WRITER: &str = "no epoch has two writers";
 pub(super) const LOG_MATCHING: &str = "a follower's log is a prefix of its leader's log";
 
@@ -45,6 +46,7 @@ impl Model for Scenario {
                 group.violation != Some(Violation::SecondWriter)
             }),
             Property::always(LEADER_COMPLETENESS, |_, group| leaders_are_complete(group)),
+            Property::always(WHOLE_LEADER, |_, group| leaders_are_whole(group)),
             Property::always(LOG_MATCHING, |_, group| logs_match(group)),
         ];
         properties.extend(coverage(self));
@@ -59,6 +61,11 @@ fn leaders_are_complete(group: &Group) -> bool {
     })
 }
 
+fn leaders_are_whole(group: &Group) -> bool {
+    let mut leaders = group.ids().map(|id| &group[id]).filter(|it| it.leader().is_some());
+    leaders.all(|it| !it.disk.lacks_snapshot && it.disk.first <= group.released)
+}
+
 fn logs_match(group: &Group) -> bool {
     group.ids().all(|id| match group[id].role {
         Role::Follower { leader, .. } => group[leader].disk.log.starts_with(group[id].disk.log),
@@ -69,25 +76,28 @@ fn logs_match(group: &Group) -> bool {
 /// Returns the situations that the search must reach. They show that the invariants are not
 /// satisfied merely because an action is never enabled.
 fn coverage(scenario: &Scenario) -> Vec<Property<Scenario>> {
-    let restores = scenario.has(Fault::Restore) || scenario.has(Fault::RestoreLogOnly);
+    let restores = scenario.fault_kinds.iter().any(|fault| fault.needs_backup());
     let forgets = scenario.has(Fault::Wipe)
+        || scenario.has(Fault::RestoreGroup)
         || scenario.has(Fault::RestoreLogOnly)
         || scenario.has(Fault::PowerLoss) && !scenario.is_synced;
     let restarts = scenario.fault_kinds.iter().any(|fault| *fault != Fault::Partition);
+    // A restored group starts a new term in the action in which it adopts its state.
+    let declines = restarts && !scenario.has(Fault::RestoreGroup);
     let has_two_entries = scenario.existing + scenario.appends >= 2;
     let candidates = [
         (true, reaches!(ElectedByAll)),
         (true, reaches!(ElectedByQuorum)),
         (true, reaches!(Led)),
-        (true, reaches!(Appended)),
+        (scenario.appends > 0, reaches!(Appended)),
         (true, reaches!(Connected)),
-        (true, reaches!(Truncated)),
+        (scenario.appends > 0, reaches!(Truncated)),
         (true, reaches!(Replicated)),
-        (true, reaches!(Committed)),
+        (scenario.appends > 0, reaches!(Committed)),
         (scenario.start == Start::New, reaches!(CaughtUp)),
         (has_two_entries, reaches!(CommitDeferred)),
         (
-            restarts,
+            declines,
             Property::sometimes("a replica declines its term", |_, group: &Group| {
                 group.ids().any(|id| group[id].report().declines)
             }),
@@ -104,6 +114,11 @@ fn coverage(scenario: &Scenario) -> Vec<Property<Scenario>> {
         (scenario.has(Fault::Wipe), reaches!(Fault(Fault::Wipe))),
         (scenario.has(Fault::Restore), reaches!(Fault(Fault::Restore))),
         (scenario.has(Fault::RestoreLogOnly), reaches!(Fault(Fault::RestoreLogOnly))),
+        (scenario.has(Fault::RestoreGroup), reaches!(Fault(Fault::RestoreGroup))),
+        (scenario.has(Fault::MoveGroup), reaches!(Fault(Fault::MoveGroup))),
+        (scenario.has(Fault::Rollback), reaches!(RollbackRecognised)),
+        (scenario.has(Fault::LoseSnapshot), reaches!(SnapshotInstalled)),
+        (scenario.has(Fault::Trim), reaches!(Released)),
         (scenario.changes >= 1 && scenario.start != Start::Joined, reaches!(Added)),
         (scenario.changes >= 2, reaches!(Promoted)),
         (scenario.changes >= 3, reaches!(Removed)),

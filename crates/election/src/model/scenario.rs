@@ -17,10 +17,33 @@ pub(super) enum Fault {
     PowerLoss,
     /// The disk is replaced with an empty disk.
     Wipe,
-    /// The store is restored from a backup, including the election file.
+    /// The store is restored from a file copy, including the election file.
     Restore,
     /// The store is restored from a backup, and the operator deletes the election file.
     RestoreLogOnly,
+    /// The disk is rolled back to a snapshot, which the replica itself cannot detect.
+    Rollback,
+    /// The store is restored from a file copy, and all other disks are replaced with empty disks.
+    RestoreGroup,
+    /// The store is restored from a file copy, and all other stores are copied to new disks.
+    MoveGroup,
+    /// The snapshot of the replicated state is lost.
+    LoseSnapshot,
+    /// A full disk forces the replica to delete its acknowledged entries.
+    Trim,
+}
+
+impl Fault {
+    pub(super) fn needs_backup(self) -> bool {
+        matches!(
+            self,
+            Self::Restore
+                | Self::RestoreLogOnly
+                | Self::Rollback
+                | Self::RestoreGroup
+                | Self::MoveGroup
+        )
+    }
 }
 
 /// The state in which a search starts.
@@ -54,11 +77,9 @@ pub(super) struct Scenario {
     pub(super) has_separate_coordinator: bool,
     /// True for SYNC_FLUSH, and false for ASYNC_FLUSH.
     pub(super) is_synced: bool,
-    /// The assumption that no election times out while a restored replica is unverified.
-    pub(super) waits_after_restore: bool,
-    /// The assumption that a replica that was restored with its election file learns the current
-    /// decision before it contacts a deposed leader.
-    pub(super) learns_current_decision: bool,
+    /// The assumption that a replica on a disk snapshot reaches its peers at startup, and that no
+    /// election times out while the replica is neither recognised nor verified.
+    pub(super) reaches_peers_after_rollback: bool,
     pub(super) rules: Rules,
 }
 
@@ -74,8 +95,7 @@ impl Scenario {
         changes: 0,
         has_separate_coordinator: false,
         is_synced: true,
-        waits_after_restore: true,
-        learns_current_decision: true,
+        reaches_peers_after_rollback: true,
         rules: Rules::PRODUCT,
     };
 
@@ -97,6 +117,16 @@ pub(super) enum Disabled {
     Confirmation,
     /// A leader always reports that it has committed in its term.
     Settling,
+    /// A copy of the election file keeps its identity.
+    Identity,
+    /// Reports omit the counters that peers remember.
+    Counters,
+    /// Brokers report no defects.
+    Wholeness,
+    /// The wall clock is 0, so a restored group skips no terms.
+    Clock,
+    /// The first elected epoch includes the log of a converted single broker.
+    ConvertedEpoch,
 }
 
 /// The product's functions that a test can replace with a faulty version. The model calls all other

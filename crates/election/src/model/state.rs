@@ -48,6 +48,11 @@ pub(super) struct Disk {
     pub(super) log: Log,
     /// The offset up to which the log survives a power loss.
     pub(super) flushed: u64,
+    /// The offset of the first entry that the replica has not deleted.
+    pub(super) first: u8,
+    /// The replicated log start, as far as the replica knows it.
+    pub(super) log_start: u8,
+    pub(super) lacks_snapshot: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -77,10 +82,8 @@ pub(super) struct Replica {
     pub(super) disk: Disk,
     pub(super) node: Shared<Node>,
     pub(super) role: Role,
-    /// True from a restore that includes the election file until the replica learns a decision. Only
-    /// the assumptions of the [`Scenario`] depend on this field and the next.
-    pub(super) has_lost_raft_entries: bool,
-    /// True from a restore that includes the election file until the replica is verified.
+    /// True from an unrecognised rollback until the replica is verified. Only the assumption of the
+    /// [`Scenario`] depends on this field.
     pub(super) is_restored: bool,
 }
 
@@ -97,7 +100,15 @@ impl Replica {
     pub(super) fn log_status(&self, rules: &Rules) -> BrokerStatus {
         let (epochs, end) = (&self.disk.epochs, self.disk.log.end());
         let position = Some(LogPosition { epoch: (rules.epoch_at)(epochs, end), end });
-        BrokerStatus { position, used_term: epochs.highest_term(), ..BrokerStatus::default() }
+        let reports_defects = rules.disabled != Some(Disabled::Wholeness);
+        BrokerStatus {
+            position,
+            has_state_defect: reports_defects && self.disk.lacks_snapshot,
+            is_trimmed: reports_defects && self.disk.first > self.disk.log_start,
+            log_start: self.disk.first.into(),
+            used_term: epochs.highest_term(),
+            ..BrokerStatus::default()
+        }
     }
 
     /// Returns the status of the broker's role. It has no position, so no election can complete.
@@ -147,6 +158,9 @@ pub(super) enum Event {
     Added,
     Promoted,
     Removed,
+    Released,
+    SnapshotInstalled,
+    RollbackRecognised,
 }
 
 /// The events of the action that led to a state. They do not distinguish states.
@@ -179,6 +193,8 @@ pub(super) struct Group {
     pub(super) appends: u8,
     pub(super) faults: u8,
     pub(super) changes: u8,
+    /// The highest log start that a leader has released.
+    pub(super) released: u8,
     /// The acknowledged entries. An entry is removed only if faults destroy all of its replicas.
     acknowledged: Log,
     /// The term in which each of those entries was first acknowledged.
@@ -203,7 +219,7 @@ impl Group {
                 disk: Disk { log, flushed: log.end(), ..Disk::default() },
                 node: start_node(scenario, id, None, 1),
                 role: Role::Idle,
-                has_lost_raft_entries: false,
+
                 is_restored: false,
             }
         };
@@ -214,6 +230,7 @@ impl Group {
             appends: 0,
             faults: 0,
             changes: 0,
+            released: 0,
             acknowledged: existing,
             acknowledged_in,
             started_terms: 0,
@@ -294,5 +311,6 @@ pub(super) fn start_node(
     let disabled = scenario.rules.disabled;
     let is_synced = scenario.is_synced || disabled == Some(Disabled::FlushMode);
     let process = if disabled == Some(Disabled::ProcessIds) { 1 } else { process };
-    Shared::new(Node::start(id, file, is_synced, process))
+    let node = Node::start(id, file, is_synced, process);
+    Shared::new(if scenario.has(Fault::Rollback) { node } else { node.watching(None) })
 }

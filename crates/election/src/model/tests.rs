@@ -3,7 +3,9 @@
 
 use stateright::{Checker, HasDiscoveries, Model, Path};
 
-use super::properties::{LEADER_COMPLETENESS, LOG_MATCHING, NO_TRUNCATION, ONE_WRITER};
+use super::properties::{
+    LEADER_COMPLETENESS, LOG_MATCHING, NO_TRUNCATION, ONE_WRITER, WHOLE_LEADER,
+};
 use super::scenario::{Disabled, Fault, Rules, Scenario, Start};
 
 /// The environment variable that adds elections to every scenario. Each additional election
@@ -26,8 +28,19 @@ const ASYNC_FLUSH: Scenario = Scenario {
 };
 const RESTORE: Scenario =
     Scenario { faults: 1, fault_kinds: &[Fault::Restore, Fault::RestoreLogOnly], ..Scenario::BASE };
-const SEPARATE_COORDINATOR: Scenario =
-    Scenario { start: Start::Established, has_separate_coordinator: true, ..RESTORE };
+const SEPARATE_COORDINATOR: Scenario = Scenario {
+    start: Start::Established,
+    has_separate_coordinator: true,
+    fault_kinds: &[Fault::Restore, Fault::RestoreLogOnly, Fault::Rollback],
+    ..RESTORE
+};
+const ROLLBACK: Scenario =
+    Scenario { start: Start::Established, fault_kinds: &[Fault::Rollback], ..RESTORE };
+const GROUP_RESTORE: Scenario =
+    Scenario { elections: 3, fault_kinds: &[Fault::RestoreGroup, Fault::MoveGroup], ..ROLLBACK };
+const DEFECTS: Scenario =
+    Scenario { appends: 2, fault_kinds: &[Fault::LoseSnapshot, Fault::Trim], ..ROLLBACK };
+const CONVERSION: Scenario = Scenario { existing: 1, appends: 0, ..RESTORE };
 const EXISTING_LOG: Scenario = Scenario {
     existing: 2,
     faults: 1,
@@ -68,8 +81,8 @@ fn assert_violates(invariant: &'static str, faulty: Scenario) {
     let checker = faulty.checker().finish_when(found).spawn_bfs().join();
     let path = checker.discovery(invariant).unwrap_or_else(|| panic!("not violated: {invariant}"));
     println!("violated: {invariant}\n{path}");
-    let Scenario { rules, waits_after_restore, learns_current_decision, .. } = Scenario::BASE;
-    let product = Scenario { rules, waits_after_restore, learns_current_decision, ..faulty };
+    let Scenario { rules, reaches_peers_after_rollback, .. } = Scenario::BASE;
+    let product = Scenario { rules, reaches_peers_after_rollback, ..faulty };
     let start = product.init_states().remove(0);
     if let Some(replay) = Path::from_actions(&product, start, &path.into_actions()) {
         let is_satisfied = (product.property(invariant).condition)(&product, replay.last_state());
@@ -108,6 +121,26 @@ fn starting_from_an_existing_log_is_safe() {
 }
 
 #[test]
+fn restoring_a_disk_snapshot_is_safe() {
+    verify("disk snapshot", ROLLBACK);
+}
+
+#[test]
+fn restoring_a_whole_group_is_safe() {
+    verify("whole group", GROUP_RESTORE);
+}
+
+#[test]
+fn retention_and_a_lost_snapshot_are_safe() {
+    verify("defects", DEFECTS);
+}
+
+#[test]
+fn restoring_a_converted_broker_is_safe() {
+    verify("conversion", CONVERSION);
+}
+
+#[test]
 fn adding_a_replica_is_safe() {
     verify("add a replica", ADD_REPLICA);
 }
@@ -119,19 +152,22 @@ fn replacing_a_voter_is_safe() {
 
 /// The empty-replica bug (mutant M273): the catch-up target was the start of the leader's epoch.
 #[test]
-fn finds_an_empty_replica_that_is_complete_in_the_first_epoch() {
+fn finds_an_empty_replica_that_is_complete_at_the_start_of_the_epoch() {
     let rules = Rules {
         catch_up_target: |epochs, _| epochs.last().map_or(0, |epoch| epoch.start),
         ..Rules::PRODUCT
     };
-    assert_violates(NO_TRUNCATION, Scenario { rules, faults: 0, ..EXISTING_LOG });
+    assert_violates(LEADER_COMPLETENESS, Scenario { rules, faults: 1, ..ASYNC_FLUSH });
 }
 
 /// The restored-replica bug (mutant M274): any process of the elected member could lead the term.
 #[test]
 fn finds_a_restored_replica_that_leads_its_term_again() {
     let rules = Rules { disabled: Some(Disabled::ProcessIds), ..Rules::PRODUCT };
-    assert_violates(ONE_WRITER, Scenario { rules, ..SEPARATE_COORDINATOR });
+    assert_violates(
+        ONE_WRITER,
+        Scenario { rules, fault_kinds: &[Fault::Rollback], ..SEPARATE_COORDINATOR },
+    );
 }
 
 /// The wiped-replica bug (mutant M320): a replica without election state accepted any Raft leader.
@@ -145,7 +181,7 @@ fn finds_a_wiped_replica_that_follows_a_deposed_leader() {
 #[test]
 fn finds_a_restored_replica_that_helps_a_lagging_replica_to_win() {
     let rules = Rules { disabled: Some(Disabled::Verification), ..Rules::PRODUCT };
-    assert_violates(NO_TRUNCATION, Scenario { rules, start: Start::Established, ..RESTORE });
+    assert_violates(NO_TRUNCATION, Scenario { rules, ..ROLLBACK });
 }
 
 #[test]
@@ -194,17 +230,53 @@ fn finds_a_membership_change_before_the_leader_has_committed() {
     assert_violates(LEADER_COMPLETENESS, Scenario { rules, ..REPLACE_VOTER });
 }
 
-/// A documented limitation: the election relies on the restored replica after a timeout.
 #[test]
-fn a_restore_is_unsafe_if_the_longest_log_is_unreachable() {
-    let scenario = Scenario { waits_after_restore: false, start: Start::Established, ..RESTORE };
-    assert_violates(LEADER_COMPLETENESS, scenario);
+fn finds_a_leader_without_its_snapshot() {
+    let rules = Rules { disabled: Some(Disabled::Wholeness), ..Rules::PRODUCT };
+    assert_violates(
+        WHOLE_LEADER,
+        Scenario { rules, fault_kinds: &[Fault::LoseSnapshot], ..DEFECTS },
+    );
 }
 
-/// A documented limitation: the restored replica forgets a term, and acknowledges an earlier term.
 #[test]
-fn a_restore_is_unsafe_if_the_replica_reaches_only_a_deposed_leader() {
-    let scenario =
-        Scenario { learns_current_decision: false, start: Start::Established, ..RESTORE };
-    assert_violates(NO_TRUNCATION, Scenario { fault_kinds: &[Fault::Restore], ..scenario });
+fn finds_a_leader_that_has_deleted_unreleased_entries() {
+    let rules = Rules { disabled: Some(Disabled::Wholeness), ..Rules::PRODUCT };
+    assert_violates(WHOLE_LEADER, Scenario { rules, fault_kinds: &[Fault::Trim], ..DEFECTS });
+}
+
+#[test]
+fn finds_a_file_copy_that_is_trusted() {
+    let rules = Rules { disabled: Some(Disabled::Identity), ..Rules::PRODUCT };
+    assert_violates(
+        LEADER_COMPLETENESS,
+        Scenario { rules, fault_kinds: &[Fault::Restore], ..ROLLBACK },
+    );
+}
+
+#[test]
+fn finds_a_disk_snapshot_that_follows_a_deposed_leader() {
+    let rules = Rules { disabled: Some(Disabled::Counters), ..Rules::PRODUCT };
+    assert_violates(NO_TRUNCATION, Scenario { rules, ..ROLLBACK });
+}
+
+#[test]
+fn finds_a_restored_group_that_reuses_a_term() {
+    let rules = Rules { disabled: Some(Disabled::Clock), ..Rules::PRODUCT };
+    assert_violates(ONE_WRITER, Scenario { rules, ..GROUP_RESTORE });
+}
+
+#[test]
+fn finds_an_empty_replica_that_outranks_a_converted_log() {
+    let rules = Rules { disabled: Some(Disabled::ConvertedEpoch), ..Rules::PRODUCT };
+    assert_violates(LEADER_COMPLETENESS, Scenario { rules, ..CONVERSION });
+}
+
+/// The limit of recognition: every reachable member sees an ordinary restart.
+#[test]
+fn a_disk_snapshot_is_unsafe_if_no_witness_is_reachable() {
+    assert_violates(
+        LEADER_COMPLETENESS,
+        Scenario { reaches_peers_after_rollback: false, ..ROLLBACK },
+    );
 }
