@@ -112,6 +112,7 @@ impl Ha {
             shared.store.release_to(start.min(hello.end));
         }
         self.record_connected(master);
+        shared.store.set_awaits_releases(self.leader_record_version() > Some(1));
         runtime::sim_check!(self.check_following(&hello, &welcome));
         runtime::sometimes!("ha: a follower saved its leader's epochs");
         tracing::info!(master, from = hello.end, "following the master");

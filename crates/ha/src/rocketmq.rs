@@ -84,6 +84,7 @@ impl Ha {
         }
         let stream = self.0.handles.net.connect(master, HANDSHAKE_TIMEOUT).await;
         let (mut from, mut to) = split(stream.map_err(|error| error.to_string())?);
+        self.0.store.set_awaits_releases(false);
         self.record_connected(master);
         tracing::info!(master, from = end, "following a master of RocketMQ");
         let fetching = async {

@@ -115,6 +115,11 @@ impl Layout {
         join(&self.root, "quarantine.json")
     }
 
+    /// Returns the path of the local copy of the replicated log start.
+    pub(crate) fn log_start(&self) -> String {
+        join(&self.root, "log-start")
+    }
+
     /// Returns the path of the file that exists after recovery has truncated at a corrupt record.
     pub(crate) fn lost_tail(&self) -> String {
         join(&self.root, "lost-tail")

@@ -33,7 +33,7 @@ use crate::deleted::{Deleted, Deleter};
 use crate::disk_guard::Partition;
 use crate::dispatch::Progress;
 use crate::error::{AppendError, DeleteError, ReadError};
-use crate::get::{GetRequest, GetResult, OnLoss, RecordFilter, get};
+use crate::get::{GetRequest, GetResult, GetStatus, OnLoss, RecordFilter, get};
 use crate::histogram::Timings;
 use crate::index::{Index, QueryRequest, QueryResult, query};
 use crate::layout::Layout;
@@ -376,7 +376,16 @@ impl Store {
         wants: Option<RecordFilter<'_>>,
         on_loss: OnLoss,
     ) -> GetResult {
-        get(&self.0.log, request, wants, on_loss).await
+        let result = get(&self.0.log, request, wants, on_loss).await;
+        if result.status != GetStatus::OffsetTooSmall || !self.is_trimmed() {
+            return result;
+        }
+        // Another replica may still have the messages.
+        let status = match on_loss {
+            OnLoss::Skip => GetStatus::ReadFailed,
+            OnLoss::Stop => GetStatus::MessageWasRemoving,
+        };
+        GetResult { status, next_begin: request.from, ..result }
     }
 
     /// Returns the record at `offset` if a valid, visible message starts there. State records are

@@ -17,7 +17,7 @@ use crate::handlers::context::Context;
 use crate::services::cluster::forward::forwarded_at;
 use crate::services::consume::commit::{self, QUERY_WAIT_MAX};
 use crate::services::consume::new_groups::{is_first_message_recent, must_read_all};
-use crate::services::queues::find_recovered_within;
+use crate::services::queues::{find_recovered_within, first_offset};
 
 /// Maximum time that a new group's offset query waits for its queue to be recovered after a
 /// restart. No client waits longer for a response.
@@ -86,7 +86,7 @@ async fn starting_offset(
     let Some(queue) = queue else { return Ok(Some(0)) };
     let from_first = must_read_all(&cx.store, &queue, skippable).await
         || !is_exact && is_first_message_recent(cx, &queue).await;
-    Ok(from_first.then(|| queue.min_offset().0 as i64))
+    from_first.then(|| Ok(first_offset(&cx.store, &queue)? as i64)).transpose()
 }
 
 /// Queues the commit in `request`, and returns a future for the response.

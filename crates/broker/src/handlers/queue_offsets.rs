@@ -11,7 +11,7 @@ use store::Boundary;
 
 use crate::base::{HandlerResult, success};
 use crate::handlers::context::Context;
-use crate::services::queues::{find_current, find_queue};
+use crate::services::queues::{find_current, find_queue, first_offset};
 
 /// Returns the offset of the first message stored at or after a time. With the boundary type UPPER,
 /// returns the last message stored at or before it.
@@ -21,7 +21,10 @@ pub(crate) async fn search(cx: &Context, request: &RemotingCommand) -> HandlerRe
     let boundary = if upper { Boundary::Upper } else { Boundary::Lower };
     let timestamp = u64::try_from(header.timestamp).unwrap_or(0);
     let offset = match find_current(cx, &header.topic, header.queue_id).await? {
-        Some(queue) => cx.store.search_offset(&queue, timestamp, boundary).await?.0 as i64,
+        Some(queue) => match cx.store.search_offset(&queue, timestamp, boundary).await? {
+            found if found == queue.min_offset() => first_offset(&cx.store, &queue)? as i64,
+            found => found.0 as i64,
+        },
         None => 0,
     };
     Ok(success(request).with_header(&SearchOffsetResponseHeader { offset }).into())
@@ -40,7 +43,7 @@ pub(crate) async fn max(cx: &Context, request: &RemotingCommand) -> HandlerResul
 pub(crate) fn min(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let header: GetMinOffsetRequestHeader = request.header()?;
     let offset = find_queue(&cx.store, &header.topic, header.queue_id)
-        .map_or(0, |queue| queue.min_offset().0 as i64);
+        .map_or(Ok(0), |queue| first_offset(&cx.store, &queue))? as i64;
     Ok(success(request).with_header(&GetMinOffsetResponseHeader { offset }).into())
 }
 

@@ -89,6 +89,7 @@ impl Broker {
             let store = Store::open(store_handles.clone(), role.store()).await?;
             // Retention must wait until the position of the snapshot is known.
             store.retain_from(0);
+            store.set_awaits_releases(true);
             // Boxing this large future keeps the callers' stack frames small.
             let starting = start_on(runtime, &config, role, &store, advertise, election.clone());
             let started = Box::pin(starting).await;

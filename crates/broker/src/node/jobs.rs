@@ -258,7 +258,7 @@ pub(crate) async fn check_transactions(leader: Arc<Leader>) {
 /// Takes part in retention until the role ends.
 pub(crate) async fn lead_retention(leader: Arc<Leader>) {
     if becomes_ready(&leader).await {
-        Retention { transactions: leader.transactions.clone() }.run().await;
+        Retention::run(leader.log.clone(), leader.transactions.clone()).await;
     }
 }
 

@@ -34,6 +34,7 @@ use crate::services::overrides::reconcile::Reconciler;
 use crate::services::overrides::update::{self, Settings};
 use crate::services::pop::service::Pops;
 use crate::services::pop::table::PopTable;
+use crate::services::retention::yield_to_free_space;
 use crate::services::send::ordinary::Sends;
 use crate::services::send_back::SendBacks;
 use crate::services::send_back::recent::RecentSendBacks;
@@ -145,6 +146,7 @@ impl RunningRole {
         jobs.push(tasks.spawn("broker.offsets", jobs::write_snapshots(cx.clone())));
         jobs.push(tasks.spawn("broker.verify", jobs::verify_state(cx.clone())));
         jobs.push(tasks.spawn("broker.expiry", jobs::expire_clients(cx.clone())));
+        jobs.push(tasks.spawn("broker.disk_space", yield_to_free_space(Replica::clone(cx))));
         jobs.push(tasks.spawn("broker.scrub", jobs::scrub_log(cx.clone())));
         jobs.push(tasks.spawn("broker.statistics", jobs::sample_statistics(cx.clone())));
         jobs.push(tasks.spawn("broker.overrides", jobs::write_overrides(cx.clone())));

@@ -73,6 +73,16 @@ pub(crate) async fn find_recovered_within(
     Ok(Some(queue))
 }
 
+/// Returns the offset of the queue's oldest message, unless another replica may have older ones.
+pub(crate) fn first_offset(store: &Store, queue: &QueueHandle) -> Result<u64, Refusal> {
+    let first = queue.min_offset().0;
+    if first > 0 && store.is_trimmed() {
+        let remark = "this replica has deleted messages that other replicas still have; try again";
+        return Err(Refusal::new(ResponseCode::SYSTEM_BUSY, remark));
+    }
+    Ok(first)
+}
+
 /// Returns the error for a queue that is still being recovered.
 pub(crate) fn still_recovering(queue: &QueueHandle) -> Refusal {
     let remark = format!("the broker is still recovering {queue:?} after a restart; try again");

@@ -1,28 +1,62 @@
-//! The leader's part in retention.
+//! The broker's part in retention: the leader decides the log start, and a leader whose disk is
+//! nearly full prefers a handover to deleting messages on all replicas.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use runtime::Boxed;
+use ha::{Ha, Voter};
+use runtime::sync::Mutex;
+use runtime::{Boxed, Monotonic};
+use state::Change;
 use store::RetentionLeader;
 
 use crate::base::Refusal;
-use crate::log::deref_to_replica;
+use crate::log::{Replica, StateLog, deref_to_replica};
 use crate::services::transactions::service::Transactions;
 use crate::services::transactions::set_aside::set_aside_before;
 
+/// How long forced deletion waits for a voter with more disk space to take over.
+const HANDOVER_WAIT_MAX: Duration = Duration::from_secs(30);
+/// The interval at which a member compares its disk usage with that of the other voters.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Performs the steps that precede the deletion of a segment.
 pub(crate) struct Retention {
-    pub(crate) transactions: Arc<Transactions>,
+    log: Arc<StateLog>,
+    transactions: Arc<Transactions>,
+    /// When forced deletion began to wait for a handover.
+    handover_since: Mutex<Option<Monotonic>>,
 }
 
 deref_to_replica!(Retention.transactions);
 
 impl Retention {
     /// Serves the store's cleaner until the role ends.
-    pub(crate) async fn run(self) {
-        let service = Arc::new(self);
+    pub(crate) async fn run(log: Arc<StateLog>, transactions: Arc<Transactions>) {
+        let service = Arc::new(Self { log, transactions, handover_since: Mutex::default() });
+        service.store.set_awaits_releases(true);
+        if service.store.is_trimmed() && !service.is_replicated() {
+            // The store has left its replicas, so no other copy exists.
+            service.store.release_to(service.store.min_offset().0);
+        }
         service.store.set_retention_leader(Arc::<Self>::downgrade(&service));
+        // Commit the first log start before a follower can delete a segment.
+        let segment_size = service.config().store.segment_size;
+        runtime::sync::race(
+            service.draining.stopped(),
+            service.store.appended().wait(segment_size),
+        )
+        .await;
+        if let Some(start) = service.unreleased_start() {
+            // The cleaner's next pass repeats a failed release, and logs its error.
+            let _ = service.release(start).await;
+        }
         service.draining.stopped().await;
+    }
+
+    /// Returns true if this log has ever had another replica.
+    fn is_replicated(&self) -> bool {
+        self.ha.as_ref().is_some_and(|ha| ha.epoch() > 0)
     }
 
     /// Runs `step` until it completes, the role ends or the acknowledgement timeout expires.
@@ -40,4 +74,75 @@ impl RetentionLeader for Retention {
     fn set_aside_transactions(&self, end: u64) -> Boxed<'_, Result<(), String>> {
         Box::pin(self.bounded(set_aside_before(&self.transactions, end)))
     }
+
+    fn release(&self, to: u64) -> Boxed<'_, Result<(), String>> {
+        Box::pin(self.bounded(async move {
+            if let Some(cause) = self.lacks_majority() {
+                return Err(Refusal::unavailable(cause));
+            }
+            if self.is_replicated() {
+                self.log.submit(vec![Change::Release { to }]).await?;
+            }
+            Ok(())
+        }))
+    }
+
+    fn unreleased_start(&self) -> Option<u64> {
+        let start = self.store.min_offset().0;
+        let is_unreleased = self.is_replicated()
+            && self.state().log_start < Some(start)
+            && self.store.appended().reached() >= self.config().store.segment_size;
+        // A whole voter takes over from a leader that has deleted unreleased segments.
+        let has_successor =
+            self.store.is_trimmed() && reachable_voters(self).any(|voter| voter.is_whole);
+        (is_unreleased && !has_successor).then_some(start)
+    }
+
+    fn deleted_by_voters(&self) -> (u64, u64) {
+        let Some(election) = self.ha.as_ref().and_then(Ha::election) else { return (0, 0) };
+        let mut starts: Vec<u64> = reachable_voters(self).filter_map(|it| it.log_start).collect();
+        starts.sort_unstable();
+        let deleted_by = |count: usize| starts.iter().nth_back(count - 1).copied().unwrap_or(0);
+        (deleted_by(election.majority()), deleted_by(1))
+    }
+
+    fn is_handing_over(&self) -> bool {
+        let (now, is_wanted) = (self.clock.monotonic(), prefers_to_follow(self));
+        let mut since = self.handover_since.lock();
+        *since = is_wanted.then_some(since.unwrap_or(now));
+        since.is_some_and(|since| now.since(since) < HANDOVER_WAIT_MAX)
+    }
+
+    fn consumer_offsets(&self, topic: &str, queue_id: u32) -> Vec<(String, u64)> {
+        let offsets = &self.state().offsets;
+        let groups =
+            offsets.groups_of(topic).into_iter().filter(|it| it != message::group::TRANSACTION);
+        let with_offset = |group: String| {
+            let offset = offsets.get(topic, &group, queue_id as i32)?;
+            Some((group, u64::try_from(offset).ok()?))
+        };
+        groups.filter_map(with_offset).collect()
+    }
+}
+
+/// Keeps the leadership of a replica group away from a nearly full disk, until the role ends.
+pub(crate) async fn yield_to_free_space(replica: Replica) {
+    let Some(ha) = replica.ha.as_ref().filter(|ha| ha.election().is_some()) else { return };
+    while replica.sleep(COMPARE_INTERVAL).await {
+        ha.set_prefers_to_follow(prefers_to_follow(&replica));
+    }
+}
+
+/// Returns true if this replica lacks disk space and a whole voter does not. The threshold is lower
+/// for a follower, so that the leadership does not move back and forth.
+fn prefers_to_follow(replica: &Replica) -> bool {
+    let lacks_space = match replica.is_leader() {
+        true => replica.store.is_under_disk_pressure(),
+        false => replica.config().store.retention.forcible && !replica.store.has_spare_space(),
+    };
+    lacks_space && reachable_voters(replica).any(|voter| voter.is_whole && voter.has_spare_space)
+}
+
+fn reachable_voters(replica: &Replica) -> impl Iterator<Item = Voter> {
+    replica.ha.iter().flat_map(Ha::voters).filter(|voter| voter.is_reachable)
 }

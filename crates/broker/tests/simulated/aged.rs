@@ -17,14 +17,14 @@ use crate::scene::{
 type Files = BTreeMap<String, Bytes>;
 
 /// Makes messages expire after a minute, and never deletes them earlier.
-fn short_lived(mut config: BrokerConfig) -> BrokerConfig {
+pub(crate) fn short_lived(mut config: BrokerConfig) -> BrokerConfig {
     let retention = &mut config.store.retention;
     (retention.reserved_ms, retention.forcible) = (60_000, false);
     config
 }
 
 impl Cluster {
-    fn files(&self, at: usize) -> Files {
+    pub(crate) fn files(&self, at: usize) -> Files {
         self.control.disk_image(&self.node(at)).cache
     }
 
@@ -41,7 +41,7 @@ impl Cluster {
     }
 
     /// Waits for the replicas to catch up, and makes one of them the leader.
-    async fn lead(&self, at: usize) {
+    pub(crate) async fn lead(&self, at: usize) {
         self.control.sleep(20 * SECOND).await;
         if !self.status(at).await.leads {
             self.promote(at).await;
@@ -50,19 +50,19 @@ impl Cluster {
         assert!(self.status(at).await.leads, "{:?}", self.status(at).await);
     }
 
-    async fn try_send(&self, at: usize, queue_id: i32, body: &str) -> Sent {
+    pub(crate) async fn try_send(&self, at: usize, queue_id: i32, body: &str) -> Sent {
         let header = SendMessageRequestHeader { queue_id, ..send_header("") };
         Sent::of(self.request(at, send_request(&header, body)).await.expect("a response"))
     }
 
-    async fn read(&self, at: usize, from: i64) -> Vec<String> {
+    pub(crate) async fn read(&self, at: usize, from: i64) -> Vec<String> {
         self.control.sleep(SECOND).await;
         let pull = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(from));
         Pulled::of(self.request(at, pull).await.expect("a response")).bodies()
     }
 
     /// Lets the current messages expire on the running replicas.
-    async fn age(&self) {
+    pub(crate) async fn age(&self) {
         for _ in 0..8 {
             self.try_send(0, 1, &"x".repeat(20_000)).await;
         }

@@ -1,1 +1,120 @@
-//! Corruption is repaired from another replica before it is skipped.
+//! A replica group repairs corruption before any reader skips it.
+
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use sim::fault::{bit_rot, lost_files};
+
+use crate::failover::{Cluster, run};
+use crate::pop;
+use crate::scene::{SECOND, pull_header};
+
+const LOG: &str = "store/commitlog/00000000000000000000";
+
+fn corrupt(cluster: &Cluster, at: usize, body: &str) {
+    let offset = cluster.files(at)[LOG].windows(body.len()).position(|it| it == body.as_bytes());
+    let offset = offset.expect("the message is stored") as u64;
+    assert!(bit_rot::flip(&cluster.control, &cluster.node(at), LOG, (offset, 3)));
+}
+
+fn restart(cluster: &Cluster, at: usize) {
+    cluster.control.restart(&cluster.node(at));
+    cluster.start(at, cluster.member(at));
+}
+
+async fn start_group(cluster: &Cluster) {
+    (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+    cluster.lead(0).await;
+}
+
+#[test]
+fn corrupt_message_is_skipped_only_after_every_voter_has_responded() {
+    for (corrupt_count, expected) in [(2, &["<first>", "<second>"][..]), (3, &["<second>"])] {
+        run(1, async |cluster| {
+            start_group(&cluster).await;
+            cluster.send(0, "<first>").await;
+            cluster.send(0, "<second>").await;
+            cluster.control.sleep(20 * SECOND).await;
+            cluster.control.kill(&cluster.node(2));
+            (0..corrupt_count).for_each(|at| corrupt(&cluster, at, "<first>"));
+            for request in [
+                RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(0)),
+                RemotingCommand::request(RequestCode::POP_MESSAGE, &pop::header()),
+            ] {
+                assert_eq!(cluster.code(0, request).await, Some(ResponseCode::SYSTEM_ERROR));
+            }
+            restart(&cluster, 2);
+            cluster.lead(0).await;
+            assert_eq!(cluster.read(0, 0).await, expected);
+        });
+    }
+}
+
+#[test]
+fn corruption_neither_spreads_nor_truncates_while_the_valid_copy_is_down() {
+    // Without the wait, the record is after the checkpoint, where recovery truncates it.
+    for wait in [0, 2, 20] {
+        run(2, async |cluster| {
+            start_group(&cluster).await;
+            cluster.control.kill(&cluster.node(2));
+            cluster.send(0, "<acknowledged>").await;
+            cluster.control.sleep(wait * SECOND).await;
+            (0..2).for_each(|at| cluster.control.kill(&cluster.node(at)));
+            corrupt(&cluster, 0, "<acknowledged>");
+            restart(&cluster, 0);
+            restart(&cluster, 2);
+            cluster.control.sleep(30 * SECOND).await;
+            restart(&cluster, 1);
+            for at in [2, 0] {
+                cluster.lead(at).await;
+                assert_eq!(cluster.read(at, 0).await, ["<acknowledged>"], "{wait}");
+            }
+        });
+    }
+}
+
+#[test]
+fn missing_segment_is_restored() {
+    run(3, async |cluster| {
+        start_group(&cluster).await;
+        for _ in 0..8 {
+            cluster.send(0, &"x".repeat(20_000)).await;
+        }
+        cluster.control.sleep(20 * SECOND).await;
+        let lost = "store/commitlog/00000000000000065536";
+        cluster.control.kill(&cluster.node(1));
+        lost_files::remove(&cluster.control, &cluster.node(1), |path| path == lost);
+        restart(&cluster, 1);
+        cluster.lead(1).await;
+        assert_eq!(cluster.read(1, 3).await[0].len(), 20_000);
+        assert!(cluster.files(1)[lost] == cluster.files(0)[lost]);
+    });
+}
+
+#[test]
+fn scrub_repairs_unread_records_and_tags_codes() {
+    run(4, async |cluster| {
+        let mut scrubbing = cluster.member(1);
+        for (key, value) in [("scrubInterval", "60000"), ("scrubBytesPerSecondMax", "20000")] {
+            scrubbing.properties.push((key.into(), value.into()));
+        }
+        start_group(&cluster).await;
+        cluster.send(0, "<unread>").await;
+        for _ in 0..60 {
+            cluster.send(0, &"x".repeat(20_000)).await;
+        }
+        cluster.control.sleep(20 * SECOND).await;
+        let (intact, node) = (cluster.files(1), cluster.node(1));
+        let queue = "store/consumequeue/TopicTest/0/00000000000000000000";
+        corrupt(&cluster, 1, "<unread>");
+        assert!(bit_rot::flip(&cluster.control, &node, queue, (55 * 20 + 19, 0)));
+        // Each process lives for less than an interval, and for less than a pass takes.
+        for _ in 0..10 {
+            cluster.control.kill(&node);
+            cluster.control.restart(&node);
+            cluster.start(1, scrubbing.clone());
+            cluster.control.sleep(20 * SECOND).await;
+        }
+        for path in [LOG, queue] {
+            assert!(cluster.files(1)[path] == intact[path], "{path}");
+        }
+    });
+}

@@ -6,4 +6,19 @@ use runtime::Boxed;
 pub trait RetentionLeader: Send + Sync {
     /// Durably moves the pending half messages before log offset `end` to the end of the log.
     fn set_aside_transactions(&self, end: u64) -> Boxed<'_, Result<(), String>>;
+
+    /// Commits `to` as the log start of all replicas.
+    fn release(&self, to: u64) -> Boxed<'_, Result<(), String>>;
+
+    /// Returns the start of this log if the replicated log start must advance to it.
+    fn unreleased_start(&self) -> Option<u64>;
+
+    /// Returns the offsets up to which a quorum of voters, and any voter, have deleted the log.
+    fn deleted_by_voters(&self) -> (u64, u64);
+
+    /// Returns true if forced deletion must wait, because a voter with more space may take over.
+    fn is_handing_over(&self) -> bool;
+
+    /// Returns the name and the committed offset of each group that consumes a queue.
+    fn consumer_offsets(&self, topic: &str, queue_id: u32) -> Vec<(String, u64)>;
 }

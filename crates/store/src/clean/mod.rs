@@ -5,12 +5,15 @@
 //! records are dispatched and checkpointed. The segment leaves the segment set before its file is
 //! removed. Each removal is durable before the next begins, and the first failure ends the pass.
 //!
-//! `policy` selects the segments without doing any I/O, and `task` deletes them.
+//! `policy` selects the segments without doing any I/O, `release` applies the leader's log start to
+//! that selection, and `task` deletes the segments.
 
 mod delayed;
 mod leader;
 mod policy;
+mod release;
 mod task;
+mod unconsumed;
 
 pub use leader::RetentionLeader;
 pub(crate) use task::{Cleaner, CleanerState};

@@ -48,6 +48,10 @@ pub(super) enum Reason {
     Expired,
     /// Disk usage is above the threshold for forced deletion.
     Forced,
+    /// The replicated log start has passed the segment.
+    Released,
+    /// A quorum of voters has deleted the segment.
+    DeletedByQuorum,
 }
 
 /// Returns whether more than `percent` of the disk is used, or `None` if the usage is unknown.

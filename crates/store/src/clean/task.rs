@@ -1,5 +1,6 @@
 //! The background task that deletes old files and monitors disk usage.
 
+use std::io::ErrorKind;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -10,7 +11,8 @@ use runtime::sync::{Closed, Either, Mutex, Stop, Watermark, race};
 use runtime::{Clock, Disk, DiskSpace, Monotonic};
 
 use super::leader::RetentionLeader;
-use super::policy::{BATCH_MAX, Candidate, Conditions, is_above, is_due, select_segments};
+use super::policy::{BATCH_MAX, Candidate, Conditions, Reason, forces, is_above};
+use super::unconsumed::Unconsumed;
 use crate::checkpointer::Checkpointer;
 use crate::commit_log::{CommitLog, Found, next_at};
 use crate::consume_queue::Queues;
@@ -54,7 +56,7 @@ pub(crate) struct Cleaner {
 pub(crate) struct CleanerState {
     /// The number of remaining passes that delete expired segments regardless of the hour.
     passes: AtomicU32,
-    /// The number of manual deletion requests so far.
+    /// The number of requests for an immediate pass so far.
     requested: Watermark,
     /// The log offset after which no segment may be deleted, if there is such a limit.
     retain_from: Mutex<Option<u64>>,
@@ -69,7 +71,14 @@ pub(crate) struct CleanerState {
     /// cleaning, because files must be removed oldest first.
     followed: tokio::sync::Mutex<u64>,
     /// The log start that the leader has decided, if it has.
-    pub(crate) log_start: Mutex<Option<u64>>,
+    pub(super) log_start: Mutex<Option<u64>>,
+    pub(super) saved_log_start: Mutex<Option<u64>>,
+    /// Whether only a leader may select segments for deletion.
+    pub(crate) awaits_releases: AtomicBool,
+    /// When the first of the consecutive passes that found the disk full began.
+    pub(super) full_since: Mutex<Option<Monotonic>>,
+    /// Whether the last measured disk usage required forced deletion.
+    pub(crate) is_under_pressure: AtomicBool,
     /// Whether the last measured disk usage was clearly below the level of forced deletion.
     pub(crate) has_spare_space: AtomicBool,
     /// The number of deleted messages that a group had not consumed, summed over the groups.
@@ -98,7 +107,7 @@ impl Cleaner {
         from.is_some_and(|from| segment.end() > from)
     }
 
-    pub(super) fn leader(&self) -> Option<Arc<dyn RetentionLeader>> {
+    fn leader(&self) -> Option<Arc<dyn RetentionLeader>> {
         self.state.leader.lock().as_ref()?.upgrade()
     }
 
@@ -125,6 +134,11 @@ impl Cleaner {
     /// Makes the next passes delete expired segments regardless of the hour. Returns immediately.
     pub(crate) fn delete_expired(&self) {
         self.state.passes.store(MANUAL_PASSES, Ordering::Relaxed);
+        self.wake();
+    }
+
+    /// Starts a pass unless one is running.
+    pub(crate) fn wake(&self) {
         self.state.requested.raise_to(self.state.requested.reached() + 1);
     }
 
@@ -187,15 +201,19 @@ impl Cleaner {
         self.guard(conditions.space);
         self.guard_elsewhere();
         let policy = self.policy();
-        if !is_due(&conditions, &policy) {
-            return Ok(());
+        let (leader, is_last_resort) = (self.leader(), self.is_last_resort(conditions.space));
+        let leader = leader.as_deref();
+        if let Some((leader, start)) = leader.and_then(|it| Some((it, it.unreleased_start()?)))
+            && let Err(cause) = leader.release(start).await
+        {
+            tracing::warn!(start, cause, "failed to commit the log start; retrying");
         }
-        let selected = select_segments(&self.candidates(), &conditions, &policy);
+        let selected = self.select(&conditions, leader, is_last_resort);
         let pause = Duration::from_millis(policy.delete_pause_ms);
         let mut removed = 0;
         for reason in &selected {
             let Some(first) = self.log.segments.first() else { break };
-            if let Err(cause) = self.set_aside_transactions(&first).await {
+            if let Err(cause) = self.prepare_deletion(&first, leader, is_last_resort).await {
                 tracing::warn!(
                     base = first.base,
                     cause,
@@ -203,26 +221,16 @@ impl Cleaner {
                 );
                 break;
             }
-            if let Err(error) =
-                self.expired.save_around(first.base..first.end(), &self.queues).await
-            {
-                // A full disk must not prevent the deletion. The queue files have the offsets too.
-                tracing::warn!(%error, "failed to save expired.json before deleting a segment");
-            }
-            if let Err(cause) = self.copy_pending_delayed(first.base..first.end()).await {
-                tracing::warn!(
-                    base = first.base,
-                    cause,
-                    "postponed the deletion of a CommitLog segment"
-                );
-                break;
-            }
+            let unconsumed = match leader {
+                Some(leader) => self.count_unconsumed(first.base..first.end(), leader).await,
+                None => Unconsumed::new(),
+            };
             if self.is_retained(&first) {
                 break;
             }
             runtime::sim_check!(self.check_deletable(&first));
             runtime::sim_assert!(
-                *reason != super::policy::Reason::Expired
+                *reason != Reason::Expired
                     || self
                         .has_expired_segment(conditions.now_ms.saturating_sub(policy.reserved_ms)),
                 "retention deleted a segment before it had expired"
@@ -233,15 +241,67 @@ impl Cleaner {
                 break;
             }
             self.delays.index().forget_below(self.log.min_offset());
+            self.report_unconsumed(unconsumed);
             removed += 1;
             let Either::Right(()) = race(stop.stopped(), self.clock.sleep(pause)).await else {
                 break;
             };
         }
+        if let Err(error) = self.save_log_start().await {
+            tracing::warn!(%error, "failed to save the log start; retrying in the next pass");
+        }
         if removed > 0 {
-            self.guard(self.space());
+            let space = self.space();
+            self.guard(space);
+            // If the disk fills again, the wait for a release starts over.
+            self.is_last_resort(space);
         }
         Ok(())
+    }
+
+    /// Moves the pending messages out of `segment` and releases it.
+    ///
+    /// # Errors
+    /// Returns the reason why the segment cannot be deleted yet.
+    async fn prepare_deletion(
+        &self,
+        segment: &Segment,
+        leader: Option<&dyn RetentionLeader>,
+        is_last_resort: bool,
+    ) -> Result<(), String> {
+        // A lost file can follow the segment, and the log start must pass that gap too.
+        let next = self.log.segments.within(segment.end()..u64::MAX).first().map(|next| next.base);
+        let range = segment.base..next.unwrap_or(segment.end());
+        if self.log_start() < Some(range.end) || leader.is_some() {
+            self.set_aside_transactions(segment).await?;
+        } else if let Err(closed) = self.log.flush_appended().await
+            && !is_last_resort
+        {
+            // The messages that the leader has moved must be durable here too.
+            return Err(closed.to_string());
+        }
+        if let Err(error) =
+            self.expired.save_around(segment.base..segment.end(), &self.queues).await
+        {
+            // A full disk must not prevent the deletion. The queue files have the offsets too.
+            tracing::warn!(%error, "failed to save expired.json before deleting a segment");
+        }
+        self.copy_pending_delayed(segment.base..segment.end()).await?;
+        match self.release(range.end, leader).await {
+            Err(cause) if is_last_resort => tracing::error!(
+                base = segment.base,
+                cause,
+                "the disk is full, so an unreleased segment is deleted; this replica is not whole \
+                 until the log start passes that segment"
+            ),
+            released => released?,
+        }
+        match self.save_log_start().await {
+            Err(error) if error.kind() != ErrorKind::StorageFull => {
+                Err(format!("failed to save the log start: {error}"))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Removes the queue and index files that only refer to offsets below the log's minimum offset.
@@ -381,6 +441,7 @@ impl Cleaner {
     /// Blocks or unblocks appends according to the usage of the CommitLog's disk. Unknown usage
     /// leaves the state unchanged.
     fn guard(&self, space: Option<DiskSpace>) {
+        self.state.is_under_pressure.store(forces(space, &self.policy()), Ordering::Relaxed);
         let limit = self.policy().disk_forcible_percent.saturating_sub(SPARE_PERCENT);
         self.state.has_spare_space.store(is_above(space, limit) == Some(false), Ordering::Relaxed);
         if let Some(is_full) = is_above(space, self.policy().disk_warning_percent) {
@@ -392,7 +453,7 @@ impl Cleaner {
 
     /// Returns the oldest segments that are no longer written and are fully dispatched and
     /// checkpointed. Deleting any other segment would remove records that recovery needs.
-    fn candidates(&self) -> Vec<Candidate> {
+    pub(super) fn candidates(&self) -> Vec<Candidate> {
         let end = self.log.active_base().min(self.checkpointer.checkpointed.reached());
         let segments = self.log.segments.all();
         let closed = segments.iter().take_while(|segment| segment.end() <= end);

@@ -390,7 +390,7 @@ async fn check_configs(disk: &Disk, survey: &Survey, report: &mut Report) {
         let readable = |entry: Option<String>| async move {
             let path = entry?;
             Some(match disk.read(&path).await {
-                Ok(text) => json::check(&text),
+                Ok(text) => json::check(&text).and_then(|()| check_lease_file(&text, survey)),
                 Err(error) => Err(error.to_string()),
             })
         };
@@ -419,5 +419,17 @@ async fn check_configs(disk: &Disk, survey: &Survey, report: &mut Report) {
                 report.add(Severity::Error, Kind::ConfigMissing, location(), what);
             }
         }
+    }
+}
+
+/// Checks that the lease file to which a table refers, or its backup, exists.
+fn check_lease_file(table: &[u8], survey: &Survey) -> Result<(), String> {
+    let table = String::from_utf8_lossy(table);
+    let name = table.split_once(r#""leaseFile":""#).and_then(|(_, rest)| rest.split_once('"'));
+    let Some((name, _)) = name else { return Ok(()) };
+    let is_table = survey.config_pairs().into_iter().any(|(path, _)| path.ends_with(name));
+    match is_table || survey.unchecked.iter().any(|path| path.contains(name)) {
+        true => Ok(()),
+        false => Err(format!("its lease file {name} is missing")),
     }
 }

@@ -127,6 +127,7 @@ impl Survey {
             ("commitlog" | "consumequeue", true) | ("checkpoint" | "lock" | "queues", false) => {}
             // Truncated records, work that is pending for the next startup, and an empty ring.
             ("cut", true) | ("cut-to" | "rebuild-queues" | "ring.unused", false) => {}
+            ("log-start" | "lost-tail", false) => {}
             ("ring", false) => self.has_ring = true,
             ("abort", false) => self.unclean = true,
             // If the index is configured to be elsewhere, a directory at the default path is not

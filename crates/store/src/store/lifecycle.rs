@@ -86,6 +86,7 @@ impl Store {
             policy: Mutex::new(config.retention.clone()),
             state: CleanerState::default(),
         });
+        cleaner.load_log_start().await;
         let running = Running {
             committing: config.pool_in_use().cloned().map(|pool| {
                 start(&tasks, "store.commit", |stop| keep_committing(log.clone(), pool, stop))

@@ -5,15 +5,51 @@ use std::sync::atomic::Ordering;
 use super::Store;
 
 impl Store {
-    /// Advances the replicated log start, which allows the deletion of the segments before `offset`.
-    pub fn release_to(&self, offset: u64) {
-        let mut log_start = self.0.cleaner.state.log_start.lock();
-        *log_start = Some(offset).max(*log_start);
+    /// Limits retention to the segments that end at or before `offset`. There is no limit by default.
+    pub fn retain_from(&self, offset: u64) {
+        self.0.cleaner.retain_from(offset);
     }
 
-    /// Returns the highest offset that was passed to [`Store::release_to`] since the store opened.
+    /// Makes retention keep the half messages from the queue offset that `progress` returns.
+    /// Only the first call has an effect.
+    pub fn retain_transactions(&self, progress: impl Fn() -> u64 + Send + Sync + 'static) {
+        self.0.cleaner.state.transaction_progress.get_or_init(|| Box::new(progress));
+    }
+
+    /// Makes retention use `leader` for as long as the caller keeps it alive.
+    pub fn set_retention_leader(&self, leader: std::sync::Weak<dyn crate::RetentionLeader>) {
+        *self.0.cleaner.state.leader.lock() = Some(leader);
+    }
+
+    /// Advances the replicated log start, which allows the deletion of the segments before `offset`.
+    pub fn release_to(&self, offset: u64) {
+        if self.0.cleaner.raise_log_start(offset) && offset > self.min_offset().0 {
+            self.0.cleaner.wake();
+        }
+    }
+
+    /// Returns the replicated log start, or `None` before the first [`Store::release_to`].
     pub fn log_start(&self) -> Option<u64> {
-        *self.0.cleaner.state.log_start.lock()
+        self.0.cleaner.log_start()
+    }
+
+    /// Returns true if this replica lacks segments that the leader has not released.
+    pub fn is_trimmed(&self) -> bool {
+        self.0.cleaner.is_trimmed()
+    }
+
+    /// Sets whether retention waits for a leader's releases. Otherwise, which is the default, this store
+    /// decides its own log start.
+    pub fn set_awaits_releases(&self, awaits: bool) {
+        self.0.cleaner.state.awaits_releases.store(awaits, Ordering::Relaxed);
+        if !awaits {
+            self.0.cleaner.release_locally(self.min_offset().0);
+        }
+    }
+
+    /// Returns true if the last measured disk usage required forced deletion.
+    pub fn is_under_disk_pressure(&self) -> bool {
+        self.0.cleaner.state.is_under_pressure.load(Ordering::Relaxed)
     }
 
     /// Returns true if the last measured disk usage was clearly below the level of forced deletion.

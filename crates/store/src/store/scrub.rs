@@ -16,6 +16,8 @@ use crate::rebuild_entry::verify_entry;
 const STEP_LEN: u64 = 256 << 10;
 /// The interval at which a pass saves its progress.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a stopped scrub waits for its progress to be saved.
+const FINAL_SAVE_WAIT_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(super) struct Counters {
@@ -51,7 +53,15 @@ impl Store {
             while progress.position.is_some() && !stop.is_stopped() {
                 race(stop.stopped(), self.scrub(&mut progress, end, bytes_per_s_max)).await;
                 let text = serde_json::to_vec(&progress).expect("the fields are numbers");
-                if let Err(error) = self.0.disk.replace(&self.0.layout.scrub(), &text).await {
+                let path = self.0.layout.scrub();
+                // A stalled disk must not delay a role change for long.
+                let abandoned = async {
+                    stop.stopped().await;
+                    clock.sleep(FINAL_SAVE_WAIT_MAX).await
+                };
+                if let Either::Left(Err(error)) =
+                    race(self.0.disk.replace(&path, &text), abandoned).await
+                {
                     tracing::warn!(%error, "failed to save the scrub's progress; retrying later");
                 }
             }

@@ -45,22 +45,6 @@ impl Store {
         StateReader::new(self.0.log.clone(), from)
     }
 
-    /// Limits retention to the segments that end at or before `offset`. There is no limit by default.
-    pub fn retain_from(&self, offset: u64) {
-        self.0.cleaner.retain_from(offset);
-    }
-
-    /// Makes retention keep the half messages from the queue offset that `progress` returns.
-    /// Only the first call has an effect.
-    pub fn retain_transactions(&self, progress: impl Fn() -> u64 + Send + Sync + 'static) {
-        self.0.cleaner.state.transaction_progress.get_or_init(|| Box::new(progress));
-    }
-
-    /// Makes retention use `leader` for as long as the caller keeps it alive.
-    pub fn set_retention_leader(&self, leader: std::sync::Weak<dyn crate::RetentionLeader>) {
-        *self.0.cleaner.state.leader.lock() = Some(leader);
-    }
-
     /// Returns the first offset that is not deleted for each queue that has deleted messages.
     pub fn deleted_queues(&self) -> QueueStarts {
         self.0.deleter.current().topics.clone()

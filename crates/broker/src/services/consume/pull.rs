@@ -190,8 +190,8 @@ fn defer_to_leader(
         return Ok((result, ResponseCode::PULL_RETRY_IMMEDIATELY));
     }
     let remark = format!(
-        "failed to read the message at offset {}: it is corrupt on this slave and the master is \
-         unavailable; start the master, or promote this slave to skip the message",
+        "failed to read the message at offset {}: it is deleted or corrupt on this slave and the \
+         master is unavailable; start the master, or promote this slave to skip the message",
         result.next_begin
     );
     Err(Refusal::system(remark))

@@ -24,7 +24,7 @@ use crate::services::pop::leases::{Leases, Mode};
 use crate::services::pop::request::{COUNT_MAX, PopRequest};
 use crate::services::pop::service::{GroupQueue, Pops};
 use crate::services::pop::table::GroupLeases;
-use crate::services::queues::find_recovered_within;
+use crate::services::queues::{find_recovered_within, first_offset};
 use crate::services::retry;
 use crate::services::subscription::{Filter, TagFilter};
 
@@ -247,7 +247,7 @@ async fn starting_offset(pops: &Pops, pop: &PopRequest<'_>, queue_id: u32) -> Re
                 || must_read_all(&pops.store, queue, skippable).await
                 || is_first_message_recent(pops, queue).await =>
         {
-            queue.min_offset().0
+            first_offset(&pops.store, queue)?
         }
         // As in RocketMQ, start at the last existing message.
         Some(queue) => queue.max_offset().0.saturating_sub(1).max(queue.min_offset().0),

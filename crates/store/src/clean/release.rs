@@ -1,0 +1,130 @@
+//! Applies the replicated log start to retention. The leader releases a segment before it deletes
+//! the segment, and followers delete the released segments.
+//!
+//! *Invariant:* a replica deletes an unreleased segment only as a last resort on a full disk, or if
+//! its leader is too old to release segments.
+
+use std::io;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use runtime::DiskSpace;
+
+use super::leader::RetentionLeader;
+use super::policy::{Conditions, Reason, is_above, is_due, select_segments};
+use super::task::Cleaner;
+
+/// How long a full replica waits for a release, in addition to the interval between two passes.
+const RELEASE_WAIT: Duration = Duration::from_secs(5);
+
+impl Cleaner {
+    pub(crate) fn log_start(&self) -> Option<u64> {
+        *self.state.log_start.lock()
+    }
+
+    /// See [`crate::Store::is_trimmed`].
+    pub(crate) fn is_trimmed(&self) -> bool {
+        // Unlike the minimum offset, the first segment changes before any read can miss a message.
+        let first = self.log.segments.first().map_or(0, |first| first.base);
+        self.log_start().is_some_and(|start| start < first)
+    }
+
+    /// Advances the log start. Returns true if it has changed.
+    pub(crate) fn raise_log_start(&self, offset: u64) -> bool {
+        let mut log_start = self.state.log_start.lock();
+        let is_higher = Some(offset) > *log_start;
+        *log_start = Some(offset).max(*log_start);
+        is_higher
+    }
+
+    /// Advances a known log start under a leader that lets each replica decide its own.
+    pub(crate) fn release_locally(&self, offset: u64) {
+        if self.log_start().is_some() {
+            self.raise_log_start(offset);
+        }
+    }
+
+    /// Reads the saved log start. It only explains earlier deletions, so a corrupt file causes none.
+    pub(crate) async fn load_log_start(&self) {
+        let text = self.disk.read(&self.layout.log_start()).await.unwrap_or_default();
+        if let Ok(saved) = serde_json::from_slice::<u64>(&text) {
+            self.raise_log_start(saved.min(self.log.min_offset()));
+            *self.state.saved_log_start.lock() = self.log_start();
+        }
+    }
+
+    /// Saves the log start. After a restart, its record may stay invisible until a leader is elected,
+    /// and the election must not mistake released segments for missing ones.
+    pub(super) async fn save_log_start(&self) -> io::Result<()> {
+        let saved = *self.state.saved_log_start.lock();
+        if let Some(start) = self.log_start().filter(|start| Some(*start) != saved) {
+            self.disk.replace(&self.layout.log_start(), start.to_string().as_bytes()).await?;
+            *self.state.saved_log_start.lock() = Some(start);
+        }
+        Ok(())
+    }
+
+    /// Returns true if the disk has been full for so long that deletion cannot wait for a release.
+    pub(super) fn is_last_resort(&self, space: Option<DiskSpace>) -> bool {
+        let (policy, now) = (self.policy(), self.clock.monotonic());
+        let exceeds = |percent| is_above(space, percent) == Some(true);
+        let is_full = exceeds(policy.disk_warning_percent)
+            || self.log.cannot_allocate() && exceeds(policy.disk_used_max_percent);
+        let mut since = self.state.full_since.lock();
+        *since = is_full.then_some(since.unwrap_or(now));
+        let wait = Duration::from_millis(policy.interval_ms) + RELEASE_WAIT;
+        since.is_some_and(|since| self.is_trimmed() || now.since(since) >= wait)
+    }
+
+    /// Selects the segments to delete in this pass. Returns one reason for each, oldest first.
+    pub(super) fn select(
+        &self,
+        conditions: &Conditions,
+        leader: Option<&dyn RetentionLeader>,
+        is_last_resort: bool,
+    ) -> Vec<Reason> {
+        let (mut policy, segments) = (self.policy(), self.log.segments.all());
+        let count_before = |offset| segments.partition_point(|it| it.end() <= offset);
+        let released = count_before(self.log_start().unwrap_or(0));
+        let (by_quorum, by_any) = leader.map_or((0, 0), RetentionLeader::deleted_by_voters);
+        let decides =
+            leader.is_some() || !self.awaits_releases() || is_last_resort && released == 0;
+        policy.forcible &= !leader.is_some_and(RetentionLeader::is_handing_over);
+        if released == 0 && count_before(by_any) == 0 && !(decides && is_due(conditions, &policy)) {
+            return Vec::new();
+        }
+        let candidates = self.candidates();
+        let own = select_segments(if decides { &candidates } else { &[] }, conditions, &policy);
+        // A voter that has deleted expired segments must not wait for `deleteWhen` to be whole.
+        let any_hour = Conditions { manual: true, space: None, ..*conditions };
+        let expired =
+            select_segments(&candidates, &any_hour, &policy).len().min(count_before(by_any));
+        let reason = |at| match at {
+            _ if at < released => Some(Reason::Released),
+            _ if at < expired => Some(Reason::Expired),
+            _ if at < count_before(by_quorum) => Some(Reason::DeletedByQuorum),
+            _ => own.get(at).copied(),
+        };
+        (0..candidates.len()).map_while(reason).collect()
+    }
+
+    /// Releases the log before `end` if this replica may do so.
+    pub(super) async fn release(
+        &self,
+        end: u64,
+        leader: Option<&dyn RetentionLeader>,
+    ) -> Result<(), String> {
+        match leader {
+            _ if self.log_start() >= Some(end) => {}
+            Some(leader) => leader.release(end).await?,
+            None if self.awaits_releases() => return Err("the leader still needs it".into()),
+            None => {}
+        }
+        self.release_locally(end);
+        Ok(())
+    }
+
+    fn awaits_releases(&self) -> bool {
+        self.state.awaits_releases.load(Ordering::Relaxed)
+    }
+}

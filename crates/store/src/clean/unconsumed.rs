@@ -1,0 +1,53 @@
+//! Reports the deletion of messages that a consumer group has not consumed.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::atomic::Ordering;
+
+use super::leader::RetentionLeader;
+use super::task::Cleaner;
+
+/// The number of unconsumed messages, by group and topic.
+pub(super) type Unconsumed = BTreeMap<(String, String), u64>;
+
+impl Cleaner {
+    /// Counts the messages in `range` of the log that are at or after a group's committed offset.
+    pub(super) async fn count_unconsumed(
+        &self,
+        range: Range<u64>,
+        leader: &dyn RetentionLeader,
+    ) -> Unconsumed {
+        let mut unconsumed = Unconsumed::new();
+        for queue in self.queues.all() {
+            let (topic, groups) =
+                (queue.topic(), leader.consumer_offsets(queue.topic(), queue.queue_id()));
+            if groups.iter().all(|(_, offset)| *offset >= queue.end()) {
+                continue;
+            }
+            let deleted = queue.offsets_in(range.clone()).await.unwrap_or_else(|error| {
+                tracing::warn!(topic, %error, "failed to count unconsumed messages; some may be deleted");
+                0..0
+            });
+            for (group, offset) in groups {
+                let count = deleted.end.saturating_sub(offset.max(deleted.start));
+                if count > 0 {
+                    *unconsumed.entry((group, topic.to_owned())).or_default() += count;
+                }
+            }
+        }
+        unconsumed
+    }
+
+    /// Logs and counts the unconsumed messages of a deleted segment.
+    pub(super) fn report_unconsumed(&self, unconsumed: Unconsumed) {
+        for ((group, topic), count) in unconsumed {
+            self.state.unconsumed.fetch_add(count, Ordering::Relaxed);
+            tracing::warn!(
+                group,
+                topic,
+                count,
+                "retention deleted messages that a group had not consumed"
+            );
+        }
+    }
+}
