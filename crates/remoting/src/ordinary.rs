@@ -63,14 +63,14 @@ impl Ordinary {
             }
             Ok(permit) => {
                 let (service, connection) = (self.service.clone(), self.connection.clone());
-                let patience = self.service.patience(&request);
+                let queue_timeout = self.service.patience(&request);
                 let arrived = self.connection.shared().clock.monotonic();
                 self.tasks.detach("request", async move {
                     let info = RequestInfo::of(&request);
                     let waited = connection.shared().clock.monotonic().since(arrived);
-                    let reply = match patience {
-                        Some(patience) if waited > patience => {
-                            Some(queue_timeout_response(&request, waited, patience))
+                    let reply = match queue_timeout {
+                        Some(queue_timeout) if waited > queue_timeout => {
+                            Some(queue_timeout_response(&request, waited, queue_timeout))
                         }
                         _ => service.serve(connection, request).await,
                     };
@@ -165,14 +165,14 @@ impl Served {
 fn queue_timeout_response(
     request: &RemotingCommand,
     waited: Duration,
-    patience: Duration,
+    queue_timeout: Duration,
 ) -> Reply {
     runtime::sometimes!("remoting: a request waited too long to be served");
     let remark = format!(
         "[TIMEOUT_CLEAN_QUEUE]broker busy, start flow control for a while: the request was queued \
          for {} ms, and the limit is {} ms",
         waited.as_millis(),
-        patience.as_millis()
+        queue_timeout.as_millis()
     );
     RemotingCommand::response_to(request, ResponseCode::SYSTEM_BUSY).with_remark(remark).into()
 }
