@@ -116,7 +116,14 @@ impl AclFile {
 
     /// Sets the comma-separated addresses whose requests need no account.
     pub fn trust(&mut self, addresses: &str) {
-        let each = addresses.split(',').map(str::trim).filter(|address| !address.is_empty());
+        // A pattern such as `10.0.0.{1,2}` contains commas too.
+        let mut is_in_braces = false;
+        let is_separator = |it| {
+            is_in_braces = it == '{' || is_in_braces && it != '}';
+            it == ',' && !is_in_braces
+        };
+        let each =
+            addresses.split(is_separator).map(str::trim).filter(|address| !address.is_empty());
         self.0.global_white_remote_addresses =
             Some(each.map(|address| Text(address.to_owned())).collect());
     }

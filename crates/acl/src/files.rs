@@ -51,6 +51,11 @@ impl AclFiles {
         self.0.iter().map(|(path, file)| (path.as_str(), file))
     }
 
+    /// Returns the file at `path` for editing.
+    pub fn get_mut(&mut self, path: &str) -> Option<&mut AclFile> {
+        self.0.get_mut(path)
+    }
+
     /// Returns the path of the file that contains this account, which may be given as a `User:NAME`
     /// subject.
     pub fn path_of(&self, account: &str) -> Option<&str> {

@@ -22,6 +22,11 @@ impl fmt::Debug for StoredAccount {
 }
 
 impl AclFile {
+    /// Iterates over the accounts and their access keys.
+    pub fn accounts(&self) -> impl Iterator<Item = (&str, StoredAccount)> {
+        self.entries().map(|entry| (entry.access_key.0.as_str(), StoredAccount(entry.clone())))
+    }
+
     /// Returns the account with this access key, if the file contains it.
     pub fn account(&self, access_key: &str) -> Option<StoredAccount> {
         self.entries().find(|entry| entry.access_key.0 == access_key).cloned().map(StoredAccount)

@@ -1,7 +1,7 @@
 //! The accounts and cluster-wide settings that administrators have changed at runtime.
 //!
-//! The replicated state keeps the latest change of each account and setting. Each replica writes a
-//! change to its own files once.
+//! The replicated state keeps the latest change of each account and setting. Each replica writes the
+//! changes to its own files.
 
 use acl::StoredAccount;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,17 @@ pub enum Override {
 }
 
 impl Override {
+    /// Returns the change that removes the account or the white list with this [key](Self::key).
+    pub fn removal(key: &str) -> Option<Self> {
+        match key.split_once(':')? {
+            ("account", name) => Some(Self::Account { access_key: name.into(), account: None }),
+            ("whiteList", file) => {
+                Some(Self::WhiteList { file: file.into(), addresses: String::new() })
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the key of the object that this override changes. It contains no secret.
     pub fn key(&self) -> String {
         match self {

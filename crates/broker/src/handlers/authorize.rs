@@ -22,10 +22,15 @@ use remoting::{Connection, Reply};
 
 use crate::base::Refusal;
 use crate::handlers::context::Context;
-use crate::services::security::access::Access;
+use crate::services::security::access::{Access, UNCONFIRMED};
 
 /// Maximum time that an ACL check waits for the message named by a request to become visible.
 const MESSAGE_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// Maximum time that a request waits for a starting replica to confirm its accounts.
+const CONFIRMATION_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The time after startup from which requests fail without that wait.
+const STARTUP_PERIOD: Duration = Duration::from_secs(30);
 
 /// The sender of an authorized request, and the accounts that were current when it was authorized.
 pub(crate) struct Grant<'a> {
@@ -55,6 +60,9 @@ pub(crate) async fn authorize<'a>(
     request: &RemotingCommand,
 ) -> Result<Option<Grant<'a>>, Refusal> {
     let Some(access) = &cx.shared.access else { return Ok(None) };
+    if !access.confirmed.is_stopped() {
+        Box::pin(wait_for_accounts(cx, access, request.request_code())).await?;
+    }
     let (acl, code) = (access.acl(), request.request_code());
     let deny = |denied| deny(cx, connection, request, &denied);
     let caller = acl.authenticate(request, connection.peer_addr().ip()).map_err(deny)?;
@@ -86,6 +94,29 @@ pub(crate) async fn authorize<'a>(
         access.recipients.insert(connection, identity.clone());
     }
     Ok(Some(Grant { access, acl, identity }))
+}
+
+/// Waits briefly until the accounts are current, except for the requests with which an operator
+/// inspects and repairs a replica group that has no leader.
+async fn wait_for_accounts(
+    cx: &Context,
+    access: &Access,
+    code: RequestCode,
+) -> Result<(), Refusal> {
+    if matches!(
+        code,
+        RequestCode::GET_BROKER_CONFIG
+            | RequestCode::GET_BROKER_RUNTIME_INFO
+            | RequestCode::GET_BROKER_HA_STATUS
+            | RequestCode::PROMOTE_BROKER
+            | RequestCode::CHANGE_MEMBERS
+    ) {
+        return Ok(());
+    }
+    let deadline =
+        (cx.clock.monotonic() + CONFIRMATION_WAIT_MAX).min(cx.shared.startup.at + STARTUP_PERIOD);
+    let confirmed = cx.clock.timeout_at(deadline, access.confirmed.stopped()).await;
+    confirmed.map_err(|_| Refusal::unavailable(UNCONFIRMED))
 }
 
 impl Grant<'_> {

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use protocol::{RemotingCommand, ResponseCode};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use state::{Change, Override};
 
 use crate::base::config::settings;
@@ -18,6 +18,7 @@ use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::{ActiveRole, Context, Leader};
 use crate::services::cluster::forward::{self, Upstream};
 use crate::services::cluster::registration;
+use crate::services::overrides::edits::VIA_FILE;
 use crate::services::overrides::update;
 use crate::services::security::accounts::{self, Edit};
 
@@ -89,6 +90,7 @@ pub(crate) async fn change_accounts(cx: &Context, request: &RemotingCommand) -> 
         return commit(cx, leader, request, vec![accounts::prepare(access, &edit).await?]).await?;
     }
     accounts::edit_locally(access, &edit).await?;
+    cx.reconciler.reconcile().await;
     Ok(success(request).into())
 }
 
@@ -137,7 +139,7 @@ async fn repeated_change(
     edit: &Edit,
 ) -> Result<Option<u64>, Refusal> {
     let Some(result) = edit.unrepeatable_result() else { return Ok(None) };
-    let latest = cx.state().overrides.0.get(&result.key()).cloned();
+    let latest = cx.state().overrides.0.get(&result.key()).filter(|it| it.via != VIA_FILE).cloned();
     let Some(latest) = latest.filter(|it| it.value == result && it.via != receiver(cx, request))
     else {
         return Ok(None);
@@ -185,7 +187,11 @@ async fn forward_to_leader(
     if let Some(offset) = offset {
         // The change is committed, so a lagging follower still reports success.
         let applied = cx.machine.applied.wait(offset.saturating_add(1));
-        let _ = cx.clock.timeout(LOCAL_WAIT_MAX, applied).await;
+        let is_applied = cx.clock.timeout(LOCAL_WAIT_MAX, applied).await.is_ok();
+        // The response to a repeated account request can have an old offset.
+        if is_applied && request.request_code() == RequestCode::UPDATE_BROKER_CONFIG {
+            cx.reconciler.mark_caught_up().await;
+        }
         cx.reconciler.reconcile().await;
     }
     Ok((response, offset.is_some()))

@@ -208,7 +208,7 @@ async fn queue_delay_progress(leader: &Leader) {
 
 /// Writes replicated accounts and settings to this replica's files until the role ends.
 pub(crate) async fn write_overrides(cx: Arc<Context>) {
-    cx.reconciler.keep_reconciling().await;
+    cx.reconciler.keep_reconciling(&cx.snapshots.applier).await;
 }
 
 /// Periodically reloads the ACL files until shutdown.

@@ -8,6 +8,7 @@ use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
 use sim::fault::wiped_disk;
 
 use crate::deployment::{Deployment, run};
+use crate::scene::SECOND;
 
 const FILE: &str = "accounts.yml";
 const ROOT_ONLY: &str = "accounts: [{accessKey: the-root, secretKey: 12345678, admin: true}]";
@@ -25,6 +26,11 @@ fn create_user(name: &str) -> RemotingCommand {
 
 fn delete_user(name: &str) -> RemotingCommand {
     request(Code::AUTH_DELETE_USER, &[("username", name)])
+}
+
+/// Returns a file with the administrator and the account `the-shop`.
+fn with_shop(secret: &str) -> String {
+    ROOT_ONLY.replace(']', &format!(", {{accessKey: the-shop, secretKey: {secret}}}]"))
 }
 
 fn update(settings: &'static str) -> RemotingCommand {
@@ -92,6 +98,38 @@ impl Secured {
     async fn users(&self, at: usize) -> Vec<String> {
         let accounts = self.acl(at).await.plain_access_configs.into_iter();
         accounts.map(|it| it.access_key).filter(|name| name != "the-root").collect()
+    }
+
+    /// Returns the response code for a query that `the-shop` signs with `secret`.
+    async fn try_key(&self, at: usize, secret: &str) -> Status {
+        let mut query = request(Code::GET_ALL_TOPIC_CONFIG, &[]);
+        Credentials { access_key: "the-shop".into(), secret_key: secret.into() }.sign(&mut query);
+        self.on.request(&self.on.address(at, 10911), query).await.response_code()
+    }
+
+    /// Replaces a broker's disk with one that has only this ACL file, and starts the broker.
+    async fn replace_disk(&self, at: usize, file: &str) {
+        self.kill(at);
+        wiped_disk::wipe(&self.on.control, &self.on.node(at));
+        self.write_file(at, file);
+        self.on.start(at, self.config(at));
+        self.on.sleep(2).await;
+    }
+
+    /// Checks for 30 s that a broker never accepts [`SECRET`], and that it denies the key in the end.
+    async fn assert_stays_revoked(&self, at: usize) {
+        for _ in 0..600 {
+            assert_ne!(self.try_key(at, SECRET).await, Status::SUCCESS);
+            self.on.control.sleep(SECOND / 20).await;
+        }
+        assert_eq!(self.try_key(at, SECRET).await, Status::NO_PERMISSION);
+    }
+
+    async fn read_file(&self, at: usize) -> String {
+        let disk = self.on.control.runtime(&self.on.node(at)).disk;
+        let read = self.on.control.on(&self.on.node(at), async move { disk.read(FILE).await });
+        let text = read.await.expect("the node is running").expect("the file exists");
+        String::from_utf8_lossy(&text).into_owned()
     }
 
     async fn setting(&self, at: usize, name: &str) -> String {
@@ -270,5 +308,116 @@ fn no_log_offset_reveals_a_secret_key() {
             let response = pair.on.request(&pair.on.address(0, 10911), view).await;
             assert_eq!((response.response_code(), response.body.len()), (Status::SYSTEM_ERROR, 0));
         }
+    });
+}
+
+#[test]
+fn a_replaced_disk_does_not_undo_a_manual_edit() {
+    for (seed, size, edited) in [
+        (3312, 3, ROOT_ONLY.to_owned()),
+        (3313, 3, with_shop("a-rotated-secret")),
+        (3314, 2, with_shop(&format!("{SECRET}, disabled: true"))),
+    ] {
+        run(seed, async |on| {
+            let brokers = Secured::start(on, size).await;
+            brokers.ok(0, create_user("the-shop")).await;
+            brokers.on.sleep(1).await;
+            assert_eq!(brokers.try_key(1, SECRET).await, Status::SUCCESS);
+            (0..size).for_each(|at| brokers.write_file(at, &edited));
+            brokers.on.sleep(3).await;
+            brokers.replace_disk(1, &edited).await;
+            brokers.assert_stays_revoked(1).await;
+            // Any write during the replay would have reformatted the file.
+            assert_eq!(brokers.read_file(1).await, edited);
+        });
+    }
+}
+
+#[test]
+fn an_edit_while_the_group_is_stopped_survives_a_replaced_disk() {
+    run(3315, async |on| {
+        let group = Secured::start(on, 3).await;
+        group.ok(0, create_user("the-shop")).await;
+        group.on.sleep(15).await;
+        for at in 0..3 {
+            group.kill(at);
+            group.write_file(at, ROOT_ONLY);
+        }
+        group.replace_disk(2, ROOT_ONLY).await;
+        (0..2).for_each(|at| group.on.start(at, group.config(at)));
+        group.assert_stays_revoked(2).await;
+        for at in 0..3 {
+            assert_eq!(group.read_file(at).await, ROOT_ONLY);
+        }
+    });
+}
+
+#[test]
+fn a_new_member_never_accepts_a_revoked_key_from_its_outdated_file() {
+    run(3316, async |on| {
+        let group = Secured::start(on, 3).await;
+        for (file, status) in
+            [(&*with_shop(SECRET), Status::SUCCESS), (ROOT_ONLY, Status::NO_PERMISSION)]
+        {
+            group.write_file(0, file);
+            group.on.sleep(15).await;
+            assert_eq!(group.try_key(1, SECRET).await, status);
+        }
+        (0..2).for_each(|at| group.kill(at));
+        group.replace_disk(2, &with_shop(SECRET)).await;
+        assert_eq!(group.try_key(2, SECRET).await, Status::SERVICE_NOT_AVAILABLE);
+        group.ok(2, request(Code::GET_BROKER_HA_STATUS, &[])).await;
+        (0..2).for_each(|at| group.on.start(at, group.config(at)));
+        group.assert_stays_revoked(2).await;
+        assert!(!group.read_file(2).await.contains("the-shop"));
+        assert_eq!(group.on.readiness(2).await, Ok(()));
+    });
+}
+
+#[test]
+fn a_replica_that_cannot_write_its_file_enforces_a_revocation() {
+    run(3317, async |on| {
+        let group = Secured::start(on, 3).await;
+        group.ok(0, create_user("the-shop")).await;
+        group.on.sleep(1).await;
+        group.write_file(2, "accounts: [");
+        group.on.sleep(3).await;
+        assert_eq!(group.try_key(2, SECRET).await, Status::SUCCESS);
+        group.ok(0, delete_user("the-shop")).await;
+        group.on.sleep(1).await;
+        assert_eq!(group.try_key(2, SECRET).await, Status::NO_PERMISSION);
+    });
+}
+
+#[test]
+fn a_leader_replicates_an_edited_white_list_but_not_an_emptied_file() {
+    run(3318, async |on| {
+        let group = Secured::start(on, 3).await;
+        group.write_file(
+            0,
+            &format!("{ROOT_ONLY}\nglobalWhiteRemoteAddresses: ['192.0.2.{{1,2}}']"),
+        );
+        group.on.sleep(3).await;
+        group.write_file(0, "");
+        group.on.sleep(3).await;
+        assert_eq!(group.acl(1).await.global_white_addrs, ["192.0.2.{1,2}"]);
+    });
+}
+
+#[test]
+fn a_member_restores_its_lost_settings_from_the_state() {
+    run(3319, async |on| {
+        let group = Secured::start(on, 3).await;
+        group.ok(0, update("transactionCheckMax=7")).await;
+        group.on.sleep(1).await;
+        group.kill(1);
+        let path = "config/changedSettings.json";
+        group
+            .on
+            .control
+            .lay_file(&group.on.node(1), path, br#"{"table":{}}"#)
+            .expect("the path is valid");
+        group.restart(1, group.config(1)).await;
+        assert_eq!(group.setting(1, "transactionCheckMax").await, "7");
     });
 }

@@ -48,6 +48,9 @@ impl ConnectionPath {
     /// path authorizes them again.
     fn take_denied(&mut self, frames: &mut Vec<Frame>) -> Vec<Frame> {
         let Some(access) = &self.cx.shared.access else { return Vec::new() };
+        if !access.confirmed.is_stopped() {
+            return std::mem::take(frames);
+        }
         let (acl, peer) = (access.acl(), self.hosts.born.ip());
         let verifier = self.verifier.get_or_insert_default();
         let is_denied = |frame: &mut Frame| {

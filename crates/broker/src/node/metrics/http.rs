@@ -9,6 +9,7 @@ use web::monitoring::{self, Monitored};
 
 use crate::node::metrics::collect;
 use crate::node::service::BrokerService;
+use crate::services::security::access::UNCONFIRMED;
 
 /// Listens on `address` and serves the endpoints until the broker shuts down.
 ///
@@ -46,6 +47,9 @@ impl Monitored for BrokerService {
         }
         if let Some(cause) = cx.ha.as_ref().and_then(ha::Ha::not_ready_reason) {
             return Some(cause);
+        }
+        if cx.shared.access.as_ref().is_some_and(|it| !it.confirmed.is_stopped()) {
+            return Some(UNCONFIRMED.to_owned());
         }
         let is_unregistered =
             !cx.config().namesrv.is_empty() && !cx.registrar.servers.any_registered();

@@ -1,4 +1,7 @@
 //! The settings and accounts that administrators change at runtime.
 
+mod catch_up;
+pub(crate) mod edits;
+mod local_file;
 pub(crate) mod reconcile;
 pub(crate) mod update;

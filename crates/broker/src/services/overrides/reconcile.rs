@@ -1,28 +1,41 @@
-//! Writes replicated accounts and settings to this replica's ACL files and `changedSettings.json`.
+//! Keeps this replica's ACL files and `changedSettings.json` in agreement with the replicated state.
 //!
-//! [`FILE`] lists the changes that the replica has written. Each change is therefore written once,
-//! and neither a replay nor a snapshot undoes a later manual edit. A change that cannot be written
-//! is logged and retried, and never delays other state records.
+//! The replicated state is the source of truth. A leader appends the manual edits of its ACL files
+//! to the log, and every replica writes the replicated values to its files. A starting replica
+//! writes nothing until it has caught up, because a replay passes through revoked keys. A change
+//! that cannot be written is logged and retried, and never delays other state records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use state::{Latest, Override, Stamp, Table};
+use runtime::sync::race;
+use state::{Change, Latest, Override, Stamp, Table};
 
+use crate::base::Refusal;
 use crate::base::config::settings;
-use crate::base::{Refusal, table_file};
-use crate::log::deref_to_replica;
+use crate::log::applier::Applier;
+use crate::log::{StateLog, deref_to_replica};
+use crate::services::overrides::catch_up;
+use crate::services::overrides::edits::{
+    Action, Fingerprint, Progress, Tracked, VIA_FILE, fingerprint,
+};
+use crate::services::overrides::local_file::LocalFile;
 use crate::services::overrides::update::{self, Settings};
 use crate::services::security::access::Access;
 use crate::services::security::accounts;
 
 /// The file that lists the written changes.
-const FILE: &str = "appliedChanges.json";
+const WRITTEN_FILE: &str = "appliedChanges.json";
+/// The file from which the broker recognises manual edits of the ACL files.
+const HISTORY_FILE: &str = "accountHistory.json";
 /// The interval between attempts to write the pending changes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// The time that a new leader has to append its manual edits, before a starting follower replaces
+/// the values in its own files with those of earlier leaders.
+const NEW_LEADER_GRACE: Duration = Duration::from_secs(3);
 
-/// Writes replicated accounts and settings to this replica's files.
+/// Reconciles the replicated accounts and settings with this replica's files.
 pub(crate) struct Reconciler {
     pub(crate) settings: Settings,
     pub(crate) access: Option<Arc<Access>>,
@@ -32,131 +45,273 @@ pub(crate) struct Reconciler {
 
 deref_to_replica!(Reconciler.settings);
 
-/// The changes that one replica has written to its own files. This state is not replicated.
+/// The state of one replica's own files. It is not replicated.
 #[derive(Default)]
 pub(crate) struct WrittenOverrides {
-    /// The last written change of each object.
-    stamps: BTreeMap<String, Stamp>,
-    /// The `stamps` on disk, or `None` until they are loaded.
-    saved: Option<BTreeMap<String, Stamp>>,
+    /// `None` until the first use.
+    local: Option<Local>,
+    /// True once the replica has caught up for the first time since startup.
+    has_caught_up: bool,
     /// The last change of each object whose failure has been logged.
     reported: BTreeMap<String, Stamp>,
+}
+
+/// Tables by [`Override::key`].
+struct Local {
+    /// The last written change of each object.
+    stamps: LocalFile<Stamp>,
+    history: LocalFile<Tracked>,
+    /// The manual edits that this role has queued, each with the change that it replaces.
+    queued: BTreeMap<String, (Fingerprint, Option<Stamp>)>,
 }
 
 /// The result of [`Reconciler::reconcile`].
 #[derive(Default)]
 pub(crate) struct Outcome {
-    /// The cause for each change that has not taken effect, by [`Override::key`].
+    /// The cause for each change that has not been written, by [`Override::key`].
     pub(crate) failures: BTreeMap<String, String>,
     /// True if a later attempt may have work to do, even without a new change.
     has_pending: bool,
+    /// True if manual edits were queued for the log.
+    has_queued: bool,
 }
 
+type Changes = Table<String, Latest>;
+
 impl Reconciler {
-    /// Writes changes as they are applied, until the role ends.
-    pub(crate) async fn keep_reconciling(&self) {
+    /// Reconciles whenever the state or the ACL files change, until the role ends.
+    pub(crate) async fn keep_reconciling(&self, applier: &Applier) {
+        self.written.lock().await.local.iter_mut().for_each(|it| it.queued.clear());
         loop {
             let version = self.machine.overrides_changed.reached();
-            let has_pending = self.reconcile().await.has_pending;
+            let was_ready = self.is_ready();
+            let Outcome { has_pending, has_queued, .. } = self.reconcile().await;
+            if let Some(log) = self.log().filter(|_| has_queued) {
+                // Waiting appends the edits immediately. They remain queued after a failure.
+                race(self.draining.stopped(), log.wait(log.last())).await;
+            }
+            let is_current = self.written.lock().await.has_caught_up && was_ready;
+            if !is_current && !self.is_unused() {
+                if !self.catch_up(applier).await {
+                    return;
+                }
+                continue;
+            }
+            let reloaded = async {
+                match &self.access {
+                    Some(access) => access.reloaded.notified().await,
+                    None => std::future::pending().await,
+                }
+            };
             tokio::select! {
                 biased;
                 () = self.draining.stopped() => return,
                 _ = self.machine.overrides_changed.wait(version + 1) => {}
+                () = reloaded => {}
                 () = async { self.clock.sleep(RETRY_INTERVAL).await }, if has_pending => {}
             }
         }
     }
 
-    /// Writes the changes that this replica has not written yet.
+    /// Waits until the state is current. Returns false if the role ends first.
+    async fn catch_up(&self, applier: &Applier) -> bool {
+        if !catch_up::wait(applier).await {
+            return false;
+        }
+        if self.differs_from_earlier_leaders()
+            && !(self.sleep(NEW_LEADER_GRACE).await && catch_up::wait(applier).await)
+        {
+            return false;
+        }
+        self.mark_caught_up().await;
+        true
+    }
+
+    /// Returns true if this follower's ACL files differ from a change of an earlier epoch. The
+    /// leader's files may have the same difference, which the leader is then about to append.
+    fn differs_from_earlier_leaders(&self) -> bool {
+        let (Some(access), Some(ha), false) = (&self.access, &self.ha, self.is_leader()) else {
+            return false;
+        };
+        let (files, epoch_start) = (access.objects(), ha.status().epoch_start);
+        self.state().overrides.0.iter().any(|(key, it)| {
+            is_acl(it)
+                && it.stamp.offset < epoch_start
+                && files.get(key).and_then(fingerprint) != fingerprint(&it.value)
+        })
+    }
+
+    /// Records that this replica has applied the leader's recent records.
+    pub(crate) async fn mark_caught_up(&self) {
+        self.written.lock().await.has_caught_up = true;
+    }
+
+    fn is_unused(&self) -> bool {
+        self.access.is_none() && self.state().overrides.0.is_empty()
+    }
+
+    fn log(&self) -> Option<&StateLog> {
+        self.settings.registrar.tables.log.as_deref()
+    }
+
+    /// Writes the changes that this replica's files lack, and queues a leader's manual edits.
     pub(crate) async fn reconcile(&self) -> Outcome {
-        let mut written = self.written.lock().await;
-        // Read the position first, so that the changes include every record before it.
-        let applied = self.machine.applied.reached();
-        let latest = self.state().overrides.0.clone();
-        let mut outcome = Outcome::default();
-        if latest.is_empty() {
+        let (written, mut outcome) = (&mut *self.written.lock().await, Outcome::default());
+        if self.is_unused() {
             return outcome;
         }
-        let path = self.config().table_path(FILE);
-        match self.load(&mut written, &path).await {
-            Ok(stamps) => self.write(&latest, applied, stamps, &mut outcome).await,
-            Err(cause) => {
-                outcome.failures.extend(latest.keys().map(|it| (it.clone(), cause.clone())))
+        let local = match &mut written.local {
+            Some(local) => local,
+            none => none.insert(Local {
+                stamps: LocalFile::load(self, WRITTEN_FILE).await,
+                history: LocalFile::load(self, HISTORY_FILE).await,
+                queued: BTreeMap::new(),
+            }),
+        };
+        if let Some(access) = &self.access {
+            access.reload().await;
+        }
+        // Read the position first, so that the changes include every record before it.
+        let applied = self.machine.applied.reached();
+        let progress = match self.log() {
+            Some(log) if log.is_leading() && self.is_ready() => Progress::Leading,
+            _ if written.has_caught_up => Progress::Following(applied),
+            _ => Progress::Replaying,
+        };
+        written.has_caught_up = progress != Progress::Replaying;
+        let latest = self.state().overrides.0.clone();
+        match accounts::enabled(self.access.as_deref()) {
+            Ok(access) => self.merge_accounts(access, &latest, progress, local, &mut outcome).await,
+            Err(Refusal { remark, .. }) => {
+                let keys = latest.iter().filter(|it| is_acl(it.1)).map(|it| it.0.clone());
+                outcome.failures.extend(keys.map(|key| (key, remark.clone())));
             }
         }
+        if progress == Progress::Replaying {
+            return outcome;
+        }
+        self.write_settings(&latest, applied, &mut local.stamps.entries, &mut outcome).await;
         for (key, cause) in &outcome.failures {
             let stamp = latest[key].stamp;
             if written.reported.insert(key.clone(), stamp) != Some(stamp) {
-                tracing::error!(
-                    key,
-                    cause,
-                    "failed to apply a replicated change; continuing without it"
-                );
+                tracing::error!(key, cause, "failed to write a replicated change; retrying");
             }
         }
-        self.save(&mut written, &path).await;
-        let is_written = |(key, it): (&String, &Latest)| written.stamps.get(key) == Some(&it.stamp);
-        outcome.has_pending =
-            !latest.iter().all(is_written) || written.saved.as_ref() != Some(&written.stamps);
+        outcome.has_pending |= local.stamps.save(self).await.is_err()
+            || !outcome.failures.is_empty()
+            || latest.iter().any(|(key, it)| local.stamps.entries.get(key) != Some(&it.stamp));
         outcome
     }
 
-    /// Returns the list of written changes, and loads it on first use.
-    async fn load<'w>(
+    /// Enforces the current value of each account and white list, and copies it from the state to
+    /// the files or from the files to the log.
+    async fn merge_accounts(
         &self,
-        written: &'w mut WrittenOverrides,
-        path: &str,
-    ) -> Result<&'w mut BTreeMap<String, Stamp>, String> {
-        if written.saved.is_none() {
-            let parse = |text: &[u8]| serde_json::from_slice(text);
-            let loaded = table_file::load(&self.disk, path, parse).await;
-            written.stamps = loaded.map_err(|error| error.to_string())?.unwrap_or_default();
-            written.saved = Some(written.stamps.clone());
+        access: &Access,
+        latest: &Changes,
+        progress: Progress,
+        local: &mut Local,
+        outcome: &mut Outcome,
+    ) {
+        let files = access.objects();
+        let mut history = local.complete_history(&files, latest);
+        let (mut outdated, mut edited) = (Vec::new(), Vec::new());
+        for (key, tracked) in &mut history {
+            let (file, change) = (files.get(key), latest.get(key));
+            match (tracked.update(file.and_then(fingerprint), change, progress), change) {
+                (Action::Write, Some(change)) => outdated.push(change),
+                (action, change) => {
+                    let known = change.filter(|it| tracked.knows(it.stamp));
+                    local.stamps.entries.extend(known.map(|it| (key.clone(), it.stamp)));
+                    if action == Action::Replicate {
+                        edited.extend(file.cloned().or_else(|| Override::removal(key)));
+                    }
+                }
+            }
         }
-        Ok(&mut written.stamps)
-    }
-
-    /// Saves the list of written changes if it has changed.
-    async fn save(&self, written: &mut WrittenOverrides, path: &str) {
-        if written.saved.as_ref().is_none_or(|saved| *saved == written.stamps) {
+        access.enforce(outdated.iter().map(|it| it.value.clone()).collect()).await;
+        // A slave serves its messages while its master is down, unless its store is new.
+        let is_new = !self.is_leader() && self.role_start == self.store.min_offset().0;
+        if progress != Progress::Replaying || self.config().peers.is_none() && !is_new {
+            access.confirmed.stop();
+        }
+        if progress == Progress::Replaying {
             return;
         }
-        let text = serde_json::to_vec(&written.stamps).expect("the keys are strings");
-        match table_file::replace(&self.disk, path, &text).await {
-            Ok(()) => written.saved = Some(written.stamps.clone()),
-            Err(error) => {
-                tracing::error!(path, %error, "failed to list the applied changes; retrying")
+        local.history.entries = history;
+        // Files that admit no client were probably truncated, and must not erase other copies.
+        if progress == Progress::Leading && files.values().any(|it| fingerprint(it).is_some()) {
+            self.queue_edits(edited, latest, local, outcome);
+        }
+        let (saved, mut unwritten) = (local.history.save(self).await, Vec::new());
+        for Latest { value, stamp, .. } in outdated {
+            let written = match saved.clone() {
+                Ok(()) => accounts::write(access, value).await.map_err(|it| it.remark),
+                failed => failed,
+            };
+            match written {
+                Ok(()) => local.record_write(value, *stamp),
+                Err(cause) => {
+                    outcome.failures.insert(value.key(), cause);
+                    unwritten.push(value.clone());
+                }
+            }
+        }
+        access.enforce(unwritten).await;
+        outcome.has_pending |= saved.is_err() || local.history.save(self).await.is_err();
+    }
+
+    /// Queues the manual edits that this leader has not queued yet.
+    fn queue_edits(
+        &self,
+        edited: Vec<Override>,
+        latest: &Changes,
+        local: &mut Local,
+        outcome: &mut Outcome,
+    ) {
+        let Some(log) = self.log() else { return };
+        let is_replicated = self.config().peers.is_some()
+            || self.ha.as_ref().is_some_and(|ha| !ha.status().replicas.is_empty());
+        for value in edited {
+            let key = value.key();
+            let edit = (fingerprint(&value), latest.get(&key).map(|it| it.stamp));
+            outcome.has_pending = true;
+            // A single broker keeps secret keys out of its log, unless the log has an older value.
+            let is_needed = is_replicated || edit.0.is_none() || edit.1.is_some();
+            let change = Change::Override { values: vec![value], via: VIA_FILE.to_owned() };
+            if is_needed && local.queued.get(&key) != Some(&edit) && log.queue(change).is_ok() {
+                tracing::info!(key, "replicating a manual edit of the ACL files");
+                local.queued.insert(key, edit);
+                outcome.has_queued = true;
             }
         }
     }
 
-    /// Writes the `latest` changes that are due, and records their `stamps`. All settings share one
-    /// configuration update.
-    async fn write(
+    /// Applies the settings that are due in one configuration update, and records their `stamps`.
+    async fn write_settings(
         &self,
-        latest: &Table<String, Latest>,
+        latest: &Changes,
         applied: u64,
         stamps: &mut BTreeMap<String, Stamp>,
         outcome: &mut Outcome,
     ) {
         let (mut batch, mut batch_stamps) = (Vec::new(), Vec::new());
+        let saved = self.settings.changed.lock().await.clone();
         for (key, Latest { value, stamp, .. }) in latest.iter() {
-            if stamps.get(key).is_some_and(|written| !stamp.replaces(*written, applied)) {
+            let Override::Setting { name, value } = value else { continue };
+            // Only a slave can have a value of its own, so a member's file is lost or outdated.
+            let is_lost = self.config().peers.is_some() && saved.table.get(name) != Some(value);
+            let is_due = |it: &Stamp| stamp.replaces(*it, applied) || is_lost && it == stamp;
+            if !stamps.get(key).is_none_or(is_due) {
                 continue;
             }
-            let result = match value {
-                Override::Setting { name, value } => settings::change(&self.config(), name, value)
-                    .map(|_| {
-                        batch.push((name.as_str(), value.as_str()));
-                        batch_stamps.push((key.clone(), *stamp));
-                    }),
-                _ => {
-                    let access = accounts::enabled(self.access.as_deref());
-                    let written = async { accounts::write(access?, value).await }.await;
-                    written.map(|()| _ = stamps.insert(key.clone(), *stamp)).map_err(|it| it.remark)
+            match settings::change(&self.config(), name, value) {
+                Ok(_) => {
+                    batch.push((name.as_str(), value.as_str()));
+                    batch_stamps.push((key.clone(), *stamp));
                 }
-            };
-            outcome.failures.extend(result.err().map(|cause| (key.clone(), cause)));
+                Err(cause) => _ = outcome.failures.insert(key.clone(), cause),
+            }
         }
         match update::apply(&self.settings, &batch).await {
             Ok(()) => stamps.extend(batch_stamps),
@@ -165,4 +320,38 @@ impl Reconciler {
             }
         }
     }
+}
+
+impl Local {
+    /// Returns the history with an entry for every object in the files or the state.
+    fn complete_history(
+        &self,
+        files: &BTreeMap<String, Override>,
+        latest: &Changes,
+    ) -> BTreeMap<String, Tracked> {
+        let mut history = self.history.entries.clone();
+        let is_first = history.is_empty();
+        let changed = latest.iter().filter(|it| is_acl(it.1)).map(|it| it.0);
+        for key in files.keys().chain(changed).collect::<BTreeSet<_>>() {
+            // Without a history, no value is known to be an edit.
+            let initial = files.get(key).filter(|_| is_first).and_then(fingerprint);
+            let tracked = history.entry(key.clone()).or_insert(Tracked::new(initial, None));
+            // Older versions record only the changes that they have written.
+            let written =
+                latest.get(key).filter(|it| self.stamps.entries.get(key) == Some(&it.stamp));
+            if let Some(written) = written.filter(|it| tracked.precedes(it.stamp)) {
+                *tracked = Tracked::new(fingerprint(&written.value), Some(written.stamp));
+            }
+        }
+        history
+    }
+
+    fn record_write(&mut self, value: &Override, stamp: Stamp) {
+        self.stamps.entries.insert(value.key(), stamp);
+        self.history.entries.insert(value.key(), Tracked::new(fingerprint(value), Some(stamp)));
+    }
+}
+
+fn is_acl(change: &Latest) -> bool {
+    !matches!(change.value, Override::Setting { .. })
 }

@@ -6,11 +6,16 @@ use std::sync::Arc;
 
 use acl::{Acl, AclError, AclFile, AclFiles, EditError};
 use bytes::Bytes;
-use runtime::sync::Mutex;
+use runtime::sync::{Mutex, Stop};
 use runtime::{Clock, Disk, EntryKind};
+use state::Override;
+use tokio::sync::Notify;
 
 use crate::base::StartError;
 use crate::services::security::recipients::Recipients;
+
+/// The reason why a broker is unavailable until [`Access::confirmed`] is signalled.
+pub(crate) const UNCONFIRMED: &str = "this replica has not caught up with a leader since it started, so its accounts may be outdated";
 
 /// The current accounts and the path of the main ACL file.
 pub(crate) struct Access {
@@ -22,6 +27,10 @@ pub(crate) struct Access {
     changing: tokio::sync::Mutex<()>,
     /// The accounts of the connections to which the broker sends messages unrequested.
     pub(crate) recipients: Recipients,
+    /// Notified when the contents of the files have changed.
+    pub(crate) reloaded: Notify,
+    /// Signalled once the accounts are known to be current. Until then, they may include revoked keys.
+    pub(crate) confirmed: Stop,
 }
 
 /// The contents of the ACL files, by path.
@@ -29,6 +38,10 @@ type AclSources = BTreeMap<String, Bytes>;
 
 struct LoadedAcl {
     acl: Arc<Acl>,
+    /// The last valid contents of the files.
+    files: Arc<AclFiles>,
+    /// The replicated values that apply instead of those in `files`.
+    enforced: Vec<Override>,
     /// The file contents at the last read. They are kept even if they failed to parse, so that each
     /// error is logged only once.
     texts: Option<AclSources>,
@@ -39,7 +52,7 @@ struct Prepared {
     path: String,
     file: AclFile,
     texts: AclSources,
-    acl: Acl,
+    files: AclFiles,
     is_change: bool,
 }
 
@@ -57,15 +70,18 @@ impl Access {
     pub(crate) async fn open(disk: &Disk, clock: Clock, path: &str) -> Result<Self, StartError> {
         let texts = read(disk, path).await;
         let texts = texts.map_err(StartError::disk(path))?;
-        let acl = parse(&texts).map_err(|error| StartError::Config {
+        let parsed =
+            AclFiles::parse(&texts).and_then(|files| Ok((files.acl()?.into(), files.into())));
+        let (acl, files) = parsed.map_err(|error| StartError::Config {
             setting: "aclFile",
             value: path.to_owned(),
             cause: error.to_string(),
         })?;
-        let current = LoadedAcl { acl: Arc::new(acl), texts: Some(texts) };
+        let current = LoadedAcl { acl, files, enforced: Vec::new(), texts: Some(texts) };
         let (path, current) = (path.to_owned(), Mutex::new(current));
-        let (changing, recipients) = Default::default();
-        Ok(Self { clock, disk: disk.clone(), path, current, changing, recipients })
+        let (changing, recipients, reloaded) = Default::default();
+        let (disk, confirmed) = (disk.clone(), Stop::new());
+        Ok(Self { clock, disk, path, current, changing, recipients, reloaded, confirmed })
     }
 
     /// Returns the path of the main ACL file.
@@ -73,13 +89,96 @@ impl Access {
         &self.path
     }
 
-    /// Reads and parses the ACL files from disk.
+    /// Reads the ACL files from disk, and adds the replicated values that they lack.
     pub(crate) async fn files(&self) -> Result<AclFiles, EditError> {
-        Ok(AclFiles::parse(&read(&self.disk, &self.path).await.map_err(refused)?)?)
+        let texts = read(&self.disk, &self.path).await.map_err(refused)?;
+        Ok(self.with_enforced(AclFiles::parse(&texts)?))
+    }
+
+    /// Returns the accounts and white lists in the last valid files, by [`Override::key`].
+    pub(crate) fn objects(&self) -> BTreeMap<String, Override> {
+        let (files, mut all) = (self.current.lock().files.clone(), Vec::new());
+        for (path, file) in files.iter() {
+            all.push(self.white_list(Some(path), file));
+            all.extend(file.accounts().map(|(name, account)| Override::Account {
+                access_key: name.to_owned(),
+                account: Some(Box::new(account)),
+            }));
+        }
+        all.into_iter().map(|value| (value.key(), value)).collect()
+    }
+
+    /// Returns the white list of the file at `path`, or of the main file, for replication.
+    pub(crate) fn white_list(&self, path: Option<&str>, file: &AclFile) -> Override {
+        let files = self.current.lock().files.clone();
+        // Replicas may keep their ACL files in different directories.
+        let other = path.filter(|_| path != self.select(&files, Target::File(None)));
+        let name = other.and_then(|path| path.strip_prefix(self.directory()));
+        let addresses = file.config().global_white_addrs.join(",");
+        Override::WhiteList { file: name.unwrap_or_default().to_owned(), addresses }
+    }
+
+    /// Returns the path for the `file` of an [`Override::WhiteList`], or `None` for the main file.
+    pub(crate) fn resolve(&self, file: &str) -> Option<String> {
+        (!file.is_empty()).then(|| format!("{}{file}", self.directory()))
+    }
+
+    /// Makes `values` apply instead of those in the files, even if the files cannot be written.
+    pub(crate) async fn enforce(&self, values: Vec<Override>) {
+        let _one = self.changing.lock().await;
+        if self.current.lock().enforced != values {
+            self.current.lock().enforced = values;
+            let files = self.current.lock().files.clone();
+            if let Err(error) = self.publish(files) {
+                tracing::error!(%error, "failed to apply the replicated accounts");
+            }
+        }
+    }
+
+    fn with_enforced(&self, mut files: AclFiles) -> AclFiles {
+        let enforced = self.current.lock().enforced.clone();
+        for value in &enforced {
+            let mut edit = |target: Target<'_>, how: &dyn Fn(&mut AclFile)| {
+                let path = self.select(&files, target).map(str::to_owned);
+                path.and_then(|path| files.get_mut(&path)).into_iter().for_each(how);
+            };
+            match value {
+                Override::Account { access_key, account } => {
+                    edit(Target::Account(access_key), &|it| {
+                        it.set_account(access_key, account.as_deref())
+                    });
+                }
+                Override::WhiteList { file, addresses } => {
+                    edit(Target::File(self.resolve(file).as_deref()), &|it| it.trust(addresses));
+                }
+                Override::Setting { .. } => {}
+            }
+        }
+        files
+    }
+
+    /// Makes the accounts of `files` current, and returns their number.
+    fn publish(&self, files: Arc<AclFiles>) -> Result<usize, AclError> {
+        let acl = Arc::new(self.with_enforced(AclFiles::clone(&files)).acl()?);
+        let current = &mut *self.current.lock();
+        (current.acl, current.files) = (acl, files);
+        Ok(current.acl.accounts.len())
+    }
+
+    /// Returns the path of an existing file. The broker never creates one, because a new file would
+    /// lack the restrictive permissions of the others.
+    fn select<'f>(&self, files: &'f AclFiles, target: Target<'_>) -> Option<&'f str> {
+        let paths = || files.iter().map(|(path, _)| path);
+        let main = paths().find(|path| *path == self.path).or(paths().next());
+        match target {
+            Target::Account(name) => files.path_of(name).or(main),
+            Target::File(None) => main,
+            Target::File(Some(named)) => paths().find(|path| *path == named),
+        }
     }
 
     /// Returns the directory of the main ACL file, with its trailing slash.
-    pub(crate) fn directory(&self) -> &str {
+    fn directory(&self) -> &str {
         &self.path[..self.path.rfind('/').map_or(0, |at| at + 1)]
     }
 
@@ -91,12 +190,15 @@ impl Access {
         how: impl FnOnce(&mut AclFile) -> Result<(), EditError>,
     ) -> Result<(), EditError> {
         let _one = self.changing.lock().await;
-        let Prepared { path, texts, acl, is_change, .. } = self.prepare(target, how).await?;
+        let Prepared { path, texts, files, is_change, .. } = self.prepare(target, how).await?;
         if is_change {
             self.disk.replace(&path, &texts[&path]).await.map_err(refused)?;
             tracing::info!(path, "an admin request edited the ACL file");
         }
-        *self.current.lock() = LoadedAcl { acl: Arc::new(acl), texts: Some(texts) };
+        self.publish(Arc::new(files))?;
+        if self.current.lock().texts.replace(texts.clone()) != Some(texts) {
+            self.reloaded.notify_one();
+        }
         Ok(())
     }
 
@@ -120,33 +222,24 @@ impl Access {
         // Read from disk, because an operator may have edited a file since the last reload.
         let mut texts = read(&self.disk, &self.path).await.map_err(refused)?;
         let files = AclFiles::parse(&texts)?;
-        // Never create a file, because a new file would lack the restrictive permissions of the
-        // others.
-        let paths = || files.iter().map(|(path, _)| path);
-        let main = paths().find(|path| *path == self.path).or(paths().next());
-        let path = match target {
-            Target::Account(name) => files.path_of(name).or(main),
-            Target::File(None) => main,
-            Target::File(Some(named)) => paths().find(|path| *path == named),
-        };
-        let path = path.ok_or_else(|| {
-            let known = paths().collect::<Vec<_>>().join(", ");
+        let path = self.select(&files, target).ok_or_else(|| {
+            let known = files.iter().map(|(path, _)| path).collect::<Vec<_>>().join(", ");
             EditError::Refused(format!("no such file; the ACL files are: {known}"))
         })?;
         let before = texts[path].clone();
         let original = AclFile::parse(&before)?;
-        let mut file = original.clone();
+        let mut file = self.with_enforced(files.clone()).get_mut(path).cloned().unwrap_or_default();
         how(&mut file)?;
         let is_change = file != original;
         if is_change {
             let (text, _) = file.clone().finish(self.clock.now_ms() as i64)?;
             texts.insert(path.to_owned(), text.into());
         }
-        let acl = parse(&texts)?;
+        let (path, files) = (path.to_owned(), AclFiles::parse(&texts)?);
         if is_change {
             self.disk.replace(&format!("{path}.bak"), &before).await.map_err(refused)?;
         }
-        Ok(Prepared { path: path.to_owned(), file, texts, acl, is_change })
+        Ok(Prepared { path, file, texts, files, is_change })
     }
 
     /// Returns the current accounts.
@@ -163,20 +256,15 @@ impl Access {
         if texts.as_ref().ok() == self.current.lock().texts.as_ref() {
             return;
         }
-        let parsed = match &texts {
-            Ok(texts) => parse(texts),
+        let published = match &texts {
+            Ok(texts) => AclFiles::parse(texts).and_then(|files| self.publish(Arc::new(files))),
             Err(error) => Err(AclError::Yaml(error.to_string())),
         };
-        let mut current = self.current.lock();
-        current.texts = texts.ok();
-        match parsed {
-            Ok(acl) => {
-                tracing::info!(
-                    path = self.path,
-                    accounts = acl.accounts.len(),
-                    "reloaded the ACL files"
-                );
-                current.acl = Arc::new(acl);
+        self.current.lock().texts = texts.ok();
+        match published {
+            Ok(accounts) => {
+                tracing::info!(path = self.path, accounts, "reloaded the ACL files");
+                self.reloaded.notify_one();
             }
             Err(error) => {
                 tracing::error!(
@@ -211,10 +299,6 @@ pub async fn read(disk: &Disk, main: &str) -> io::Result<BTreeMap<String, Bytes>
         text => drop(texts.insert(main.to_owned(), text?)),
     }
     Ok(texts)
-}
-
-fn parse(texts: &AclSources) -> Result<Acl, AclError> {
-    AclFiles::parse(texts)?.acl()
 }
 
 fn refused(error: io::Error) -> EditError {

@@ -127,13 +127,7 @@ pub(crate) async fn prepare(access: &Access, edit: &Edit) -> Result<Override, Re
     let file = access.preview(edit.target(), |file| edit.apply(file)).await?;
     Ok(match edit.target() {
         Target::Account(access_key) => account_in(&file, access_key),
-        Target::File(path) => {
-            // Replicas may keep their ACL files in different directories.
-            let other = path.filter(|path| *path != access.path());
-            let name = other.and_then(|path| path.strip_prefix(access.directory()));
-            let addresses = file.config().global_white_addrs.join(",");
-            Override::WhiteList { file: name.unwrap_or_default().to_owned(), addresses }
-        }
+        Target::File(path) => access.white_list(path, &file),
     })
 }
 
@@ -148,7 +142,7 @@ pub(crate) async fn write(access: &Access, value: &Override) -> Result<(), Refus
             access.change(Target::Account(access_key), set).await
         }
         Override::WhiteList { file, addresses } => {
-            let path = (!file.is_empty()).then(|| format!("{}{file}", access.directory()));
+            let path = access.resolve(file);
             return edit_locally(access, &Edit::Trust { path, addresses: addresses.clone() }).await;
         }
         Override::Setting { .. } => Ok(()),

@@ -1,0 +1,178 @@
+//! Decides, for each account and white list, whether the ACL file or the replicated value applies.
+//!
+//! The replicated value applies unless this replica has seen an operator change the file since. A
+//! file that differs for any other reason is outdated. This module performs no I/O.
+
+use md5::{Digest, Md5};
+use serde::{Deserialize, Serialize};
+use state::{Latest, Override, Stamp};
+
+/// The `via` of a change that a leader has copied from its ACL files.
+pub(crate) const VIA_FILE: &str = "file";
+
+/// Identifies a value without containing its secret key. `None` stands for an absent value.
+pub(super) type Fingerprint = Option<u64>;
+
+pub(super) fn fingerprint(value: &Override) -> Fingerprint {
+    let text = match value {
+        Override::Account { account, .. } => {
+            serde_json::to_string(account.as_ref()?).expect("an account contains only strings")
+        }
+        Override::WhiteList { addresses: text, .. } | Override::Setting { value: text, .. } => {
+            text.split(',').map(str::trim).filter(|it| !it.is_empty()).collect::<Vec<_>>().join(",")
+        }
+    };
+    (!text.is_empty()).then(|| u128::from_be_bytes(Md5::digest(text).into()) as u64)
+}
+
+/// The history of one account or white list in this replica's files.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(super) struct Tracked {
+    /// The value last seen in the file, and then the values that the broker may have written since.
+    expected: Vec<Fingerprint>,
+    /// The last replicated change that was compared with the file.
+    stamp: Option<Stamp>,
+    /// True if the file has a manual edit that the replicated state lacks.
+    is_edited: bool,
+    /// The edits that this replica has appended as a leader but not applied yet, oldest first.
+    submitted: Vec<Fingerprint>,
+}
+
+/// How current a replica's state is.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Progress {
+    /// The state may have changes that later records undo.
+    Replaying,
+    /// The follower has caught up, and has applied the log up to this offset.
+    Following(u64),
+    /// The leader has applied the records of all earlier leaders.
+    Leading,
+}
+
+/// The work that makes a file and the replicated state agree.
+#[derive(Debug, PartialEq)]
+pub(super) enum Action {
+    Keep,
+    /// Enforce the replicated value, and write it to the file.
+    Write,
+    /// Enforce the file's value. A leader appends it to the log.
+    Replicate,
+}
+
+impl Tracked {
+    /// Starts the history of an object whose file is known to have had `value`.
+    pub(super) fn new(value: Fingerprint, stamp: Option<Stamp>) -> Self {
+        Self { expected: vec![value], stamp, ..Self::default() }
+    }
+
+    /// Returns true if this replica has already compared the change with its file.
+    pub(super) fn knows(&self, stamp: Stamp) -> bool {
+        self.stamp == Some(stamp)
+    }
+
+    /// Returns true if the change is newer than every change that this history includes.
+    pub(super) fn precedes(&self, stamp: Stamp) -> bool {
+        self.stamp.is_none_or(|known| stamp.replaces(known, 0))
+    }
+
+    /// Records the current values. The caller must save the history before it writes the file,
+    /// because the write would otherwise look like a manual edit after a crash.
+    pub(super) fn update(
+        &mut self,
+        file: Fingerprint,
+        latest: Option<&Latest>,
+        progress: Progress,
+    ) -> Action {
+        let is_new_edit = !self.expected.contains(&file);
+        self.is_edited |= is_new_edit;
+        self.expected = vec![file];
+        if let Some(latest) = latest {
+            let value = fingerprint(&latest.value);
+            if !self.knows(latest.stamp) {
+                self.accept(latest, is_new_edit, progress);
+            }
+            if self.knows(latest.stamp) && value == file && self.submitted.is_empty() {
+                self.is_edited = false;
+            } else if self.knows(latest.stamp) && value != file && !self.is_edited {
+                self.expected.push(value);
+                return Action::Write;
+            }
+        }
+        if !self.is_edited {
+            return Action::Keep;
+        }
+        if progress == Progress::Leading && self.submitted.last() != Some(&file) {
+            self.submitted.push(file);
+        }
+        Action::Replicate
+    }
+
+    /// Determines whether a change that is new to this replica supersedes the file's value.
+    fn accept(&mut self, latest: &Latest, is_new_edit: bool, progress: Progress) {
+        let replaces = |applied| self.stamp.is_none_or(|it| latest.stamp.replaces(it, applied));
+        let value = fingerprint(&latest.value);
+        let keeps_file = match progress {
+            Progress::Replaying => return,
+            Progress::Following(applied) if !replaces(applied) => return,
+            Progress::Following(_) => false,
+            // The file is newer than a log that has lost a change. The order of an edit and a
+            // change that were both made while the broker was stopped is unknown, so the edit
+            // applies unless it would undo a removal.
+            Progress::Leading => !replaces(0) || is_new_edit && value.is_some(),
+        };
+        self.stamp = Some(latest.stamp);
+        match self.submitted.iter().rposition(|it| *it == value && latest.via == VIA_FILE) {
+            // The operator may have edited the file again since this edit was appended.
+            Some(own) => drop(self.submitted.drain(..=own)),
+            None => (self.is_edited, self.submitted) = (keeps_file, Vec::new()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn change(addresses: &str, offset: u64) -> Latest {
+        let value = Override::WhiteList { file: String::new(), addresses: addresses.into() };
+        let stamp = json!({ "offset": offset, "timeMs": offset });
+        let latest = json!({ "value": value, "via": VIA_FILE, "stamp": stamp });
+        serde_json::from_value(latest).expect("the fields are complete")
+    }
+
+    fn file(addresses: &str) -> Fingerprint {
+        fingerprint(&change(addresses, 0).value)
+    }
+
+    #[test]
+    fn an_interrupted_write_is_not_a_manual_edit() {
+        for found in ["a", "b"] {
+            let mut tracked = Tracked::new(file("a"), None);
+            for (text, latest) in [("a", change("b", 1)), (found, change("c", 2))] {
+                let action = tracked.update(file(text), Some(&latest), Progress::Leading);
+                assert_eq!(action, Action::Write);
+            }
+        }
+    }
+
+    #[test]
+    fn the_commit_of_an_edit_does_not_undo_the_next_edit() {
+        let mut tracked = Tracked::new(file("a"), None);
+        let steps = [("a", "a", 1), ("b", "a", 1), ("a", "a", 1), ("a", "b", 2), ("a", "a", 3)];
+        let actions = steps.map(|(text, latest, offset)| {
+            tracked.update(file(text), Some(&change(latest, offset)), Progress::Leading)
+        });
+        use Action::{Keep, Replicate};
+        assert_eq!(actions, [Keep, Replicate, Replicate, Replicate, Keep]);
+    }
+
+    #[test]
+    fn a_leader_whose_log_has_lost_a_removal_repeats_it() {
+        let mut tracked = Tracked::new(None, Some(change("", 2).stamp));
+        let action = tracked.update(None, Some(&change("a", 1)), Progress::Leading);
+        assert_eq!(action, Action::Replicate);
+    }
+}
