@@ -329,8 +329,12 @@ impl<'a> Receive<'a> {
 /// Classifies the error response to a pop or a notification.
 fn failure_of(response: &RemotingCommand) -> Failure {
     match (response.response_code(), response.remark.clone().unwrap_or_default()) {
-        // RocketMQ's protocol has no separate code for a disabled filter type.
-        (ResponseCode::SYSTEM_ERROR, cause) if Cause::UnsupportedFilter.is_in(response) => {
+        // RocketMQ's protocol has no separate code for a disabled filter type, and release 575dd3ab
+        // sends only the remark.
+        (ResponseCode::SYSTEM_ERROR, cause)
+            if Cause::UnsupportedFilter.is_in(response)
+                || cause.contains("to filter message by") =>
+        {
             Status::new(Code::ILLEGAL_FILTER_EXPRESSION, cause).into()
         }
         (ResponseCode::SYSTEM_ERROR, cause) => Failure::Unknown(cause),
