@@ -86,6 +86,10 @@ impl Tracked {
     ) -> Action {
         let is_new_edit = !self.expected.contains(&file);
         self.is_edited |= is_new_edit;
+        if latest.is_none() && progress == Progress::Leading && self.stamp.take().is_some() {
+            // The state has lost the object, so restore it unless the file is outdated.
+            self.is_edited |= self.expected.last() == Some(&file);
+        }
         self.expected = vec![file];
         if let Some(latest) = latest {
             let value = fingerprint(&latest.value);
@@ -171,8 +175,9 @@ mod tests {
 
     #[test]
     fn a_leader_whose_log_has_lost_a_removal_repeats_it() {
-        let mut tracked = Tracked::new(None, Some(change("", 2).stamp));
-        let action = tracked.update(None, Some(&change("a", 1)), Progress::Leading);
-        assert_eq!(action, Action::Replicate);
+        for latest in [Some(change("a", 1)), None] {
+            let mut tracked = Tracked::new(None, Some(change("", 2).stamp));
+            assert_eq!(tracked.update(None, latest.as_ref(), Progress::Leading), Action::Replicate);
+        }
     }
 }
