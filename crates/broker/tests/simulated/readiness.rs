@@ -2,9 +2,11 @@
 
 use broker::BrokerConfig;
 use namesrv::NamesrvConfig;
-use sim::fault::partition;
+use protocol::ResponseCode;
+use sim::fault::{partition, wiped_disk};
 
 use crate::deployment::run;
+use crate::scene::{SECOND, send_header, send_request};
 
 #[test]
 fn a_broker_is_ready_only_while_a_name_server_lists_it() {
@@ -60,5 +62,37 @@ fn no_member_is_ready_without_a_quorum() {
                 assert_eq!(readiness.is_ok(), has_quorum, "member {at}: {readiness:?}");
             }
         }
+    });
+}
+
+#[test]
+fn a_member_with_a_new_disk_is_ready_only_when_it_has_caught_up() {
+    run(4, async |cluster| {
+        cluster.start_namesrv("namesrv", NamesrvConfig::default()).await;
+        let config =
+            |at| BrokerConfig { slave_catch_up_rate: Some(50_000), ..cluster.member(at, 3) };
+        (0..3).for_each(|at| cluster.start(at, config(at)));
+        cluster.sleep(20).await;
+        for at in 0..3 {
+            assert_eq!(cluster.readiness(at).await, Ok(()));
+        }
+        for _ in 0..500 {
+            let send = send_request(&send_header(""), "").with_body(vec![b'x'; 4_000]);
+            let response = cluster.request(&cluster.address(0, 10911), send).await;
+            assert_eq!(response.response_code(), ResponseCode::SUCCESS);
+        }
+        let end = cluster.status(0).await.end;
+        cluster.control.kill(&cluster.node(2));
+        wiped_disk::wipe(&cluster.control, &cluster.node(2));
+        cluster.start(2, config(2));
+        cluster.sleep(2).await;
+        let mut causes = Vec::new();
+        while let Err(cause) = cluster.readiness(2).await {
+            assert!(causes.len() < 1_000, "{cause}");
+            causes.push(cause);
+            cluster.control.sleep(SECOND / 10).await;
+        }
+        assert!(cluster.status(2).await.end >= end);
+        assert!(causes.iter().any(|it| it.contains("until it has caught up")), "{causes:?}");
     });
 }

@@ -107,7 +107,7 @@ impl Secured {
         self.on.request(&self.on.address(at, 10911), query).await.response_code()
     }
 
-    /// Replaces a broker's disk with one that has only this ACL file, and starts the broker.
+    /// Wipes a broker's disk, writes its ACL file and starts the broker.
     async fn replace_disk(&self, at: usize, file: &str) {
         self.kill(at);
         wiped_disk::wipe(&self.on.control, &self.on.node(at));
@@ -126,8 +126,9 @@ impl Secured {
     }
 
     async fn read_file(&self, at: usize) -> String {
-        let disk = self.on.control.runtime(&self.on.node(at)).disk;
-        let read = self.on.control.on(&self.on.node(at), async move { disk.read(FILE).await });
+        let node = self.on.node(at);
+        let disk = self.on.control.runtime(&node).disk;
+        let read = self.on.control.on(&node, async move { disk.read(FILE).await });
         let text = read.await.expect("the node is running").expect("the file exists");
         String::from_utf8_lossy(&text).into_owned()
     }

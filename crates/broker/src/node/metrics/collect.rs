@@ -152,6 +152,9 @@ fn broker_metrics(cx: &Context, page: &mut Page) {
         ),
         ("hotfire_store_damaged_ranges", store.quarantined().len() as f64),
         ("hotfire_store_repairs_total", store.repairs() as f64),
+        ("hotfire_store_scrubbed_bytes_total", store.scrubbed_bytes() as f64),
+        ("hotfire_store_scrub_passes_total", store.scrub_passes() as f64),
+        ("hotfire_unconsumed_messages_deleted_total", store.unconsumed_deleted() as f64),
         ("hotfire_store_append_lock_seconds_total", store.append_lock_time().as_secs_f64()),
         ("hotfire_store_failed", f64::from(u8::from(store.poisoned().is_some()))),
         ("hotfire_disk_full", f64::from(u8::from(store.disk_full().is_some()))),
@@ -207,7 +210,7 @@ fn producer_metrics(cx: &Context, page: &mut Page) {
     }
 }
 
-/// Adds the replication role and the lag of each slave.
+/// Adds the replication role, this replica's health and the lag of each slave.
 fn replica_metrics(cx: &Context, page: &mut Page) {
     let Some(ha) = &cx.ha else { return };
     let cluster = ("cluster", cx.cluster.as_str());
@@ -215,6 +218,12 @@ fn replica_metrics(cx: &Context, page: &mut Page) {
     let (status, own) = (ha.status(), node_labels(cx));
     page.put("hotfire_leader", &own, f64::from(u8::from(status.leads)));
     page.put("hotfire_epoch", &own, status.epoch as f64);
+    page.put("hotfire_replica_whole", &own, f64::from(u8::from(ha.defect().is_none())));
+    page.put("hotfire_state_digest_matches_total", &own, cx.machine.digests_verified() as f64);
+    page.put("hotfire_state_digest_mismatches_total", &own, cx.machine.digest_mismatches() as f64);
+    if let Some(start) = cx.store.log_start() {
+        page.put("hotfire_log_start_offset", &own, start as f64);
+    }
     for replica in status.replicas {
         let labels = [&own[..], &[("replica", &replica.address)]].concat();
         page.put("hotfire_replica_behind_bytes", &labels, replica.behind_bytes as f64);

@@ -83,13 +83,29 @@ const HELP: &[(&str, &str)] = &[
     ),
     ("hotfire_grpc_connections", "Number of open gRPC connections."),
     ("hotfire_leader", "1 on a master or leader, 0 on a slave or follower."),
+    (
+        "hotfire_log_start_offset",
+        "CommitLog offset before which the leader has released the segments for deletion.",
+    ),
     ("hotfire_replica_behind_bytes", "Replication lag of a replica, in bytes."),
     ("hotfire_replica_behind_milliseconds", "Replication lag of a replica, in milliseconds."),
     ("hotfire_replica_in_sync", "1 if the replica is in sync, otherwise 0."),
+    (
+        "hotfire_replica_whole",
+        "1 if this replica has all the data that a leader needs, otherwise 0.",
+    ),
     ("hotfire_send_seconds", "Time from reading a send request until its response."),
     (
         "hotfire_send_stage_seconds",
         "Send latency by stage: decode, append, and wait for flush and replication.",
+    ),
+    (
+        "hotfire_state_digest_matches_total",
+        "State digests of the leader that matched this replica's state.",
+    ),
+    (
+        "hotfire_state_digest_mismatches_total",
+        "State digests of the leader that did not match this replica's state.",
     ),
     (
         "hotfire_store_conflicting_queues",
@@ -108,6 +124,18 @@ const HELP: &[(&str, &str)] = &[
     (
         "hotfire_store_repairs_total",
         "Number of corrupt CommitLog ranges repaired from another replica.",
+    ),
+    (
+        "hotfire_store_scrub_passes_total",
+        "Scrub passes over the CommitLog completed since startup.",
+    ),
+    (
+        "hotfire_store_scrubbed_bytes_total",
+        "CommitLog bytes that the scrub has verified since startup.",
+    ),
+    (
+        "hotfire_unconsumed_messages_deleted_total",
+        "Messages that retention deleted before a group consumed them, summed over the groups.",
     ),
     ("rocketmq_broker_commitlog_diff", "Replication lag of a replica, in bytes."),
     ("rocketmq_broker_permission", "Broker permission: 4 for read, 2 for write, 6 for both."),

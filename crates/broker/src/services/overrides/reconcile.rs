@@ -239,7 +239,7 @@ impl Reconciler {
             return;
         }
         local.history.entries = history;
-        // Files that admit no client were probably truncated, and must not erase other copies.
+        // Files that admit no client were probably truncated, and must not erase all accounts.
         if progress == Progress::Leading && files.values().any(|it| fingerprint(it).is_some()) {
             self.queue_edits(edited, latest, local, outcome);
         }
