@@ -36,7 +36,7 @@ impl Retention {
         let service = Arc::new(Self { log, transactions, handover_since: Mutex::default() });
         service.store.set_awaits_releases(true);
         if service.store.is_trimmed() && !service.is_replicated() {
-            // The store has left its replicas, so no other copy exists.
+            // The store is no longer replicated, so the deleted segments cannot return.
             service.store.release_to(service.store.min_offset().0);
         }
         service.store.set_retention_leader(Arc::<Self>::downgrade(&service));

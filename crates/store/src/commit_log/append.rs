@@ -173,6 +173,10 @@ impl CommitLog {
         if let Some(partition) = self.guard.full() {
             return Some(AppendError::Busy { cause: Busy::Disk, why: partition.cause().into() });
         }
+        if self.may_reuse_offsets() {
+            let why = "a corrupt range of the CommitLog awaits a repair from another voter".into();
+            return Some(AppendError::Busy { cause: Busy::Disk, why });
+        }
         self.flush_backlog(tail)
     }
 

@@ -74,6 +74,8 @@ pub(super) struct Repairs {
     /// The channel that reports corrupt ranges to the replication layer.
     pub(super) reports: Mutex<Option<mpsc::Sender<Corruption>>>,
     pub(super) count: AtomicU64,
+    /// The quarantined ranges whose queue offsets recovery could not read.
+    pub(super) unscanned: std::sync::OnceLock<Vec<Range<u64>>>,
     /// The offset of the last quarantined range at which the current state reader stopped.
     pub(super) state_reader_at: Mutex<Option<u64>>,
     /// The number of repair attempts that readers have requested for the quarantined ranges.

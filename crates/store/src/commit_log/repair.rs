@@ -58,6 +58,22 @@ impl CommitLog {
         self.awaits_repair(range) || self.repairs.attempted.closed().is_some()
     }
 
+    /// Records that recovery took the queues' next offsets from the records after `from`.
+    pub(crate) fn note_scanned_from(&self, from: u64) {
+        if self.awaits_repair(from..u64::MAX) {
+            let ranges = self.quarantine.all().into_iter().filter(|it| it.to > from);
+            self.repairs.unscanned.get_or_init(|| ranges.map(|it| it.from..it.to).collect());
+        }
+    }
+
+    /// Returns true if a new message could get the queue offset of a message that a repair restores.
+    pub(super) fn may_reuse_offsets(&self) -> bool {
+        self.repairs
+            .unscanned
+            .get()
+            .is_some_and(|all| all.iter().any(|it| self.may_restore(it.clone())))
+    }
+
     /// Returns true if the state reader waits for a repair.
     pub(crate) fn is_state_reader_blocked(&self) -> bool {
         let at = *self.repairs.state_reader_at.lock();

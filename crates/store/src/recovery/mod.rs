@@ -189,6 +189,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     tracing::info!(unclean, checkpointed, from, end, "recovered the CommitLog; resuming dispatch");
 
     let log = Arc::new(CommitLog::new(disk.clone(), clock.clone(), config.clone(), opened));
+    log.note_scanned_from(filled_to);
     let queues = Arc::new(queues);
     runtime::sim_check!(log.check_role_start(&queues, from));
     runtime::sim_check!(log.check_queue_ends(&queues, from));
