@@ -236,6 +236,16 @@ pub struct Deletion {
     pub was_last: bool,
 }
 
+/// A leader's decision that the log starts at offset `to`.
+#[derive(Clone, Debug)]
+pub(crate) struct Release {
+    pub(crate) node: String,
+    pub(crate) at_ms: u64,
+    pub(crate) to: u64,
+    /// The index of the record in its broker's tree.
+    pub(crate) index: usize,
+}
+
 /// One entry of the fault log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Entry {
@@ -276,6 +286,12 @@ pub struct Ledger {
     /// The node of each shutdown request, and the index of the next entry. A request is not an entry
     /// itself, because it excuses no violation of the guarantees that clients observe.
     shutdown_requests: Vec<(String, usize)>,
+    /// The release records that any replica has written, including truncated records.
+    pub(crate) releases: Vec<Release>,
+    /// The nodes and true times at which disk usage was near or above the ratio for forced deletion.
+    pub(crate) full_disks: Vec<(String, u64)>,
+    /// The node and the path of each file that a fault has removed.
+    pub(crate) lost_files: Vec<(String, String)>,
 }
 
 impl Ledger {

@@ -191,11 +191,14 @@ pub(crate) fn record(id: Identity, offset: u64, address: u64) -> Vec<u8> {
     record
 }
 
-/// Returns a disk whose log has one state record for each list of JSON changes.
+/// Returns a disk whose log has one state record for each list of JSON changes or optional fields.
 pub(crate) fn state_disk(changes: &[&str]) -> NodeDisk {
     let mut log = Vec::new();
     for changes in changes {
-        let body = format!(r#"{{"version":1,"changes":[{changes}]}}"#);
+        let body = match changes.starts_with('"') {
+            true => format!(r#"{{"version":1,"changes":[],{changes}}}"#),
+            false => format!(r#"{{"version":1,"changes":[{changes}]}}"#),
+        };
         let host = "127.0.0.1:0".parse().expect("an address");
         let record = Fields {
             queue_id: 0,

@@ -9,7 +9,7 @@ use crate::disk::{DiskImage, LogScan, NodeDisk};
 use crate::history::Sent;
 use crate::history::{History, What};
 use crate::invariant::{Found, Invariant};
-use crate::ledger::{Fault, Ledger};
+use crate::ledger::{Fault, Ledger, Release};
 use crate::model::{LogTree, Losses, Model};
 use crate::promise::{Cluster, Excuse, Owed};
 use crate::violation::Violation;
@@ -80,6 +80,21 @@ impl Watch {
     /// Records that the running process of `node` was requested to shut down gracefully.
     pub fn shutdown_requested(&mut self, node: &str) {
         self.ledger.request_shutdown(node);
+    }
+
+    /// Records that the disk of `node` is full enough for forced deletion at `at_ms` of true time.
+    pub fn disk_is_full(&mut self, at_ms: u64, node: &str) {
+        self.ledger.full_disks.push((node.to_owned(), at_ms));
+    }
+
+    /// Records that a fault has removed the file at `path` from the disk of `node`.
+    pub fn lost_file(&mut self, node: &str, path: &str) {
+        self.ledger.lost_files.push((node.to_owned(), path.to_owned()));
+    }
+
+    /// Returns the history, the fault log and the configuration.
+    pub fn world(&self) -> World<'_> {
+        World { history: &self.history, ledger: &self.ledger, cluster: &self.cluster }
     }
 
     /// Checks the startup of a node on an existing disk. The history must contain exactly the
@@ -162,7 +177,17 @@ impl Watch {
     /// Records that `node` wrote `bytes` at an offset of a file. Only CommitLog segments matter.
     pub fn wrote(&mut self, at_ms: u64, node: &str, (path, offset): (&str, u64), bytes: &Bytes) {
         if let Some((tree, replica, base)) = self.segment(node, path) {
+            let known = tree.records.len();
             tree.write(at_ms, replica, base + offset, bytes);
+            let releases = Vec::from_iter(tree.records[known..].iter().filter_map(|it| {
+                Some(Release {
+                    to: it.record.release()?,
+                    node: node.to_owned(),
+                    at_ms,
+                    index: it.index,
+                })
+            }));
+            self.ledger.releases.extend(releases);
         }
     }
 

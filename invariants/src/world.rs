@@ -78,6 +78,17 @@ impl World<'_> {
         })
     }
 
+    /// Returns the highest log start that a leader of `node`'s broker had written by `at_ms`.
+    pub fn released_to(&self, node: &str, at_ms: u64) -> u64 {
+        let replicas = self.copies_with(node);
+        let earlier = self.ledger.releases.iter().take_while(|it| it.at_ms <= at_ms);
+        earlier
+            .filter(|it| replicas.iter().any(|replica| replica.node == it.node))
+            .map(|it| it.to)
+            .max()
+            .unwrap_or(0)
+    }
+
     /// Returns true if another replica had deleted the same segment before `node` did. A replica
     /// discards its log when all of it has expired on the master.
     pub(crate) fn follows_peer_deletion(&self, node: &str, deletion: &Deletion) -> bool {

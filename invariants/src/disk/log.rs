@@ -107,6 +107,13 @@ impl Record {
         self.topic == STATE_TOPIC && self.sys_flag & 0xc == 0x4
     }
 
+    /// Returns the log offset below which this state record releases the log, if it does.
+    pub(crate) fn release(&self) -> Option<u64> {
+        let body = std::str::from_utf8(self.is_state().then(|| self.body())?).ok()?;
+        let body: serde_json::Value = body.contains("\"release\"").then(|| body.parse().ok())??;
+        body["release"].as_u64()
+    }
+
     /// Returns true if the checksum and the stored log offset are correct and the properties are
     /// complete.
     pub fn is_sound(&self) -> bool {

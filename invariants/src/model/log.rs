@@ -9,12 +9,13 @@ use super::truncation::{self, Cause, Level, Truncated};
 use crate::disk::{DiskImage, LogScan, NodeDisk, QueueKey, Record};
 use crate::history::{Seen, Sent};
 use crate::identity::Identity;
-use crate::ledger::{Fault, Ledger};
+use crate::ledger::{Fault, Ledger, Release};
 use crate::outcome::Class;
 use crate::promise::{Broker, Flush, Replication};
 use crate::world::key_of;
 
-/// Retention deleted the log below `end` on one replica. E1 checks that the deletion was due.
+/// Retention expired the log below `end`. With replication, only a release record does that, and
+/// otherwise the deletion of a segment. E6 and E1 check that the event was due.
 struct Trimmed {
     at_ms: u64,
     end: u64,
@@ -35,6 +36,8 @@ pub(crate) struct Log<'a> {
     /// The other records by their index, each with its truncation if that is legal.
     lost: BTreeMap<usize, Option<Truncated>>,
     truncations: Vec<Truncated>,
+    /// The release records that took effect, oldest first.
+    pub(crate) releases: Vec<&'a Release>,
     trims: Vec<Trimmed>,
     by_id: BTreeMap<Identity, Vec<&'a Written>>,
     ledger: &'a Ledger,
@@ -65,8 +68,18 @@ impl<'a> Log<'a> {
         }
         let mut truncations = truncation::without_records(&kept, broker, ledger);
         truncations.extend(lost.values().flatten());
-        let deletions = broker.copies.iter().flat_map(|replica| ledger.deletions(&replica.node));
-        let trims = deletions.map(|it| Trimmed { at_ms: it.at_ms, end: it.end }).collect();
+        // An uncommitted release has no effect in a replica group, but a master acts alone.
+        let releases = Vec::from_iter(ledger.releases.iter().filter(|it| {
+            broker.copies.iter().any(|replica| replica.node == it.node)
+                && (broker.replication != Replication::Raft || !lost.contains_key(&it.index))
+        }));
+        let trims = match &broker.copies[..] {
+            [only] => ledger
+                .deletions(&only.node)
+                .map(|it| Trimmed { at_ms: it.at_ms, end: it.end })
+                .collect(),
+            _ => releases.iter().map(|it| Trimmed { at_ms: it.at_ms, end: it.to }).collect(),
+        };
         let mut complete = NodeDisk::new(name, DiskImage::new());
         complete.log = LogScan {
             records: kept.iter().map(|it| it.record.clone()).collect(),
@@ -85,6 +98,7 @@ impl<'a> Log<'a> {
             queues,
             lost,
             truncations,
+            releases,
             trims,
             by_id,
             ledger,
@@ -184,7 +198,7 @@ impl<'a> Log<'a> {
             .map(|it| it.cause)
     }
 
-    /// Returns true if retention had deleted a record on any replica by `at_ms`.
+    /// Returns true if retention had expired a record by `at_ms`.
     pub(crate) fn is_trimmed(&self, written: &Written, at_ms: u64) -> bool {
         let period = written.at_ms()..=at_ms;
         self.trims.iter().any(|it| written.record.address < it.end && period.contains(&it.at_ms))

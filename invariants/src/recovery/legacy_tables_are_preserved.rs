@@ -52,7 +52,8 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     if !has_tables || tables_are_complete::are_corrupted(world, &disk.node) {
         return;
     }
-    for (path, left) in LEFT {
+    let is_lost = |path: &str| world.ledger.lost_files.contains(&(disk.node.clone(), path.into()));
+    for (path, left) in LEFT.into_iter().filter(|(path, _)| !is_lost(path)) {
         let texts = [disk.image.get(path), disk.image.get(&format!("{path}.bak"))];
         let kept = texts.into_iter().flatten().next();
         let kept = kept.map(|text| String::from_utf8_lossy(text).into_owned());

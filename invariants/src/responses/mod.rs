@@ -5,6 +5,7 @@ mod deferred;
 mod durable;
 mod messages;
 mod queues;
+mod releases;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -19,6 +20,7 @@ fn rules() -> Vec<Rule> {
         consumption::RULES,
         tables::RULES,
         deferred::RULES,
+        releases::RULES,
     ]
     .concat()
 }

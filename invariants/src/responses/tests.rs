@@ -3,6 +3,7 @@
 use message::QueueOffset;
 
 use crate::delayed_log::{DelayedLog, Put};
+use crate::disk::{NodeDisk, Room};
 use crate::half_log::HalfLog;
 use crate::history::{Asked, Boundary, Outcome, Pull, PullStatus, Question, What};
 use crate::identity::Identity;
@@ -138,6 +139,34 @@ fn only_retention_hides_a_message() {
             run.event(What::ReadBack { queue: queue(), seen: Vec::new() });
         });
     }
+}
+
+#[test]
+fn the_deletion_on_one_replica_hides_no_message() {
+    detects("D13", Run::pair, |run, has_bug| {
+        let id = run.send(0, 0);
+        run.fault_on(
+            "slave",
+            Fault::Deleted(crate::ledger::Deletion { at_ms: run.now_ms(), ..deletion() }),
+        );
+        run.pass(2_000);
+        run.event(What::ReadBack {
+            queue: queue(),
+            seen: Vec::from_iter((!has_bug).then(|| seen(id, 0))),
+        });
+        run.quiet(&[disk(&[id]), NodeDisk { node: "slave".into(), ..disk(&[id]) }]);
+    });
+}
+
+#[test]
+fn a_release_waits_for_the_retention_time() {
+    detects("E6", Run::elected, |run, has_bug| {
+        run.pass(1_000);
+        let kept_ms = if has_bug { run.now_ms() } else { 1 };
+        let disk = state_disk(&[COMMIT, r#""release":1"#]);
+        run.write("n", &disk.image);
+        run.quiet(&[disk.with_room(Room { used: 1, capacity: 9, kept_ms, forcible_percent: 85 })]);
+    });
 }
 
 #[test]

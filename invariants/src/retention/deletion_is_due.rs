@@ -12,7 +12,7 @@ pub(crate) struct DeletionIsDue;
 const CLAIM: Claim = Claim {
     id: "E1",
     sentence: "A log segment is deleted only if its newest record is older than the retention \
-               time, or if the disk is too full.",
+               time, if the disk is too full, or if it is released.",
     source: "fileReservedTime, diskSpaceCleanForciblyRatio; RocketMQ uses the file's modification \
              time, which copying the file resets",
     limits: "Does not check the deleteWhen hour. Skips nodes whose own or leader's clock was wrong. Disk usage is \
@@ -41,7 +41,9 @@ impl Invariant for DeletionIsDue {
                 if deletion.newest_ms.is_none() && world.ledger.is_struck(&disk.node, &range) {
                     continue;
                 }
-                let holds = is_due(deletion) || world.follows_peer_deletion(&disk.node, deletion);
+                let holds = is_due(deletion)
+                    || deletion.end <= world.released_to(&disk.node, deletion.at_ms)
+                    || world.follows_peer_deletion(&disk.node, deletion);
                 found.check(holds, [], || format!("{deletion:?} removed an unexpired segment"));
             }
             found.about(None);

@@ -1,0 +1,53 @@
+//! A release record expires messages on all replicas, so the retention settings must justify it.
+
+use crate::invariant::{Claim, Found, Rule};
+use crate::ledger::Release;
+use crate::model::{Log, Model};
+use crate::promise::Replication;
+
+pub(super) const RULES: &[Rule] = &[Rule(&DUE, release_is_due)];
+
+/// The maximum time between a measurement of the disk usage and the release record, in ms.
+const MEASURED_MS_MAX: u64 = 15_000;
+
+const DUE: Claim = Claim {
+    id: "E6",
+    sentence: "A leader releases only records that are older than the retention time, unless its \
+               own disk is too full or a quorum has already deleted them.",
+    source: "a follower that trimmed its log later leads, and consumers miss its oldest messages",
+    limits: "Requires correct clocks. A pair has no quorum, so its master's own deletion suffices.",
+};
+
+fn release_is_due(model: &Model<'_>, found: &mut Found) {
+    for log in &model.logs {
+        let Some(room) = log.disks.iter().find_map(|disk| disk.room) else { continue };
+        let mut start = 0;
+        for release in log.releases.iter().filter(|it| model.clocks_hold(it.at_ms)) {
+            let path = log.tree.path_to(Some(release.index));
+            let newest = path.iter().rfind(|it| (start..release.to).contains(&it.record.address));
+            let is_old =
+                newest.is_none_or(|it| it.record.store_timestamp + room.kept_ms <= release.at_ms);
+            found.check(is_old || is_forced(model, log, release), [], || {
+                format!("{release:?} expired records within the retention time")
+            });
+            start = start.max(release.to);
+        }
+    }
+}
+
+fn is_forced(model: &Model<'_>, log: &Log<'_>, release: &Release) -> bool {
+    let has_deleted = |node: &str| {
+        model.ledger.deletions(node).any(|it| it.end >= release.to && it.at_ms <= release.at_ms)
+    };
+    let replicas = &log.broker.copies;
+    let is_gone = match log.broker.replication {
+        Replication::Raft => {
+            replicas.iter().filter(|it| has_deleted(&it.node)).count() > replicas.len() / 2
+        }
+        _ => has_deleted(&release.node),
+    };
+    is_gone
+        || model.ledger.full_disks.iter().any(|(node, at_ms)| {
+            *node == release.node && at_ms.abs_diff(release.at_ms) <= MEASURED_MS_MAX
+        })
+}
