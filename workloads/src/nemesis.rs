@@ -116,7 +116,8 @@ pub enum NemesisKind {
     /// Like [`NemesisKind::WipeDisk`], but the fault log records only a power failure, so the data
     /// loss is not excused. Only the canary scenario uses this fault.
     UntoldWipe,
-    /// One bit of a file flips on the device.
+    /// One bit of a file flips on the device. If the fault names files, a broker is killed instead, and
+    /// its snapshot is changed so that its state diverges.
     BitRot,
     /// During the next fsyncs, the device writes a page over a different page of the same file.
     MisdirectedWrite,
@@ -148,7 +149,7 @@ pub enum NemesisKind {
     Transfer,
     /// Other programs fill the disk until it is too full for messages, but not for state records.
     NearlyFullDisk,
-    /// Kills a broker, and removes a file or directory that it can rebuild.
+    /// Kills a broker, and removes a file or directory that it can rebuild or fetch from its group.
     LoseFiles,
     /// An operator restores a whole replica group from backups, as the manual describes.
     RestoreGroup,

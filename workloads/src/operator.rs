@@ -165,6 +165,23 @@ pub async fn accept_loss(stage: &Stage, survivor: &String) -> bool {
     accepted
 }
 
+/// Runs `accept-loss` on the member with the best log if the group has no leader, and the status of
+/// a member names that command.
+pub async fn follow_status(stage: &Stage, members: &[String]) {
+    let client = start(stage);
+    let found = query_status(&client, members).await;
+    let names_command =
+        |status: &Status| status.trouble.as_ref().is_some_and(|it| it.contains("accept-loss"));
+    if found.iter().all(|(status, _)| !status.leads)
+        && found.iter().any(|(status, _)| names_command(status))
+        && let Some((_, best)) = found.iter().max_by_key(|(status, _)| (status.epoch, status.end))
+    {
+        // The caller repeats the attempt while the group has no leader.
+        let _ = client.change_members(best, &MemberChange::AcceptLoss).await;
+    }
+    client.shutdown().await;
+}
+
 /// Promotes the member with the longest log in the newest epoch, and returns its address. Returns
 /// `None` if a master responds or no promotion succeeds in time.
 pub async fn promote(stage: &Stage, members: &[String]) -> Option<String> {

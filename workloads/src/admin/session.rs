@@ -84,6 +84,7 @@ impl Service for Callbacks {
 pub(crate) struct ReplicaStatus {
     pub(crate) leads: bool,
     pub(crate) epoch: u64,
+    pub(crate) end: u64,
     /// The replica's number in its replica group.
     number: Option<u64>,
 }
@@ -194,6 +195,9 @@ impl Session {
         let (clock, began) = (&self.stage.runtime.clock, self.stage.runtime.clock.monotonic());
         let command = self.connection.request(request, TIMEOUT).await;
         let command = command.map_err(|error| Failure::Interrupted(format!("{code}: {error}")))?;
+        if command.remark.as_ref().is_some_and(|it| it.contains("accounts may be outdated")) {
+            return Err(Failure::Interrupted(format!("{code}: the replica has not caught up")));
+        }
         let is_forwarded = !self.is_leader && command.ext_fields.get("stateRecordOffset").is_some();
         if is_forwarded && clock.monotonic().since(began) >= FOLLOWER_WAIT {
             return Err(Failure::Interrupted(format!("{code}: the follower may lack the change")));
@@ -220,6 +224,14 @@ impl Session {
             true => Err(response.interrupted()),
             false => Ok(response),
         }
+    }
+
+    /// Sends a request that has no response.
+    pub(crate) fn send_oneway(&self, mut request: RemotingCommand) -> Step {
+        if let Some(credentials) = &self.stage.credentials {
+            credentials.sign(&mut request);
+        }
+        self.connection.oneway(request).map_err(|error| Failure::Interrupted(error.to_string()))
     }
 
     /// Sends a request that must return `code`.

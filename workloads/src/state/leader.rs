@@ -12,7 +12,7 @@ use crate::admin::session::{ReplicaStatus, Session};
 use crate::stage::Stage;
 
 /// The time limit of each query.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The replicas of the audited broker.
 #[derive(Default)]
@@ -27,6 +27,8 @@ pub(super) struct Leader {
     pub(super) session: Session,
     /// For a promoted slave, a true time before its promotion.
     pub(super) promoted_after_ms: Option<u64>,
+    /// In a replica group, the address of a follower that lags.
+    pub(super) lagging: Option<String>,
 }
 
 impl Replicas {
@@ -45,7 +47,7 @@ impl Replicas {
         if self.addresses.len() == 1 {
             let address = self.addresses.keys().next()?.clone();
             let session = Session::connect(stage, broker_name, address, name).await?;
-            return Some(Leader { session, promoted_after_ms: None });
+            return Some(Leader { session, promoted_after_ms: None, lagging: None });
         }
         let query = |address: String| async move {
             let body = clock.timeout(QUERY_TIMEOUT, client.copies(&address)).await.ok()?.ok()?;
@@ -68,7 +70,11 @@ impl Replicas {
         let as_slave =
             self.addresses[address].filter(|it| it.1 < status.epoch && !status.is_elected());
         let session = Session::connect(stage, broker_name, address.clone(), name).await?;
-        Some(Leader { session, promoted_after_ms: as_slave.map(|(at_ms, _)| at_ms) })
+        let lagging = statuses.iter().flatten().find(|(_, it)| {
+            it.is_elected() && !it.leads && (it.epoch, it.end) < (status.epoch, status.end)
+        });
+        let lagging = lagging.map(|(address, _)| address.clone());
+        Some(Leader { session, lagging, promoted_after_ms: as_slave.map(|(at_ms, _)| at_ms) })
     }
 
     /// Adds the addresses that a name server lists.

@@ -10,6 +10,7 @@ mod locks;
 mod plan;
 mod register;
 mod round;
+mod stale_commit;
 mod tables;
 
 use std::sync::Arc;
@@ -114,6 +115,7 @@ struct Auditor {
     replicas: leader::Replicas,
     locks: locks::Locks,
     rounds: round::Rounds,
+    stale_commits: stale_commit::StaleCommits,
 }
 
 impl Auditor {
@@ -159,7 +161,12 @@ impl Auditor {
 
     async fn run(&mut self, leader: &mut Leader, round: &Round) -> Step {
         self.locks.contend(leader, round.unlocks).await?;
-        self.rounds.run(&mut leader.session, round).await
+        self.rounds.run(&mut leader.session, round).await?;
+        self.stale_commits.read(&leader.session).await?;
+        match &leader.lagging {
+            Some(follower) => self.stale_commits.attempt(&leader.session, follower).await,
+            None => Ok(()),
+        }
     }
 }
 
