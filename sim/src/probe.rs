@@ -36,6 +36,8 @@ struct State {
     goals: BTreeMap<&'static str, ProbeCount>,
     sites: BTreeMap<&'static str, Site>,
     replicas: ReplicaStates,
+    /// The text that marks a state in which the run has injected a divergence.
+    injected: Option<&'static str>,
 }
 
 /// The position, occasion, part and broker name of the reports that must agree.
@@ -143,6 +145,11 @@ impl Probes {
         self.state.borrow().replicas.divergence.clone()
     }
 
+    /// Excludes the states that contain `marker` from the comparison, because the caller injects it.
+    pub fn expect_divergence(&self, marker: &'static str) {
+        self.state.borrow_mut().injected = Some(marker);
+    }
+
     /// Returns how many parts of a replica's state have been compared with an earlier report.
     pub fn state_comparisons(&self) -> u64 {
         self.state.borrow().replicas.comparisons
@@ -182,6 +189,9 @@ impl Observer for Probes {
     }
 
     fn replica_state(&self, report: &StateReport<'_>) {
+        if self.state.borrow().injected.is_some_and(|marker| report.value.contains(marker)) {
+            return;
+        }
         let (node, at) = (self.control.here(), self.control.elapsed().as_secs_f64());
         let name = node.as_ref().map_or("the world", |node| node.name());
         self.state.borrow_mut().replicas.add(report, name, at);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use runtime::Rng;
 use workloads::scenario::NemesisKind::{self as Kind, *};
 
-use crate::faults::strike;
+use crate::faults::{LOST_GROUP_FILES, strike};
 use crate::plan::{Plan, Replication};
 use crate::strike::Strike;
 
@@ -44,6 +44,21 @@ const OF_REPLICA: &[Kind] =
 const OF_ONE_OF_SEVERAL: &[Kind] =
     &[Kill, PowerFail, LateTask, Isolate, Isolate, Absence, WipeDisk, WipeDisk, HalfOpen];
 
+/// The share of the replica groups that have the following faults, each of which takes a token.
+const FAULTY_DISKS_SHARE: f64 = 0.5;
+const OF_GROUP_DISK: &[Kind] = &[
+    LoseFiles,
+    LoseFiles,
+    LoseFiles,
+    BitRot,
+    BitRot,
+    BitRot,
+    MisdirectedWrite,
+    Restore,
+    Restore,
+    NearlyFullDisk,
+];
+
 /// Returns the faults of `plan`, sorted by time. Each seed uses a random subset of the kinds.
 pub(crate) fn strikes(plan: &Plan, rng: &Rng) -> Vec<Strike> {
     let Some(target) = plan.brokers.last() else { return Vec::new() };
@@ -76,6 +91,7 @@ pub(crate) fn strikes(plan: &Plan, rng: &Rng) -> Vec<Strike> {
             let mut fill = strike(NearlyFullDisk, node.clone(), 1, &disks);
             // The replicas catch up before a leader fault can truncate the records that they lacked.
             fill.lasts = Duration::from_millis((first_episode - 1) * EPISODE_MS);
+            fill.whole_group = true;
             fill
         }));
     }
@@ -105,8 +121,33 @@ pub(crate) fn strikes(plan: &Plan, rng: &Rng) -> Vec<Strike> {
             _ => {}
         }
     }
+    let disks = rng.stream("faulty disks");
+    if target.replication == Replication::Raft && disks.chance(FAULTY_DISKS_SHARE) {
+        let kinds = [(); 2].map(|()| pick(OF_GROUP_DISK, &disks));
+        for episode in
+            (first_episode..plan.phases.fault_ms / EPISODE_MS).filter(|_| disks.chance(0.3))
+        {
+            let mut fault = disk_fault(pick(&kinds, &disks), pick(&replicas, &disks), &disks);
+            fault.at += Duration::from_millis(episode * EPISODE_MS);
+            strikes.push(fault);
+        }
+    }
     strikes.sort_by_key(|strike| strike.at);
     strikes
+}
+
+/// Draws a fault within one episode, after which one member of a group is no longer whole.
+fn disk_fault(kind: Kind, node: String, rng: &Rng) -> Strike {
+    let mut fault = strike(kind, node, EPISODE_MS, rng);
+    match kind {
+        LoseFiles => fault.files = pick(&LOST_GROUP_FILES, rng).to_owned(),
+        BitRot if rng.chance(0.2) => fault.files = "/config/".to_owned(),
+        // A broker measures its disk every 10 s.
+        NearlyFullDisk => fault.lasts = Duration::from_millis(11_000 + rng.below(10_000)),
+        Restore => fault.lasts = Duration::from_millis(2_000 + rng.below(20_000)),
+        _ => {}
+    }
+    fault
 }
 
 fn pick<T: Clone>(values: &[T], rng: &Rng) -> T {

@@ -138,8 +138,11 @@ pub(crate) fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) 
         NemesisKind::Restore => {
             strike.at = halved(at);
             strike.whole_group = rng.chance(0.5);
+            strike.place = rng.below(2);
         }
-        NemesisKind::RestoreGroup => strike.whole_group = rng.chance(0.5),
+        NemesisKind::RestoreGroup => {
+            (strike.whole_group, strike.place) = (rng.chance(0.5), rng.below(3))
+        }
         NemesisKind::Transfer => strike.place = rng.below(1 << 20),
         NemesisKind::LoseFiles => {
             strike.files = LOST_FILES[rng.below(LOST_FILES.len() as u64) as usize].to_owned();
@@ -205,8 +208,7 @@ const LATE_TASKS: [&str; 9] = [
     "broker.transactions",
 ];
 
-/// Path fragments that select the files that a `LoseFiles` fault removes. `config/` is not among
-/// them, because a replica that has lost it can still be elected.
+/// Path fragments that select the files that a `LoseFiles` fault removes.
 const LOST_FILES: [&str; 6] = [
     "/consumequeue/",
     "/consumequeue/Traffic-0/",
@@ -214,6 +216,21 @@ const LOST_FILES: [&str; 6] = [
     "/checkpoint",
     "/expired.json",
     "/delay/",
+];
+
+/// Further files that a member of a replica group can lose, because its peers can replace them.
+pub(crate) const LOST_GROUP_FILES: [&str; 11] = [
+    "/config/",
+    "/config/",
+    "/config/",
+    "/config/topics.json",
+    "/config/subscriptionGroup.json",
+    "/config/consumerOffset.json",
+    "/config/snapshot.json",
+    "/config/messageRequestMode.json",
+    "/config/transactionChecks.json",
+    "/config/delayOffset.json",
+    "/election.json",
 ];
 
 /// Path fragments that select the files slowed down by a `SlowFiles` fault.

@@ -65,7 +65,7 @@ pub struct Strike {
     /// from the device.
     #[serde(default, skip_serializing_if = "is_false")]
     pub uncached: bool,
-    /// Whether the other brokers of the group also restart.
+    /// Whether the other brokers of the group also restart, or have the same fault.
     #[serde(default, skip_serializing_if = "is_false")]
     pub whole_group: bool,
     /// The `sometimes!` probe that triggers the fault.

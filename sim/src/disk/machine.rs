@@ -252,6 +252,23 @@ impl NodeDisk {
         });
     }
 
+    /// Returns the disk usage in percent.
+    pub(crate) fn used_percent(&self) -> u64 {
+        let state = self.state();
+        100 - self.available(&state).saturating_mul(100).div_ceil(state.settings.capacity.max(1))
+    }
+
+    /// Durably removes the entries that `is_lost` selects.
+    pub(crate) fn remove_files(&self, is_lost: impl Fn(&str) -> bool) {
+        let mut state = self.state();
+        let mut names = state.tree.cached().clone();
+        names.retain(|path, target| match target {
+            Target::File(_) => !is_lost(path),
+            Target::Directory => !is_lost(&format!("{path}/")),
+        });
+        state.tree.install(names);
+    }
+
     /// Returns the free space in bytes.
     pub(crate) fn available(&self, state: &State) -> u64 {
         state

@@ -22,3 +22,8 @@ pub fn fill(control: &Control, node: &Node, percent: u64) {
     control.disk(node).configure(|it| it.foreign_bytes = it.capacity / 100 * percent);
     control.env().record(node, "disk-fill", [percent, 0], format_args!("percent"));
 }
+
+/// Returns the usage of the node's disk in percent. Does not affect the run.
+pub fn used_percent(control: &Control, node: &Node) -> u64 {
+    control.disk(node).used_percent()
+}

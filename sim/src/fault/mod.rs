@@ -13,6 +13,7 @@ pub mod io_error;
 pub mod late_task;
 pub mod latency;
 pub mod loss;
+pub mod lost_files;
 pub mod misdirected_write;
 pub mod partition;
 pub mod refuse;

@@ -232,6 +232,11 @@ impl Broker {
         self.role.cx.ha.as_ref().map(Ha::status)
     }
 
+    /// Returns the reason why `/readyz` fails, or `None` if the broker is ready.
+    pub fn not_ready_reason(&self) -> Option<String> {
+        web::monitoring::Monitored::not_ready_reason(&*self.service)
+    }
+
     /// Returns the leader election, if this broker belongs to an elected replica group.
     pub fn election(&self) -> Option<Election> {
         self.election.clone()

@@ -1,8 +1,9 @@
 //! The fault budget: how many replicas of a broker may lack acknowledged data at the same time.
 //!
-//! A replica takes a token when its disk is lost, restored or corrupt. If acknowledgements rely on
-//! other replicas' memory (ASYNC_FLUSH with a quorum or a synchronous slave), so does a replica that
-//! loses its memory. The token returns when the replica has the leader's bytes again.
+//! A replica takes a token when its disk is lost, restored or corrupt, or forces it to delete
+//! segments that the leader has not released. If acknowledgements rely on other replicas' memory
+//! (ASYNC_FLUSH with a quorum or a synchronous slave), so does a replica that loses its memory. The
+//! token returns when the replica is whole again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,7 +58,10 @@ impl Budget {
     /// Gives `node` a token without checking the limit.
     pub(crate) fn take(&mut self, node: &str, since_ms: u64, is_corrupt: bool) {
         let token = self.tokens.entry(node.to_owned()).or_insert(Token { since_ms, is_corrupt });
-        *token = Token { since_ms, is_corrupt: is_corrupt || token.is_corrupt };
+        *token = Token {
+            since_ms: since_ms.max(token.since_ms),
+            is_corrupt: is_corrupt || token.is_corrupt,
+        };
     }
 
     /// Returns the tokens of the replicas for which `is_whole` is true.
@@ -81,6 +85,14 @@ impl Budget {
         if takes_token(broker, replica, fault) {
             self.take(node, entry.at_ms, fault.is_log_damage());
         }
+        // All disks can fill up together, so this token never exceeds the budget by itself.
+        if broker.copies.len() > 1
+            && matches!(fault, Fault::Deleted(it) if it.end > world.released_to(node, entry.at_ms))
+        {
+            self.take(node, entry.at_ms, false);
+        }
+        // Unlike a replica group, a pair does not wait for the replicas that have the acknowledged log.
+        let Replication::SyncMaster { in_sync } = broker.replication else { return Ok(()) };
         let period = (entry.at_ms.saturating_sub(HANDOVER_MS), entry.at_ms);
         let is_up = |it: &Replica| ![period.0, period.1].iter().any(|ms| world.was_down(it, *ms));
         let reaches_peers = |node: &str, absent: &str| {
@@ -89,10 +101,8 @@ impl Budget {
         };
         let leader = &broker.served_by(entry.at_ms, world.ledger).node;
         if self.tokens.get(leader).is_some_and(|it| it.is_corrupt) && !reaches_peers(leader, "") {
-            return Err("a leader with a corrupt log could not reach every other replica");
+            return Err("a master with a corrupt log could not reach every other replica");
         }
-        // Unlike an election, a pair does not wait for the replicas that have the acknowledged log.
-        let Replication::SyncMaster { in_sync } = broker.replication else { return Ok(()) };
         let previous = &broker.served_by(entry.at_ms.saturating_sub(1), world.ledger).node;
         let has_spare = broker.copies.len() > in_sync;
         let may_lack_log = match fault {

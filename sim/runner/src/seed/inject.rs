@@ -118,6 +118,7 @@ pub(crate) fn worst_effect(strike: &Strike) -> Option<Fault> {
         WipeDisk | ReplaceMachine | Restore | ChangeAddress | BitRot | MisdirectedWrite => {
             Fault::DiskLost
         }
+        NearlyFullDisk if !strike.whole_group => Fault::DiskLost,
         PowerFail | PowerFailAmid | PowerFailInDanger | PowerFailInRecovery | Absence | Promote => {
             Fault::PowerLoss
         }

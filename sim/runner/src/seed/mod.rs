@@ -11,6 +11,7 @@ mod delayed;
 mod deletion;
 mod diagnosis;
 mod director;
+mod divergence;
 mod inject;
 mod log;
 mod migration;
@@ -22,6 +23,7 @@ mod offline;
 mod phases;
 mod servers;
 mod verdict;
+mod wholeness;
 
 use crate::cli::OneOptions;
 use crate::entry;

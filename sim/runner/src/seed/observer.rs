@@ -17,7 +17,7 @@ use store::Retention;
 use workloads::Recorder;
 
 use super::budget::Budget;
-use super::{class, deletion, notes};
+use super::{class, deletion, divergence, notes};
 
 /// The maximum number of disk incidents kept for a report.
 const INCIDENTS_MAX: usize = 1_000;
@@ -113,18 +113,42 @@ impl Observer {
             }
         }
         let now_ms = self.control.now_true_ms();
-        if self.healed_at_ms.is_some() || now_ms < self.reviewed_ms + 1_000 {
+        if now_ms < self.reviewed_ms + 1_000 {
             return;
         }
         self.reviewed_ms = now_ms;
+        self.measure_disks(now_ms);
+        if self.healed_at_ms.is_some() {
+            return;
+        }
+
         let is_valid = |node: &str| {
             let images = self.control.disk_image(&self.control.node(node));
-            LogScan::of(&images.cache).is_valid() && LogScan::of(&images.durable).is_valid()
+            LogScan::of(&images.cache).is_valid()
+                && LogScan::of(&images.durable).is_valid()
+                && !divergence::is_on(&images.cache)
         };
         self.budget.release(|node, token| {
             self.watch.has_replicated(node, (token.since_ms, now_ms - REJOIN_MS))
+                && !has_trimmed(&self.watch.world(), node, now_ms - REJOIN_MS)
                 && (!token.is_corrupt || is_valid(node))
         });
+    }
+
+    /// Records the disks that are full enough to justify a release.
+    fn measure_disks(&mut self, now_ms: u64) {
+        for node in self.control.nodes().iter().filter(|it| it.name().starts_with("broker")) {
+            if sim::fault::full_disk::used_percent(&self.control, node)
+                >= self.policy.disk_forcible_percent
+            {
+                self.watch.disk_is_full(now_ms, node.name());
+            }
+        }
+    }
+
+    /// Records that a fault has removed a file.
+    pub(crate) fn lost_file(&mut self, node: &str, path: &str) {
+        self.watch.lost_file(node, path);
     }
 
     /// Returns true if the run stays within the fault budget when `fault` hits `node`.
@@ -137,19 +161,17 @@ impl Observer {
         self.budget.is_unused()
     }
 
-    /// Takes a token for a replica that has its whole log, but lacks other state until it has rejoined.
-    pub(crate) fn reserve_token(&mut self, node: &str) {
-        self.budget.take(node, self.control.now_true_ms(), false);
+    /// Takes a token for a fault that the fault log does not show as a loss. The token returns when
+    /// `lasts` has passed and the replica is whole.
+    pub(crate) fn reserve_token(&mut self, node: &str, lasts: Duration) {
+        self.budget.take(node, self.control.now_true_ms() + lasts.as_millis() as u64, true);
     }
 
     /// Adds a fault to the fault log, and charges it to the budget.
     fn charge(&mut self, at_ms: u64, node: &str, fault: Fault) {
         let index = self.watch.fault(at_ms, node, fault);
-        let (history, ledger, cluster) =
-            (self.watch.history(), self.watch.ledger(), self.watch.cluster());
-        if let Err(reason) =
-            self.budget.charge(&World { history, ledger, cluster }, &ledger.entries()[index])
-        {
+        let world = self.watch.world();
+        if let Err(reason) = self.budget.charge(&world, &world.ledger.entries()[index]) {
             self.watch.exceed_budget(reason.to_owned());
         }
     }
@@ -297,6 +319,13 @@ impl Observer {
     pub(crate) fn faults(&self) -> &BTreeMap<String, u64> {
         &self.faults
     }
+}
+
+/// Returns true if the current disk of `node` has deleted a segment that was unreleased at `at_ms`.
+fn has_trimmed(world: &World<'_>, node: &str, at_ms: u64) -> bool {
+    let released_to = world.released_to(node, at_ms);
+    let mut entries = world.ledger.of(node).rev().take_while(|it| it.fault != Fault::DiskLost);
+    entries.any(|entry| matches!(&entry.fault, Fault::Deleted(it) if it.end > released_to && it.end > world.released_to(node, it.at_ms)))
 }
 
 /// A disk event that has not been processed yet.

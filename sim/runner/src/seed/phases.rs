@@ -15,6 +15,7 @@ use runtime::sync::{Either, race};
 use sim::{Control, Node, World};
 use sim_capsule::Plan;
 use store::{FlushMode, Retention};
+use workloads::scenario::NemesisKind;
 use workloads::traffic::Traffic;
 use workloads::{Recorder, Workload, probe, settle};
 
@@ -38,6 +39,8 @@ const SETTLE_EVENTS_MAX: u64 = 20_000_000;
 const PREPARE_MAX: Duration = Duration::from_secs(120);
 /// The time limit for the clients to shut down without faults.
 const LEAVE_MAX: Duration = Duration::from_secs(120);
+/// The interval between two passes of the scrub in a run with corruption, in ms.
+const SCRUB_INTERVAL_MS: u64 = 20_000;
 /// The time in which the last changes of the clients are appended and replicated.
 const STATE_WRITE_TIME: Duration = Duration::from_secs(1);
 
@@ -45,6 +48,7 @@ const STATE_WRITE_TIME: Duration = Duration::from_secs(1);
 pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
     world.probes().set_buggify(plan.buggify);
     world.probes().record_assertions();
+    world.probes().expect_divergence(super::divergence::MARKER);
     world.trace().allow(EVENTS_MAX);
     runtime::sometimes!("runner: a goal that cannot hold", plan.seed != world.seed());
     let control = world.control();
@@ -136,6 +140,13 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
             config.grpc_listen = Some(format!("{}:{}", node.ip(), workloads::grpc::PORT));
         }
         super::config::lower_limits(&mut config, &control.stream("limits"));
+        if plan
+            .strikes
+            .iter()
+            .any(|it| matches!(it.kind, NemesisKind::BitRot | NemesisKind::MisdirectedWrite))
+        {
+            config.properties.push(("scrubInterval".to_owned(), SCRUB_INTERVAL_MS.to_string()));
+        }
         if let Some(bytes) = broker.disk_bytes {
             sim::fault::full_disk::capacity(control, &node, bytes);
         }
@@ -274,6 +285,8 @@ async fn end(
     if !director.run_for(LEAVE_MAX, |director| director.busy().is_empty()).await {
         stalls.push(verdict::stall("clients did not shut down", director));
     }
+    // This precedes the final read, so only the scrub finds the corruption of consumed messages.
+    director.wait_for_repairs().await;
     let (stage, topics) = (director.stage(&director.control.node(SETTLER)), topics_of(workloads));
     let read = async move {
         settle::ask_name_servers(&stage).await;

@@ -20,6 +20,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use super::availability::LastServed;
 use super::config::NAMESRV_PORT;
+use super::wholeness::Readiness;
 
 /// The file in which a slave whose log has diverged records where its next startup must truncate.
 const CUT_PLAN: &str = "store/cut-to";
@@ -109,6 +110,8 @@ pub(crate) enum News {
         /// The number of the broker's epoch.
         round: u64,
     },
+    /// The readiness or the log start of a group member has changed.
+    Ready(Node, Readiness),
     /// An observation of a broker that belongs in the history.
     Seen(Box<What>),
     /// A broker stopped because its role changed, and restarts immediately.
@@ -371,7 +374,15 @@ async fn watch_member(
     let name = &config.name;
     let tell = |what| drop(to.send(News::Seen(Box::new(what))));
     let (store, mut last, mut has_risen) = (broker.store(), None::<Standing>, false);
+    let mut reported = None;
     while let Some(status) = broker.copies() {
+        let (reason, start) = (broker.not_ready_reason(), store.min_offset().0);
+        let current = (reason.is_none(), start);
+        if reported.replace(current) != Some(current) || reason.is_some() {
+            let readiness = reason.map_or(Ok(start..status.end), Err);
+            drop(to.send(News::Ready(node.clone(), readiness)));
+        }
+
         if status.leads && status.trouble.is_none() && status.replicas.iter().any(|it| it.in_sync) {
             serves();
         }

@@ -20,6 +20,9 @@ const EVENTS_MAX: usize = 40;
 /// A `sometimes!` probe that every run reaches with a false condition.
 const NEVER: &str = "runner: a goal that cannot hold";
 
+/// The `sometimes!` probe of a replica whose digest differs from its leader's.
+const MISMATCH: &str = "broker: a state digest differed";
+
 /// Returns the outcome of a completed run.
 pub(crate) fn outcome(
     world: &World,
@@ -32,7 +35,9 @@ pub(crate) fn outcome(
     let mut violations = watch.violations();
     // List the earliest violation first, because the others may be its consequences.
     violations.sort_by_key(|violation| failed.is_none_or(|(_, first)| violation.id != first));
-    let assertion = failed_assertion(world).or_else(|| divergence(world, watch));
+    let assertion = failed_assertion(world)
+        .or_else(|| divergence(world, director))
+        .or_else(|| director.wholeness.violation(watch));
     let has_failed = !violations.is_empty() || !stalls.is_empty() || assertion.is_some();
     let culprit = has_failed.then(|| diagnosis::of(director, log, violations.first()));
     let mut broken: Vec<BrokenInvariant> =
@@ -43,7 +48,10 @@ pub(crate) fn outcome(
     let checks = watch
         .found()
         .map(|found| (found.claim().id.to_owned(), found.checks()))
-        .chain([("STATE".to_owned(), world.probes().state_comparisons())])
+        .chain([
+            ("STATE".to_owned(), world.probes().state_comparisons()),
+            ("WHOLE".to_owned(), director.wholeness.checks),
+        ])
         .collect();
     let goals = world.probes().goals().into_iter();
     let class = |sent: &invariants::history::Sent| sent.class() == invariants::outcome::Class::Ok;
@@ -75,12 +83,6 @@ pub(crate) fn outcome(
         culprit,
         ..SeedOutcome::default()
     }
-}
-
-/// Returns the history, fault log and cluster configuration of the run.
-fn observed(watch: &invariants::Watch) -> invariants::world::World<'_> {
-    let (history, ledger, cluster) = (watch.history(), watch.ledger(), watch.cluster());
-    invariants::world::World { history, ledger, cluster }
 }
 
 /// Counts the events that show how much a run has tested.
@@ -116,7 +118,7 @@ fn density(world: &World, director: &Director) -> BTreeMap<String, u64> {
 }
 
 fn harm(watch: &invariants::Watch) -> BTreeMap<String, u64> {
-    let harm = invariants::harm::of(&observed(watch));
+    let harm = invariants::harm::of(&watch.world());
     harm.into_iter().map(|(kind, count)| (kind.to_owned(), count)).collect()
 }
 
@@ -131,11 +133,20 @@ fn failed_assertion(world: &World) -> Option<BrokenInvariant> {
 }
 
 /// Returns the first difference between the states of two replicas, within the fault budget.
-fn divergence(world: &World, watch: &invariants::Watch) -> Option<BrokenInvariant> {
+fn divergence(world: &World, director: &Director) -> Option<BrokenInvariant> {
+    let has_mismatch = world.probes().goals().get(MISMATCH).is_some_and(|it| it.held > 0);
+    let has_cause = director.observer.faults().contains_key(super::divergence::CLASS);
+    let mismatch = (has_mismatch && !has_cause)
+        .then(|| "a digest differed without an injected divergence".to_owned());
+    let watch = director.observer.watch();
     Some(BrokenInvariant {
         id: "STATE".to_owned(),
         sentence: "Replicas at the same log offset have equal state.".to_owned(),
-        details: world.probes().divergence().filter(|_| watch.beyond_budget().is_none())?,
+        details: world
+            .probes()
+            .divergence()
+            .or(mismatch)
+            .filter(|_| watch.beyond_budget().is_none())?,
         events: Vec::new(),
     })
 }

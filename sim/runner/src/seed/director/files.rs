@@ -1,47 +1,78 @@
-//! Faults that remove files from stopped brokers: lost files, and the restore of a whole group.
+//! Faults in the files of stopped brokers: lost or changed files, and the restore of a whole group.
 
 use std::time::Duration;
 
+use invariants::disk::DiskImage;
 use invariants::ledger::Fault;
 use sim::Node;
-use sim::fault::wiped_disk;
+use sim::fault::{lost_files, wiped_disk};
 use sim_capsule::Strike;
 use workloads::scenario::NemesisKind;
 
+use super::super::divergence;
 use super::Director;
 
 /// The two places that store the next offset of a queue whose messages have all expired.
 const EXPIRED: &str = "/expired.json";
 const QUEUES: &str = "/consumequeue/";
 
+const CONFIG: &str = "/config/";
+const ELECTION: &str = "/election.json";
+
 impl Director {
     /// Kills a broker, and removes the files that the fault selects.
     pub(super) fn lose_files(&mut self, node: &Node, strike: &Strike) {
         self.end(node, Fault::ProcessKill);
-        if self.loses_expired_offsets(strike) {
-            self.observer.reserve_token(node.name());
+        if self.needs_peers(strike) {
+            self.observer.reserve_token(node.name(), Duration::ZERO);
         }
         self.operations
             .lost_files
             .entry(strike.node.clone())
             .or_default()
             .push(strike.files.clone());
-        self.retain_files(node, |path| !path.contains(&strike.files));
+        for path in
+            self.control.disk_image(node).cache.keys().filter(|it| it.contains(&strike.files))
+        {
+            self.observer.lost_file(node.name(), path.trim_end_matches(".bak"));
+        }
+        if strike.files.starts_with(CONFIG) {
+            self.observer.count("lose_config");
+        }
+        lost_files::remove(&self.control, node, |path| path.contains(&strike.files));
         self.ended(node);
+    }
+
+    /// Kills a broker, and changes the state in its snapshot.
+    pub(super) fn diverge(&mut self, node: &Node) {
+        self.end(node, Fault::ProcessKill);
+        if divergence::inject(&self.control, node).is_some() {
+            self.log(node, "has a divergent snapshot");
+            self.observer.count(divergence::CLASS);
+            self.observer.reserve_token(node.name(), Duration::ZERO);
+        }
+        self.ended(node);
+    }
+
+    /// Returns true if the fault removes files whose contents only other replicas can provide.
+    pub(super) fn needs_peers(&self, strike: &Strike) -> bool {
+        strike.kind == NemesisKind::LoseFiles
+            && (strike.files.starts_with(CONFIG)
+                || strike.files == ELECTION
+                || self.loses_expired_offsets(strike))
     }
 
     /// Returns true if the fault removes a node's last copy of its expired offsets, which only another
     /// replica can restore. A startup rewrites `expired.json`, but not the files of an empty queue.
-    pub(super) fn loses_expired_offsets(&self, strike: &Strike) -> bool {
+    fn loses_expired_offsets(&self, strike: &Strike) -> bool {
         let Some(lost) = self.operations.lost_files.get(&strike.node) else { return false };
         let was_lost = |files| lost.iter().any(|it| it.starts_with(files));
         let has_file = || {
             let files = self.control.disk_image(&self.control.node(&strike.node)).cache;
             files.keys().any(|path| path.ends_with(EXPIRED))
         };
-        strike.kind == NemesisKind::LoseFiles
-            && (strike.files == EXPIRED && was_lost(QUEUES)
-                || strike.files.starts_with(QUEUES) && was_lost(EXPIRED) && !has_file())
+        strike.files == EXPIRED && was_lost(QUEUES)
+            || strike.files.starts_with(QUEUES) && was_lost(EXPIRED) && !has_file()
     }
 
     /// Follows the manual to restore a replica group from backups of its stopped members. Unless the
@@ -52,18 +83,21 @@ impl Director {
             if !strike.whole_group && member.name() == strike.node {
                 self.lose_disk(&member);
             }
-            self.retain_files(&member, |path| !path.contains("/election.json"));
+            let mut files = self.control.disk_image(&member).cache;
+            // Earlier versions required the operator to delete the election file.
+            files.retain(|path, _| strike.place == 2 || !path.contains(ELECTION));
+            self.copy_files(&member, &files);
             self.ended_for(&member, Duration::from_millis(500));
         }
         for member in self.group_of(&strike.node) {
-            self.observer.reserve_token(member.name());
+            self.observer.reserve_token(member.name(), Duration::ZERO);
         }
     }
 
-    fn retain_files(&self, node: &Node, is_kept: impl Fn(&str) -> bool) {
-        let files = self.control.disk_image(node).cache;
+    /// Replaces the disk's contents with new copies of `files`.
+    pub(super) fn copy_files(&self, node: &Node, files: &DiskImage) {
         wiped_disk::wipe(&self.control, node);
-        for (path, bytes) in files.iter().filter(|(path, _)| is_kept(path)) {
+        for (path, bytes) in files {
             self.control.lay_file(node, path, bytes).expect("the path comes from this disk");
         }
     }

@@ -3,6 +3,7 @@
 
 mod branch;
 mod files;
+mod groups;
 mod operations;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,7 @@ use super::availability::{self, Served};
 use super::inject::CrashTrigger;
 use super::observer::Observer;
 use super::servers::{self, DOWN, Inspections, News, Server};
+use super::wholeness::Wholeness;
 use super::{class, inject};
 
 /// How long a broker may accept messages before its startup call returns, in ms.
@@ -47,7 +49,10 @@ pub(crate) struct Client {
 /// The state of multi-step faults that are in progress.
 #[derive(Default)]
 struct Operations {
-    backups: BTreeMap<Node, DiskImages>,
+    /// The files of each backup, and their identities.
+    backups: BTreeMap<Node, (DiskImages, BTreeMap<String, u64>)>,
+    /// The time until which a member that was restored from a disk snapshot needs all of its peers.
+    snapshot_until: Duration,
     /// The replicas of a group whose first replica still runs as a single broker.
     unconverted: Vec<Server>,
     /// Whether the shutdown of that broker has been requested.
@@ -83,6 +88,9 @@ pub(crate) struct Director {
     pub(crate) quiet: Stop,
     /// Signals clients to shut down.
     pub(crate) leave: Stop,
+    pub(crate) wholeness: Wholeness,
+    /// When an operator last read the status of the replica groups, in ms of true time.
+    attended_ms: u64,
     servers: BTreeMap<Node, Server>,
     /// The clients on each node, usually one.
     clients: BTreeMap<Node, Vec<Client>>,
@@ -145,6 +153,8 @@ impl Director {
             leader_faults: 0,
             quiet: Stop::new(),
             leave: Stop::new(),
+            wholeness: Wholeness::default(),
+            attended_ms: 0,
             servers: BTreeMap::new(),
             clients: BTreeMap::new(),
             finished: Arc::default(),
@@ -241,6 +251,7 @@ impl Director {
             self.observer.catch_up();
             self.check_availability();
             self.reset_diverged_slaves();
+            self.attend_stopped_groups();
             if done(self) {
                 return true;
             }
@@ -383,6 +394,9 @@ impl Director {
         if self.keeps_budget && !self.fit_to_budget(&mut strike) {
             return;
         }
+        if strike.kind == NemesisKind::BitRot && !strike.files.is_empty() {
+            return self.diverge(&node);
+        }
         let Some(faults) = inject::apply(&self.control, &strike) else { return };
         if strike.kind == NemesisKind::Stop && !self.request_shutdown(&node) {
             return;
@@ -408,6 +422,12 @@ impl Director {
             NemesisKind::Transfer => self.transfer(&node, strike.place),
             NemesisKind::LoseFiles => self.lose_files(&node, &strike),
             NemesisKind::RestoreGroup => self.restore_group(&strike),
+            NemesisKind::NearlyFullDisk if self.keeps_budget && !strike.whole_group => {
+                self.observer.reserve_token(node.name(), strike.lasts)
+            }
+            NemesisKind::MisdirectedWrite if self.keeps_budget => {
+                self.observer.reserve_token(node.name(), Duration::ZERO)
+            }
             NemesisKind::Convert => self.convert(&strike),
             NemesisKind::AcceptLoss => self.lose_majority(&node, strike.lasts),
             NemesisKind::ChangeAddress => self.change_address(&node),
@@ -663,6 +683,12 @@ impl Director {
                 }
             }
             News::AtProbe { node, strike } => self.strike_at_probe(&node, *strike),
+            News::Ready(node, readiness) => {
+                self.observer.catch_up();
+                if let Some((broker, _)) = self.broker_of(&node) {
+                    self.wholeness.report(self.observer.watch(), (&broker, node.name()), readiness);
+                }
+            }
             News::Seen(what) => {
                 self.recorder.record(*what);
             }

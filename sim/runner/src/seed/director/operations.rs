@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use invariants::disk::LogScan;
+use invariants::fault_free::Faults;
 use invariants::ledger::Fault;
 use runtime::sync::{Either, race};
 use sim::Node;
@@ -16,9 +17,11 @@ use super::super::inject;
 use super::super::servers::{self, News, Role, Server};
 use super::{Director, Operations, Step};
 
-/// The downtime of a group that restarts as a whole. All replicas return together, because a
-/// restored replica is safe only while the others are reachable.
+/// The downtime of a group that restarts as a whole.
 const RESTART_DOWNTIME: Duration = Duration::from_millis(500);
+
+/// The time in which a member that was restored from a disk snapshot starts and catches up.
+const RECOGNITION_TIME: Duration = Duration::from_secs(6);
 
 /// The distance between a replica's old and new ports after an address change.
 const PORT_STEP: u16 = 100;
@@ -52,10 +55,13 @@ impl Director {
 
     /// Returns true if the budget permits this fault, which may first be reduced to a kill.
     pub(super) fn fit_to_budget(&self, strike: &mut Strike) -> bool {
+        if self.control.elapsed() < self.operations.snapshot_until {
+            return false;
+        }
         let needs_whole_replicas =
             matches!(strike.kind, NemesisKind::Promote | NemesisKind::RestoreGroup);
         let permits = |strike: &Strike| {
-            let loss = self.loses_expired_offsets(strike).then_some(Fault::DiskLost);
+            let loss = self.needs_peers(strike).then_some(Fault::DiskLost);
             loss.or_else(|| inject::worst_effect(strike))
                 .is_none_or(|fault| self.observer.permits(&strike.node, &fault))
         };
@@ -168,7 +174,7 @@ impl Director {
     }
 
     /// Runs an operator's action in the background. The run does not settle before it completes.
-    fn operate(&self, action: impl Future<Output = ()> + Send + 'static) {
+    pub(super) fn operate(&self, action: impl Future<Output = ()> + Send + 'static) {
         let pending = self.removed_replicas.clone();
         pending.fetch_add(1, Ordering::Relaxed);
         self.control.spawn_on(&self.stagehand, async move {
@@ -225,23 +231,49 @@ impl Director {
     /// Backs up every store of a group, kills its leader so that the backups miss an election, and
     /// schedules the restore.
     pub(super) fn back_up(&mut self, strike: Strike) {
+        if self.keeps_budget && !self.observer.is_budget_unused() {
+            return;
+        }
         for node in self.group_of(&strike.node) {
             self.log(&node, "is backed up");
-            self.operations.backups.insert(node.clone(), self.control.disk_image(&node));
+            let backup = (self.control.disk_image(&node), self.control.file_identities(&node));
+            self.operations.backups.insert(node, backup);
         }
         let mut kill =
             Strike::new(strike.at, NemesisKind::Kill, strike.node.clone(), Duration::ZERO);
         kill.at_leader = true;
-        self.strike(kill);
+        // A dense run has enough elections, and also restores backups from the current term.
+        if !self.keeps_budget {
+            self.strike(kill);
+        }
         self.at(self.control.elapsed() + strike.lasts, Step::Undo(strike));
     }
 
-    /// Replaces the store of one replica with its backup.
+    /// Returns true if all servers are up and can reach each other.
+    fn is_undisturbed(&self) -> bool {
+        let now_ms = self.control.now_true_ms();
+        self.all_up()
+            && self.observer.watch().world().is_fault_free(Faults::Delays, (now_ms - 2_000, now_ms))
+    }
+
+    /// Replaces the store of one replica with its backup. A disk snapshot is indistinguishable from a
+    /// restart except to a peer that saw the replica later, so the budget requires reachable peers.
     pub(super) fn restore(&mut self, strike: &Strike) {
         let leader = self.leader_beside(&strike.node).filter(|_| strike.at_leader).cloned();
         let Some(node) = leader.or_else(|| self.control.find(&strike.node)) else { return };
-        let Some(backup) = self.operations.backups.remove(&node) else { return };
-        self.log(&node, "is restored from its backup");
+        let Some((backup, identities)) = self.operations.backups.remove(&node) else { return };
+        if self.keeps_budget && !self.observer.permits(node.name(), &Fault::DiskLost) {
+            return;
+        }
+        let is_snapshot = strike.place == 1 && self.is_undisturbed();
+        self.log(
+            &node,
+            if is_snapshot {
+                "is restored from a disk snapshot"
+            } else {
+                "is restored from a file copy"
+            },
+        );
         self.observer.count("restore");
         for member in self.group_of(&strike.node) {
             if member == node || strike.whole_group {
@@ -249,9 +281,11 @@ impl Director {
                 self.ended_for(&member, RESTART_DOWNTIME);
             }
         }
-        wiped_disk::wipe(&self.control, &node);
-        for (path, bytes) in &backup.cache {
-            self.control.lay_file(&node, path, bytes).expect("the path comes from this disk");
+        self.copy_files(&node, &backup.cache);
+        if is_snapshot {
+            self.observer.count("restore_snapshot");
+            self.control.set_file_identities(&node, &identities);
+            self.operations.snapshot_until = self.control.elapsed() + RECOGNITION_TIME;
         }
         self.observer.fault(node.name(), Fault::DiskLost);
     }

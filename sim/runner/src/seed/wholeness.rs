@@ -1,0 +1,88 @@
+//! Checks that a ready member of a replica group is whole, and that every member becomes whole again.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use invariants::Watch;
+use invariants::disk::{DiskImage, LogScan};
+use invariants::ledger::Fault;
+use invariants::outcome::Class;
+
+use super::divergence;
+use crate::outcome::BrokenInvariant;
+
+/// The result of `/readyz`: the log range of a ready member, or the reason why it is not ready.
+pub(crate) type Readiness = Result<Range<u64>, String>;
+
+/// The readiness that the members have reported, and the first violation.
+#[derive(Default)]
+pub(crate) struct Wholeness {
+    last: BTreeMap<String, Readiness>,
+    pub(crate) checks: u64,
+    pub(crate) problem: Option<String>,
+}
+
+impl Wholeness {
+    /// Checks a member's report against the release records and the acknowledged messages.
+    pub(crate) fn report(
+        &mut self,
+        watch: &Watch,
+        (broker, node): (&str, &str),
+        readiness: Readiness,
+    ) {
+        self.last.insert(node.to_owned(), readiness.clone());
+        let Ok(log) = readiness else { return };
+        let lost_ms = watch
+            .ledger()
+            .of(node)
+            .rfind(|it| it.fault == Fault::DiskLost)
+            .map_or(0, |it| it.at_ms);
+        let acknowledged = watch.history().all_sent().filter(|sent| {
+            sent.ended.as_ref().is_some_and(|it| it.at_ms < lost_ms)
+                && sent.waits
+                && sent.class() == Class::Ok
+        });
+        let placed = acknowledged
+            .filter_map(|sent| sent.placed())
+            .filter(|it| it.queue.broker_name == broker);
+        let end = placed.filter_map(|it| Some(it.address()?.0 + 1)).max().unwrap_or(0);
+        let start = watch.world().released_to(node, u64::MAX);
+        self.checks += 1;
+        if log.start > start || log.end < end {
+            self.problem.get_or_insert_with(|| {
+                format!("{node} was ready with the log {log:?}, but needs {start}..{end}")
+            });
+        }
+    }
+
+    /// Describes a defect that the members of one group, with these disks, have yet to repair.
+    pub(crate) fn defect(&self, watch: &Watch, disks: &[(&str, DiskImage)]) -> Option<String> {
+        let logs = Vec::from_iter(disks.iter().map(|(_, image)| LogScan::of(image)));
+        let end = logs.iter().map(|log| log.end).max()?;
+        // A member that is elected before the next digest gives its state to the whole group.
+        let is_adopted = disks.iter().all(|(_, image)| divergence::is_on(image));
+        disks.iter().zip(&logs).find_map(|((node, image), log)| {
+            let corrupt = log.records.iter().find(|it| !it.is_sound()).map(|it| it.address);
+            if let Some(at) = corrupt.or((log.end < end).then_some(log.end)) {
+                return Some(format!("the log of {node} is corrupt or ends at {at}, before {end}"));
+            }
+            if divergence::is_on(image) && !is_adopted {
+                return Some(format!("{node} still has the injected divergence"));
+            }
+            // A member that had to delete more is not ready until the log start has passed its own.
+            let reason = self.last.get(*node)?.as_ref().err()?;
+            (log.start <= watch.world().released_to(node, u64::MAX))
+                .then(|| format!("{node} is not ready: {reason}"))
+        })
+    }
+
+    /// Returns the first violation if the run is within the fault budget.
+    pub(crate) fn violation(&self, watch: &Watch) -> Option<BrokenInvariant> {
+        Some(BrokenInvariant {
+            id: "WHOLE".to_owned(),
+            sentence: "A ready replica is whole, and a group repairs its replicas.".to_owned(),
+            details: self.problem.clone().filter(|_| watch.beyond_budget().is_none())?,
+            events: Vec::new(),
+        })
+    }
+}
