@@ -28,6 +28,7 @@ struct Status {
     members: Vec<Member>,
     number: Option<u64>,
     trouble: Option<String>,
+    defect: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -115,8 +116,13 @@ pub async fn leave_until(
 pub async fn ensure_master(stage: &Stage, members: &[String]) {
     let client = start(stage);
     while promote(stage, members).await.is_none() {
-        if query_status(&client, members).await.iter().any(|(status, _)| status.leads) {
+        let found = query_status(&client, members).await;
+        if found.iter().any(|(status, _)| status.leads) {
             break;
+        }
+        // The master has lost its disk, so no whole replica is left if every slave has a defect.
+        if found.iter().filter(|(status, _)| status.defect.is_some()).count() == members.len() {
+            let _ = client.promote_accepting_loss(&members[0]).await;
         }
     }
     client.shutdown().await;
@@ -193,7 +199,8 @@ pub async fn promote(stage: &Stage, members: &[String]) -> Option<String> {
             if found.iter().any(|(status, _)| status.leads) {
                 return None;
             }
-            let longest = found.iter().max_by_key(|(status, _)| (status.epoch, status.end));
+            let longest =
+                found.iter().max_by_key(|(it, _)| (it.defect.is_none(), it.epoch, it.end));
             if let Some((_, member)) = longest
                 && client.promote(member).await.is_ok()
             {

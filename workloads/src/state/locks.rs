@@ -51,7 +51,7 @@ impl Locks {
 }
 
 /// Records the result of a request for a new lock, if the leader was promoted only recently.
-fn check_promotion(Leader { session, promoted_after_ms }: &Leader, is_granted: bool) {
+fn check_promotion(Leader { session, promoted_after_ms, .. }: &Leader, is_granted: bool) {
     let recorder = &session.stage.recorder;
     let is_recent = |at_ms: &u64| recorder.now_ms() < at_ms + at_least(PROMOTION_WAIT_MS);
     let Some(started_ms) = promoted_after_ms.filter(is_recent) else { return };
