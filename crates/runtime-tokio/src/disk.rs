@@ -298,12 +298,11 @@ impl DiskBackend for OsDisk {
 
     fn identity<'a>(&'a self, path: &'a str) -> Boxed<'a, io::Result<Option<String>>> {
         self.blocking("examine", path, |path| {
-            let file = std::fs::metadata(path)?;
-            let birth =
-                file.created().ok().and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
+            let file = File::open(path)?;
+            let metadata = file.metadata()?;
             // The device number can change with each mount, so it only replaces a missing birth time.
-            let origin = birth.map_or(file.dev().into(), |birth| birth.as_nanos());
-            Ok(Some(format!("{}-{origin}", file.ino())))
+            let origin = platform::birth_time(&file).unwrap_or(metadata.dev().into());
+            Ok(Some(format!("{}-{origin}", metadata.ino())))
         })
     }
 

@@ -36,6 +36,36 @@ pub(crate) fn sync_file_system(directory: &File) -> io::Result<()> {
     }
 }
 
+/// Returns a file's birth time in nanoseconds since the Unix epoch, if its file system records it.
+/// With musl, neither `std` nor `libc` wraps `statx`.
+pub(crate) fn birth_time(file: &File) -> Option<u128> {
+    const STATX_BTIME: u32 = 0x800;
+    #[repr(C)]
+    #[derive(Default)]
+    struct Statx {
+        mask: u32,
+        _before: [u32; 19],
+        birth_seconds: u64,
+        birth_nanos: u32,
+        _after: [u64; 20],
+    }
+    const { assert!(size_of::<Statx>() == 256) };
+    let (fd, mut stats) = (file.as_raw_fd(), Statx::default());
+    // SAFETY: the path is NUL-terminated, and `stats` is writable and has the kernel's layout.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_statx,
+            fd,
+            c"".as_ptr(),
+            libc::AT_EMPTY_PATH,
+            STATX_BTIME,
+            &raw mut stats,
+        )
+    };
+    (result == 0 && stats.mask & STATX_BTIME != 0)
+        .then(|| u128::from(stats.birth_seconds) * 1_000_000_000 + u128::from(stats.birth_nanos))
+}
+
 /// Returns the block size of the file system that contains `path`, and its total, free and
 /// available blocks.
 pub(crate) fn block_counts(path: &CStr) -> io::Result<(u64, [u64; 3])> {

@@ -42,6 +42,12 @@ pub(crate) fn sync_file_system(directory: &File) -> io::Result<()> {
     }
 }
 
+/// Returns a file's birth time in nanoseconds since the Unix epoch, if its file system records it.
+pub(crate) fn birth_time(file: &File) -> Option<u128> {
+    let created = file.metadata().ok()?.created().ok()?;
+    Some(created.duration_since(std::time::UNIX_EPOCH).ok()?.as_nanos())
+}
+
 /// Returns the block size of the file system that contains `path`, and its total, free and
 /// available blocks. `statvfs` is unsuitable, because its counts have only 32 bits on macOS.
 pub(crate) fn block_counts(path: &CStr) -> io::Result<(u64, [u64; 3])> {
