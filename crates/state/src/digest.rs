@@ -67,6 +67,6 @@ mod tests {
 
     #[test]
     fn digest_equals_that_of_earlier_builds() {
-        assert_eq!(hash::of_entries(example().digest(&BTreeSet::new())), 0);
+        assert_eq!(hash::of_entries(example().digest(&BTreeSet::new())), 56_968_729_319_522_507);
     }
 }

@@ -23,9 +23,9 @@ use crate::scene::{
 use crate::transactions::{COMMIT, ending, half_header};
 
 /// A master, its slave and a client.
-struct Pair {
-    control: Control,
-    nodes: [Node; 2],
+pub(crate) struct Pair {
+    pub(crate) control: Control,
+    pub(crate) nodes: [Node; 2],
     client: Node,
     remoting: Client,
     flush: FlushMode,
@@ -34,7 +34,7 @@ struct Pair {
 
 const ADDRESSES: [&str; 2] = ["one:10911", "two:10911"];
 
-fn run<F: Future<Output = ()>>(
+pub(crate) fn run<F: Future<Output = ()>>(
     seed: u64,
     (flush, role): (FlushMode, Role),
     scenario: impl FnOnce(Pair) -> F,
@@ -53,7 +53,7 @@ fn run<F: Future<Output = ()>>(
 }
 
 impl Pair {
-    fn config(&self, at: usize) -> BrokerConfig {
+    pub(crate) fn config(&self, at: usize) -> BrokerConfig {
         let names = ["one", "two"];
         BrokerConfig {
             listen: ADDRESSES[at].to_owned(),
@@ -79,7 +79,7 @@ impl Pair {
         spawn_broker(&self.control, &self.nodes[at], config);
     }
 
-    fn end(&self, at: usize, power: bool) {
+    pub(crate) fn end(&self, at: usize, power: bool) {
         match power {
             true => self.control.power_fail(&self.nodes[at]),
             false => self.control.kill(&self.nodes[at]),
@@ -87,20 +87,20 @@ impl Pair {
         self.remoting.close_connection(ADDRESSES[at]);
     }
 
-    fn revive(&self, at: usize) {
+    pub(crate) fn revive(&self, at: usize) {
         self.control.restart(&self.nodes[at]);
         self.remoting.close_connection(ADDRESSES[at]);
         self.start(at);
     }
 
-    async fn ask(&self, at: usize, request: RemotingCommand) -> Option<RemotingCommand> {
+    pub(crate) async fn ask(&self, at: usize, request: RemotingCommand) -> Option<RemotingCommand> {
         let remoting = self.remoting.clone();
         let asking =
             async move { remoting.request(ADDRESSES[at], request, 10 * SECOND).await.ok() };
         self.control.on(&self.client, asking).await.flatten()
     }
 
-    async fn send(&self, at: usize, body: &str) -> Option<Sent> {
+    pub(crate) async fn send(&self, at: usize, body: &str) -> Option<Sent> {
         self.ask(at, send_request(&send_header(""), body)).await.map(Sent::of)
     }
 
@@ -111,7 +111,7 @@ impl Pair {
     }
 
     /// Waits until the broker is the master and has `count` in-sync slaves.
-    async fn until_in_sync(&self, at: usize, count: u64) {
+    pub(crate) async fn until_in_sync(&self, at: usize, count: u64) {
         for _ in 0..200 {
             let status = self.status(at).await;
             if status.is_some_and(|it| it["master"] == true && it["inSyncSlaveNums"] == count) {

@@ -21,56 +21,63 @@ const HOSTS: [&str; 3] = ["one", "two", "three"];
 const OFFSETS: &str = "store/config/consumerOffset.json";
 
 /// A replica group and one client.
-struct Group {
-    control: Control,
-    nodes: [Node; 3],
-    client: Node,
-    remoting: Client,
+pub(crate) struct Group {
+    pub(crate) control: Control,
+    pub(crate) nodes: [Node; 3],
+    pub(crate) client: Node,
+    pub(crate) remoting: Client,
 }
 
-fn run_group<F: Future<Output = ()>>(seed: u64, scenario: impl FnOnce(Group) -> F) {
+pub(crate) fn run_group<F: Future<Output = ()>>(seed: u64, scenario: impl FnOnce(Group) -> F) {
     let world = World::new(seed);
     let (nodes, client) = (HOSTS.map(|host| world.node(host)), world.node("client"));
     let handles = Handles::from(&world.runtime(&client));
     let remoting = Client::new(handles, None, ClientConfig::default());
     let group = Group { control: world.control(), nodes, client, remoting };
     world.block_on(async {
-        for (index, host) in HOSTS.iter().enumerate() {
-            let peers = Peers {
-                group: "broker-a".to_owned(),
-                own: index as u64 + 1,
-                addresses: (1..).zip(HOSTS.map(|host| format!("{host}:10912"))).collect(),
-                preferred: None,
-                write_names: false,
-                tick_ms: 100,
-            };
-            let config = BrokerConfig {
-                listen: address(index),
-                namesrv: Vec::new(),
-                ha_listen: Some(format!("{host}:10912")),
-                peers: Some(peers),
-                slave_read: true,
-                ..config(FlushMode::Sync)
-            };
-            spawn_broker(&group.control, &group.nodes[index], config);
-        }
+        (0..HOSTS.len()).for_each(|index| group.start(index));
         scenario(group).await;
     });
 }
 
-fn address(index: usize) -> String {
+pub(crate) fn address(index: usize) -> String {
     format!("{}:10911", HOSTS[index])
 }
 
 impl Group {
-    async fn ask(&self, index: usize, request: RemotingCommand) -> Option<RemotingCommand> {
+    pub(crate) fn start(&self, index: usize) {
+        let host = HOSTS[index];
+        let peers = Peers {
+            group: "broker-a".to_owned(),
+            own: index as u64 + 1,
+            addresses: (1..).zip(HOSTS.map(|host| format!("{host}:10912"))).collect(),
+            preferred: None,
+            write_names: false,
+            tick_ms: 100,
+        };
+        let config = BrokerConfig {
+            listen: address(index),
+            namesrv: Vec::new(),
+            ha_listen: Some(format!("{host}:10912")),
+            peers: Some(peers),
+            slave_read: true,
+            ..config(FlushMode::Sync)
+        };
+        spawn_broker(&self.control, &self.nodes[index], config);
+    }
+
+    pub(crate) async fn ask(
+        &self,
+        index: usize,
+        request: RemotingCommand,
+    ) -> Option<RemotingCommand> {
         let remoting = self.remoting.clone();
         let asking = async move { remoting.request(&address(index), request, 8 * SECOND).await };
         self.control.on(&self.client, asking).await?.ok()
     }
 
     /// Waits for a leader with a follower among `candidates`, and returns its index.
-    async fn leader(&self, candidates: &[usize]) -> usize {
+    pub(crate) async fn leader(&self, candidates: &[usize]) -> usize {
         let status = RemotingCommand::request_without_header(RequestCode::GET_BROKER_HA_STATUS);
         for index in candidates.iter().cycle().take(300) {
             let status = self.ask(*index, status.clone()).await;
@@ -83,17 +90,17 @@ impl Group {
         panic!("no leader among {candidates:?}");
     }
 
-    async fn send(&self, index: usize, body: &str) -> Option<ResponseCode> {
+    pub(crate) async fn send(&self, index: usize, body: &str) -> Option<ResponseCode> {
         Some(Sent::of(self.ask(index, send_request(&send_header(""), body)).await?).code)
     }
 
-    async fn commit(&self, index: usize, offset: i64) -> Option<ResponseCode> {
+    pub(crate) async fn commit(&self, index: usize, offset: i64) -> Option<ResponseCode> {
         let header = commit_header("CG", offset);
         let request = RemotingCommand::request(RequestCode::UPDATE_CONSUMER_OFFSET, &header);
         Some(self.ask(index, request).await?.response_code())
     }
 
-    async fn committed(&self, index: usize) -> i64 {
+    pub(crate) async fn committed(&self, index: usize) -> i64 {
         let header = QueryConsumerOffsetRequestHeader {
             consumer_group: "CG".into(),
             topic: TOPIC.into(),
@@ -130,7 +137,7 @@ impl Group {
     }
 }
 
-fn others(index: usize) -> [usize; 2] {
+pub(crate) fn others(index: usize) -> [usize; 2] {
     [(index + 1) % 3, (index + 2) % 3]
 }
 
