@@ -96,6 +96,10 @@ pub(crate) fn begin_commit(
 ) -> Result<impl Future<Output = Result<RemotingCommand, Refusal>> + use<>, Refusal> {
     let header: UpdateConsumerOffsetRequestHeader = request.header()?;
     let (id, offset) = (header.queue_id, header.commit_offset);
+    if !cx.is_ready() && forwarded_at(request).is_some() {
+        // A reset may not be applied yet. The follower retries after this response.
+        return Err(Refusal::unavailable("the new leader has not applied its log yet"));
+    }
     if let Some(position) = forwarded_at(request)
         && cx
             .state()

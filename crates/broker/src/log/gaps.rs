@@ -34,7 +34,7 @@ pub(crate) async fn resolve_at_start(
     let Some(gap) = gap.filter(|_| snapshots.is_leader()) else { return Ok(()) };
     if let Some(ha) = &snapshots.ha {
         if let Some(election) = ha.election() {
-            if !election.is_chosen() {
+            if !election.may_adopt_state() {
                 return Ok(());
             }
         } else if let Err(cause) = recover_from_slaves(snapshots, ha, gap).await {
@@ -121,7 +121,7 @@ pub(crate) async fn watch_mismatch(snapshots: &Snapshots, ha: &Ha) {
         }
         // If a majority disagrees with a failed leader, that leader was probably the faulty replica.
         // The count continues when another voter has dismissed its mismatch first.
-        let others = election.members().iter().filter(|it| it.silent_ms.is_some()).count();
+        let others = ha.voters().iter().filter(|it| it.is_reachable && !it.is_whole).count();
         leaderless_checks += u32::from(leaderless_checks > 0 || others + 1 >= election.majority());
         if leaderless_checks >= DISMISSED_AFTER {
             tracing::warn!("no reachable voter matches the last digest; dismissing the mismatch");
