@@ -82,8 +82,9 @@ fn coverage(scenario: &Scenario) -> Vec<Property<Scenario>> {
         || scenario.has(Fault::RestoreLogOnly)
         || scenario.has(Fault::PowerLoss) && !scenario.is_synced;
     let restarts = scenario.fault_kinds.iter().any(|fault| *fault != Fault::Partition);
-    // A restored group starts a new term in the action in which it adopts its state.
-    let declines = restarts && !scenario.has(Fault::RestoreGroup);
+    // A recognised store has no decision, so its replica need not decline a term.
+    let is_recognised = |fault: &Fault| fault.needs_backup() && *fault != Fault::Rollback;
+    let declines = restarts && !scenario.fault_kinds.iter().all(is_recognised);
     let has_two_entries = scenario.existing + scenario.appends >= 2;
     let candidates = [
         (true, reaches!(ElectedByAll)),
@@ -92,7 +93,7 @@ fn coverage(scenario: &Scenario) -> Vec<Property<Scenario>> {
         (scenario.appends > 0, reaches!(Appended)),
         (true, reaches!(Connected)),
         (scenario.appends > 0, reaches!(Truncated)),
-        (true, reaches!(Replicated)),
+        (scenario.existing + scenario.appends > 0, reaches!(Replicated)),
         (scenario.appends > 0, reaches!(Committed)),
         (scenario.start == Start::New, reaches!(CaughtUp)),
         (has_two_entries, reaches!(CommitDeferred)),
@@ -105,7 +106,10 @@ fn coverage(scenario: &Scenario) -> Vec<Property<Scenario>> {
         (scenario.has(Fault::Wipe), reaches!(Recovered)),
         (restarts, reaches!(CaughtUpAfterFault)),
         (forgets, reaches!(ElectedIncomplete)),
-        (forgets || restores, reaches!(LostAcknowledgedEntry)),
+        (
+            (forgets || restores) && scenario.existing + scenario.appends > 0,
+            reaches!(LostAcknowledgedEntry),
+        ),
         (restores, reaches!(BackedUp)),
         (scenario.has(Fault::Partition), reaches!(Fault(Fault::Partition))),
         (scenario.has(Fault::Shutdown), reaches!(Fault(Fault::Shutdown))),

@@ -37,7 +37,8 @@ const SEPARATE_COORDINATOR: Scenario = Scenario {
 const ROLLBACK: Scenario =
     Scenario { start: Start::Established, fault_kinds: &[Fault::Rollback], ..RESTORE };
 const GROUP_RESTORE: Scenario =
-    Scenario { elections: 3, fault_kinds: &[Fault::RestoreGroup, Fault::MoveGroup], ..ROLLBACK };
+    Scenario { fault_kinds: &[Fault::RestoreGroup, Fault::MoveGroup], ..ROLLBACK };
+const GROUP_TERMS: Scenario = Scenario { elections: 3, appends: 0, ..GROUP_RESTORE };
 const DEFECTS: Scenario =
     Scenario { appends: 2, fault_kinds: &[Fault::LoseSnapshot, Fault::Trim], ..ROLLBACK };
 const CONVERSION: Scenario = Scenario { existing: 1, appends: 0, ..RESTORE };
@@ -128,6 +129,7 @@ fn restoring_a_disk_snapshot_is_safe() {
 #[test]
 fn restoring_a_whole_group_is_safe() {
     verify("whole group", GROUP_RESTORE);
+    verify("terms of a whole group", GROUP_TERMS);
 }
 
 #[test]
@@ -263,7 +265,7 @@ fn finds_a_disk_snapshot_that_follows_a_deposed_leader() {
 #[test]
 fn finds_a_restored_group_that_reuses_a_term() {
     let rules = Rules { disabled: Some(Disabled::Clock), ..Rules::PRODUCT };
-    assert_violates(ONE_WRITER, Scenario { rules, ..GROUP_RESTORE });
+    assert_violates(ONE_WRITER, Scenario { rules, ..GROUP_TERMS });
 }
 
 #[test]
