@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::counters::{Counters, Verdict};
 use crate::members::{Members, Peer};
-use crate::witness::{Counters, Verdict};
 
 /// The election state that the replica group has committed through Raft.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -22,6 +22,7 @@
 
 pub mod commit_point;
 mod coordinator;
+mod counters;
 mod decision;
 pub mod epochs;
 mod handshake;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use raft::{Config, INVALID_ID, RawNode, StateRole};
 
+use crate::counters::{Verdict, Witnessed};
 use crate::decision::{Decision, Report, Step};
 use crate::interface::{ElectionConfig, Now, Voter};
 use crate::members::{Change, Members};
@@ -12,7 +13,6 @@ use crate::peer_message::PeerMessage;
 use crate::process::{Process, record_startup};
 use crate::raft_storage::PersistentState;
 use crate::recovery::RecoveryResponse;
-use crate::witness::{Counters, Verdict, Witnessed};
 
 /// A member is considered unreachable after this many ticks without a report. This is also the Raft
 /// election timeout.
@@ -257,7 +257,7 @@ impl Election {
             commit_point: broker.commit_point,
             has_spare_space: broker.has_spare_space,
             prefers_to_follow: broker.prefers_to_follow,
-            counters: Some(Counters::of(report.process, &self.saved)),
+            counters: Some(self.saved.counters(report.process)),
             last_index: Some(self.raft.raft.raft_log.last_index()),
             ..report
         }

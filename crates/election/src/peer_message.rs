@@ -6,12 +6,12 @@
 use raft::eraftpb::{Entry, Message, MessageType};
 use serde::{Deserialize, Serialize};
 
+use crate::counters::Counters;
 use crate::decision::{Decision, Report};
 use crate::handshake::Handshake;
 use crate::members::{Change, Members};
 use crate::raft_storage::{StoredEntry, to_entry, to_snapshot, to_stored};
 use crate::recovery::RecoveryResponse;
-use crate::witness::Counters;
 
 /// An election message from one member to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,9 +3,9 @@
 //!
 //! *Invariant:* a term is led only by the process whose report won the election, and only once.
 
+use crate::counters::Counters;
 use crate::decision::{Decision, Report};
 use crate::raft_storage::PersistentState;
-use crate::witness::Counters;
 
 /// Updates the state at startup. The member becomes incomplete if it may have lost acknowledged
 /// messages, and never leads a term that an earlier process knew.
@@ -43,7 +43,7 @@ impl Process {
     /// Creates the state of a process that has just loaded `persistent`.
     pub(crate) fn new(member: u64, id: u64, persistent: &PersistentState) -> Self {
         let declined_through = persistent.decision.term;
-        let startup = (!persistent.is_new).then(|| Counters::of(id, persistent));
+        let startup = (!persistent.is_new).then(|| persistent.counters(id));
         Self { member, id, declined_through, reported: 0, is_unverified: true, startup }
     }
 

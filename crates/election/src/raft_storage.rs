@@ -11,9 +11,9 @@ use raft::storage::{RaftState, Storage};
 use raft::{Error, GetEntriesContext, StorageError};
 use serde::{Deserialize, Serialize};
 
+use crate::counters::{Counters, Witnessed};
 use crate::decision::{Decision, Step};
 use crate::members::Members;
-use crate::witness::Witnessed;
 
 /// The number of applied entries retained for lagging members. A member that lags further receives
 /// a snapshot.
@@ -97,6 +97,10 @@ impl PersistentState {
     /// must catch up with the leader, whatever data it has from earlier.
     pub(crate) fn record_joining(&mut self, own: u64, before: &Members) {
         self.is_complete &= before.joins(own) || !self.decision.members.joins(own);
+    }
+
+    pub(crate) fn counters(&self, process: u64) -> Counters {
+        Counters { process, starts: self.starts, raft_term: self.term, applied: self.applied }
     }
 
     pub(crate) fn last(&self) -> u64 {

@@ -3,11 +3,11 @@
 use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus};
 
+use crate::counters::Verdict;
 use crate::decision::{Decision, Report, Step};
 use crate::node::{Election, Output, PeerStatus};
 use crate::peer_message::{PeerMessage, RaftMessage};
 use crate::recovery::{RecoveryResponse, is_confirmed};
-use crate::witness::Verdict;
 
 impl Election {
     pub(crate) fn handle_message(&mut self, from: u64, message: PeerMessage) {

@@ -3,44 +3,10 @@
 //! Such a disk keeps its file identities, so the member itself sees an ordinary restart. Each
 //! member therefore remembers the progress of its peers, and compares it with their next startup.
 
-use serde::{Deserialize, Serialize};
-
+use crate::counters::{Counters, Verdict, Witnessed};
 use crate::decision::Report;
 use crate::node::{Election, Output};
 use crate::raft_storage::PersistentState;
-
-/// The durable counters of a member, which never decrease on an intact disk.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(crate) struct Counters {
-    /// The process that reports the counters.
-    pub(crate) process: u64,
-    pub(crate) starts: u64,
-    pub(crate) raft_term: u64,
-    pub(crate) applied: u64,
-}
-
-impl Counters {
-    pub(crate) fn of(process: u64, state: &PersistentState) -> Self {
-        Self { process, starts: state.starts, raft_term: state.term, applied: state.applied }
-    }
-}
-
-/// The progress that a peer has last reported.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub(crate) struct Witnessed {
-    pub(crate) counters: Counters,
-    pub(crate) commit_point: u64,
-}
-
-/// The result of comparing the startup of the process with this id with its earlier progress.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) enum Verdict {
-    Consistent(u64),
-    Restored(u64),
-}
 
 impl Election {
     /// Returns true if `peer` had progressed beyond the counters of its `startup`, or had stored

@@ -1,14 +1,11 @@
 //! Raw disk images, which the invariants inspect without using product code.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
 use super::machine::NodeDisk;
 use super::tree::Target;
-use crate::control::Control;
-use crate::node::Node;
 
 /// The contents of every file on a node's disk, keyed by path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,26 +42,5 @@ impl NodeDisk {
             }
         }
         images
-    }
-}
-
-impl Control {
-    /// Returns the identity of each file on the node's disk, keyed by path.
-    pub fn file_identities(&self, node: &Node) -> BTreeMap<String, u64> {
-        let identity = |(path, target): (&String, &Target)| match target {
-            Target::File(file) => Some((path.clone(), file.identity.load(Ordering::Relaxed))),
-            Target::Directory => None,
-        };
-        self.disk(node).state().tree.cached().iter().filter_map(identity).collect()
-    }
-
-    /// Gives the existing files their earlier identities, which turns a file copy into the restore of
-    /// a disk snapshot.
-    pub fn set_file_identities(&self, node: &Node, identities: &BTreeMap<String, u64>) {
-        for (path, identity) in identities {
-            if let Ok(file) = self.disk(node).state().file(path) {
-                file.identity.store(*identity, Ordering::Relaxed);
-            }
-        }
     }
 }

@@ -23,6 +23,7 @@ mod crash;
 mod danger;
 mod error;
 mod file;
+mod identity;
 mod image;
 mod machine;
 mod page;

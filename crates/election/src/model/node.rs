@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use raft::StateRole;
 
+use crate::counters::Witnessed;
 use crate::process::Process;
-use crate::witness::Witnessed;
 use crate::{Election, ElectionConfig, Input, Now, Output, PersistentState};
 
 pub(super) const TICK: Duration = Duration::from_millis(100);
