@@ -60,6 +60,56 @@ impl Invariant for Rule {
     }
 }
 
+/// An invariant without state, which is one function for each hook of [`Invariant`].
+pub(crate) struct Stateless {
+    pub(crate) claim: &'static Claim,
+    pub(crate) on_event: fn(&World<'_>, &Event, &mut Found),
+    pub(crate) on_recovery: fn(&World<'_>, &Recovery, &mut Found),
+    pub(crate) when_quiet: fn(&World<'_>, &[NodeDisk], &mut Found),
+    pub(crate) on_response: fn(&Model<'_>, &Event, &mut Found),
+    pub(crate) on_model: fn(&Model<'_>, &mut Found),
+}
+
+impl Stateless {
+    /// Returns an invariant whose hooks check nothing.
+    pub(crate) const fn new(claim: &'static Claim) -> Self {
+        Self {
+            claim,
+            on_event: |_, _, _| {},
+            on_recovery: |_, _, _| {},
+            when_quiet: |_, _, _| {},
+            on_response: |_, _, _| {},
+            on_model: |_, _| {},
+        }
+    }
+}
+
+impl Invariant for Stateless {
+    fn claim(&self) -> &'static Claim {
+        self.claim
+    }
+
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+        (self.on_event)(world, event, found);
+    }
+
+    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+        (self.on_recovery)(world, recovery, found);
+    }
+
+    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+        (self.when_quiet)(world, disks, found);
+    }
+
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
+        (self.on_response)(model, event, found);
+    }
+
+    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
+        (self.on_model)(model, found);
+    }
+}
+
 /// The check count and the violations of one invariant.
 #[derive(Clone, Debug)]
 pub struct Found {

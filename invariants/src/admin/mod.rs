@@ -6,5 +6,5 @@ use crate::invariant::Invariant;
 
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
-    vec![Box::new(responses_match::ResponsesMatch)]
+    vec![Box::new(responses_match::CHECK)]
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::disk::NodeDisk;
 use crate::history::{Administered, Basis, Event, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::ledger::{Entry, Fault};
 use crate::promise::Replication;
 use crate::world::World;
@@ -14,9 +14,8 @@ const PROCEDURE_MS_MAX: u64 = 60_000;
 /// The maximum time between the start of a shutdown or failover and its entry in the fault log.
 const LOGGED_WITHIN_MS: u64 = 15_000;
 
-/// Checks A1; see [`Invariant::claim`] for its statement.
-#[derive(Debug, Default)]
-pub(crate) struct ResponsesMatch;
+/// Checks A1; see [`CLAIM`] for its statement.
+pub(super) const CHECK: Stateless = Stateless { on_event, when_quiet, ..Stateless::new(&CLAIM) };
 
 /// The statement of A1.
 const CLAIM: Claim = Claim {
@@ -30,20 +29,14 @@ const CLAIM: Claim = Claim {
         offsets and POP state.",
 };
 
-impl Invariant for ResponsesMatch {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
+fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
+    check(world, event, found, |basis| basis.is_none_or(|basis| basis == Basis::Request));
+}
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
-        check(world, event, found, |basis| basis.is_none_or(|basis| basis == Basis::Request));
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
-        // A fault that excuses a mismatch can be logged after the mismatch.
-        for event in world.history.events() {
-            check(world, event, found, |basis| basis.is_some_and(|basis| basis != Basis::Request));
-        }
+fn when_quiet(world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
+    // A fault that excuses a mismatch can be logged after the mismatch.
+    for event in world.history.events() {
+        check(world, event, found, |basis| basis.is_some_and(|basis| basis != Basis::Request));
     }
 }
 
@@ -111,7 +104,7 @@ mod tests {
 
     /// Runs a procedure after `fault`, and returns the run and the procedure's event.
     fn administer(fault: Fault, basis: Option<Basis>) -> (Run, usize) {
-        let mut run = Run::new(ResponsesMatch, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.fault(fault);
         run.pass(1_000);
         let mismatch = basis.map(|basis| Mismatch { basis, details: "a wrong value".to_owned() });

@@ -3,12 +3,11 @@
 use message::QueueOffset;
 
 use crate::history::{Event, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::Model;
 
 /// Checks invariant C9; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct DeletedGroupHasNoOffsets;
+pub(super) const CHECK: Stateless = Stateless { on_response, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "C9",
@@ -20,27 +19,18 @@ const CLAIM: Claim = Claim {
              the deletion.",
 };
 
-impl Invariant for DeletedGroupHasNoOffsets {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
+fn on_response(model: &Model<'_>, event: &Event, found: &mut Found) {
+    let What::GroupAgain { group, queue, committed } = &event.what else { return };
+    // A follower responds from its own state, which can lack the latest deletion.
+    if !model.is_from_leader(&queue.broker_name, (event.at_ms, event.at_ms))
+        || !model.keeps_changes(&queue.broker_name, (0, event.at_ms))
+    {
+        return;
     }
-
-    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
-        let What::GroupAgain { group, queue, committed } = &event.what else { return };
-        // A follower responds from its own state, which can lack the latest deletion.
-        if !model.is_from_leader(&queue.broker_name, (event.at_ms, event.at_ms))
-            || !model.keeps_changes(&queue.broker_name, (0, event.at_ms))
-        {
-            return;
-        }
-        let left = committed.filter(|offset| *offset > QueueOffset(0));
-        found.check(left.is_none(), [event.index], || {
-            format!(
-                "{group} was deleted, but still has offset {} in {queue}",
-                left.unwrap_or_default()
-            )
-        });
-    }
+    let left = committed.filter(|offset| *offset > QueueOffset(0));
+    found.check(left.is_none(), [event.index], || {
+        format!("{group} was deleted, but still has offset {} in {queue}", left.unwrap_or_default())
+    });
 }
 
 #[cfg(test)]
@@ -51,7 +41,7 @@ mod tests {
     use crate::testing::{Run, queue};
 
     fn asked(committed: Option<u64>) -> (Run, usize) {
-        let mut run = Run::new(DeletedGroupHasNoOffsets, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let (group, committed) = ("g".to_owned(), committed.map(QueueOffset));
         let event = run.event(What::GroupAgain { group, queue: queue(), committed });
         (run, event)
@@ -72,7 +62,7 @@ mod tests {
     #[test]
     fn former_leader_may_report_a_deleted_offset_until_routes_are_refreshed() {
         for (age_ms, is_violation) in [(20_000, false), (61_000, true)] {
-            let mut run = Run::elected(DeletedGroupHasNoOffsets);
+            let mut run = Run::elected(CHECK);
             run.fault_on("slave", Fault::Leads { held_to: 0 });
             run.pass(age_ms);
             let (group, committed) = ("g".to_owned(), Some(QueueOffset(1)));

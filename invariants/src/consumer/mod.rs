@@ -15,8 +15,8 @@ pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
         Box::<broadcast_resumes::BroadcastResumes>::default(),
         Box::<duplicates_are_explained::DuplicatesAreExplained>::default(),
         Box::<new_group_starts_at_end::NewGroupStartsAtEnd>::default(),
-        Box::<reset_takes_effect::ResetTakesEffect>::default(),
-        Box::<deleted_group_has_no_offsets::DeletedGroupHasNoOffsets>::default(),
+        Box::new(reset_takes_effect::CHECK),
+        Box::new(deleted_group_has_no_offsets::CHECK),
         Box::<mixed_subscriptions::MixedSubscriptions>::default(),
     ]
 }

@@ -4,12 +4,11 @@ use message::{MessageQueue, QueueOffset};
 
 use crate::disk::NodeDisk;
 use crate::history::{Event, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::{SETTLE_MS, World};
 
 /// Checks invariant C7; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct ResetTakesEffect;
+pub(super) const CHECK: Stateless = Stateless { when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "C7",
@@ -20,35 +19,27 @@ const CLAIM: Claim = Claim {
              after.",
 };
 
-impl Invariant for ResetTakesEffect {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
-        let events = world.history.events();
-        for (at, event) in events.iter().enumerate() {
-            let What::MovedTo { group, queue, to } = &event.what else { continue };
-            let until_ms = event.at_ms + SETTLE_MS;
-            let is_calm = world.is_settled((event.at_ms, until_ms));
-            let before = events[..at].iter().rev();
-            let before = before.take_while(|it| it.at_ms + SETTLE_MS >= event.at_ms);
-            let after = events[at..].iter().take_while(|it| it.at_ms <= until_ms);
-            let around: Vec<&Event> = before.chain(after).collect();
-            if !is_calm || until_ms > world.now_ms() || was_rebalanced(&around, group) {
-                continue;
-            }
-            // The queue has no owner while the group has no running consumer.
-            if !has_owner(&events[..at], group, queue) {
-                continue;
-            }
-            let begins = around.iter().any(|it| begins_at(it, (group, queue), *to));
-            found.check(begins, [event.index], || {
-                format!(
-                    "{group} was reset to offset {to} of {queue}, but no consumer resumed there"
-                )
-            });
+fn when_quiet(world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
+    let events = world.history.events();
+    for (at, event) in events.iter().enumerate() {
+        let What::MovedTo { group, queue, to } = &event.what else { continue };
+        let until_ms = event.at_ms + SETTLE_MS;
+        let is_calm = world.is_settled((event.at_ms, until_ms));
+        let before = events[..at].iter().rev();
+        let before = before.take_while(|it| it.at_ms + SETTLE_MS >= event.at_ms);
+        let after = events[at..].iter().take_while(|it| it.at_ms <= until_ms);
+        let around: Vec<&Event> = before.chain(after).collect();
+        if !is_calm || until_ms > world.now_ms() || was_rebalanced(&around, group) {
+            continue;
         }
+        // The queue has no owner while the group has no running consumer.
+        if !has_owner(&events[..at], group, queue) {
+            continue;
+        }
+        let begins = around.iter().any(|it| begins_at(it, (group, queue), *to));
+        found.check(begins, [event.index], || {
+            format!("{group} was reset to offset {to} of {queue}, but no consumer resumed there")
+        });
     }
 }
 
@@ -83,7 +74,7 @@ mod tests {
 
     /// Returns a run in which a group with a stable assignment is reset to offset 2.
     fn moved(disturbed: bool, begins: Option<u64>) -> (Run, usize) {
-        let mut run = Run::new(ResetTakesEffect, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let (group, consumer) = ("g".to_owned(), "c.0".to_owned());
         let queues = vec![queue()];
         let who = (group.clone(), consumer.clone());

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::disk::{Delayed, NodeDisk};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::Model;
 
 /// Checks invariant Y5; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct DeliveredOnce;
+pub(super) const CHECK: Stateless = Stateless { on_model, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "Y5",
@@ -19,14 +18,8 @@ const CLAIM: Claim = Claim {
     limits: "Checks the complete log.",
 };
 
-impl Invariant for DeliveredOnce {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
-        model.logs.iter().for_each(|log| check(&log.complete, found));
-    }
+fn on_model(model: &Model<'_>, found: &mut Found) {
+    model.logs.iter().for_each(|log| check(&log.complete, found));
 }
 
 fn check(disk: &NodeDisk, found: &mut Found) {
@@ -65,7 +58,7 @@ mod tests {
         for of in all {
             log.put(Put { made_of: Some(*of), ..Put::plain(0, 2_000) });
         }
-        let mut run = Run::new(DeliveredOnce, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.quiet(&[log.disk()]);
         run
     }

@@ -1,12 +1,11 @@
 //! Y3: a delayed message is delivered unchanged to its destination queue.
 
 use crate::disk::{Delayed, NodeDisk};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::Model;
 
 /// Checks invariant Y3; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct DeliveredUnchanged;
+pub(super) const CHECK: Stateless = Stateless { on_model, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "Y3",
@@ -16,14 +15,8 @@ const CLAIM: Claim = Claim {
     limits: "Ignores system properties. I1 checks that a client receives what was sent.",
 };
 
-impl Invariant for DeliveredUnchanged {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
-        model.logs.iter().for_each(|log| check(&log.complete, found));
-    }
+fn on_model(model: &Model<'_>, found: &mut Found) {
+    model.logs.iter().for_each(|log| check(&log.complete, found));
 }
 
 fn check(disk: &NodeDisk, found: &mut Found) {
@@ -58,7 +51,7 @@ mod tests {
         let mut log = DelayedLog::default();
         let of = log.put(Put::level(0, 1, 1_000));
         log.put(Put { made_of: Some(of), ..made });
-        let mut run = Run::new(DeliveredUnchanged, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.quiet(&[log.disk()]);
         run
     }

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::disk::{Delayed, NodeDisk};
 use crate::fault_free::Faults;
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::Model;
 
 /// Checks invariant Y6; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct DueOrder;
+pub(super) const CHECK: Stateless = Stateless { on_model, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "Y6",
@@ -20,15 +19,9 @@ const CLAIM: Claim = Claim {
     limits: "Requires a run without disk errors, because an unreadable message is retried later.",
 };
 
-impl Invariant for DueOrder {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
-        if model.is_fault_free(Faults::Disks, (0, u64::MAX)) {
-            model.logs.iter().for_each(|log| check(&log.complete, found));
-        }
+fn on_model(model: &Model<'_>, found: &mut Found) {
+    if model.is_fault_free(Faults::Disks, (0, u64::MAX)) {
+        model.logs.iter().for_each(|log| check(&log.complete, found));
     }
 }
 
@@ -66,7 +59,7 @@ mod tests {
             let made_of = Some(waiting[*op]);
             log.put(Put { made_of, ..Put::plain(*op as u32, 9_000) });
         }
-        let mut run = Run::new(DueOrder, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.quiet(&[log.disk()]);
         run
     }

@@ -1,7 +1,7 @@
 //! Y8: every delayed message that is due is eventually delivered.
 
 use crate::disk::{Delayed, NodeDisk, Stop};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::ledger::{Entry, Fault};
 use crate::world::World;
 
@@ -10,8 +10,7 @@ use crate::world::World;
 const LATE_MS_MAX: u64 = 65_000;
 
 /// Checks invariant Y8; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct EventualDelivery;
+pub(super) const CHECK: Stateless = Stateless { when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "Y8",
@@ -23,31 +22,25 @@ const CLAIM: Claim = Claim {
              misdirected write excuses all messages. Skips the followers of a corrupt leader.",
 };
 
-impl Invariant for EventualDelivery {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        for disk in disks.iter().filter(|disk| world.has_delivery_clock(&disk.node)) {
-            let Some(clock_ms) = disk.clock_ms else { continue };
-            let Some(excused) = damaged(world, disk) else { continue };
-            let delayed = Delayed::of(&disk.log);
-            let is_due = |due_ms: u64| due_ms.saturating_add(LATE_MS_MAX) < clock_ms;
-            let due = delayed.waiting.values().filter(|waiting| is_due(waiting.due_ms)).count();
-            let forgotten: Vec<_> =
-                delayed.undelivered().filter(|waiting| is_due(waiting.due_ms)).collect();
-            if due > 0 {
-                found.check(forgotten.len() <= excused, [], || {
-                    let first = forgotten[0];
-                    let (id, late_ms) = (first.record.id, clock_ms - first.due_ms);
-                    let (node, left) = (&disk.node, forgotten.len());
-                    format!(
-                        "{node}: {left} of {due} due messages are undelivered; the first, {id:?}, \
-                         is {late_ms} ms overdue"
-                    )
-                });
-            }
+fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+    for disk in disks.iter().filter(|disk| world.has_delivery_clock(&disk.node)) {
+        let Some(clock_ms) = disk.clock_ms else { continue };
+        let Some(excused) = damaged(world, disk) else { continue };
+        let delayed = Delayed::of(&disk.log);
+        let is_due = |due_ms: u64| due_ms.saturating_add(LATE_MS_MAX) < clock_ms;
+        let due = delayed.waiting.values().filter(|waiting| is_due(waiting.due_ms)).count();
+        let forgotten: Vec<_> =
+            delayed.undelivered().filter(|waiting| is_due(waiting.due_ms)).collect();
+        if due > 0 {
+            found.check(forgotten.len() <= excused, [], || {
+                let first = forgotten[0];
+                let (id, late_ms) = (first.record.id, clock_ms - first.due_ms);
+                let (node, left) = (&disk.node, forgotten.len());
+                format!(
+                    "{node}: {left} of {due} due messages are undelivered; the first, {id:?}, \
+                     is {late_ms} ms overdue"
+                )
+            });
         }
     }
 }
@@ -78,7 +71,7 @@ mod tests {
         let of = log.put(Put::level(0, 1, 1_000));
         log.put(Put::level(1, 2, 1_000));
         log.put(Put { made_of: Some(of), ..Put::plain(0, 2_000) });
-        let mut run = Run::new(EventualDelivery, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         fault.into_iter().for_each(|fault| run.fault(fault));
         run.quiet(&[log.disk().at_ms(clock_ms)]);
         run
@@ -103,7 +96,7 @@ mod tests {
         let with_fast_clock = |node: &str| {
             let mut log = DelayedLog::default();
             log.put(Put::level(0, 1, 1_000));
-            let mut run = Run::pair(EventualDelivery);
+            let mut run = Run::pair(CHECK);
             run.fault_on(node, Fault::Clock { off_by_ms: 900_000 });
             run.quiet(&[NodeDisk { node: node.into(), ..log.disk().at_ms(901_000) }]);
             run

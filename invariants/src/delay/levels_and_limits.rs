@@ -3,7 +3,7 @@
 use crate::disk::{Delayed, NodeDisk};
 use crate::due::{Delay, LEVEL_MAX, WAIT_MS_MAX, level_ms};
 use crate::history::{Event, Kind, Outcome, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::Model;
 use crate::outcome::Class;
 use crate::world::World;
@@ -17,8 +17,7 @@ const CLOCK_SKEW_MS_MAX: i64 = 366 * 24 * 3_600_000;
 const IN_FLIGHT_MS_MAX: u64 = 120_000;
 
 /// Checks invariant Y4; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct LevelsAndLimits;
+pub(super) const CHECK: Stateless = Stateless { on_event, on_model, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "Y4",
@@ -30,35 +29,29 @@ const CLAIM: Claim = Claim {
              Covers first deliveries; R1 checks retries.",
 };
 
-impl Invariant for LevelsAndLimits {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
+fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
+    let What::SendEnded { id, outcome } = &event.what else { return };
+    let Some(sent) = world.history.sent(*id) else { return };
+    let Kind::Delayed(delay) = sent.kind else { return };
+    let wait_ms = match delay {
+        Delay::Level(_) => 0,
+        Delay::After(ms) => ms,
+        Delay::At(ms) => ms.saturating_sub_unsigned(sent.started_ms),
+    };
+    let is_illegal = matches!(outcome, Outcome::Rejected { code } if *code == ILLEGAL);
+    let is_stored = matches!(outcome.class(), Class::Ok | Class::Weak);
+    let holds = match wait_ms {
+        _ if wait_ms > WAIT_MS_MAX.saturating_add(CLOCK_SKEW_MS_MAX) => !is_stored,
+        _ if wait_ms < WAIT_MS_MAX - CLOCK_SKEW_MS_MAX => !is_illegal,
+        _ => true,
+    };
+    found.check(holds, sent.indices(), || {
+        format!("the send of {id} with {delay:?} had the wrong outcome {outcome:?}")
+    });
+}
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
-        let What::SendEnded { id, outcome } = &event.what else { return };
-        let Some(sent) = world.history.sent(*id) else { return };
-        let Kind::Delayed(delay) = sent.kind else { return };
-        let wait_ms = match delay {
-            Delay::Level(_) => 0,
-            Delay::After(ms) => ms,
-            Delay::At(ms) => ms.saturating_sub_unsigned(sent.started_ms),
-        };
-        let is_illegal = matches!(outcome, Outcome::Rejected { code } if *code == ILLEGAL);
-        let is_stored = matches!(outcome.class(), Class::Ok | Class::Weak);
-        let holds = match wait_ms {
-            _ if wait_ms > WAIT_MS_MAX.saturating_add(CLOCK_SKEW_MS_MAX) => !is_stored,
-            _ if wait_ms < WAIT_MS_MAX - CLOCK_SKEW_MS_MAX => !is_illegal,
-            _ => true,
-        };
-        found.check(holds, sent.indices(), || {
-            format!("the send of {id} with {delay:?} had the wrong outcome {outcome:?}")
-        });
-    }
-
-    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
-        model.logs.iter().for_each(|log| check(model, &log.complete, found));
-    }
+fn on_model(model: &Model<'_>, found: &mut Found) {
+    model.logs.iter().for_each(|log| check(model, &log.complete, found));
 }
 
 fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
@@ -101,7 +94,7 @@ mod tests {
     use crate::testing::{Run, message, placed};
 
     fn sent(delay: Delay, outcome: Outcome) -> (Run, [usize; 2]) {
-        let mut run = Run::new(LevelsAndLimits, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let id = Identity::new(1, 0, 0);
         let began = run.event(What::send_started(&message(id), Kind::Delayed(delay)));
         let ended = run.end(id, outcome);

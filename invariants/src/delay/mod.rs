@@ -14,13 +14,13 @@ use crate::invariant::Invariant;
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
-        Box::<never_early::NeverEarly>::default(),
-        Box::<delivered_unchanged::DeliveredUnchanged>::default(),
-        Box::<levels_and_limits::LevelsAndLimits>::default(),
-        Box::<delivered_once::DeliveredOnce>::default(),
-        Box::<due_order::DueOrder>::default(),
-        Box::<eventual_delivery::EventualDelivery>::default(),
-        Box::<unique_pending_offset::UniquePendingOffset>::default(),
+        Box::new(never_early::CHECK),
+        Box::new(delivered_unchanged::CHECK),
+        Box::new(levels_and_limits::CHECK),
+        Box::new(delivered_once::CHECK),
+        Box::new(due_order::CHECK),
+        Box::new(eventual_delivery::CHECK),
+        Box::new(unique_pending_offset::CHECK),
         Box::<recalled_is_not_delivered::RecalledIsNotDelivered>::default(),
     ]
 }

@@ -3,13 +3,12 @@
 use crate::disk::{Delayed, NodeDisk};
 use crate::due::Delay;
 use crate::history::{Event, Kind};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::Model;
 use crate::world::World;
 
 /// Checks invariant Y1; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct NeverEarly;
+pub(super) const CHECK: Stateless = Stateless { on_event, on_model, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "Y1",
@@ -21,32 +20,23 @@ const CLAIM: Claim = Claim {
              of the delivered message.",
 };
 
-impl Invariant for NeverEarly {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
+fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
+    for seen in event.what.seen() {
+        let Some(sent) = seen.id.and_then(|id| world.history.sent(id)) else { continue };
+        let Kind::Delayed(delay) = sent.kind else { continue };
+        let (passed_ms, least_ms) = match delay {
+            Delay::At(due_ms) => (seen.store_timestamp, u64::try_from(due_ms).unwrap_or(0)),
+            _ if !world.clocks_hold(event.at_ms) => continue,
+            _ => (event.at_ms - sent.started_ms, delay.wait_ms().unwrap_or(0)),
+        };
+        found.check(passed_ms >= least_ms, [sent.started, event.index], || {
+            format!("{} with {delay:?} was read at {passed_ms} ms, before {least_ms} ms", sent.id)
+        });
     }
+}
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
-        for seen in event.what.seen() {
-            let Some(sent) = seen.id.and_then(|id| world.history.sent(id)) else { continue };
-            let Kind::Delayed(delay) = sent.kind else { continue };
-            let (passed_ms, least_ms) = match delay {
-                Delay::At(due_ms) => (seen.store_timestamp, u64::try_from(due_ms).unwrap_or(0)),
-                _ if !world.clocks_hold(event.at_ms) => continue,
-                _ => (event.at_ms - sent.started_ms, delay.wait_ms().unwrap_or(0)),
-            };
-            found.check(passed_ms >= least_ms, [sent.started, event.index], || {
-                format!(
-                    "{} with {delay:?} was read at {passed_ms} ms, before {least_ms} ms",
-                    sent.id
-                )
-            });
-        }
-    }
-
-    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
-        model.logs.iter().for_each(|log| check(&log.complete, found));
-    }
+fn on_model(model: &Model<'_>, found: &mut Found) {
+    model.logs.iter().for_each(|log| check(&log.complete, found));
 }
 
 fn check(disk: &NodeDisk, found: &mut Found) {
@@ -80,7 +70,7 @@ mod tests {
 
     /// Returns a run in which a message with delay level 1 is received `ms` after it was sent.
     fn seen_after(ms: u64) -> (Run, [usize; 2]) {
-        let mut run = Run::new(NeverEarly, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let id = Identity::new(1, 0, 0);
         let began = run.event(What::send_started(&message(id), Kind::Delayed(Delay::Level(1))));
         run.pass(ms - 1);
@@ -94,7 +84,7 @@ mod tests {
         let mut log = DelayedLog::default();
         let of = log.put(Put::level(0, 2, 1_000));
         log.put(Put { made_of: Some(of), ..Put::plain(0, 6_001) });
-        let mut run = Run::new(NeverEarly, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.quiet(&[log.disk()]);
         run.assert_green();
     }
@@ -109,7 +99,7 @@ mod tests {
             let mut log = DelayedLog::default();
             let of = log.put(pending);
             log.put(Put { made_of: Some(of), ..Put::plain(0, at_ms) });
-            let mut run = Run::new(NeverEarly, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             run.quiet(&[log.disk()]);
             run.assert_red(&[]);
         }

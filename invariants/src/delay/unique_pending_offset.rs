@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::disk::{Delayed, NodeDisk, Waiting};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::Model;
 
 /// Checks invariant Y11; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct UniquePendingOffset;
+pub(super) const CHECK: Stateless = Stateless { on_model, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "Y11",
@@ -18,14 +17,8 @@ const CLAIM: Claim = Claim {
     limits: "Checks the complete log. Levels above 18 are treated as 18.",
 };
 
-impl Invariant for UniquePendingOffset {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
-        model.logs.iter().for_each(|log| check(&log.complete, found));
-    }
+fn on_model(model: &Model<'_>, found: &mut Found) {
+    model.logs.iter().for_each(|log| check(&log.complete, found));
 }
 
 fn check(disk: &NodeDisk, found: &mut Found) {
@@ -59,7 +52,7 @@ mod tests {
         all.iter().for_each(|put| {
             log.put(put.clone());
         });
-        let mut run = Run::new(UniquePendingOffset, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.quiet(&[log.disk()]);
         run
     }

@@ -2,12 +2,11 @@
 
 use crate::disk::{NodeDisk, Record};
 use crate::history::Sent;
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::{Recovery, RecoveryEnd, World};
 
 /// Checks invariant D4; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct LossIsBounded;
+pub(super) const CHECK: Stateless = Stateless { on_recovery, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "D4",
@@ -18,33 +17,27 @@ const CLAIM: Claim = Claim {
              deleted during the startup. Considers only the node's own disk, not other replicas.",
 };
 
-impl Invariant for LossIsBounded {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
+fn on_recovery(world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+    if recovery.end != RecoveryEnd::Started {
+        return;
     }
-
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        if recovery.end != RecoveryEnd::Started {
-            return;
+    // Skip the segments that retention deleted during this startup. E1 checks those deletions.
+    let deletions = world.ledger.deletions_since_end(recovery.node());
+    let kept_from = deletions.map(|deletion| deletion.end).max().unwrap_or(0);
+    for (record, sent) in whole(world, &recovery.before) {
+        if record.address < kept_from {
+            continue;
         }
-        // Skip the segments that retention deleted during this startup. E1 checks those deletions.
-        let deletions = world.ledger.deletions_since_end(recovery.node());
-        let kept_from = deletions.map(|deletion| deletion.end).max().unwrap_or(0);
-        for (record, sent) in whole(world, &recovery.before) {
-            if record.address < kept_from {
-                continue;
-            }
-            // Compare raw bytes, because earlier corruption hides a record from a sequential scan.
-            let kept = recovery.after.log_bytes(record.span());
-            let is_kept = kept.as_ref() == Some(&record.bytes)
-                || world.ledger.is_struck_since_end(recovery.node(), &record.span());
-            found.check(is_kept, sent.indices(), || {
-                format!(
-                    "{} was intact at log offset {} before startup, but recovery removed it",
-                    sent.id, record.address
-                )
-            });
-        }
+        // Compare raw bytes, because earlier corruption hides a record from a sequential scan.
+        let kept = recovery.after.log_bytes(record.span());
+        let is_kept = kept.as_ref() == Some(&record.bytes)
+            || world.ledger.is_struck_since_end(recovery.node(), &record.span());
+        found.check(is_kept, sent.indices(), || {
+            format!(
+                "{} was intact at log offset {} before startup, but recovery removed it",
+                sent.id, record.address
+            )
+        });
     }
 }
 
@@ -68,7 +61,7 @@ mod tests {
 
     #[test]
     fn losing_only_unflushed_messages_passes() {
-        let mut run = Run::new(LossIsBounded, Flush::Async);
+        let mut run = Run::new(CHECK, Flush::Async);
         let a = run.send(0, 0);
         run.pass(HORIZON_MS);
         let _young = run.send(1, 1);
@@ -78,7 +71,7 @@ mod tests {
 
     #[test]
     fn torn_tail_may_be_truncated() {
-        let mut run = Run::new(LossIsBounded, Flush::Async);
+        let mut run = Run::new(CHECK, Flush::Async);
         let (a, b) = (run.send(0, 0), run.send(1, 1));
         let torn = changed(image(&[a, b]), LOG, |bytes| bytes[address(1) as usize + 88] ^= 1);
         run.restart(Fault::PowerLoss, torn, disk(&[a]));
@@ -87,7 +80,7 @@ mod tests {
 
     #[test]
     fn truncating_intact_unacknowledged_records_fails() {
-        let mut run = Run::new(LossIsBounded, Flush::Async);
+        let mut run = Run::new(CHECK, Flush::Async);
         let a = run.begin(0);
         run.restart(Fault::PowerLoss, disk(&[a]), disk(&[]));
         run.assert_red(&[0]);
@@ -96,7 +89,7 @@ mod tests {
     #[test]
     fn only_retention_during_startup_excuses_a_removed_record() {
         let run_of = |first: Fault, then: Fault| {
-            let mut run = Run::new(LossIsBounded, Flush::Async);
+            let mut run = Run::new(CHECK, Flush::Async);
             let a = run.begin(0);
             run.fault(first);
             run.restart(then, disk(&[a]), disk(&[]));
@@ -110,7 +103,7 @@ mod tests {
     fn corruption_excuses_only_the_records_that_it_hit() {
         let struck = |n| Fault::Misdirected { path: LOG.into(), offset: address(n), len: 50 };
         let run_of = |fault: Fault, then: Fault, cut: bool| {
-            let mut run = Run::new(LossIsBounded, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             let (a, b) = (run.send(0, 0), run.send(1, 1));
             run.fault(fault);
             let after = changed(image(&[a, b]), LOG, |bytes| {

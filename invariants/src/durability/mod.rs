@@ -11,8 +11,8 @@ use crate::invariant::Invariant;
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<rejected_is_not_stored::RejectedIsNotStored>::default(),
-        Box::<loss_is_bounded::LossIsBounded>::default(),
-        Box::<no_ack_after_failed_sync::NoAckAfterFailedSync>::default(),
+        Box::new(loss_is_bounded::CHECK),
+        Box::new(no_ack_after_failed_sync::CHECK),
         Box::<no_space_is_all_or_nothing::NoSpaceIsAllOrNothing>::default(),
     ]
 }

@@ -3,15 +3,14 @@
 use message::PhysicalOffset;
 
 use crate::history::{Event, Outcome, Sent, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::ledger::{Entry, Fault};
 use crate::outcome::Class;
 use crate::promise::{Broker, Flush, Replica};
 use crate::world::World;
 
 /// Checks invariant D7; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct NoAckAfterFailedSync;
+pub(super) const CHECK: Stateless = Stateless { on_event, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "D7",
@@ -25,45 +24,39 @@ const CLAIM: Claim = Claim {
              have noticed the failure, at most one flush horizon plus all stalls later.",
 };
 
-impl Invariant for NoAckAfterFailedSync {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
+fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
+    let What::SendEnded { id, outcome } = &event.what else { return };
+    let Some(sent) = world.history.sent(*id) else { return };
+    let Some((copy, address)) = answered_by(world, event, outcome) else { return };
+    // A failed fsync affects the messages in that segment and in all later segments.
+    let is_it = |failed: &&&Entry| {
+        let base = failed.fault.failed_log_sync_base();
+        base.is_some_and(|base| address.is_none_or(|address| base <= address.0))
+    };
+    // Count a check only after an fsync has failed, because the invariant is trivially true
+    // otherwise.
+    let since = world.ledger.since_start(&copy.node, event.at_ms);
+    let Some(failed) = since.iter().find(is_it) else { return };
+    // A new leader responds before its startup returns and the fault log records its
+    // leadership.
+    let was_dead = |entry: &&Entry| {
+        matches!(entry.fault, Fault::ProcessKill | Fault::PowerLoss)
+            && entry.at_ms <= sent.started_ms
+    };
+    if since.iter().any(was_dead) {
+        return;
     }
-
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
-        let What::SendEnded { id, outcome } = &event.what else { return };
-        let Some(sent) = world.history.sent(*id) else { return };
-        let Some((copy, address)) = answered_by(world, event, outcome) else { return };
-        // A failed fsync affects the messages in that segment and in all later segments.
-        let is_it = |failed: &&&Entry| {
-            let base = failed.fault.failed_log_sync_base();
-            base.is_some_and(|base| address.is_none_or(|address| base <= address.0))
-        };
-        // Count a check only after an fsync has failed, because the invariant is trivially true
-        // otherwise.
-        let since = world.ledger.since_start(&copy.node, event.at_ms);
-        let Some(failed) = since.iter().find(is_it) else { return };
-        // A new leader responds before its startup returns and the fault log records its
-        // leadership.
-        let was_dead = |entry: &&Entry| {
-            matches!(entry.fault, Fault::ProcessKill | Fault::PowerLoss)
-                && entry.at_ms <= sent.started_ms
-        };
-        if since.iter().any(was_dead) {
-            return;
-        }
-        let heard_ms = failed.at_ms.saturating_add(grace_ms(copy, sent, &since));
-        if address.is_none() && sent.started_ms <= heard_ms {
-            return;
-        }
-        let holds = address.is_none() || sent.started_ms <= heard_ms;
-        found.check(holds, sent.indices(), || {
-            format!(
-                "{id} started at {} ms and was OK, after an fsync failed at {} ms (fault {})",
-                sent.started_ms, failed.at_ms, failed.index
-            )
-        });
+    let heard_ms = failed.at_ms.saturating_add(grace_ms(copy, sent, &since));
+    if address.is_none() && sent.started_ms <= heard_ms {
+        return;
     }
+    let holds = address.is_none() || sent.started_ms <= heard_ms;
+    found.check(holds, sent.indices(), || {
+        format!(
+            "{id} started at {} ms and was OK, after an fsync failed at {} ms (fault {})",
+            sent.started_ms, failed.at_ms, failed.index
+        )
+    });
 }
 
 /// Returns the replica that responded and, for an `OK` response, the message's log offset. A
@@ -109,7 +102,7 @@ mod tests {
 
     #[test]
     fn in_flight_response_and_responses_after_a_restart_pass() {
-        let mut run = Run::new(NoAckAfterFailedSync, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let a = run.begin(0);
         run.fault(failed());
         run.end(a, Outcome::Ok(placed(0)));
@@ -123,7 +116,7 @@ mod tests {
 
     #[test]
     fn async_flush_may_acknowledge_until_it_must_have_noticed_the_failure() {
-        let mut run = Run::new(NoAckAfterFailedSync, Flush::Async);
+        let mut run = Run::new(CHECK, Flush::Async);
         run.fault(failed());
         run.send(0, 0);
         run.assert_green();
@@ -134,7 +127,7 @@ mod tests {
 
     #[test]
     fn acknowledgement_after_a_retried_fsync_fails() {
-        let mut run = Run::new(NoAckAfterFailedSync, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.send(0, 0);
         run.fault(failed());
         run.send(1, 1);

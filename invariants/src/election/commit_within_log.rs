@@ -1,12 +1,11 @@
 //! L8: a replica's commit point never exceeds the end of its own log.
 
 use crate::history::{Event, Standing, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::World;
 
 /// Checks invariant L8; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct CommitWithinLog;
+pub(super) const CHECK: Stateless = Stateless { on_event, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "L8",
@@ -15,19 +14,13 @@ const CLAIM: Claim = Claim {
     limits: "Sampled at each replica's startup and early in each term.",
 };
 
-impl Invariant for CommitWithinLog {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_event(&mut self, _world: &World<'_>, event: &Event, found: &mut Found) {
-        let What::Stands { node, standing: Standing { shown, held, .. }, .. } = &event.what else {
-            return;
-        };
-        found.check(shown <= held, [event.index], || {
-            format!("{node} has commit point {shown}, but its log ends at {held}")
-        });
-    }
+fn on_event(_world: &World<'_>, event: &Event, found: &mut Found) {
+    let What::Stands { node, standing: Standing { shown, held, .. }, .. } = &event.what else {
+        return;
+    };
+    found.check(shown <= held, [event.index], || {
+        format!("{node} has commit point {shown}, but its log ends at {held}")
+    });
 }
 
 #[cfg(test)]
@@ -37,7 +30,7 @@ mod tests {
 
     #[test]
     fn commit_point_beyond_the_local_log_fails() {
-        let mut run = Run::elected(CommitWithinLog);
+        let mut run = Run::elected(CHECK);
         let whole = Standing { shown: 100, held: 100, ..Standing::default() };
         run.event(stands("slave", whole));
         run.assert_green();

@@ -15,8 +15,8 @@ pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
         Box::<one_leader_per_term::OneLeaderPerTerm>::default(),
         Box::<leader_completeness::LeaderCompleteness>::default(),
         Box::<commit_reaches_own_epoch::CommitReachesOwnEpoch>::default(),
-        Box::new(commit_within_log::CommitWithinLog),
+        Box::new(commit_within_log::CHECK),
         Box::<leader_stability::LeaderStability>::default(),
-        Box::new(stalled_leader_is_replaced::StalledLeaderIsReplaced),
+        Box::new(stalled_leader_is_replaced::CHECK),
     ]
 }

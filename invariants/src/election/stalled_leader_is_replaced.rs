@@ -2,7 +2,7 @@
 
 use crate::disk::NodeDisk;
 use crate::history::{Event, Sent, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::ledger::{Entry, Fault};
 use crate::outcome::Class;
 use crate::promise::Replication;
@@ -12,8 +12,7 @@ use crate::world::World;
 const REPLACED_MS_MAX: u64 = 25_000;
 
 /// Checks invariant L13; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct StalledLeaderIsReplaced;
+pub(super) const CHECK: Stateless = Stateless { when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "L13",
@@ -24,45 +23,37 @@ const CLAIM: Claim = Claim {
              no other fault occurs during it.",
 };
 
-impl Invariant for StalledLeaderIsReplaced {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
+fn when_quiet(world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
+    let mut faults =
+        world.ledger.entries().iter().filter(|entry| !world.ledger.is_role_change(entry));
+    let Some(stall @ Entry { fault: Fault::Stall { .. }, .. }) = faults.next() else { return };
+    let alone_to_ms = faults.next().map_or(u64::MAX, |next| next.at_ms).min(stall.ends_ms());
+    let events = world.history.events();
+    let (before, after) = events.split_at(events.partition_point(|it| it.at_ms <= stall.at_ms));
+    let elects = world.cluster.values().map(|broker| broker.replication).eq([Replication::Raft]);
+    if !elects || before.iter().rev().find_map(leader) != Some(&stall.node) {
+        return;
     }
-
-    fn when_quiet(&mut self, world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
-        let mut faults =
-            world.ledger.entries().iter().filter(|entry| !world.ledger.is_role_change(entry));
-        let Some(stall @ Entry { fault: Fault::Stall { .. }, .. }) = faults.next() else { return };
-        let alone_to_ms = faults.next().map_or(u64::MAX, |next| next.at_ms).min(stall.ends_ms());
-        let events = world.history.events();
-        let (before, after) = events.split_at(events.partition_point(|it| it.at_ms <= stall.at_ms));
-        let elects =
-            world.cluster.values().map(|broker| broker.replication).eq([Replication::Raft]);
-        if !elects || before.iter().rev().find_map(leader) != Some(&stall.node) {
-            return;
-        }
-        let meanwhile =
-            || world.history.all_sent().filter(|sent| sent.started_ms > stall.at_ms && sent.waits);
-        let failed =
-            meanwhile().filter(|sent| sent.class() != Class::Ok).min_by_key(|sent| sent.started_ms);
-        let Some(failed) = failed else { return };
-        let due_ms = failed.started_ms + REPLACED_MS_MAX;
-        if due_ms > alone_to_ms {
-            return;
-        }
-        let is_served = |sent: &Sent| sent.class() == Class::Ok && sent.started_ms <= due_ms;
-        let mut leaders = after.iter().take_while(|it| it.at_ms <= due_ms).filter_map(leader);
-        // Healing can end a stall early, so require that sends still fail after the deadline.
-        let still_fails = |sent: &Sent| {
-            sent.class() != Class::Ok && (due_ms..alone_to_ms).contains(&sent.started_ms)
-        };
-        let goes_on = !meanwhile().any(still_fails)
-            || leaders.any(|node| *node != stall.node)
-            || meanwhile().any(is_served);
-        found.check(goes_on, failed.indices(), || {
-            format!("{} is stalled but remains the leader", stall.node)
-        });
+    let meanwhile =
+        || world.history.all_sent().filter(|sent| sent.started_ms > stall.at_ms && sent.waits);
+    let failed =
+        meanwhile().filter(|sent| sent.class() != Class::Ok).min_by_key(|sent| sent.started_ms);
+    let Some(failed) = failed else { return };
+    let due_ms = failed.started_ms + REPLACED_MS_MAX;
+    if due_ms > alone_to_ms {
+        return;
     }
+    let is_served = |sent: &Sent| sent.class() == Class::Ok && sent.started_ms <= due_ms;
+    let mut leaders = after.iter().take_while(|it| it.at_ms <= due_ms).filter_map(leader);
+    // Healing can end a stall early, so require that sends still fail after the deadline.
+    let still_fails =
+        |sent: &Sent| sent.class() != Class::Ok && (due_ms..alone_to_ms).contains(&sent.started_ms);
+    let goes_on = !meanwhile().any(still_fails)
+        || leaders.any(|node| *node != stall.node)
+        || meanwhile().any(is_served);
+    found.check(goes_on, failed.indices(), || {
+        format!("{} is stalled but remains the leader", stall.node)
+    });
 }
 
 fn leader(event: &Event) -> Option<&String> {
@@ -75,7 +66,7 @@ mod tests {
     use crate::testing::{Run, led};
 
     fn replaced_after(ms: u64) -> Run {
-        let mut run = Run::elected(StalledLeaderIsReplaced);
+        let mut run = Run::elected(CHECK);
         run.event(led("n", 1));
         run.fault(Fault::Stall { for_ms: 2 * REPLACED_MS_MAX });
         run.pass(1);

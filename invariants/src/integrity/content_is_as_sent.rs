@@ -3,12 +3,11 @@
 use message::topic;
 
 use crate::history::Event;
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::World;
 
 /// Checks invariant I1; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct ContentIsAsSent;
+pub(super) const CHECK: Stateless = Stateless { on_event, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "I1",
@@ -19,25 +18,19 @@ const CLAIM: Claim = Claim {
              and dead letters have a different topic by design.",
 };
 
-impl Invariant for ContentIsAsSent {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
-        for seen in event.what.seen() {
-            let Some(sent) = seen.id.and_then(|id| world.history.sent(id)) else { continue };
-            let events = || [sent.started, event.index];
-            let is_equal = seen.digest == sent.digest;
-            found.check(is_equal, events(), || {
-                format!("the content of {} differs from what was sent", sent.id)
-            });
-            let topic = &seen.queue.topic;
-            let is_moved = topic::is_retry(topic) || topic::is_dead_letter(topic);
-            found.check(is_moved || *topic == sent.topic, events(), || {
-                format!("{} was sent to {}, but was read from {topic}", sent.id, sent.topic)
-            });
-        }
+fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
+    for seen in event.what.seen() {
+        let Some(sent) = seen.id.and_then(|id| world.history.sent(id)) else { continue };
+        let events = || [sent.started, event.index];
+        let is_equal = seen.digest == sent.digest;
+        found.check(is_equal, events(), || {
+            format!("the content of {} differs from what was sent", sent.id)
+        });
+        let topic = &seen.queue.topic;
+        let is_moved = topic::is_retry(topic) || topic::is_dead_letter(topic);
+        found.check(is_moved || *topic == sent.topic, events(), || {
+            format!("{} was sent to {}, but was read from {topic}", sent.id, sent.topic)
+        });
     }
 }
 
@@ -56,7 +49,7 @@ mod tests {
 
     #[test]
     fn unchanged_message_passes_also_from_the_retry_topic() {
-        let mut run = Run::new(ContentIsAsSent, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let a = run.send(0, 0);
         run.deliver(seen(a, 0));
         run.deliver(from("%RETRY%g", seen(a, 7)));
@@ -65,11 +58,11 @@ mod tests {
 
     #[test]
     fn changed_content_or_topic_fails() {
-        let mut run = Run::new(ContentIsAsSent, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let a = run.send(0, 0);
         run.deliver(Seen { digest: Digest(1), ..seen(a, 0) });
         run.assert_red(&[0, 2]);
-        let mut run = Run::new(ContentIsAsSent, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let a = run.send(0, 0);
         run.deliver(from("u", seen(a, 0)));
         run.assert_red(&[0, 2]);

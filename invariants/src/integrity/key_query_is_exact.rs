@@ -5,14 +5,13 @@ use std::collections::BTreeSet;
 use crate::fault_free::Faults;
 use crate::history::{Event, Queried, Sent, What};
 use crate::identity::Identity;
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::Model;
 use crate::outcome::Class;
 use crate::world::SETTLE_MS;
 
 /// Checks invariant I19; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct KeyQueryIsExact;
+pub(super) const CHECK: Stateless = Stateless { on_response, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "I19",
@@ -25,31 +24,25 @@ const CLAIM: Claim = Claim {
              error.",
 };
 
-impl Invariant for KeyQueryIsExact {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
-        let What::Queried(queried) = &event.what else { return };
-        found.check(queried.strangers == 0, [event.index], || {
-            let Queried { strangers, key, topic, .. } = queried;
-            format!("the query for {key} in {topic} returned {strangers} messages without that key")
-        });
-        for id in queried.seen.iter().filter_map(|seen| seen.id) {
-            let has_key = model.history.sent(id).is_none_or(|sent| has_key(sent, queried));
-            found.check(has_key, [event.index], || {
-                format!("{id:?} was not sent with the key {}", queried.key)
-            });
-        }
-        let Some(missing) = missing(model, queried, event.at_ms) else { return };
-        let events = missing.map(Sent::indices).unwrap_or_default();
-        found.check(missing.is_none(), events.into_iter().chain([event.index]), || {
-            let Queried { key, topic, broker_name, .. } = queried;
-            let id = missing.map(|sent| sent.id);
-            format!("{id:?} was OK, but {broker_name} does not return it for key {key} in {topic}")
+fn on_response(model: &Model<'_>, event: &Event, found: &mut Found) {
+    let What::Queried(queried) = &event.what else { return };
+    found.check(queried.strangers == 0, [event.index], || {
+        let Queried { strangers, key, topic, .. } = queried;
+        format!("the query for {key} in {topic} returned {strangers} messages without that key")
+    });
+    for id in queried.seen.iter().filter_map(|seen| seen.id) {
+        let has_key = model.history.sent(id).is_none_or(|sent| has_key(sent, queried));
+        found.check(has_key, [event.index], || {
+            format!("{id:?} was not sent with the key {}", queried.key)
         });
     }
+    let Some(missing) = missing(model, queried, event.at_ms) else { return };
+    let events = missing.map(Sent::indices).unwrap_or_default();
+    found.check(missing.is_none(), events.into_iter().chain([event.index]), || {
+        let Queried { key, topic, broker_name, .. } = queried;
+        let id = missing.map(|sent| sent.id);
+        format!("{id:?} was OK, but {broker_name} does not return it for key {key} in {topic}")
+    });
 }
 
 fn has_key(sent: &Sent, queried: &Queried) -> bool {
@@ -111,7 +104,7 @@ mod tests {
 
     #[test]
     fn recent_excess_and_excused_messages_may_be_missing() {
-        let mut run = Run::new(KeyQueryIsExact, Flush::Async);
+        let mut run = Run::new(CHECK, Flush::Async);
         let ids: Vec<Identity> = (0..3).map(|op| send(&mut run, op, "k other")).collect();
         ask(&mut run, "k", &[], 0);
         run.pass(2 * SETTLE_MS);
@@ -128,7 +121,7 @@ mod tests {
 
     #[test]
     fn missing_message_fails() {
-        let mut run = Run::new(KeyQueryIsExact, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         send(&mut run, 0, "k");
         run.pass(2 * SETTLE_MS);
         ask(&mut run, "k", &[], 0);
@@ -138,7 +131,7 @@ mod tests {
     #[test]
     fn recent_message_is_required_once_it_is_reported_as_indexed() {
         for indexed in [0, 1] {
-            let mut run = Run::new(KeyQueryIsExact, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             let old = send(&mut run, 0, "k");
             run.pass(2 * SETTLE_MS);
             send(&mut run, 1, "k");
@@ -151,11 +144,11 @@ mod tests {
 
     #[test]
     fn message_with_another_key_fails() {
-        let mut run = Run::new(KeyQueryIsExact, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let other = send(&mut run, 0, "BB");
         ask(&mut run, "Aa", &[other], 0);
         run.assert_red(&[2]);
-        let mut run = Run::new(KeyQueryIsExact, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         ask(&mut run, "Aa", &[], 1);
         run.assert_red(&[0]);
     }

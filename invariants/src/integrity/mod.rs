@@ -12,11 +12,11 @@ use crate::invariant::Invariant;
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
-        Box::new(valid_is_readable::ValidIsReadable),
-        Box::<content_is_as_sent::ContentIsAsSent>::default(),
+        Box::new(valid_is_readable::CHECK),
+        Box::new(content_is_as_sent::CHECK),
         Box::<monotonic_store_time::MonotonicStoreTime>::default(),
         Box::<checksum_matches_body::ChecksumMatchesBody>::default(),
-        Box::<key_query_is_exact::KeyQueryIsExact>::default(),
+        Box::new(key_query_is_exact::CHECK),
         Box::<corruption_is_reported::CorruptionIsReported>::default(),
     ]
 }

@@ -3,12 +3,11 @@
 use super::corruption_is_reported::reported;
 use crate::disk::NodeDisk;
 use crate::history::What;
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::World;
 
 /// Checks invariant D16; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct ValidIsReadable;
+pub(super) const CHECK: Stateless = Stateless { when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "D16",
@@ -18,31 +17,25 @@ const CLAIM: Claim = Claim {
     limits: "Covers plain messages.",
 };
 
-impl Invariant for ValidIsReadable {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        for event in world.history.events() {
-            let What::ReadBack { queue, seen } = &event.what else { continue };
-            let leader = world.served_by(queue, event.at_ms).map(|replica| &replica.node);
-            let Some(disk) = disks.iter().find(|disk| Some(&disk.node) == leader) else { continue };
-            for sent in world.history.all_sent() {
-                let placed = sent.placed().filter(|placed| placed.queue == *queue);
-                let Some(address) = placed.and_then(|placed| placed.address()) else { continue };
-                let is_hidden = !seen.iter().any(|it| it.id == Some(sent.id))
-                    && disk
-                        .record_at(address.0)
-                        .is_some_and(|it| it.is_sound() && it.id == Some(sent.id))
-                    && !reported(disk).iter().any(|(from, to)| (*from..*to).contains(&address.0));
-                found.check(!is_hidden, [sent.started, event.index], || {
-                    format!(
-                        "{} is valid at {address} on {}, but the final read lacks it",
-                        sent.id, disk.node
-                    )
-                });
-            }
+fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+    for event in world.history.events() {
+        let What::ReadBack { queue, seen } = &event.what else { continue };
+        let leader = world.served_by(queue, event.at_ms).map(|replica| &replica.node);
+        let Some(disk) = disks.iter().find(|disk| Some(&disk.node) == leader) else { continue };
+        for sent in world.history.all_sent() {
+            let placed = sent.placed().filter(|placed| placed.queue == *queue);
+            let Some(address) = placed.and_then(|placed| placed.address()) else { continue };
+            let is_hidden = !seen.iter().any(|it| it.id == Some(sent.id))
+                && disk
+                    .record_at(address.0)
+                    .is_some_and(|it| it.is_sound() && it.id == Some(sent.id))
+                && !reported(disk).iter().any(|(from, to)| (*from..*to).contains(&address.0));
+            found.check(!is_hidden, [sent.started, event.index], || {
+                format!(
+                    "{} is valid at {address} on {}, but the final read lacks it",
+                    sent.id, disk.node
+                )
+            });
         }
     }
 }
@@ -56,7 +49,7 @@ mod tests {
     #[test]
     fn only_a_corrupt_message_may_be_missing() {
         for flip in [0, 1] {
-            let mut run = Run::new(ValidIsReadable, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             let id = run.send(0, 0);
             run.event(What::ReadBack { queue: queue(), seen: Vec::new() });
             run.quiet(&[changed(image(&[id]), LOG, |bytes| bytes[88] ^= flip)]);

@@ -1,15 +1,14 @@
 //! LV1: sends succeed again soon after all faults are healed.
 
 use crate::history::{Event, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::World;
 
 /// The maximum time until a send returns `OK`, in ms of true time.
 const SERVED_MS_MAX: u64 = 60_000;
 
 /// Checks invariant LV1; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct AvailableAfterFaults;
+pub(super) const CHECK: Stateless = Stateless { on_event, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "LV1",
@@ -22,19 +21,13 @@ const CLAIM: Claim = Claim {
              had time to propagate.",
 };
 
-impl Invariant for AvailableAfterFaults {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_event(&mut self, _world: &World<'_>, event: &Event, found: &mut Found) {
-        let What::Probed { about, started_ms, served } = &event.what else { return };
-        let took_ms = event.at_ms - started_ms;
-        found.check(*served && took_ms <= SERVED_MS_MAX, [event.index], || {
-            let end = if *served { "succeeded only" } else { "was abandoned" };
-            format!("a send to {about} {end} after {took_ms} ms")
-        });
-    }
+fn on_event(_world: &World<'_>, event: &Event, found: &mut Found) {
+    let What::Probed { about, started_ms, served } = &event.what else { return };
+    let took_ms = event.at_ms - started_ms;
+    found.check(*served && took_ms <= SERVED_MS_MAX, [event.index], || {
+        let end = if *served { "succeeded only" } else { "was abandoned" };
+        format!("a send to {about} {end} after {took_ms} ms")
+    });
 }
 
 #[cfg(test)]
@@ -51,7 +44,7 @@ mod tests {
 
     #[test]
     fn timely_send_passes() {
-        let mut run = Run::new(AvailableAfterFaults, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         probe(&mut run, 5_000, true);
         run.assert_green();
     }
@@ -59,7 +52,7 @@ mod tests {
     #[test]
     fn late_or_abandoned_send_fails() {
         for (took_ms, served) in [(SERVED_MS_MAX, true), (0, false)] {
-            let mut run = Run::new(AvailableAfterFaults, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             let event = probe(&mut run, took_ms, served);
             run.assert_red(&[event]);
         }

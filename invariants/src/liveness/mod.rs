@@ -6,5 +6,5 @@ use crate::invariant::Invariant;
 
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
-    vec![Box::<available_after_faults::AvailableAfterFaults>::default()]
+    vec![Box::new(available_after_faults::CHECK)]
 }

@@ -7,8 +7,5 @@ use crate::invariant::Invariant;
 
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
-    vec![
-        Box::<arrival_wakes::ArrivalWakes>::default(),
-        Box::<suspend_time_is_honored::SuspendTimeIsHonored>::default(),
-    ]
+    vec![Box::<arrival_wakes::ArrivalWakes>::default(), Box::new(suspend_time_is_honored::CHECK)]
 }

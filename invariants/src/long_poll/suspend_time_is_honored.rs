@@ -2,7 +2,7 @@
 
 use crate::fault_free::Faults;
 use crate::history::{Event, PullStatus, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::Model;
 
 /// The tolerance for a late response, in ms. RocketMQ rechecks every 5 s, and the network adds
@@ -14,8 +14,7 @@ const EARLY_MS_MAX: u64 = 100;
 const STOP_MS_MAX: u64 = 10_000;
 
 /// Checks invariant LP2; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct SuspendTimeIsHonored;
+pub(super) const CHECK: Stateless = Stateless { on_response, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "LP2",
@@ -27,31 +26,25 @@ const CLAIM: Claim = Claim {
              respond early.",
 };
 
-impl Invariant for SuspendTimeIsHonored {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
+fn on_response(model: &Model<'_>, event: &Event, found: &mut Found) {
+    let What::Pulled(pull) = &event.what else { return };
+    let period = (pull.started_ms.saturating_sub(LATE_MS_MAX), event.at_ms + STOP_MS_MAX);
+    let is_calm = model.is_fault_free(Faults::All, period) && model.clocks_hold(event.at_ms);
+    if pull.hold_ms == 0 || pull.status != PullStatus::NotFound || !is_calm {
+        return;
     }
-
-    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
-        let What::Pulled(pull) = &event.what else { return };
-        let period = (pull.started_ms.saturating_sub(LATE_MS_MAX), event.at_ms + STOP_MS_MAX);
-        let is_calm = model.is_fault_free(Faults::All, period) && model.clocks_hold(event.at_ms);
-        if pull.hold_ms == 0 || pull.status != PullStatus::NotFound || !is_calm {
-            return;
-        }
-        let (held_ms, hold_ms) = (event.at_ms - pull.started_ms, pull.hold_ms);
-        let text = || {
-            format!(
-                "an empty pull of {} took {held_ms} ms, with a suspend timeout of {hold_ms} ms",
-                pull.queue
-            )
-        };
-        found.check(
-            hold_ms <= held_ms + EARLY_MS_MAX && held_ms <= hold_ms + LATE_MS_MAX,
-            [event.index],
-            text,
-        );
-    }
+    let (held_ms, hold_ms) = (event.at_ms - pull.started_ms, pull.hold_ms);
+    let text = || {
+        format!(
+            "an empty pull of {} took {held_ms} ms, with a suspend timeout of {hold_ms} ms",
+            pull.queue
+        )
+    };
+    found.check(
+        hold_ms <= held_ms + EARLY_MS_MAX && held_ms <= hold_ms + LATE_MS_MAX,
+        [event.index],
+        text,
+    );
 }
 
 #[cfg(test)]
@@ -70,7 +63,7 @@ mod tests {
 
     #[test]
     fn requested_duration_and_any_duration_during_a_fault_pass() {
-        let mut run = Run::new(SuspendTimeIsHonored, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.pass(LATE_MS_MAX);
         held(&mut run, 3_000);
         held(&mut run, 3_200);
@@ -83,7 +76,7 @@ mod tests {
     #[test]
     fn early_or_late_response_fails() {
         for ms in [20, 3_000 + LATE_MS_MAX + 1] {
-            let mut run = Run::new(SuspendTimeIsHonored, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             run.pass(LATE_MS_MAX);
             let event = held(&mut run, ms);
             run.quiet(&[]);
@@ -93,7 +86,7 @@ mod tests {
 
     #[test]
     fn early_response_during_a_shutdown_passes() {
-        let mut run = Run::new(SuspendTimeIsHonored, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.pass(LATE_MS_MAX);
         held(&mut run, 20);
         run.fault(Fault::Stopped);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::{Event, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::promise::Replica;
 use crate::world::World;
 
@@ -12,8 +12,7 @@ use crate::world::World;
 const SILENCE_MS_MAX: u64 = 120_000 + 10_000 + 10_000;
 
 /// Checks invariant N3; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct ExpiresDeadBrokers;
+pub(super) const CHECK: Stateless = Stateless { on_event, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "N3",
@@ -23,28 +22,22 @@ const CLAIM: Claim = Claim {
              changes the measured time.",
 };
 
-impl Invariant for ExpiresDeadBrokers {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
+fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
+    let What::Listed { namesrv, brokers } = &event.what else { return };
+    if world.undisturbed_since(event.at_ms) + SILENCE_MS_MAX > event.at_ms {
+        return;
     }
-
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
-        let What::Listed { namesrv, brokers } = &event.what else { return };
-        if world.undisturbed_since(event.at_ms) + SILENCE_MS_MAX > event.at_ms {
-            return;
+    for (name, broker) in world.cluster {
+        let is_gone = |copy: &&Replica| world.ledger.down(&copy.node).is_some();
+        let gone = broker.copies.iter().filter(is_gone).count();
+        if gone == 0 {
+            continue;
         }
-        for (name, broker) in world.cluster {
-            let is_gone = |copy: &&Replica| world.ledger.down(&copy.node).is_some();
-            let gone = broker.copies.iter().filter(is_gone).count();
-            if gone == 0 {
-                continue;
-            }
-            let (running, listed) =
-                (broker.copies.len() - gone, brokers.get(name).map_or(0, BTreeMap::len));
-            found.check(listed <= running, [event.index], || {
-                format!("{namesrv} lists {listed} replicas of {name}, but {running} are running")
-            });
-        }
+        let (running, listed) =
+            (broker.copies.len() - gone, brokers.get(name).map_or(0, BTreeMap::len));
+        found.check(listed <= running, [event.index], || {
+            format!("{namesrv} lists {listed} replicas of {name}, but {running} are running")
+        });
     }
 }
 
@@ -57,7 +50,7 @@ mod tests {
     /// Returns a run in which the master of a pair has been down for `for_ms` and a name server
     /// lists `addresses` replicas.
     fn listed(for_ms: u64, addresses: usize) -> (Run, usize) {
-        let mut run = Run::pair(ExpiresDeadBrokers);
+        let mut run = Run::pair(CHECK);
         run.fault(Fault::PowerLoss);
         run.pass(for_ms);
         let event = run.event(says(&["10.0.0.1:10911", "10.0.0.2:10911"][..addresses]));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::{Event, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::World;
 
 /// The time after a fault for which a name server may lack a broker, in ms. Brokers register every
@@ -11,8 +11,7 @@ use crate::world::World;
 const REGISTER_MS_MAX: u64 = 30_000 + 30_000;
 
 /// Checks invariant N2; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct ListsRunningBrokers;
+pub(super) const CHECK: Stateless = Stateless { on_event, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "N2",
@@ -22,23 +21,17 @@ const CLAIM: Claim = Claim {
     limits: "Covers name servers that respond, after a minute without a fault on any node.",
 };
 
-impl Invariant for ListsRunningBrokers {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
+fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
+    let What::Listed { namesrv, brokers } = &event.what else { return };
+    if world.undisturbed_since(event.at_ms) + REGISTER_MS_MAX > event.at_ms {
+        return;
     }
-
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
-        let What::Listed { namesrv, brokers } = &event.what else { return };
-        if world.undisturbed_since(event.at_ms) + REGISTER_MS_MAX > event.at_ms {
-            return;
-        }
-        for (name, broker) in world.cluster {
-            let running = broker.copies.iter().filter(|it| world.ledger.down(&it.node).is_none());
-            let (running, listed) = (running.count(), brokers.get(name).map_or(0, BTreeMap::len));
-            found.check(listed >= running, [event.index], || {
-                format!("{namesrv} lists {listed} replicas of {name}, but {running} are running")
-            });
-        }
+    for (name, broker) in world.cluster {
+        let running = broker.copies.iter().filter(|it| world.ledger.down(&it.node).is_none());
+        let (running, listed) = (running.count(), brokers.get(name).map_or(0, BTreeMap::len));
+        found.check(listed >= running, [event.index], || {
+            format!("{namesrv} lists {listed} replicas of {name}, but {running} are running")
+        });
     }
 }
 
@@ -51,7 +44,7 @@ mod tests {
     /// Returns a run in which a pair has been up for `for_ms` and a name server lists `addresses`
     /// replicas.
     fn listed(for_ms: u64, addresses: usize) -> (Run, usize) {
-        let mut run = Run::pair(ListsRunningBrokers);
+        let mut run = Run::pair(CHECK);
         run.fault(Fault::Started);
         run.pass(for_ms);
         let event = run.event(says(&["10.0.0.1:10911", "10.0.0.2:10911"][..addresses]));

@@ -9,8 +9,8 @@ use crate::invariant::Invariant;
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
-        Box::<lists_running_brokers::ListsRunningBrokers>::default(),
-        Box::<expires_dead_brokers::ExpiresDeadBrokers>::default(),
+        Box::new(lists_running_brokers::CHECK),
+        Box::new(expires_dead_brokers::CHECK),
         Box::<routes_to_master::RoutesToMaster>::default(),
     ]
 }

@@ -1,12 +1,11 @@
 //! P7: the messages of a deleted topic never reappear.
 
 use crate::history::{Event, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::Model;
 
 /// Checks invariant P7; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct DeletedStaysGone;
+pub(super) const CHECK: Stateless = Stateless { on_response, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "P7",
@@ -18,25 +17,19 @@ const CLAIM: Claim = Claim {
              the deletion.",
 };
 
-impl Invariant for DeletedStaysGone {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
+fn on_response(model: &Model<'_>, event: &Event, found: &mut Found) {
+    let What::ReadAgain { topic, gone, seen } = &event.what else { return };
+    let is_current = |name: &String| {
+        model.keeps_changes(name, (0, event.at_ms))
+            && model.is_from_leader(name, (event.at_ms, event.at_ms))
+    };
+    if !model.cluster.keys().all(is_current) {
+        return;
     }
-
-    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
-        let What::ReadAgain { topic, gone, seen } = &event.what else { return };
-        let is_current = |name: &String| {
-            model.keeps_changes(name, (0, event.at_ms))
-                && model.is_from_leader(name, (event.at_ms, event.at_ms))
-        };
-        if !model.cluster.keys().all(is_current) {
-            return;
-        }
-        let back: Vec<&u32> = seen.iter().filter(|number| gone.contains(number)).collect();
-        found.check(back.is_empty(), [event.index], || {
-            format!("the messages {back:?} reappeared after {topic} was deleted")
-        });
-    }
+    let back: Vec<&u32> = seen.iter().filter(|number| gone.contains(number)).collect();
+    found.check(back.is_empty(), [event.index], || {
+        format!("the messages {back:?} reappeared after {topic} was deleted")
+    });
 }
 
 #[cfg(test)]
@@ -46,7 +39,7 @@ mod tests {
     use crate::testing::Run;
 
     fn read(seen: &[u32]) -> (Run, usize) {
-        let mut run = Run::new(DeletedStaysGone, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let (topic, gone) = ("t".to_owned(), vec![1, 2]);
         let event = run.event(What::ReadAgain { topic, gone, seen: seen.to_vec() });
         (run, event)

@@ -1,12 +1,11 @@
 //! P1: every message that a client reads was sent by a producer.
 
 use crate::history::Event;
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::World;
 
 /// Checks invariant P1; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct DeliveredWasSent;
+pub(super) const CHECK: Stateless = Stateless { on_event, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "P1",
@@ -15,24 +14,18 @@ const CLAIM: Claim = Claim {
     limits: "Does not check for duplicates (C4, Q5).",
 };
 
-impl Invariant for DeliveredWasSent {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
-        for seen in event.what.seen() {
-            let was_sent = seen.id.is_some_and(|id| world.history.sent(id).is_some());
-            found.check(was_sent, [event.index], || match seen.id {
-                Some(id) => {
-                    format!("{id} at {} offset {} was never sent", seen.queue, seen.offset)
-                }
-                None => format!(
-                    "{} offset {} contains a message without an identity",
-                    seen.queue, seen.offset
-                ),
-            });
-        }
+fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
+    for seen in event.what.seen() {
+        let was_sent = seen.id.is_some_and(|id| world.history.sent(id).is_some());
+        found.check(was_sent, [event.index], || match seen.id {
+            Some(id) => {
+                format!("{id} at {} offset {} was never sent", seen.queue, seen.offset)
+            }
+            None => format!(
+                "{} offset {} contains a message without an identity",
+                seen.queue, seen.offset
+            ),
+        });
     }
 }
 
@@ -47,7 +40,7 @@ mod tests {
 
     #[test]
     fn message_may_be_read_before_it_is_acknowledged() {
-        let mut run = Run::new(DeliveredWasSent, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let a = run.begin(0);
         run.deliver(seen(a, 0));
         run.assert_green();
@@ -55,10 +48,10 @@ mod tests {
 
     #[test]
     fn message_that_was_never_sent_fails() {
-        let mut run = Run::new(DeliveredWasSent, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let event = run.deliver(seen(Identity::new(1, 5, 0), 0));
         run.assert_red(&[event]);
-        let mut run = Run::new(DeliveredWasSent, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let a = run.send(0, 0);
         let event = run.deliver(Seen { id: None, ..seen(a, 0) });
         run.assert_red(&[event]);
@@ -67,7 +60,7 @@ mod tests {
     #[test]
     fn misdirected_write_must_not_erase_an_identity() {
         let run_of = |offset| {
-            let mut run = Run::new(DeliveredWasSent, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             let a = run.send(0, 0);
             run.fault(Fault::Misdirected { path: LOG.into(), offset, len: 4_096 });
             run.deliver(Seen { id: None, ..seen(a, 1) });

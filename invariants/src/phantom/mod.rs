@@ -10,9 +10,9 @@ use crate::invariant::Invariant;
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
-        Box::<delivered_was_sent::DeliveredWasSent>::default(),
+        Box::new(delivered_was_sent::CHECK),
         Box::<rejected_is_not_delivered::RejectedIsNotDelivered>::default(),
         Box::<filter_is_sound::FilterIsSound>::default(),
-        Box::<deleted_stays_gone::DeletedStaysGone>::default(),
+        Box::new(deleted_stays_gone::CHECK),
     ]
 }

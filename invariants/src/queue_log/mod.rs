@@ -9,6 +9,6 @@ use crate::invariant::Invariant;
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<offsets_are_dense::OffsetsAreDense>::default(),
-        Box::<pull_status_is_consistent::PullStatusIsConsistent>::default(),
+        Box::new(pull_status_is_consistent::CHECK),
     ]
 }

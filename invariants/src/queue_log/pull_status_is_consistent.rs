@@ -1,12 +1,11 @@
 //! Q7: the status of a pull response is consistent with the queue bounds in that response.
 
 use crate::history::{Event, Pull, PullStatus, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::World;
 
 /// Checks invariant Q7; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct PullStatusIsConsistent;
+pub(super) const CHECK: Stateless = Stateless { on_event, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "Q7",
@@ -54,24 +53,18 @@ fn wrong(pull: &Pull, may_lack: bool) -> Option<&'static str> {
     }
 }
 
-impl Invariant for PullStatusIsConsistent {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
-        let What::Pulled(pull) = &event.what else { return };
-        let wrong = wrong(pull, world.copies_of(&pull.queue).len() > 1);
-        found.check(wrong.is_none(), [event.index], || {
-            let (from, next, min, max) = (pull.from, pull.next, pull.min, pull.max);
-            let said = format!("{:?}, next {next}, min {min}, max {max}", pull.status);
-            format!(
-                "a pull of {} from offset {from} returned {said}: {}",
-                pull.queue,
-                wrong.unwrap_or("")
-            )
-        });
-    }
+fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
+    let What::Pulled(pull) = &event.what else { return };
+    let wrong = wrong(pull, world.copies_of(&pull.queue).len() > 1);
+    found.check(wrong.is_none(), [event.index], || {
+        let (from, next, min, max) = (pull.from, pull.next, pull.min, pull.max);
+        let said = format!("{:?}, next {next}, min {min}, max {max}", pull.status);
+        format!(
+            "a pull of {} from offset {from} returned {said}: {}",
+            pull.queue,
+            wrong.unwrap_or("")
+        )
+    });
 }
 
 #[cfg(test)]
@@ -96,7 +89,7 @@ mod tests {
 
     #[test]
     fn consistent_responses_pass() {
-        let mut run = Run::new(PullStatusIsConsistent, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let truths =
             [(Got, 2, 3), (NoMatch, 3, 5), (NotFound, 5, 5), (Illegal, 0, 2), (Illegal, 9, 5)];
         for (status, from, next) in truths {
@@ -121,7 +114,7 @@ mod tests {
             (Illegal, 9, 6),
             (Illegal, 0, 5),
         ] {
-            let mut run = Run::new(PullStatusIsConsistent, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             let event = told(&mut run, status, from, next);
             run.assert_red(&[event]);
         }

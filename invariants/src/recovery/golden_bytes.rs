@@ -2,7 +2,7 @@
 //! format.
 
 use crate::disk::{DiskImage, NodeDisk, Stop};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::World;
 
 /// A complete record from a 4.9.8 broker: topic `TopicA`, queue 2, body "hello", tag `TagA`.
@@ -17,8 +17,7 @@ const RECORD: &str = "000000bbdaa320a73610a6860000000200000000000000000000000000
 const ENTRY: &str = "0000000000000000000000bb000000000027a807";
 
 /// Checks invariant S12; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct GoldenBytes;
+pub(super) const CHECK: Stateless = Stateless { when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "S12",
@@ -61,22 +60,16 @@ fn wrong(record: &str, entry: &str) -> Option<String> {
     (!is_right).then(|| format!("the golden bytes were decoded as {read:?} and {entries:?}"))
 }
 
-impl Invariant for GoldenBytes {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn when_quiet(&mut self, _world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        let wrong = wrong(RECORD, ENTRY);
-        found.check(wrong.is_none(), [], || wrong.unwrap_or_default());
-        for disk in disks {
-            for record in disk.log.sound_prefix().iter().filter(|record| record.id.is_some()) {
-                let is_first_version = record.bytes[4..8] == [0xDA, 0xA3, 0x20, 0xA7];
-                let is_v4 = record.sys_flag & 0x30 == 0;
-                found.check(is_first_version && is_v4, [], || {
-                    format!("the record at {} has a different format version", record.address)
-                });
-            }
+fn when_quiet(_world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+    let wrong = wrong(RECORD, ENTRY);
+    found.check(wrong.is_none(), [], || wrong.unwrap_or_default());
+    for disk in disks {
+        for record in disk.log.sound_prefix().iter().filter(|record| record.id.is_some()) {
+            let is_first_version = record.bytes[4..8] == [0xDA, 0xA3, 0x20, 0xA7];
+            let is_v4 = record.sys_flag & 0x30 == 0;
+            found.check(is_first_version && is_v4, [], || {
+                format!("the record at {} has a different format version", record.address)
+            });
         }
     }
 }
@@ -90,7 +83,7 @@ mod tests {
 
     #[test]
     fn golden_bytes_and_hotfire_records_pass() {
-        let mut run = Run::new(GoldenBytes, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.quiet(&[disk(&[Identity::new(1, 0, 0)])]);
         run.assert_green();
     }
@@ -104,7 +97,7 @@ mod tests {
 
     #[test]
     fn record_in_another_format_version_fails() {
-        let mut run = Run::new(GoldenBytes, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         // Mark the store host as IPv6 and insert its twelve extra bytes.
         let other = changed(image(&[Identity::new(1, 0, 0)]), LOG, |bytes| {
             let body = bytes.split_off(56);

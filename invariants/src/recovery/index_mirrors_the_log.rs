@@ -3,12 +3,11 @@
 use std::collections::BTreeSet;
 
 use crate::disk::{IndexFile, IndexVouched, NodeDisk, Record, key_hash};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::{Recovery, RecoveryEnd, World};
 
 /// Checks invariant S3; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct IndexMirrorsTheLog;
+pub(super) const CHECK: Stateless = Stateless { on_recovery, when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "S3",
@@ -21,30 +20,24 @@ const CLAIM: Claim = Claim {
              date. Skips nodes with corruption.",
 };
 
-impl Invariant for IndexMirrorsTheLog {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
+fn on_recovery(world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+    let rots = rots(world, &recovery.after);
+    if let Some(vouched) = recovery.after.index.vouched
+        && recovery.end == RecoveryEnd::Started
+        && !rots
+    {
+        check(&recovery.after, Some(vouched), found);
     }
+}
 
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        let rots = rots(world, &recovery.after);
-        if let Some(vouched) = recovery.after.index.vouched
-            && recovery.end == RecoveryEnd::Started
-            && !rots
-        {
-            check(&recovery.after, Some(vouched), found);
-        }
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        for disk in disks {
-            let is_up = world.ledger.down(&disk.node).is_none();
-            let failed = world.ledger.failed_log(&disk.node).is_some();
-            if is_up && !failed && !rots(world, disk) {
-                found.about(Some(&disk.node));
-                check(disk, None, found);
-                found.about(None);
-            }
+fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+    for disk in disks {
+        let is_up = world.ledger.down(&disk.node).is_none();
+        let failed = world.ledger.failed_log(&disk.node).is_some();
+        if is_up && !failed && !rots(world, disk) {
+            found.about(Some(&disk.node));
+            check(disk, None, found);
+            found.about(None);
         }
     }
 }
@@ -241,7 +234,7 @@ mod tests {
 
     #[test]
     fn index_that_matches_the_log_passes() {
-        let mut run = Run::new(IndexMirrorsTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.restart(Fault::PowerLoss, whole(), whole());
         // Data after the checkpoint may be missing, and the broker rebuilds the slots in memory.
         let lagging = changed(SECOND, |bytes| bytes[32..104].fill(0));
@@ -254,13 +247,13 @@ mod tests {
     #[test]
     fn lost_checkpointed_entries_fail() {
         let lost = changed(SECOND, |bytes| bytes[104 + 6 * 20..].fill(0));
-        let mut run = Run::new(IndexMirrorsTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.restart(Fault::PowerLoss, whole(), lost.clone());
         run.assert_red(&[]);
-        let mut run = Run::new(IndexMirrorsTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.quiet(&[changed(SECOND, |bytes| bytes[32..].fill(0))]);
         run.assert_red(&[]);
-        let mut run = Run::new(IndexMirrorsTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.fault(Fault::BitRot { path: SECOND.into(), offset: 7, len: 1 });
         run.quiet(&[lost]);
         run.assert_no_violation();
@@ -284,7 +277,7 @@ mod tests {
     fn slots_and_counts_of_a_full_file_are_compared() {
         // Corrupt a slot, and then the header's count of used slots.
         for at in [43, 35] {
-            let mut run = Run::new(IndexMirrorsTheLog, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             run.quiet(&[changed(FIRST, |bytes| bytes[at] ^= 31)]);
             run.assert_red(&[]);
         }
@@ -296,7 +289,7 @@ mod tests {
         let (first, second) = (swapped[FIRST].clone(), swapped[SECOND].clone());
         swapped.insert(FIRST.into(), second);
         swapped.insert(SECOND.into(), first);
-        let mut run = Run::new(IndexMirrorsTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.quiet(&[NodeDisk::new("n", swapped)]);
         run.assert_red(&[]);
     }

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use crate::disk::NodeDisk;
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::recovery::tables_are_complete;
 use crate::world::{Recovery, World};
 
 /// Checks invariant S16; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct LegacyTablesArePreserved;
+pub(super) const CHECK: Stateless = Stateless { on_recovery, when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "S16",
@@ -33,18 +32,12 @@ pub const LEFT: [(&str, &str); 2] = [
     ),
 ];
 
-impl Invariant for LegacyTablesArePreserved {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
+fn on_recovery(world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+    check(world, &recovery.before, found);
+}
 
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        check(world, &recovery.before, found);
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        disks.iter().for_each(|disk| check(world, disk, found));
-    }
+fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+    disks.iter().for_each(|disk| check(world, disk, found));
 }
 
 fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
@@ -96,7 +89,7 @@ mod tests {
     }
 
     fn restarted_on(before: NodeDisk) -> Run {
-        let mut run = Run::new(LegacyTablesArePreserved, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.restart(Fault::PowerLoss, before, disk(&[]));
         run
     }

@@ -22,17 +22,17 @@ use crate::invariant::Invariant;
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<recovery_is_idempotent::RecoveryIsIdempotent>::default(),
-        Box::<queues_mirror_the_log::QueuesMirrorTheLog>::default(),
-        Box::<index_mirrors_the_log::IndexMirrorsTheLog>::default(),
+        Box::new(queues_mirror_the_log::CHECK),
+        Box::new(index_mirrors_the_log::CHECK),
         Box::<no_dangling_entry::NoDanglingEntry>::default(),
         Box::<records_are_valid::RecordsAreValid>::default(),
         Box::<checkpoint_is_covered::CheckpointIsCovered>::default(),
         Box::<abort_file_tracks_state::AbortFileTracksState>::default(),
-        Box::<startup_never_panics::StartupNeverPanics>::default(),
+        Box::new(startup_never_panics::CHECK),
         Box::<roll_is_exact::RollIsExact>::default(),
-        Box::<golden_bytes::GoldenBytes>::default(),
-        Box::<tables_are_complete::TablesAreComplete>::default(),
-        Box::<legacy_tables_are_preserved::LegacyTablesArePreserved>::default(),
-        Box::<recovery_keeps_offsets::RecoveryKeepsOffsets>::default(),
+        Box::new(golden_bytes::CHECK),
+        Box::new(tables_are_complete::CHECK),
+        Box::new(legacy_tables_are_preserved::CHECK),
+        Box::new(recovery_keeps_offsets::CHECK),
     ]
 }

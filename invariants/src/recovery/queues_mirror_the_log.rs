@@ -5,12 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use message::topic;
 
 use crate::disk::{NodeDisk, QueueEntry, QueueKey, Record};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::{Recovery, RecoveryEnd, World};
 
 /// Checks invariant S2; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct QueuesMirrorTheLog;
+pub(super) const CHECK: Stateless = Stateless { on_recovery, when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "S2",
@@ -26,28 +25,22 @@ const CLAIM: Claim = Claim {
              anywhere until it is rebuilt.",
 };
 
-impl Invariant for QueuesMirrorTheLog {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
+fn on_recovery(world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+    if recovery.end == RecoveryEnd::Started {
+        let before = &recovery.before.log;
+        let was_there = |record: &Record| {
+            before.at(record.address).is_some_and(|before| before.bytes == record.bytes)
+        };
+        check(world, &recovery.after, was_there, found);
     }
+}
 
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        if recovery.end == RecoveryEnd::Started {
-            let before = &recovery.before.log;
-            let was_there = |record: &Record| {
-                before.at(record.address).is_some_and(|before| before.bytes == record.bytes)
-            };
-            check(world, &recovery.after, was_there, found);
-        }
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        for disk in disks.iter().filter(|disk| world.ledger.down(&disk.node).is_none()) {
-            let failed = world.ledger.failed_log(&disk.node).is_some();
-            found.about(Some(&disk.node));
-            check(world, disk, |_| !failed, found);
-            found.about(None);
-        }
+fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+    for disk in disks.iter().filter(|disk| world.ledger.down(&disk.node).is_none()) {
+        let failed = world.ledger.failed_log(&disk.node).is_some();
+        found.about(Some(&disk.node));
+        check(world, disk, |_| !failed, found);
+        found.about(None);
     }
 }
 
@@ -163,18 +156,18 @@ mod tests {
     #[test]
     fn check_stops_at_corruption_only_if_it_was_injected() {
         let gone = changed(image(&ids()[..2]), LOG, |bytes| bytes[address(1) as usize + 4] ^= 1);
-        let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.fault(Fault::BitRot { path: LOG.into(), offset: address(1) + 4, len: 1 });
         run.quiet(std::slice::from_ref(&gone));
         run.assert_green();
-        let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.quiet(&[gone]);
         run.assert_red(&[]);
     }
 
     #[test]
     fn matching_queue_passes_and_new_records_may_lag_after_startup() {
-        let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.restart(Fault::ProcessKill, lagging(), disk(&ids()));
         run.restart(Fault::ProcessKill, disk(&ids()[..1]), lagging());
         run.quiet(&[disk(&ids())]);
@@ -183,17 +176,17 @@ mod tests {
 
     #[test]
     fn undispatched_tail_fails() {
-        let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.restart(Fault::ProcessKill, lagging(), lagging());
         run.assert_red(&[]);
-        let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.quiet(&[lagging()]);
         run.assert_red(&[]);
     }
 
     #[test]
     fn failed_fsync_excuses_only_missing_entries() {
-        let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.fault(Fault::SyncError { path: LOG.into() });
         run.quiet(&[lagging()]);
         run.assert_green();
@@ -222,7 +215,7 @@ mod tests {
             changed(image(&ids()), QUEUE, write)
         };
         let judge = |struck: bool, at: usize| {
-            let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             if struck {
                 run.fault(misdirected(address(9)));
             }
@@ -237,7 +230,7 @@ mod tests {
     #[test]
     fn only_a_corrupted_record_may_lack_its_entry() {
         let run_of = |struck: u64, damaged: bool| {
-            let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             run.fault(misdirected(address(struck)));
             let flip = |bytes: &mut Vec<u8>| bytes[address(2) as usize + 88] ^= u8::from(damaged);
             let log = changed(lagging_by_one(), LOG, flip);
@@ -257,7 +250,7 @@ mod tests {
     #[test]
     fn only_a_corrupted_entry_may_be_wrong() {
         let run_of = |struck: u64, wrong: usize| {
-            let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             run.fault(Fault::BitRot { path: QUEUE.into(), offset: struck, len: 1 });
             run.quiet(&[changed(image(&ids()), QUEUE, |bytes| bytes[wrong] ^= 1)]);
             run
@@ -270,11 +263,11 @@ mod tests {
 
     #[test]
     fn only_a_corrupted_record_may_have_another_tag() {
-        let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.fault(misdirected(address(2) - 1));
         run.quiet(&[disk_with(39)]);
         run.assert_green();
-        let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.fault(misdirected(address(2)));
         run.quiet(&[disk_with(39)]);
         run.assert_red(&[]);
@@ -288,11 +281,11 @@ mod tests {
         // Records after a misplaced record are not checked either.
         let lost = lost.map(|disk| changed(disk.image, QUEUE, |bytes| bytes[51] ^= 1));
         for disk in &lost {
-            let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             run.fault(misdirected(address(2)));
             run.quiet(std::slice::from_ref(disk));
             run.assert_green();
-            let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             run.fault(misdirected(address(7)));
             run.quiet(std::slice::from_ref(disk));
             run.assert_red(&[]);
@@ -303,11 +296,11 @@ mod tests {
     fn each_field_of_an_entry_is_compared() {
         // Corrupt the size, and then the tag hash.
         for at in [31, 39] {
-            let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             run.quiet(&[disk_with(at)]);
             run.assert_red(&[]);
         }
-        let mut run = Run::new(QueuesMirrorTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let twice = changed(image(&ids()), QUEUE, |bytes| bytes.copy_within(40..60, 60));
         run.quiet(&[twice]);
         run.assert_red(&[]);
@@ -319,7 +312,7 @@ mod tests {
         let slave = changed(image(&ids()), LOG, |bytes| bytes[hole].fill(0));
         let slave = NodeDisk { node: "slave".into(), ..slave };
         let corrupt_at = |offset| {
-            let mut run = Run::pair(QueuesMirrorTheLog);
+            let mut run = Run::pair(CHECK);
             run.fault(Fault::BitRot { path: LOG.into(), offset, len: 1 });
             run.quiet(std::slice::from_ref(&slave));
             run

@@ -1,12 +1,11 @@
 //! S17: recovery never makes the queue offset of a durable message available for reuse.
 
 use crate::disk::{NodeDisk, QueueKey, QueueScan};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::{Recovery, RecoveryEnd, World};
 
 /// Checks invariant S17; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct RecoveryKeepsOffsets;
+pub(super) const CHECK: Stateless = Stateless { on_recovery, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "S17",
@@ -19,30 +18,24 @@ const CLAIM: Claim = Claim {
              checkpoint is corrupt or missing.",
 };
 
-impl Invariant for RecoveryKeepsOffsets {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        let checkpoint = recovery.before.checkpoint.as_ref().filter(|page| page.damage.is_none());
-        let durable_to = checkpoint.and_then(|page| page.durable_to);
-        let Some(durable_to) = durable_to.filter(|_| recovery.end == RecoveryEnd::Started) else {
-            return;
-        };
-        for (key, queue) in &recovery.before.queues {
-            let Some(vouched) = vouched(queue, durable_to) else { continue };
-            let kept = kept(&recovery.after, key);
-            if kept < vouched && !is_struck(world, recovery.node(), key, queue) {
-                found.check(false, [], || {
-                    format!(
-                        "queue {key:?} was checkpointed up to offset {vouched}, but ends at {kept} \
-                         after recovery"
-                    )
-                });
-            } else {
-                found.check(true, [], String::new);
-            }
+fn on_recovery(world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+    let checkpoint = recovery.before.checkpoint.as_ref().filter(|page| page.damage.is_none());
+    let durable_to = checkpoint.and_then(|page| page.durable_to);
+    let Some(durable_to) = durable_to.filter(|_| recovery.end == RecoveryEnd::Started) else {
+        return;
+    };
+    for (key, queue) in &recovery.before.queues {
+        let Some(vouched) = vouched(queue, durable_to) else { continue };
+        let kept = kept(&recovery.after, key);
+        if kept < vouched && !is_struck(world, recovery.node(), key, queue) {
+            found.check(false, [], || {
+                format!(
+                    "queue {key:?} was checkpointed up to offset {vouched}, but ends at {kept} \
+                     after recovery"
+                )
+            });
+        } else {
+            found.check(true, [], String::new);
         }
     }
 }
@@ -91,7 +84,7 @@ mod tests {
     }
 
     fn run(fault: Fault, before: NodeDisk, after: NodeDisk) -> Run {
-        let mut run = Run::new(RecoveryKeepsOffsets, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.restart(fault, before, after);
         run
     }

@@ -1,12 +1,11 @@
 //! S9: every startup either succeeds or reports why it failed.
 
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::ledger::{Entry, Fault};
 use crate::world::{Recovery, RecoveryEnd, World};
 
 /// Checks invariant S9; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct StartupNeverPanics;
+pub(super) const CHECK: Stateless = Stateless { on_recovery, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "S9",
@@ -17,27 +16,19 @@ const CLAIM: Claim = Claim {
              cause. The runner detects a startup that hangs.",
 };
 
-impl Invariant for StartupNeverPanics {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        let wrong = match &recovery.end {
-            RecoveryEnd::Started => None,
-            RecoveryEnd::Panicked { message } => Some(format!("the startup panicked: {message}")),
-            RecoveryEnd::Refused { error } if error.trim().is_empty() => {
-                Some("the startup failed without an error message".to_owned())
-            }
-            RecoveryEnd::Refused { error } => {
-                let excuse = world.ledger.of(recovery.node()).find(|entry| damages(entry));
-                excuse
-                    .is_none()
-                    .then(|| format!("the startup failed without a disk fault: {error}"))
-            }
-        };
-        found.check(wrong.is_none(), [], || wrong.unwrap_or_default());
-    }
+fn on_recovery(world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+    let wrong = match &recovery.end {
+        RecoveryEnd::Started => None,
+        RecoveryEnd::Panicked { message } => Some(format!("the startup panicked: {message}")),
+        RecoveryEnd::Refused { error } if error.trim().is_empty() => {
+            Some("the startup failed without an error message".to_owned())
+        }
+        RecoveryEnd::Refused { error } => {
+            let excuse = world.ledger.of(recovery.node()).find(|entry| damages(entry));
+            excuse.is_none().then(|| format!("the startup failed without a disk fault: {error}"))
+        }
+    };
+    found.check(wrong.is_none(), [], || wrong.unwrap_or_default());
 }
 
 /// Returns true if the fault may legitimately make a startup fail. A kill or a power loss may not:
@@ -83,7 +74,7 @@ mod tests {
 
     #[test]
     fn successful_startup_and_failure_on_a_corrupt_disk_pass() {
-        let mut run = Run::new(StartupNeverPanics, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         ended(&mut run, Fault::PowerLoss, RecoveryEnd::Started);
         let rot = Fault::BitRot { path: LOG.into(), offset: 3, len: 1 };
         ended(&mut run, rot, refused("the log is damaged at 0; restore it"));
@@ -92,14 +83,14 @@ mod tests {
 
     #[test]
     fn panic_silent_failure_or_failure_without_a_disk_fault_fails() {
-        let mut run = Run::new(StartupNeverPanics, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let message = "index out of bounds".to_owned();
         ended(&mut run, Fault::DiskLost, RecoveryEnd::Panicked { message });
         run.assert_red(&[]);
-        let mut run = Run::new(StartupNeverPanics, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         ended(&mut run, Fault::DiskLost, refused(" "));
         run.assert_red(&[]);
-        let mut run = Run::new(StartupNeverPanics, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         ended(&mut run, Fault::PowerLoss, refused("the last queue file is empty"));
         run.assert_red(&[]);
     }

@@ -1,13 +1,12 @@
 //! S14: after any crash, each metadata table or its backup is complete.
 
 use crate::disk::{NodeDisk, is_whole_json};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::ledger::Fault;
 use crate::world::{Recovery, World};
 
 /// Checks invariant S14; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct TablesAreComplete;
+pub(super) const CHECK: Stateless = Stateless { on_recovery, when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "S14",
@@ -21,18 +20,12 @@ const CLAIM: Claim = Claim {
 
 const BACKUP: &str = ".bak";
 
-impl Invariant for TablesAreComplete {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
+fn on_recovery(world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+    check(world, &recovery.before, found);
+}
 
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        check(world, &recovery.before, found);
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        disks.iter().for_each(|disk| check(world, disk, found));
-    }
+fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+    disks.iter().for_each(|disk| check(world, disk, found));
 }
 
 fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
@@ -81,7 +74,7 @@ mod tests {
             ("consumerOffset.json.bak", "{\n\t\"offsetTable\":{\"t@g\":{0:7,1:4}}}"),
             ("topics.json.tmp", ""),
         ] {
-            let mut run = Run::new(TablesAreComplete, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             run.restart(Fault::PowerLoss, with(name, text), disk(&[]));
             run.assert_no_violation();
         }
@@ -94,7 +87,7 @@ mod tests {
             ("topics.json", "{\"dataVersion\":{"),
             ("consumerOffset.json.bak", "\0\0\0\0"),
         ] {
-            let mut run = Run::new(TablesAreComplete, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             run.restart(Fault::PowerLoss, with(name, text), disk(&[]));
             run.assert_red(&[]);
         }

@@ -7,8 +7,5 @@ use crate::invariant::Invariant;
 
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
-    vec![
-        Box::<replicas_match::ReplicasMatch>::default(),
-        Box::<truncation_is_minimal::TruncationIsMinimal>::default(),
-    ]
+    vec![Box::new(replicas_match::CHECK), Box::new(truncation_is_minimal::CHECK)]
 }

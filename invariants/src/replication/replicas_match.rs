@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 
 use crate::disk::{NodeDisk, Record};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::Model;
 
 /// The time within which a state record reaches every replica, in ms.
 const REPLICATED_WITHIN_MS: u64 = 5_000;
 
 /// Checks invariant H1; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct ReplicasMatch;
+pub(super) const CHECK: Stateless = Stateless { on_model, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "H1",
@@ -24,24 +23,18 @@ const CLAIM: Claim = Claim {
              s.",
 };
 
-impl Invariant for ReplicasMatch {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
-        for log in &model.logs {
-            let (name, copies) =
-                (log.name, Vec::from_iter(log.disks.iter().filter(|disk| disk.log.is_valid())));
-            for pair in copies.windows(2) {
-                let difference = difference(pair[0], pair[1]);
-                found.about(Some(&pair[1].node));
-                found.check(difference.is_none(), [], || {
-                    let difference = difference.unwrap_or_default();
-                    format!("{} and {} of {name}: {difference}", pair[0].node, pair[1].node)
-                });
-                found.about(None);
-            }
+fn on_model(model: &Model<'_>, found: &mut Found) {
+    for log in &model.logs {
+        let (name, copies) =
+            (log.name, Vec::from_iter(log.disks.iter().filter(|disk| disk.log.is_valid())));
+        for pair in copies.windows(2) {
+            let difference = difference(pair[0], pair[1]);
+            found.about(Some(&pair[1].node));
+            found.check(difference.is_none(), [], || {
+                let difference = difference.unwrap_or_default();
+                format!("{} and {} of {name}: {difference}", pair[0].node, pair[1].node)
+            });
+            found.about(None);
         }
     }
 }
@@ -92,7 +85,7 @@ mod tests {
 
     /// Returns a finished run whose master and slave have the given disks.
     fn end(master: NodeDisk, slave: NodeDisk) -> Run {
-        let mut run = Run::pair(ReplicasMatch);
+        let mut run = Run::pair(CHECK);
         run.quiet(&[master, slave]);
         run
     }

@@ -5,12 +5,11 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::disk::NodeDisk;
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::Model;
 
 /// Checks invariant H4; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct TruncationIsMinimal;
+pub(super) const CHECK: Stateless = Stateless { on_model, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "H4",
@@ -21,25 +20,17 @@ const CLAIM: Claim = Claim {
     limits: "A record can return after a legal truncation, from a replica that still has it.",
 };
 
-impl Invariant for TruncationIsMinimal {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
-        for log in &model.logs {
-            for (range, first) in log.disks.iter().flat_map(|disk| cuts(disk)) {
-                let again = log
-                    .kept
-                    .iter()
-                    .find(|it| it.record.span() == range && it.record.bytes == first);
-                found.check(again.is_none_or(|it| log.was_truncatable(it)), [], || {
-                    format!(
-                        "the record at {} was truncated and then replicated again unchanged",
-                        range.start
-                    )
-                });
-            }
+fn on_model(model: &Model<'_>, found: &mut Found) {
+    for log in &model.logs {
+        for (range, first) in log.disks.iter().flat_map(|disk| cuts(disk)) {
+            let again =
+                log.kept.iter().find(|it| it.record.span() == range && it.record.bytes == first);
+            found.check(again.is_none_or(|it| log.was_truncatable(it)), [], || {
+                format!(
+                    "the record at {} was truncated and then replicated again unchanged",
+                    range.start
+                )
+            });
         }
     }
 }
@@ -65,7 +56,7 @@ mod tests {
     /// Returns a finished run whose slave truncated the record `cut` at the third position of its
     /// log.
     fn end(cut: Vec<u8>) -> Run {
-        let mut run = Run::pair(TruncationIsMinimal);
+        let mut run = Run::pair(CHECK);
         cut_off(&mut run, cut);
         run
     }
@@ -90,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_tail_that_a_new_leader_lacked_may_return() {
-        let mut run = Run::pair(TruncationIsMinimal);
+        let mut run = Run::pair(CHECK);
         run.fault(Fault::Leads { held_to: address(2) });
         cut_off(&mut run, record(Identity::new(0, 2, 0), 2, address(2)));
         run.assert_green();

@@ -1,13 +1,12 @@
 //! E1: a segment is deleted before it expires only if the disk is almost full.
 
 use crate::disk::NodeDisk;
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::ledger::Deletion;
 use crate::world::World;
 
 /// Checks invariant E1; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct DeletionIsDue;
+pub(super) const CHECK: Stateless = Stateless { when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "E1",
@@ -25,29 +24,23 @@ const CLAIM: Claim = Claim {
 /// of other files and the earlier segments of the same cleanup pass.
 const USED_SLACK_PERCENT: u64 = 3;
 
-impl Invariant for DeletionIsDue {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        for disk in disks {
-            if world.had_wrong_clock(&disk.node) {
+fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+    for disk in disks {
+        if world.had_wrong_clock(&disk.node) {
+            continue;
+        }
+        found.about(Some(&disk.node));
+        for deletion in world.ledger.deletions(&disk.node) {
+            let range = deletion.base..deletion.end;
+            if deletion.newest_ms.is_none() && world.ledger.is_struck(&disk.node, &range) {
                 continue;
             }
-            found.about(Some(&disk.node));
-            for deletion in world.ledger.deletions(&disk.node) {
-                let range = deletion.base..deletion.end;
-                if deletion.newest_ms.is_none() && world.ledger.is_struck(&disk.node, &range) {
-                    continue;
-                }
-                let holds = is_due(deletion)
-                    || deletion.end <= world.released_to(&disk.node, deletion.at_ms)
-                    || world.follows_peer_deletion(&disk.node, deletion);
-                found.check(holds, [], || format!("{deletion:?} removed an unexpired segment"));
-            }
-            found.about(None);
+            let holds = is_due(deletion)
+                || deletion.end <= world.released_to(&disk.node, deletion.at_ms)
+                || world.follows_peer_deletion(&disk.node, deletion);
+            found.check(holds, [], || format!("{deletion:?} removed an unexpired segment"));
         }
+        found.about(None);
     }
 }
 
@@ -66,7 +59,7 @@ mod tests {
 
     #[test]
     fn deleting_an_expired_segment_or_on_a_full_disk_passes() {
-        let mut run = Run::new(DeletionIsDue, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.fault(Fault::Deleted(deletion()));
         run.fault(Fault::Deleted(Deletion { at_ms: 2, used_percent: 86, ..deletion() }));
         run.quiet(&[disk(&[])]);
@@ -75,7 +68,7 @@ mod tests {
 
     #[test]
     fn deleting_a_recent_segment_with_free_space_fails() {
-        let mut run = Run::new(DeletionIsDue, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.fault(Fault::Deleted(Deletion { at_ms: 2, ..deletion() }));
         run.quiet(&[disk(&[])]);
         run.assert_red(&[]);
@@ -84,7 +77,7 @@ mod tests {
     #[test]
     fn corruption_excuses_only_a_segment_of_unknown_age() {
         for newest_ms in [None, deletion().newest_ms] {
-            let mut run = Run::new(DeletionIsDue, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             run.fault(Fault::Misdirected { path: crate::testing::LOG.into(), offset: 0, len: 99 });
             run.fault(Fault::Deleted(Deletion { at_ms: 2, newest_ms, ..deletion() }));
             run.quiet(&[disk(&[])]);

@@ -10,9 +10,9 @@ use crate::invariant::Invariant;
 /// Returns a new instance of each invariant in this family.
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
-        Box::<deletion_is_due::DeletionIsDue>::default(),
-        Box::<oldest_is_deleted_first::OldestIsDeletedFirst>::default(),
-        Box::<queues_follow_the_log::QueuesFollowTheLog>::default(),
-        Box::<space_is_freed::SpaceIsFreed>::default(),
+        Box::new(deletion_is_due::CHECK),
+        Box::new(oldest_is_deleted_first::CHECK),
+        Box::new(queues_follow_the_log::CHECK),
+        Box::new(space_is_freed::CHECK),
     ]
 }

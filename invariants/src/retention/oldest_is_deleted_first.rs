@@ -1,12 +1,11 @@
 //! S11: retention deletes the oldest segment first, and never the active segment.
 
 use crate::disk::NodeDisk;
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::World;
 
 /// Checks invariant S11; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct OldestIsDeletedFirst;
+pub(super) const CHECK: Stateless = Stateless { when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "S11",
@@ -19,23 +18,17 @@ const CLAIM: Claim = Claim {
              A replica may discard segments that another replica has already deleted.",
 };
 
-impl Invariant for OldestIsDeletedFirst {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        for disk in disks {
-            found.about(Some(&disk.node));
-            for deletion in world.ledger.deletions(&disk.node) {
-                let is_discarded = world.follows_peer_deletion(&disk.node, deletion);
-                let holds = !deletion.older_left && (!deletion.was_last || is_discarded);
-                found.check(holds, [], || {
-                    format!("{deletion:?} removed the last segment or skipped an older segment")
-                });
-            }
-            found.about(None);
+fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+    for disk in disks {
+        found.about(Some(&disk.node));
+        for deletion in world.ledger.deletions(&disk.node) {
+            let is_discarded = world.follows_peer_deletion(&disk.node, deletion);
+            let holds = !deletion.older_left && (!deletion.was_last || is_discarded);
+            found.check(holds, [], || {
+                format!("{deletion:?} removed the last segment or skipped an older segment")
+            });
         }
+        found.about(None);
     }
 }
 
@@ -48,7 +41,7 @@ mod tests {
 
     #[test]
     fn deleting_the_oldest_segment_passes() {
-        let mut run = Run::new(OldestIsDeletedFirst, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.fault(Fault::Deleted(deletion()));
         run.quiet(&[disk(&[])]);
         run.assert_green();
@@ -59,7 +52,7 @@ mod tests {
         for wrong in
             [Deletion { older_left: true, ..deletion() }, Deletion { was_last: true, ..deletion() }]
         {
-            let mut run = Run::new(OldestIsDeletedFirst, Flush::Sync);
+            let mut run = Run::new(CHECK, Flush::Sync);
             run.fault(Fault::Deleted(wrong));
             run.quiet(&[disk(&[])]);
             run.assert_red(&[]);
@@ -69,7 +62,7 @@ mod tests {
     #[test]
     fn the_last_segment_may_go_only_after_another_replica_deleted_it() {
         let after_peer_deleted = |end| {
-            let mut run = Run::pair(OldestIsDeletedFirst);
+            let mut run = Run::pair(CHECK);
             run.fault_on("slave", Fault::Deleted(Deletion { end, ..deletion() }));
             run.fault(Fault::Deleted(Deletion { was_last: true, ..deletion() }));
             run.quiet(&[disk(&[])]);

@@ -1,13 +1,12 @@
 //! E2: ConsumeQueue files are deleted after the log segments that they point to.
 
 use crate::disk::NodeDisk;
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::ledger::Fault;
 use crate::world::World;
 
 /// Checks invariant E2; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct QueuesFollowTheLog;
+pub(super) const CHECK: Stateless = Stateless { when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "E2",
@@ -22,42 +21,34 @@ const CLAIM: Claim = Claim {
 /// deletes at most ten segments, waits 100 ms after each, and then cleans the queues.
 const FOLLOW_MAX_MS: u64 = 2_000;
 
-impl Invariant for QueuesFollowTheLog {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        let now_ms = world.now_ms();
-        for disk in disks.iter().filter(|disk| world.ledger.down(&disk.node).is_none()) {
-            let since = world.ledger.since_start(&disk.node, u64::MAX);
-            if since.iter().any(|entry| entry.fault.is_disk_error()) {
-                continue;
-            }
-            let deletions = since.iter().filter_map(|entry| match &entry.fault {
-                Fault::Deleted(deletion) if entry.at_ms + FOLLOW_MAX_MS <= now_ms => {
-                    Some(deletion.end)
-                }
-                _ => None,
-            });
-            let Some(log_start) = deletions.max() else { continue };
-            found.about(Some(&disk.node));
-            for (key, queue) in &disk.queues {
-                let file_entries = queue.file_entries.max(1);
-                let last = queue.max().saturating_sub(1) / file_entries;
-                let stale = queue.entries.iter().take_while(|at| at.address < log_start);
-                let stale_to = stale.last().map_or(0, |entry| entry.offset + 1) / file_entries;
-                let first = queue.entries.first().map_or(0, |entry| entry.offset / file_entries);
-                let holds = stale_to.min(last) <= first;
-                found.check(holds, [], || {
-                    format!(
-                        "queue {key:?} still has files {first} to {stale_to}, which point to \
-                         deleted messages"
-                    )
-                });
-            }
-            found.about(None);
+fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+    let now_ms = world.now_ms();
+    for disk in disks.iter().filter(|disk| world.ledger.down(&disk.node).is_none()) {
+        let since = world.ledger.since_start(&disk.node, u64::MAX);
+        if since.iter().any(|entry| entry.fault.is_disk_error()) {
+            continue;
         }
+        let deletions = since.iter().filter_map(|entry| match &entry.fault {
+            Fault::Deleted(deletion) if entry.at_ms + FOLLOW_MAX_MS <= now_ms => Some(deletion.end),
+            _ => None,
+        });
+        let Some(log_start) = deletions.max() else { continue };
+        found.about(Some(&disk.node));
+        for (key, queue) in &disk.queues {
+            let file_entries = queue.file_entries.max(1);
+            let last = queue.max().saturating_sub(1) / file_entries;
+            let stale = queue.entries.iter().take_while(|at| at.address < log_start);
+            let stale_to = stale.last().map_or(0, |entry| entry.offset + 1) / file_entries;
+            let first = queue.entries.first().map_or(0, |entry| entry.offset / file_entries);
+            let holds = stale_to.min(last) <= first;
+            found.check(holds, [], || {
+                format!(
+                    "queue {key:?} still has files {first} to {stale_to}, which point to \
+                     deleted messages"
+                )
+            });
+        }
+        found.about(None);
     }
 }
 
@@ -89,7 +80,7 @@ mod tests {
     /// Returns a run that deleted the log below 1,000, continued for `since_ms`, and ended with the
     /// disk `left`.
     fn run(since_ms: u64, left: NodeDisk) -> Run {
-        let mut run = Run::new(QueuesFollowTheLog, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.fault(Fault::Deleted(deletion()));
         run.pass(since_ms - 1);
         run.begin(0);

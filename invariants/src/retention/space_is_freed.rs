@@ -1,7 +1,7 @@
 //! E4: retention soon deletes the segments that are due for deletion.
 
 use crate::disk::{NodeDisk, Room};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::World;
 
 /// How long a segment may remain after it is due for deletion, in ms. This allows several cleanup
@@ -9,8 +9,7 @@ use crate::world::World;
 const FREED_MS_MAX: u64 = 60_000;
 
 /// Checks invariant E4; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct SpaceIsFreed;
+pub(super) const CHECK: Stateless = Stateless { when_quiet, ..Stateless::new(&CLAIM) };
 
 /// The percentage points by which disk usage may exceed the forced-deletion ratio. The end of the
 /// run itself writes data, such as the table entry of the read-back group, and the next cleanup
@@ -31,40 +30,31 @@ const CLAIM: Claim = Claim {
              ratio.",
 };
 
-impl Invariant for SpaceIsFreed {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        let now_ms = world.history.events().last().map_or(0, |event| event.at_ms);
-        for disk in disks {
-            let Some(room) = disk.room.filter(|_| can_be_checked(world, &disk.node, now_ms)) else {
-                continue;
-            };
-            found.about(Some(&disk.node));
-            let files = deletable(disk);
-            let expired = |file: &&File| {
-                file.newest_ms.is_some_and(|at| at + room.kept_ms + FREED_MS_MAX < now_ms)
-            };
-            let old = files.first().filter(expired);
-            found.check(old.is_none(), [], || {
-                format!(
-                    "the segment {:?} has outlived the retention time of {} ms",
-                    old, room.kept_ms
-                )
-            });
-            let percent = room.forcible_percent + OVER_PERCENT_MAX;
-            let is_over = room.used * 100 > room.capacity * percent;
-            found.check(!is_over || files.is_empty(), [], || {
-                let Room { used, capacity, .. } = room;
-                format!(
-                    "{used} of {capacity} bytes are used, but {} deletable segments remain",
-                    files.len()
-                )
-            });
-            found.about(None);
-        }
+fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+    let now_ms = world.history.events().last().map_or(0, |event| event.at_ms);
+    for disk in disks {
+        let Some(room) = disk.room.filter(|_| can_be_checked(world, &disk.node, now_ms)) else {
+            continue;
+        };
+        found.about(Some(&disk.node));
+        let files = deletable(disk);
+        let expired = |file: &&File| {
+            file.newest_ms.is_some_and(|at| at + room.kept_ms + FREED_MS_MAX < now_ms)
+        };
+        let old = files.first().filter(expired);
+        found.check(old.is_none(), [], || {
+            format!("the segment {:?} has outlived the retention time of {} ms", old, room.kept_ms)
+        });
+        let percent = room.forcible_percent + OVER_PERCENT_MAX;
+        let is_over = room.used * 100 > room.capacity * percent;
+        found.check(!is_over || files.is_empty(), [], || {
+            let Room { used, capacity, .. } = room;
+            format!(
+                "{used} of {capacity} bytes are used, but {} deletable segments remain",
+                files.len()
+            )
+        });
+        found.about(None);
     }
 }
 
@@ -117,7 +107,7 @@ mod tests {
     }
 
     fn quiet(disk: NodeDisk) -> Run {
-        let mut run = Run::new(SpaceIsFreed, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.fault(Fault::Started);
         run.pass(5 * FREED_MS_MAX);
         run.send(0, 0);

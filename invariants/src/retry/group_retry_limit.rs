@@ -2,12 +2,11 @@
 
 use super::{DEAD, RETRY, attempts};
 use crate::disk::{Delayed, NodeDisk, Tables};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::Model;
 
 /// Checks invariant R11; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct GroupRetryLimit;
+pub(super) const CHECK: Stateless = Stateless { on_model, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "R11",
@@ -18,14 +17,8 @@ const CLAIM: Claim = Claim {
              R3 compares dead letters with the recorded failures. Skips the dead letters of POP groups.",
 };
 
-impl Invariant for GroupRetryLimit {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
-        model.logs.iter().for_each(|log| check(&log.complete, found));
-    }
+fn on_model(model: &Model<'_>, found: &mut Found) {
+    model.logs.iter().for_each(|log| check(&log.complete, found));
 }
 
 fn check(disk: &NodeDisk, found: &mut Found) {
@@ -70,7 +63,7 @@ mod tests {
             true => Put { topic: format!("{DEAD}{group}"), failures, ..Put::plain(0, 9) },
             false => Put { failures, ..Put::level(0, 3, 9).meant_for(&format!("{RETRY}{group}")) },
         });
-        let mut run = Run::new(GroupRetryLimit, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.quiet(&[log.disk()]);
         run
     }

@@ -38,7 +38,7 @@ pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
         Box::<retry_backoff::RetryBackoff>::default(),
         Box::<retry_count_increments::RetryCountIncrements>::default(),
         Box::<dead_letter_after_retries::DeadLetterAfterRetries>::default(),
-        Box::<retry_stays_in_group::RetryStaysInGroup>::default(),
-        Box::<group_retry_limit::GroupRetryLimit>::default(),
+        Box::new(retry_stays_in_group::CHECK),
+        Box::new(group_retry_limit::CHECK),
     ]
 }

@@ -2,12 +2,11 @@
 
 use super::{DEAD, RETRY};
 use crate::history::{Event, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::World;
 
 /// Checks invariant R5; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct RetryStaysInGroup;
+pub(super) const CHECK: Stateless = Stateless { on_event, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "R5",
@@ -16,19 +15,13 @@ const CLAIM: Claim = Claim {
     limits: "No workload subscribes to a dead-letter topic.",
 };
 
-impl Invariant for RetryStaysInGroup {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_event(&mut self, _world: &World<'_>, event: &Event, found: &mut Found) {
-        let What::Delivered { group, seen, .. } = &event.what else { return };
-        let topic = &seen.queue.topic;
-        let is_own = topic.strip_prefix(RETRY).is_none_or(|owner| owner == group);
-        found.check(is_own && !topic.starts_with(DEAD), [event.index], || {
-            format!("{group} received {:?} from {topic}", seen.id)
-        });
-    }
+fn on_event(_world: &World<'_>, event: &Event, found: &mut Found) {
+    let What::Delivered { group, seen, .. } = &event.what else { return };
+    let topic = &seen.queue.topic;
+    let is_own = topic.strip_prefix(RETRY).is_none_or(|owner| owner == group);
+    found.check(is_own && !topic.starts_with(DEAD), [event.index], || {
+        format!("{group} received {:?} from {topic}", seen.id)
+    });
 }
 
 #[cfg(test)]
@@ -39,7 +32,7 @@ mod tests {
     use crate::testing::{Run, queue, seen};
 
     fn from(topic: &str) -> (Run, usize) {
-        let mut run = Run::new(RetryStaysInGroup, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let id = run.send(0, 0);
         let queue = message::MessageQueue { topic: topic.into(), ..queue() };
         let event = run.deliver(Seen { queue, ..seen(id, 0) });

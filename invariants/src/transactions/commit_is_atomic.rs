@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::disk::Halves;
 use crate::fault_free::Faults;
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::model::{Level, Log, Model};
 
 /// Checks invariant T11; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct CommitIsAtomic;
+pub(super) const CHECK: Stateless = Stateless { on_model, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "T11",
@@ -21,14 +20,8 @@ const CLAIM: Claim = Claim {
     limits: "Checks the complete log.",
 };
 
-impl Invariant for CommitIsAtomic {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
-
-    fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
-        model.logs.iter().for_each(|log| check(model, log, found));
-    }
+fn on_model(model: &Model<'_>, found: &mut Found) {
+    model.logs.iter().for_each(|log| check(model, log, found));
 }
 
 fn check(model: &Model<'_>, broker: &Log<'_>, found: &mut Found) {
@@ -72,7 +65,7 @@ mod tests {
     use crate::testing::Run;
 
     fn run(log: &HalfLog, fault: Option<Fault>) -> Run {
-        let mut run = Run::new(CommitIsAtomic, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         if let Some(fault) = fault {
             run.fault(fault);
             run.fault(Fault::Started);

@@ -27,16 +27,16 @@ pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<pending_is_invisible::PendingIsInvisible>::default(),
         Box::<rolled_back_is_invisible::RolledBackIsInvisible>::default(),
-        Box::<commit_is_atomic::CommitIsAtomic>::default(),
+        Box::new(commit_is_atomic::CHECK),
         Box::<first_decision_wins::FirstDecisionWins>::default(),
-        Box::<no_early_check::NoEarlyCheck>::default(),
+        Box::new(no_early_check::CHECK),
         Box::<no_check_after_decision::NoCheckAfterDecision>::default(),
         Box::<check_limit::CheckLimit>::default(),
         Box::<check_interval::CheckInterval>::default(),
         Box::<discard_only_after_checks::DiscardOnlyAfterChecks>::default(),
         Box::<checks_continue::ChecksContinue>::default(),
         Box::<checks_survive_corruption::ChecksSurviveCorruption>::default(),
-        Box::<progress_skips_nothing::ProgressSkipsNothing>::default(),
+        Box::new(progress_skips_nothing::CHECK),
     ]
 }
 

@@ -2,12 +2,11 @@
 
 use super::checks;
 use crate::history::{Event, What};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::world::World;
 
 /// Checks invariant T5; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct NoEarlyCheck;
+pub(super) const CHECK: Stateless = Stateless { on_event, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "T5",
@@ -17,25 +16,19 @@ const CLAIM: Claim = Claim {
     limits: "Applies until the first clock fault.",
 };
 
-impl Invariant for NoEarlyCheck {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
+fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
+    let What::Checked(checked) = &event.what else { return };
+    if !world.clocks_hold(event.at_ms) {
+        return;
     }
-
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
-        let What::Checked(checked) = &event.what else { return };
-        if !world.clocks_hold(event.at_ms) {
-            return;
-        }
-        let immunity_ms = checked.immunity_ms.unwrap_or(checks(world).timeout_ms);
-        let after_ms = event.at_ms.saturating_sub(checked.store_timestamp);
-        found.check(after_ms >= immunity_ms, [event.index], || {
-            format!(
-                "{} got a transaction check after {after_ms} ms, before {immunity_ms} ms",
-                checked.id
-            )
-        });
-    }
+    let immunity_ms = checked.immunity_ms.unwrap_or(checks(world).timeout_ms);
+    let after_ms = event.at_ms.saturating_sub(checked.store_timestamp);
+    found.check(after_ms >= immunity_ms, [event.index], || {
+        format!(
+            "{} got a transaction check after {after_ms} ms, before {immunity_ms} ms",
+            checked.id
+        )
+    });
 }
 
 #[cfg(test)]
@@ -45,7 +38,7 @@ mod tests {
     use crate::testing::Run;
 
     fn asked(after_ms: u64, immunity_ms: Option<u64>) -> (Run, usize) {
-        let mut run = Run::new(NoEarlyCheck, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         let (id, _) = run.half(0);
         run.pass(20_000);
         let event = run.check(id, run.now_ms() + 1 - after_ms, immunity_ms);

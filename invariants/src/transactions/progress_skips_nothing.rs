@@ -2,7 +2,7 @@
 //! rereading resolved ones.
 
 use crate::disk::{HALF, Halves, NodeDisk, OP, Tables};
-use crate::invariant::{Claim, Found, Invariant};
+use crate::invariant::{Claim, Found, Stateless};
 use crate::ledger::Fault;
 use crate::world::{Recovery, World};
 
@@ -12,8 +12,7 @@ const GROUP: &str = "CID_RMQ_SYS_TRANS";
 const WRITTEN_WITHIN_MS: u64 = 15_000;
 
 /// Checks invariant T13; see [`CLAIM`].
-#[derive(Debug, Default)]
-pub(crate) struct ProgressSkipsNothing;
+pub(super) const CHECK: Stateless = Stateless { on_recovery, when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "T13",
@@ -25,18 +24,12 @@ const CLAIM: Claim = Claim {
              Skips a replica whose snapshot is ahead of its log.",
 };
 
-impl Invariant for ProgressSkipsNothing {
-    fn claim(&self) -> &'static Claim {
-        &CLAIM
-    }
+fn on_recovery(world: &World<'_>, recovery: &Recovery, found: &mut Found) {
+    check(world, &recovery.after, found);
+}
 
-    fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
-        check(world, &recovery.after, found);
-    }
-
-    fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
-        disks.iter().for_each(|disk| check(world, disk, found));
-    }
+fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
+    disks.iter().for_each(|disk| check(world, disk, found));
 }
 
 fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
@@ -104,7 +97,7 @@ mod tests {
             log.op(first, 3_000);
         }
         log.progress(progress.0, progress.1);
-        let mut run = Run::new(ProgressSkipsNothing, Flush::Sync);
+        let mut run = Run::new(CHECK, Flush::Sync);
         run.quiet(&[log.disk().at_ms(100_000)]);
         run
     }
