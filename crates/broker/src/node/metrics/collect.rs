@@ -221,9 +221,8 @@ fn replica_metrics(cx: &Context, page: &mut Page) {
     page.put("hotfire_replica_whole", &own, f64::from(u8::from(ha.defect().is_none())));
     page.put("hotfire_state_digest_matches_total", &own, cx.machine.digests_verified() as f64);
     page.put("hotfire_state_digest_mismatches_total", &own, cx.machine.digest_mismatches() as f64);
-    if let Some(start) = cx.store.log_start() {
-        page.put("hotfire_log_start_offset", &own, start as f64);
-    }
+    let log_start = cx.store.log_start().unwrap_or(cx.store.min_offset().0);
+    page.put("hotfire_log_start_offset", &own, log_start as f64);
     for replica in status.replicas {
         let labels = [&own[..], &[("replica", &replica.address)]].concat();
         page.put("hotfire_replica_behind_bytes", &labels, replica.behind_bytes as f64);

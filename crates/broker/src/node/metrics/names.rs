@@ -85,7 +85,7 @@ const HELP: &[(&str, &str)] = &[
     ("hotfire_leader", "1 on a master or leader, 0 on a slave or follower."),
     (
         "hotfire_log_start_offset",
-        "CommitLog offset before which the leader has released the segments for deletion.",
+        "CommitLog start that the leader has decided, or this replica's own until then.",
     ),
     ("hotfire_replica_behind_bytes", "Replication lag of a replica, in bytes."),
     ("hotfire_replica_behind_milliseconds", "Replication lag of a replica, in milliseconds."),
