@@ -13,7 +13,7 @@ pub use queue_search::{Boundary, QueueEntry};
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -40,6 +40,12 @@ use crate::layout::Layout;
 use crate::quarantine::Quarantined;
 use crate::retention::Retention;
 use crate::search::{message_at, recent_message_at, referenced_record_at};
+
+#[derive(Default)]
+struct ScrubCounters {
+    bytes: AtomicU64,
+    passes: AtomicU64,
+}
 
 /// The runtime handles that a store needs. It has no network access.
 #[derive(Clone)]
@@ -80,7 +86,7 @@ struct Shared {
     /// Set once [`Store::truncate_at_next_open`] has been called.
     truncation_pending: AtomicBool,
     has_lost_tail: AtomicBool,
-    scrubbed: scrub::Counters,
+    scrubbed: ScrubCounters,
     checkpointer: Arc<Checkpointer>,
     cleaner: Arc<Cleaner>,
     running: Running,

@@ -12,7 +12,6 @@ use runtime::{Clock, Disk, DiskSpace, Monotonic};
 
 use super::leader::RetentionLeader;
 use super::policy::{BATCH_MAX, Candidate, Conditions, Reason, forces, is_above};
-use super::unconsumed::Unconsumed;
 use crate::checkpointer::Checkpointer;
 use crate::commit_log::{CommitLog, Found, next_at};
 use crate::consume_queue::Queues;
@@ -223,7 +222,7 @@ impl Cleaner {
             }
             let unconsumed = match leader {
                 Some(leader) => self.count_unconsumed(first.base..first.end(), leader).await,
-                None => Unconsumed::new(),
+                None => Default::default(),
             };
             if self.is_retained(&first) {
                 break;

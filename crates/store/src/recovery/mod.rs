@@ -280,7 +280,7 @@ async fn walk(
     let limit = range.end;
     let end = log::find_end(segments, durability, quarantine, range, on_record)?;
     if context.config.is_in_group() && end.offset < limit {
-        torn::note_if_corrupt(context, segments, end.offset).await?;
+        torn::note_if_corrupt(&context.disk, &context.layout, segments, end.offset).await?;
     }
     let noted = quarantine.write(&context.disk).await;
     noted.map_err(|error| OpenError::disk(&context.layout.quarantine(), error))?;

@@ -7,18 +7,19 @@
 use std::io;
 
 use message::record::{RecordError, View};
+use runtime::Disk;
 
-use super::RecoveryContext;
 use crate::commit_log::next_valid_offset;
 use crate::error::OpenError;
-use crate::layout::BLANK_HEAD_LEN;
+use crate::layout::{BLANK_HEAD_LEN, Layout};
 use crate::segment_set::SegmentSet;
 
 const SECTOR_LEN: u64 = 512;
 
 /// Durably creates the `lost-tail` file if the log is about to be truncated at a corrupt record.
 pub(super) async fn note_if_corrupt(
-    context: &RecoveryContext,
+    disk: &Disk,
+    layout: &Layout,
     segments: &SegmentSet,
     end: u64,
 ) -> Result<(), OpenError> {
@@ -31,8 +32,8 @@ pub(super) async fn note_if_corrupt(
         "truncating the CommitLog at a corrupt record; this member must catch up with a leader \
          before it votes. Check the disk"
     );
-    let path = context.layout.lost_tail();
-    context.disk.replace(&path, &[]).await.map_err(|error| OpenError::disk(&path, error))
+    let path = layout.lost_tail();
+    disk.replace(&path, &[]).await.map_err(|error| OpenError::disk(&path, error))
 }
 
 /// Returns true if an incomplete write, or no write, explains why no valid record starts at `offset`.

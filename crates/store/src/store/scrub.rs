@@ -1,7 +1,7 @@
 //! The scrub: regularly verifies the log and its queue entries, so that corruption is found while
 //! another replica still has a valid copy.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use message::record::{Checksum, View};
@@ -18,12 +18,6 @@ const STEP_LEN: u64 = 256 << 10;
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a stopped scrub waits for its progress to be saved.
 const FINAL_SAVE_WAIT_MAX: Duration = Duration::from_millis(100);
-
-#[derive(Default)]
-pub(super) struct Counters {
-    bytes: AtomicU64,
-    passes: AtomicU64,
-}
 
 /// The contents of `scrub.json`.
 #[derive(Serialize, Deserialize)]
