@@ -177,7 +177,11 @@ fn quarantined_record_is_repaired_from_a_replica_even_after_a_queue_rebuild() {
             assert!(!store.repair_quarantined().await.unwrap());
             assert_eq!(store.quarantined().len(), 1);
             assert_eq!(store.repair_quarantined().await.unwrap(), is_rebuilt);
-            assert_eq!(read_skipping_corrupt(&store).await.1, u64::from(is_rebuilt));
+            // A read must not skip the message that the next startup restores to its queue.
+            let (queue, from) = (&store.queue("Bills", 0), QueueOffset(18));
+            let request = GetRequest { queue, from, count_max: 1, bytes_max: 1, filter: &|_| true };
+            let expected = if is_rebuilt { GetStatus::ReadFailed } else { GetStatus::Found };
+            assert_eq!(store.get(&request).await.status, expected);
             store.shutdown().await.unwrap();
             world.restart(&node);
             let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
