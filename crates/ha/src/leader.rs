@@ -170,11 +170,12 @@ impl Ha {
                 Ok(Err(Refused { divergence: Some((epochs, end)), ..Refused::new(cause) }))
             }
             Some(_) => Ok(Ok(epochs)),
-            None => refuse(
-                "the slave's log has another history than the master's; move the slave's store \
-                 aside and restart it with an empty store"
-                    .into(),
-            ),
+            None => refuse(format!(
+                "the slave's log has another history than the master's; if the master of a pair \
+                 has lost its disk, stop it and run `hotfire promote {}`. Otherwise move the \
+                 slave's store aside and restart it with an empty store",
+                config.name
+            )),
         }
     }
 

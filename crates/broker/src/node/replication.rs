@@ -172,6 +172,12 @@ async fn find_registered(runtime: &Runtime, config: &BrokerConfig) -> Registered
             });
         } else if Status::read(&status.body).is_ok_and(|it| it.epoch > 0 && it.end > 0) {
             found.follower_with_log = Some(address);
+        } else if status.response_code() == ResponseCode::NO_PERMISSION {
+            tracing::warn!(
+                slave = address,
+                "failed to check whether the slave has an earlier master's log: access denied; if \
+                 this master has lost its disk, stop it and run `hotfire promote`"
+            );
         }
     }
     client.shutdown().await;
