@@ -188,8 +188,8 @@ impl Quarantine {
             from,
             to,
             cause,
-            "a CommitLog range is corrupt and was quarantined; restore the segment from a backup \
-             or replica, or resend its messages"
+            "a CommitLog range is corrupt and was quarantined; start any stopped replica, which \
+             may repair it. If no replica has it, restore the segment from a backup"
         );
         let range = Quarantined { from, to, cause: cause.into(), found_at_ms: self.clock.now_ms() };
         let mut ranges = self.ranges.write();

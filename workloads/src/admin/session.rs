@@ -301,7 +301,7 @@ impl Response {
     /// Returns true for a POP request that failed to read a message.
     pub(crate) fn is_failed_pop(&self) -> bool {
         [RequestCode::POP_MESSAGE, RequestCode::DEAD_LETTER_POPPED].contains(&self.request)
-            && self.remark().ends_with("from the disk")
+            && self.remark().contains("from the disk")
     }
 
     fn is_transient(&self) -> bool {

@@ -83,6 +83,17 @@ pub(crate) fn first_offset(store: &Store, queue: &QueueHandle) -> Result<u64, Re
     Ok(first)
 }
 
+/// Adds the cause to the error of a failed read if the read waits for another replica.
+pub(crate) fn explain_failed_read(store: &Store, mut refusal: Refusal) -> Refusal {
+    if store.awaits_repair(0..u64::MAX) {
+        refusal.remark +=
+            ": a corrupt range awaits a repair; start or remove the unreachable voters";
+    } else if store.is_trimmed() {
+        refusal.remark += ": this replica has deleted segments that other replicas still have";
+    }
+    refusal
+}
+
 /// Returns the error for a queue that is still being recovered.
 pub(crate) fn still_recovering(queue: &QueueHandle) -> Refusal {
     let remark = format!("the broker is still recovering {queue:?} after a restart; try again");

@@ -81,7 +81,11 @@ impl RetentionLeader for Retention {
                 return Err(Refusal::unavailable(cause));
             }
             if self.is_replicated() {
+                let was_trimmed = self.store.is_trimmed();
                 self.log.submit(vec![Change::Release { to }]).await?;
+                if was_trimmed {
+                    self.store.report_trimmed_messages(self).await;
+                }
             }
             Ok(())
         }))

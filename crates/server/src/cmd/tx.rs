@@ -172,8 +172,8 @@ async fn find(tool: &Tool, id: &str) -> Result<Pending, Failure> {
     let mut found = fetch(tool, None, Some(id), 1).await?;
     found.pop().ok_or_else(|| {
         Failure::new(format!("no pending transaction has the ID {id}"))
-            .because("it may have been committed, rolled back, or discarded after its last check")
-            .remedy("list pending transactions with `hotfire tx list`")
+            .because("it may have been committed, rolled back, or set aside after its last check or by retention")
+            .remedy("list pending transactions with `hotfire tx list`, or see `hotfire tx resume --help`")
     })
 }
 

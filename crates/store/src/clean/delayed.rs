@@ -186,6 +186,11 @@ impl Cleaner {
                         .map_err(|_| "timed out waiting for space to copy delayed messages")?;
                     ready.map_err(|closed| closed.to_string())?;
                 }
+                Err(AppendError::IsCopy) => {
+                    return Err("only the leader can move the segment's pending delayed messages; \
+                                free disk space if this replica is full"
+                        .into());
+                }
                 Err(error) => return Err(error.to_string()),
             }
         }

@@ -221,8 +221,11 @@ impl Cleaner {
                 break;
             }
             let unconsumed = match leader {
-                Some(leader) => self.count_unconsumed(first.base..first.end(), leader).await,
-                None => Default::default(),
+                // The messages of an unreleased segment are counted when it is released.
+                Some(leader) if self.log_start().is_none_or(|start| start >= first.end()) => {
+                    self.count_unconsumed(Some(first.base..first.end()), leader).await
+                }
+                _ => Default::default(),
             };
             if self.is_retained(&first) {
                 break;

@@ -8,13 +8,14 @@ use super::leader::RetentionLeader;
 use super::task::Cleaner;
 
 /// The number of unconsumed messages, by group and topic.
-pub(super) type Unconsumed = BTreeMap<(String, String), u64>;
+pub(crate) type Unconsumed = BTreeMap<(String, String), u64>;
 
 impl Cleaner {
     /// Counts the messages in `range` of the log that are at or after a group's committed offset.
-    pub(super) async fn count_unconsumed(
+    /// `None` stands for the part of the log that is already deleted.
+    pub(crate) async fn count_unconsumed(
         &self,
-        range: Range<u64>,
+        range: Option<Range<u64>>,
         leader: &dyn RetentionLeader,
     ) -> Unconsumed {
         let mut unconsumed = Unconsumed::new();
@@ -24,7 +25,11 @@ impl Cleaner {
             if groups.iter().all(|(_, offset)| *offset >= queue.end()) {
                 continue;
             }
-            let deleted = queue.offsets_in(range.clone()).await.unwrap_or_else(|error| {
+            let deleted = match range.clone() {
+                Some(range) => queue.offsets_in(range).await,
+                None => Ok(0..queue.min_offset()),
+            };
+            let deleted = deleted.unwrap_or_else(|error| {
                 tracing::warn!(topic, %error, "failed to count unconsumed messages; some may be deleted");
                 0..0
             });
@@ -39,7 +44,7 @@ impl Cleaner {
     }
 
     /// Logs and counts the unconsumed messages of a deleted segment.
-    pub(super) fn report_unconsumed(&self, unconsumed: Unconsumed) {
+    pub(crate) fn report_unconsumed(&self, unconsumed: Unconsumed) {
         for ((group, topic), count) in unconsumed {
             self.state.unconsumed.fetch_add(count, Ordering::Relaxed);
             tracing::warn!(

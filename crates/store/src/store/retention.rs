@@ -38,6 +38,12 @@ impl Store {
         self.0.cleaner.is_trimmed()
     }
 
+    /// Logs and counts the unconsumed messages before this log, once their deletion is final.
+    pub async fn report_trimmed_messages(&self, leader: &dyn crate::RetentionLeader) {
+        let cleaner = &self.0.cleaner;
+        cleaner.report_unconsumed(cleaner.count_unconsumed(None, leader).await);
+    }
+
     /// Sets whether retention waits for a leader's releases. Otherwise, which is the default, this store
     /// decides its own log start.
     pub fn set_awaits_releases(&self, awaits: bool) {

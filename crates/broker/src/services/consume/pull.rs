@@ -17,7 +17,9 @@ use crate::base::{BrokerConfig, Permit, Refusal};
 use crate::services::admission::{DELIVERABLE_LEN_MAX, SEE_FAQ};
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::consume::{Pulls, filtered_read};
-use crate::services::queues::{CATCH_UP_WAIT_MAX, await_acknowledged, still_recovering};
+use crate::services::queues::{
+    CATCH_UP_WAIT_MAX, await_acknowledged, explain_failed_read, still_recovering,
+};
 use crate::services::subscription::{Filter, allowed};
 
 /// The `sysFlag` bit that allows the request to be held until a message arrives.
@@ -128,7 +130,7 @@ pub(crate) async fn read_or_wait(
             result.next_begin = from;
             ResponseCode::PULL_NOT_FOUND
         } else {
-            code_of(&result, from)?
+            code_of(&result, from).map_err(|it| explain_failed_read(&pulls.store, it))?
         };
         if code == ResponseCode::PULL_OFFSET_MOVED
             && !is_end_current

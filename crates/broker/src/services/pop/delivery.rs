@@ -24,7 +24,7 @@ use crate::services::pop::leases::{Leases, Mode};
 use crate::services::pop::request::{COUNT_MAX, PopRequest};
 use crate::services::pop::service::{GroupQueue, Pops};
 use crate::services::pop::table::GroupLeases;
-use crate::services::queues::{find_recovered_within, first_offset};
+use crate::services::queues::{explain_failed_read, find_recovered_within, first_offset};
 use crate::services::retry;
 use crate::services::subscription::{Filter, TagFilter};
 
@@ -469,7 +469,7 @@ async fn read(
     let result = filtered_read::read(&pops.store, &request, filter, OnLoss::Skip).await;
     if result.status == GetStatus::ReadFailed || runtime::buggify!("broker: a POP read fails") {
         let remark = format!("failed to read the messages at offset {from} from the disk");
-        return Err(Refusal::system(remark));
+        return Err(explain_failed_read(&pops.store, Refusal::system(remark)));
     }
     Ok(result)
 }

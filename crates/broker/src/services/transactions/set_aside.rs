@@ -10,7 +10,10 @@ use crate::log::append::{self, copy_of};
 use crate::services::transactions::begin::system_queue;
 use crate::services::transactions::half_messages::{Claim, HalfMessage};
 use crate::services::transactions::resolve::{ClaimGuard, op_record};
-use crate::services::transactions::service::{QUEUE, Transactions};
+use crate::services::transactions::service::{QUEUE, Transactions, age_ms_max};
+
+/// How long forced deletion leaves a producer to resolve its transaction while commits are accepted.
+const GRACE_MS: u64 = 30_000;
 
 /// Stops checking a half message and sets it aside, even if the disk is too full for sends.
 pub(super) async fn set_aside(
@@ -33,7 +36,8 @@ pub(super) async fn set_aside(
     tracing::warn!(
         offset = half.physical,
         checks = half.checks,
-        "an unresolved transaction is set aside in TRANS_CHECK_MAX_TIME_TOPIC"
+        "an unresolved transaction is set aside in TRANS_CHECK_MAX_TIME_TOPIC, after its last check \
+         or before its segment is deleted; `hotfire tx resume` restarts its checks"
     );
     Ok(())
 }
@@ -56,6 +60,10 @@ pub(crate) async fn set_aside_before(service: &Transactions, end: u64) -> Result
             record => record?,
         };
         if let Some(Ok(view)) = record.as_deref().map(View::parse) {
+            let age_ms = service.clock.now_ms().abs_diff(view.store_timestamp);
+            if age_ms < GRACE_MS.min(age_ms_max(&service.config())) && store.disk_full().is_none() {
+                return Err(Refusal::system("a recent transaction in the segment is pending"));
+            }
             set_aside(service, queue_offset, half, &view).await?;
         } else {
             let offset = half.physical;
