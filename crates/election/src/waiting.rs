@@ -3,7 +3,7 @@
 use crate::decision::{Decision, Report, choose};
 use crate::wholeness::tolerate_defects;
 
-const ACCEPT_LOSS: &str = "run `hotfire replica accept-loss`";
+const ACCEPT_LOSS: &str = "run `hotfire replica accept-loss BROKER`";
 
 /// Returns a sentence with the cause that blocks an election and the command that applies, or
 /// `None` if an election can proceed. `reports` are those of the reachable members.

@@ -48,7 +48,7 @@ impl Ha {
             return Some(format!(
                 "this replica has deleted the log from offset {start} to {end}, which the leader \
                  has not released; wait until that range expires, or free disk space and restart \
-                 the replica with an empty store"
+                 the replica with an empty store, but only while the others have a leader"
             ));
         }
         self.election().filter(|election| !election.is_complete()).map(|_| {
@@ -81,7 +81,7 @@ impl Ha {
         };
         let members: Vec<String> = election.members().iter().map(silent).collect();
         Some(format!(
-            "no quorum: a majority of the replica group is unreachable: {}",
+            "no quorum: a majority of the replica group is unreachable or not replicating: {}",
             members.join("; ")
         ))
     }

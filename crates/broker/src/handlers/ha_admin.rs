@@ -56,11 +56,11 @@ pub(crate) async fn promote(cx: &Context, request: &RemotingCommand) -> HandlerR
     let is_pair = ha.election().is_none();
     let accepts_loss = is_pair && request.ext_fields.get(ACCEPT_LOSS_FIELD) == Some("true");
     if let Some(defect) = ha.defect().filter(|_| !accepts_loss) {
-        let command = if is_pair { "promote --accept-loss" } else { "replica accept-loss" };
-        return Err(Refusal::system(format!(
-            "this replica cannot lead: {defect}. If no better replica is left, run `hotfire \
-             {command}`"
-        )));
+        let remedy = match is_pair {
+            true => ". If no better replica is left, run `hotfire promote --accept-loss`",
+            false => "",
+        };
+        return Err(Refusal::system(format!("this replica cannot lead: {defect}{remedy}")));
     }
     let promoted = ha.promote().await;
     promoted.map_err(Refusal::system)?;

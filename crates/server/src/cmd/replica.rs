@@ -201,6 +201,8 @@ fn rows(found: &[ReplicaStatus]) -> BTreeMap<u64, Row> {
     for status in all {
         let Some(number) = status.number else { continue };
         let row = rows.entry(number).or_default();
+        // Only a replica's peers report its standing.
+        row.is_known |= statuses().count() == 1;
         (row.status, row.silent_ms) = (Some(status.clone()), Some(0));
         let leader = statuses().find(|other| other.leads);
         let replicas = leader.map_or(&[][..], |leader| &leader.replicas);
@@ -458,17 +460,31 @@ async fn plan_recovery(tool: &Tool, args: &ReplicaAcceptLossArgs) -> Result<Reco
             args.name
         )));
     }
-    let wanted = reachable.filter(|(number, _)| args.member.is_none_or(|it| it == *number));
+    let wanted = reachable.clone().filter(|(number, _)| args.member.is_none_or(|it| it == *number));
     let longest = wanted.max_by_key(|(_, it)| (it.epoch, it.end, it.defect.is_none()));
     let (member, status) = longest.ok_or_else(|| match args.member {
         Some(number) => Failure::new(format!("{} is not reachable", name(number))),
         None => Failure::new("no replica is reachable"),
     })?;
     if let Some(defect) = &status.defect {
-        output::warn(&format!(
-            "the group will also lose the data that {} lacks: {defect}",
-            name(member)
-        ));
+        let (broker, survivor) = (&args.name, name(member));
+        // The remedy after the last semicolon requires a leader.
+        let cause = defect.rsplit_once("; ").map_or(defect.as_str(), |(cause, _)| cause);
+        let loss = format!(
+            "{survivor} is not whole ({cause}), so all replicas would lose the topics, offsets or \
+             messages that it lacks"
+        );
+        let whole = reachable.filter(|(_, it)| args.member.is_none() && it.defect.is_none());
+        if let Some((other, it)) = whole.max_by_key(|(_, it)| (it.epoch, it.end)) {
+            let (other, lag) = (name(other), grouped(status.end.saturating_sub(it.end)));
+            return Err(Failure::new("the replica to continue with must be specified")
+                .because(format!("{loss}; {other} is whole, but its log is {lag} bytes shorter"))
+                .remedy(format!(
+                    "start the missing members to lose nothing, or run `hotfire replica \
+                     accept-loss {broker} {other}` to lose only the newest records"
+                )));
+        }
+        output::warn(&loss);
     }
     let others = rows.iter().filter(|(number, _)| **number != member).map(|(number, row)| {
         let at = row.status.as_ref().map_or("is unreachable".to_owned(), |status| {
