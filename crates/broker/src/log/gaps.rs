@@ -3,7 +3,7 @@
 //! | Replica | Resolution |
 //! |---|---|
 //! | Without other replicas | Adopts its state, which it has rebuilt from the log as far as possible |
-//! | An elected leader | Adopts its state only if the election allows it |
+//! | An elected leader | If the election allows it, fetches another member's state or adopts its own |
 //! | A master with slaves | Fetches the state of a slave at startup |
 
 use std::time::Duration;
@@ -37,6 +37,10 @@ pub(crate) async fn resolve_at_start(
             if !election.may_adopt_state() {
                 return Ok(());
             }
+            // After `accept-loss`, a member with a shorter log can still have an intact state.
+            if let Err(cause) = recover_from_peers(snapshots, ha, gap).await {
+                tracing::warn!(cause, "failed to recover the metadata from another member");
+            }
         } else if let Err(cause) = recover_from_slaves(snapshots, ha, gap).await {
             if gap != Gap::LostFiles {
                 // The base is unchanged, so the slaves keep their state for the next startup.
@@ -62,23 +66,29 @@ pub(crate) async fn resolve_at_start(
     Ok(())
 }
 
-/// Installs the state of a slave. Also succeeds if no slave has a better state.
+/// Like [`recover_from_peers`], but waits for the slaves after a loss of files.
 async fn recover_from_slaves(snapshots: &Snapshots, ha: &Ha, gap: Gap) -> Result<(), String> {
     let deadline = snapshots.clock.monotonic() + SLAVE_WAIT_MAX;
     loop {
-        let mut result = Ok(());
-        for peer in ha.other_replicas() {
-            match recover_from(snapshots, ha, &peer, gap).await {
-                Ok(true) => return Ok(()),
-                Ok(false) => {}
-                Err(cause) => result = Err(format!("{peer}: {cause}")),
-            }
-        }
+        let result = recover_from_peers(snapshots, ha, gap).await;
         if result.is_ok() || gap != Gap::LostFiles || snapshots.clock.monotonic() >= deadline {
             return result;
         }
         snapshots.clock.sleep(INTERVAL).await;
     }
+}
+
+/// Installs the state of another replica. Also succeeds if no replica has a better state.
+async fn recover_from_peers(snapshots: &Snapshots, ha: &Ha, gap: Gap) -> Result<(), String> {
+    let mut result = Ok(());
+    for peer in ha.other_replicas() {
+        match recover_from(snapshots, ha, &peer, gap).await {
+            Ok(true) => return Ok(()),
+            Ok(false) => {}
+            Err(cause) => result = Err(format!("{peer}: {cause}")),
+        }
+    }
+    result
 }
 
 /// Returns true if the state of `peer` was installed, and false if it is no better than this state.
@@ -104,7 +114,7 @@ async fn recover_from(
     }
     snapshots.install(received).await?;
     store.continue_queues(&snapshots.state().topics.all_queue_starts());
-    tracing::warn!(peer, "recovered the metadata from a slave");
+    tracing::warn!(peer, "recovered the metadata from another replica");
     Ok(true)
 }
 

@@ -118,7 +118,7 @@ impl Snapshots {
         Ok((files, state))
     }
 
-    /// Durably replaces the state of a follower, or of a master that has not started to serve.
+    /// Durably replaces the state of a follower, or of a leader that has not started to serve.
     ///
     /// # Errors
     /// Returns the cause if the snapshot cannot be written.
@@ -127,6 +127,7 @@ impl Snapshots {
         let (positions, Received { decoded, files }) = (received.positions(), received);
         let mut saved = self.saved.lock().await;
         let mut cursor = self.applier.cursor.lock().await;
+        let had_defect = machine.defect().is_some();
         // This replica never applies the resets and deletions that the snapshot includes.
         let commit_position = machine.commit_position().min(store.replicated_to());
         machine.replace(|state| *state = decoded.state);
@@ -149,8 +150,8 @@ impl Snapshots {
         );
         drop(cursor);
         runtime::sim_assert!(
-            !self.is_leader() || config.peers.is_none(),
-            "an elected leader installed a snapshot"
+            !self.is_leader() || had_defect,
+            "a whole leader installed a snapshot"
         );
         runtime::sim_assert!(
             machine.applied.reached() <= positions.min(),

@@ -151,3 +151,30 @@ fn group_continues_from_moved_stores_or_its_only_store() {
         });
     }
 }
+
+#[test]
+fn member_without_its_snapshot_fetches_the_state_after_accept_loss() {
+    run(1, async |cluster| {
+        start(&cluster).await;
+        let without_snapshot = || {
+            let mut backup = snapshot(&cluster, 1);
+            backup.files.retain(|path, _| !path.contains("config/"));
+            backup
+        };
+        leave_lagging_member_with(&cluster, without_snapshot).await;
+        assert_blocked(&cluster, 2, "accept-loss").await;
+        let header = protocol::header::ChangeMembersRequestHeader {
+            change: "acceptLoss".into(),
+            member: 0,
+            address: None,
+        };
+        let accept = RemotingCommand::request(RequestCode::CHANGE_MEMBERS, &header);
+        assert_eq!(cluster.code(1, accept).await, Some(ResponseCode::SUCCESS));
+        cluster.control.sleep(20 * SECOND).await;
+        cluster.send(1, "continued").await;
+        // Adopting its own state would have given the member a random base.
+        let files = copy(&cluster, 1).files;
+        let manifest = String::from_utf8_lossy(&files["store/config/snapshot.json"]);
+        assert!(manifest.contains(r#""base":0,"hasGap":false"#), "{manifest}");
+    });
+}
