@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::Monotonic;
 use runtime::sync::race;
 use state::{Change, Latest, Override, Stamp, Table};
 
@@ -31,6 +32,8 @@ const WRITTEN_FILE: &str = "appliedChanges.json";
 const HISTORY_FILE: &str = "accountHistory.json";
 /// The interval between attempts to write the pending changes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval between two warnings about an unreplicated edit.
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 /// The time that a new leader has to append its manual edits, before a starting follower replaces
 /// the values in its own files with those of earlier leaders.
 const NEW_LEADER_GRACE: Duration = Duration::from_secs(3);
@@ -63,6 +66,8 @@ struct Local {
     history: LocalFile<Tracked>,
     /// The manual edits that this role has queued, each with the change that it replaces.
     queued: BTreeMap<String, (Fingerprint, Option<Stamp>)>,
+    /// When the next warning about each unreplicated edit is due.
+    warnings: BTreeMap<String, Monotonic>,
 }
 
 /// The result of [`Reconciler::reconcile`].
@@ -166,6 +171,7 @@ impl Reconciler {
                 stamps: LocalFile::load(self, WRITTEN_FILE).await,
                 history: LocalFile::load(self, HISTORY_FILE).await,
                 queued: BTreeMap::new(),
+                warnings: BTreeMap::new(),
             }),
         };
         if let Some(access) = &self.access {
@@ -242,6 +248,9 @@ impl Reconciler {
         // Files that admit no client were probably truncated, and must not erase all accounts.
         if progress == Progress::Leading && files.values().any(|it| fingerprint(it).is_some()) {
             self.queue_edits(edited, latest, local, outcome);
+        } else {
+            outcome.has_pending |= !edited.is_empty();
+            local.warn_about_edits(&edited, self.clock.monotonic());
         }
         let (saved, mut unwritten) = (local.history.save(self).await, Vec::new());
         for Latest { value, stamp, .. } in outdated {
@@ -344,6 +353,24 @@ impl Local {
             }
         }
         history
+    }
+
+    /// Warns about the edits that remain unreplicated after the operator has had time to edit the
+    /// leader's files too.
+    fn warn_about_edits(&mut self, edited: &[Override], now: Monotonic) {
+        let previous = std::mem::take(&mut self.warnings);
+        for key in edited.iter().map(Override::key) {
+            let mut due = previous.get(&key).copied().unwrap_or(now + RETRY_INTERVAL / 2);
+            if due <= now {
+                tracing::warn!(
+                    key,
+                    "an edit of the ACL files applies only to this broker; make the same edit on \
+                     the leader, or use `hotfire account`"
+                );
+                due = now + WARNING_INTERVAL;
+            }
+            self.warnings.insert(key, due);
+        }
     }
 
     fn record_write(&mut self, value: &Override, stamp: Stamp) {
