@@ -422,3 +422,17 @@ fn a_member_restores_its_lost_settings_from_the_state() {
         assert_eq!(group.setting(1, "transactionCheckMax").await, "7");
     });
 }
+
+#[test]
+fn a_slave_that_starts_first_finds_its_master_before_the_regular_registration() {
+    run(3320, async |on| {
+        on.start_namesrv("namesrv", NamesrvConfig::default()).await;
+        let pair = Secured { on, size: 2 };
+        for at in [1, 0] {
+            pair.write_file(at, ROOT_ONLY);
+            pair.restart(at, BrokerConfig { register_interval_ms: 60_000, ..pair.config(at) })
+                .await;
+        }
+        assert_eq!(pair.on.readiness(1).await, Ok(()));
+    });
+}

@@ -30,6 +30,8 @@ use crate::services::metadata::Tables;
 
 /// The initial backoff after a failed registration. It doubles up to the registration interval.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+/// The registration interval of a slave that has ACL and does not know its master yet.
+const MASTER_SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The maximum size in bytes of the topics in one registration. A frame above 16 MiB closes the
 /// connection, so a larger table is sent in parts, which the name server merges.
@@ -216,9 +218,20 @@ async fn register(
     if !is_current && send_parts(service, client, server, parts, silent, None).await? {
         merges_topics = Some(true);
     }
-    let full_due =
-        service.clock.monotonic() + Duration::from_millis(service.config().register_interval_ms);
+    let full_due = service.clock.monotonic() + full_interval(service);
     Ok(Registered { connection, changes, data_version, permission, full_due, merges_topics })
+}
+
+/// Returns the time until the next full registration. A master with ACL denies a slave's query for
+/// its replication address, so the slave learns that address only from a registration.
+fn full_interval(service: &Registrar) -> Duration {
+    let config = service.config();
+    let interval = Duration::from_millis(config.register_interval_ms);
+    let lacks_master = config.acl_file.is_some()
+        && config.peers.is_none()
+        && !service.is_leader()
+        && service.ha.as_ref().is_some_and(|ha| ha.status().master.is_none());
+    if lacks_master { interval.min(MASTER_SEARCH_INTERVAL) } else { interval }
 }
 
 /// Returns a data version that is unique to `changes`, and that differs from every real version and
