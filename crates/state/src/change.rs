@@ -114,13 +114,13 @@ pub enum Change {
 }
 
 impl Change {
-    /// Returns the topic and the group whose offsets this change resets or deletes. An empty name
+    /// Returns the topic and the group whose offsets this change resets or deletes. The name `*`
     /// stands for all topics or groups.
     pub fn fence(&self) -> Option<(&str, &str)> {
         match self {
             Self::Reset(it) => Some((&it.topic, &it.group)),
-            Self::DeleteTopic { topic, .. } => Some((topic, "")),
-            Self::DeleteGroup { group, with_offsets: true } => Some(("", group)),
+            Self::DeleteTopic { topic, .. } => Some((topic, "*")),
+            Self::DeleteGroup { group, with_offsets: true } => Some(("*", group)),
             _ => None,
         }
     }

@@ -12,7 +12,7 @@ const FENCES_MAX: usize = 256;
 pub struct Fences {
     /// The position for all topics and groups.
     floor: u64,
-    /// The positions by `topic@group`. An empty topic or group stands for all of them.
+    /// The positions by `topic@group`. `*` stands for all topics or groups.
     positions: Table<String, u64>,
 }
 
@@ -25,7 +25,7 @@ impl Fences {
     /// Returns true if a reset or a deletion of `topic@group` may follow log offset `position`.
     pub fn rejects(&self, key: &str, position: u64) -> bool {
         let (topic, group) = split(key).unwrap_or_default();
-        let keys = [key, &format!("{topic}@"), &format!("@{group}")];
+        let keys = [key, &format!("{topic}@*"), &format!("*@{group}")];
         position < self.floor || keys.iter().any(|key| self.positions.get(*key) > Some(&position))
     }
 
@@ -63,10 +63,10 @@ mod tests {
     fn fence_rejects_earlier_commits_even_after_it_is_merged() {
         let mut fences = Fences::default();
         fences.add("T", "g", 10);
-        fences.add("", "h", 20);
+        fences.add("*", "h", 20);
         let commits = [("T@g", 10), ("T@g", 11), ("U@g", 0), ("U@h", 20)];
         assert_eq!(commits.map(|(key, at)| fences.rejects(key, at)), [true, false, false, true]);
-        (100..1_000).for_each(|at| fences.add(&at.to_string(), "", at));
+        (100..1_000).for_each(|at| fences.add(&at.to_string(), "*", at));
         assert!(fences.positions.size() <= FENCES_MAX);
         assert!(fences.rejects("T@g", 10) && fences.rejects("999@g", 999));
         assert!(!fences.rejects("999@g", fences.latest()));
