@@ -436,3 +436,19 @@ fn a_slave_that_starts_first_finds_its_master_before_the_regular_registration() 
         assert_eq!(pair.on.readiness(1).await, Ok(()));
     });
 }
+
+#[test]
+fn a_lagging_replica_that_shares_the_leaders_file_does_not_revive_a_key() {
+    run(3321, async |on| {
+        let group = Secured::start(on, 3).await;
+        group.ok(1, create_user("the-shop")).await;
+        let outdated = group.read_file(1).await;
+        group.ok(0, delete_user("the-shop")).await;
+        group.write_file(0, &outdated);
+        group.on.sleep(3).await;
+        assert!(outdated.contains(SECRET));
+        for at in 0..3 {
+            assert_eq!(group.try_key(at, SECRET).await, Status::NO_PERMISSION);
+        }
+    });
+}

@@ -187,9 +187,11 @@ impl Cleaner {
                     ready.map_err(|closed| closed.to_string())?;
                 }
                 Err(AppendError::IsCopy) => {
-                    return Err("only the leader can move the segment's pending delayed messages; \
+                    return Err(
+                        "only the leader can move the segment's pending delayed messages; \
                                 free disk space if this replica is full"
-                        .into());
+                            .into(),
+                    );
                 }
                 Err(error) => return Err(error.to_string()),
             }

@@ -76,6 +76,11 @@ impl Tracked {
         self.stamp.is_none_or(|known| stamp.replaces(known, 0))
     }
 
+    /// Records that a broker, and not an operator, has written `value` to the file.
+    pub(super) fn expect(&mut self, value: Fingerprint) {
+        self.expected.push(value);
+    }
+
     /// Records the current values. The caller must save the history before it writes the file,
     /// because the write would otherwise look like a manual edit after a crash.
     pub(super) fn update(

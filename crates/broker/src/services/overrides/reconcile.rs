@@ -219,11 +219,14 @@ impl Reconciler {
         local: &mut Local,
         outcome: &mut Outcome,
     ) {
-        let files = access.objects();
+        let (files, is_shared_write) = (access.objects(), access.take_shared_write());
         let mut history = local.complete_history(&files, latest);
         let (mut outdated, mut edited) = (Vec::new(), Vec::new());
         for (key, tracked) in &mut history {
             let (file, change) = (files.get(key), latest.get(key));
+            if is_shared_write && progress == Progress::Leading && change.is_some() {
+                tracked.expect(file.and_then(fingerprint));
+            }
             match (tracked.update(file.and_then(fingerprint), change, progress), change) {
                 (Action::Write, Some(change)) => outdated.push(change),
                 (action, change) => {

@@ -17,6 +17,9 @@ use crate::services::security::recipients::Recipients;
 /// The reason why a broker is unavailable until [`Access::confirmed`] is signalled.
 pub(crate) const UNCONFIRMED: &str = "this replica has not caught up with a leader since it started, so its accounts may be outdated";
 
+/// A new version of an ACL file is attributed to another broker if it is at most this old.
+const SHARED_WRITE_AGE_MS_MAX: u64 = 3_000;
+
 /// The current accounts and the path of the main ACL file.
 pub(crate) struct Access {
     clock: Clock,
@@ -42,6 +45,8 @@ struct LoadedAcl {
     files: Arc<AclFiles>,
     /// The replicated values that apply instead of those in `files`.
     enforced: Vec<Override>,
+    /// See [`Access::take_shared_write`].
+    has_shared_write: bool,
     /// The file contents at the last read. They are kept even if they failed to parse, so that each
     /// error is logged only once.
     texts: Option<AclSources>,
@@ -77,7 +82,13 @@ impl Access {
             value: path.to_owned(),
             cause: error.to_string(),
         })?;
-        let current = LoadedAcl { acl, files, enforced: Vec::new(), texts: Some(texts) };
+        let current = LoadedAcl {
+            acl,
+            files,
+            enforced: Vec::new(),
+            has_shared_write: false,
+            texts: Some(texts),
+        };
         let (path, current) = (path.to_owned(), Mutex::new(current));
         let (changing, recipients, reloaded) = Default::default();
         let (disk, confirmed) = (disk.clone(), Stop::new());
@@ -133,6 +144,25 @@ impl Access {
                 tracing::error!(%error, "failed to apply the replicated accounts");
             }
         }
+    }
+
+    /// Returns true if another broker has written the files since the last call. The replicas on one
+    /// machine can share their files, and a lagging replica's write is not a manual edit.
+    pub(crate) fn take_shared_write(&self) -> bool {
+        std::mem::take(&mut self.current.lock().has_shared_write)
+    }
+
+    /// Parses files that were just read. Only a broker gives a file a new, recent data version.
+    fn parse(&self, texts: &AclSources) -> Result<AclFiles, AclError> {
+        let (files, current) = (AclFiles::parse(texts)?, &mut *self.current.lock());
+        if current.texts.as_ref() != Some(texts) {
+            let now_ms = self.clock.now_ms() as i64;
+            current.has_shared_write = files.iter().map(|(_, it)| it.version()).any(|version| {
+                version.timestamp.abs_diff(now_ms) <= SHARED_WRITE_AGE_MS_MAX
+                    && current.files.iter().all(|(_, known)| known.version() != version)
+            });
+        }
+        Ok(files)
     }
 
     fn with_enforced(&self, mut files: AclFiles) -> AclFiles {
@@ -221,7 +251,7 @@ impl Access {
     ) -> Result<Prepared, EditError> {
         // Read from disk, because an operator may have edited a file since the last reload.
         let mut texts = read(&self.disk, &self.path).await.map_err(refused)?;
-        let files = AclFiles::parse(&texts)?;
+        let files = self.parse(&texts)?;
         let path = self.select(&files, target).ok_or_else(|| {
             let known = files.iter().map(|(path, _)| path).collect::<Vec<_>>().join(", ");
             EditError::Refused(format!("no such file; the ACL files are: {known}"))
@@ -257,7 +287,7 @@ impl Access {
             return;
         }
         let published = match &texts {
-            Ok(texts) => AclFiles::parse(texts).and_then(|files| self.publish(Arc::new(files))),
+            Ok(texts) => self.parse(texts).and_then(|files| self.publish(Arc::new(files))),
             Err(error) => Err(AclError::Yaml(error.to_string())),
         };
         self.current.lock().texts = texts.ok();
