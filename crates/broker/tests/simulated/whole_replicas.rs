@@ -135,8 +135,9 @@ fn member_keeps_committed_records_after_an_unrecognised_snapshot() {
 
 #[test]
 fn group_continues_from_moved_stores_or_its_only_store() {
+    type TakeBackup = fn(&Cluster, usize) -> Backup;
     let empty = |_: &Cluster, _| Backup::default();
-    let cases: [[fn(&Cluster, usize) -> Backup; 3]; 4] = [
+    let cases: [[TakeBackup; 3]; 4] = [
         [copy, copy, copy],
         [snapshot, copy, copy],
         [empty, copy, empty],

@@ -31,6 +31,7 @@ pub(crate) trait Candidate: Send + Sync {
 }
 
 /// An input to the election task.
+#[expect(clippy::large_enum_variant, reason = "almost every event is the large variant")]
 pub(super) enum Event {
     Input(Input),
     BeginLeading(oneshot::Sender<Option<u64>>),
