@@ -147,6 +147,11 @@ impl Replicas {
         );
     }
 
+    /// Returns the ids of the followers' connections.
+    pub(crate) fn connections(&self) -> Vec<u64> {
+        self.followers.lock().keys().copied().collect()
+    }
+
     /// Removes a disconnected slave.
     pub(crate) fn leave(&self, connection: u64) {
         self.followers.lock().remove(&connection);

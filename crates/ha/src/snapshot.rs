@@ -36,6 +36,11 @@ impl Ha {
         peers.iter().map(|peer| versions.get(peer).copied()).min().flatten()
     }
 
+    /// Returns the ids of the followers' connections. A follower that reconnects has a new id.
+    pub fn follower_connections(&self) -> Vec<u64> {
+        self.0.replicas.connections()
+    }
+
     /// Returns the record version of the last hotfire leader that accepted this follower.
     pub fn leader_record_version(&self) -> Option<u32> {
         self.link().record_version

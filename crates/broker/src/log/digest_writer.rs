@@ -19,19 +19,24 @@ const FIXED_LEN_MAX: usize = 512;
 /// An upper bound on the length of one queue end without its topic.
 const END_LEN_MAX: usize = 40;
 
-/// Appends a digest after each interval in which the log has grown. Never returns. Cancel safe.
+/// Appends a digest after each interval in which the log has grown or a follower has connected,
+/// because that follower may have loaded another state. Never returns. Cancel safe.
 pub(crate) async fn keep_appending(ha: &Ha, log: &StateLog, applier: &Applier) {
-    let (mut covered, mut next_queue) = (log.role_start, 0);
+    let (mut covered, mut verified, mut next_queue) = (log.role_start, Vec::new(), 0);
     loop {
         let is_early = runtime::buggify!("broker: a digest is early");
         log.clock.sleep(if is_early { INTERVAL / 8 } else { INTERVAL }).await;
-        let is_due = log.store.appended().reached() > covered
+        let (end, connections) = (log.store.appended().reached(), ha.follower_connections());
+        let has_new_follower = end > 0 && connections.iter().any(|it| !verified.contains(it));
+        let is_due = (end > covered || has_new_follower)
             && ha.common_record_version() >= Some(DIGESTS_SINCE)
             && log.store.state_len_max() >= FIXED_LEN_MAX
             && log.store.disk_full().is_none()
             && log.machine.defect().is_none();
         if is_due {
-            append(log, applier, &mut next_queue).await;
+            if append(log, applier, &mut next_queue).await.is_some() {
+                verified = connections;
+            }
             covered = log.store.appended().reached();
         }
     }

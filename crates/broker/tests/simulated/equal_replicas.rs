@@ -100,15 +100,21 @@ fn digest_repairs_a_divergent_follower_and_leaves_an_idle_log_idle() {
         group.control.kill(node);
         let files = group.control.disk_image(node).cache;
         let mut text = String::from_utf8_lossy(&files[path]).replace(":1}}}", ":2}}}");
+        assert!(text.contains(":2}}}"), "the snapshot has the offset");
         text.replace_range(24..32, &format!("{:08x}", crc32fast::hash(&text.as_bytes()[32..])));
         group.control.lay_file(node, path, text.as_bytes()).unwrap();
         revive(&group, follower);
-        group.control.sleep(30 * SECOND).await;
-        assert_eq!(group.committed(follower).await, 2, "an idle leader appends no digest");
-
-        assert_eq!(group.send(leader, "d").await, OK);
-        group.control.sleep(15 * SECOND).await;
+        group.control.sleep(45 * SECOND).await;
         assert_eq!(group.committed(follower).await, 1);
+
+        let log = || {
+            let mut files = group.control.disk_image(node).cache;
+            files.retain(|path, _| path.contains("/commitlog/"));
+            files
+        };
+        let before = log();
+        group.control.sleep(30 * SECOND).await;
+        assert!(log() == before, "an idle leader appends no digest");
     });
 }
 
