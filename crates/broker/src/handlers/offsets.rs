@@ -61,7 +61,8 @@ pub(crate) async fn query(
 /// consumer's own policy applies.
 ///
 /// # Errors
-/// Returns an error that suppresses the response if the queue is not recovered in time.
+/// Returns an error that suppresses the response if the queue is not recovered in time, or if this
+/// replica lacks its first messages.
 async fn starting_offset(
     cx: &Context,
     connection: &Connection,
@@ -86,7 +87,8 @@ async fn starting_offset(
     let Some(queue) = queue else { return Ok(Some(0)) };
     let from_first = must_read_all(&cx.store, &queue, skippable).await
         || !is_exact && is_first_message_recent(cx, &queue).await;
-    from_first.then(|| Ok(first_offset(&cx.store, &queue)? as i64)).transpose()
+    let first = from_first.then(|| first_offset(&cx.store, &queue).map(|first| first as i64));
+    first.transpose().map_err(|refusal| Refusal { suppress_response: true, ..refusal })
 }
 
 /// Queues the commit in `request`, and returns a future for the response.
