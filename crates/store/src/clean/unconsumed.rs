@@ -7,6 +7,9 @@ use std::sync::atomic::Ordering;
 use super::leader::RetentionLeader;
 use super::task::Cleaner;
 
+/// The maximum number of groups and topics that one warning names.
+const LOGGED_MAX: usize = 10;
+
 /// The number of unconsumed messages, by group and topic.
 pub(crate) type Unconsumed = BTreeMap<(String, String), u64>;
 
@@ -45,14 +48,20 @@ impl Cleaner {
 
     /// Logs and counts the unconsumed messages of a deleted segment.
     pub(crate) fn report_unconsumed(&self, unconsumed: Unconsumed) {
-        for ((group, topic), count) in unconsumed {
-            self.state.unconsumed.fetch_add(count, Ordering::Relaxed);
-            tracing::warn!(
-                group,
-                topic,
-                count,
-                "retention deleted messages that a group had not consumed"
-            );
+        let count: u64 = unconsumed.values().sum();
+        if count == 0 {
+            return;
         }
+        self.state.unconsumed.fetch_add(count, Ordering::Relaxed);
+        let mut largest: Vec<_> = unconsumed.into_iter().collect();
+        largest.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+        let subscriptions = largest.len();
+        largest.truncate(LOGGED_MAX);
+        tracing::warn!(
+            count,
+            subscriptions,
+            ?largest,
+            "retention deleted messages that a group had not consumed"
+        );
     }
 }
