@@ -52,7 +52,17 @@ impl<'a> Log<'a> {
     ) -> Self {
         let is_replica = |disk: &&NodeDisk| broker.copies.iter().any(|it| it.node == disk.node);
         let last = disks.iter().filter(is_replica).filter_map(|disk| last_record(disk, tree)).max();
-        let kept = tree.path_to(last);
+        // A group leaves a hole for a record that was corrupted before any follower received it.
+        let is_hole = |Written { record, copies, .. }: &Written| {
+            let has_record =
+                |disk: &NodeDisk| disk.log_bytes(record.span()).as_ref() == Some(&record.bytes);
+            broker.replication == Replication::Raft
+                && copies.len() == 1
+                && ledger.is_struck(&broker.copies[copies[0].replica].node, &record.span())
+                && !disks.iter().filter(is_replica).any(has_record)
+        };
+        let mut kept = tree.path_to(last);
+        kept.retain(|it| !is_hole(it));
         let mut queues: BTreeMap<QueueKey, Vec<&Written>> = BTreeMap::new();
         for it in kept.iter().filter(|it| it.record.is_queued()) {
             queues.entry((it.record.topic.clone(), it.record.queue_id)).or_default().push(it);

@@ -58,12 +58,15 @@ impl Wholeness {
     /// Describes a defect that the members of one group, with these disks, have yet to repair.
     pub(crate) fn defect(&self, watch: &Watch, disks: &[(&str, DiskImage)]) -> Option<String> {
         let logs = Vec::from_iter(disks.iter().map(|(_, image)| LogScan::of(image)));
-        let end = logs.iter().map(|log| log.end).max()?;
+        let valid_to = |log: &LogScan| {
+            log.records.iter().find(|it| !it.is_sound()).map_or(log.end, |it| it.address)
+        };
+        let end = logs.iter().map(valid_to).max()?;
         // A member that is elected before the next digest gives its state to the whole group.
         let is_adopted = disks.iter().all(|(_, image)| divergence::is_on(image));
         disks.iter().zip(&logs).find_map(|((node, image), log)| {
-            let corrupt = log.records.iter().find(|it| !it.is_sound()).map(|it| it.address);
-            if let Some(at) = corrupt.or((log.end < end).then_some(log.end)) {
+            let at = valid_to(log);
+            if at < end {
                 return Some(format!("the log of {node} is corrupt or ends at {at}, before {end}"));
             }
             if divergence::is_on(image) && !is_adopted {
