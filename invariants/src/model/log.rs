@@ -191,6 +191,7 @@ impl<'a> Log<'a> {
     /// Returns true if a fault gave a replica a reason to truncate a record.
     pub(crate) fn was_truncatable(&self, written: &Written) -> bool {
         truncation::of_record(written, self.broker, self.ledger).is_some()
+            || truncation::has_two_writers(written, self.broker, self.ledger)
     }
 
     /// Returns true if a record is in the final log, or its loss is legal for this guarantee.

@@ -94,6 +94,19 @@ fn is_superseded(lost: &Written, broker: &Broker, ledger: &Ledger) -> bool {
     })
 }
 
+/// Returns true if a deposed leader and its successor both created this record in one millisecond,
+/// for example from a timer. The bytes are equal, but their epochs differ.
+pub(super) fn has_two_writers(written: &Written, broker: &Broker, ledger: &Ledger) -> bool {
+    let is_election = |it: &Entry| matches!(it.fault, Fault::Leads { .. });
+    written.copies[1..].iter().filter(|copy| copy.written_ms == written.at_ms()).any(|copy| {
+        let entries = ledger.of(&broker.copies[copy.replica].node);
+        let mut earlier = entries.filter(|it| it.at_ms <= copy.written_ms);
+        let role = earlier
+            .rfind(|it| is_election(it) || it.fault.ends() || it.fault == Fault::RoleChanged);
+        role.is_some_and(is_election)
+    })
+}
+
 /// Returns the truncations that leave no record behind. `kept` is the final log.
 pub(super) fn without_records(
     kept: &[&Written],
