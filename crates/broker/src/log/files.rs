@@ -84,6 +84,8 @@ pub(super) struct Decoded {
     pub(super) manifest_position: Option<u64>,
     /// True if [`MODES_FILE`] or [`CHECKS_FILE`] differs from the manifest.
     pub(super) has_stale_exports: bool,
+    /// True if [`DELAYS_FILE`] or its backup exists.
+    pub(super) has_delays: bool,
 }
 
 /// The location of a snapshot's files.
@@ -116,7 +118,9 @@ impl Source<'_> {
             self.read(MODES_FILE, RequestModes::from_json).await?.unwrap_or_default();
         state.checks =
             self.read(CHECKS_FILE, |it| serde_json::from_slice(it)).await?.unwrap_or_default();
-        state.delays = self.read(DELAYS_FILE, Delays::from_json).await?.unwrap_or_default();
+        let delays = self.read(DELAYS_FILE, Delays::from_json).await?;
+        let has_delays = delays.is_some();
+        state.delays = delays.unwrap_or_default();
         let exported = (state.request_modes.clone(), state.checks.clone());
         if !found.contains(&Some(UNKNOWN)) {
             let Extras { overrides, locks, log_start, request_modes, checks } =
@@ -134,6 +138,7 @@ impl Source<'_> {
             manifest,
             manifest_position,
             has_stale_exports,
+            has_delays,
         })
     }
 

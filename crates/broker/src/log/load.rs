@@ -7,20 +7,22 @@
 //! | Without a mark, because RocketMQ or an older version wrote it | Unknown, until a leader adopts it |
 //! | Lost | The start of the log, with a gap unless the log is known to contain the whole state |
 
+use std::io::ErrorKind;
+
 use message::{delay, topic};
-use runtime::{Rng, Runtime};
+use runtime::{Disk, Rng, Runtime};
 use state::{Positions, Table, UNKNOWN};
 use store::Store;
 
-use crate::base::{BrokerConfig, StartError};
+use crate::base::{BrokerConfig, StartError, table_file};
 use crate::log::checks::check_pop_states;
 use crate::log::compat_files::CompatFiles;
-use crate::log::digest;
-use crate::log::files::{Decoded, MARKED_FILES, Manifest, Source, has_replicas};
+use crate::log::files::{Decoded, MANIFEST_FILE, MARKED_FILES, Manifest, Source, has_replicas};
 use crate::log::lineage::{Gap, Lineage};
 use crate::log::machine::Machine;
 use crate::log::snapshot::{Saved, Written};
 use crate::log::system_topics::system_topics;
+use crate::log::{digest, mark};
 
 /// Loads the snapshot of a store that has just been opened. Also returns true if there was no
 /// topic file.
@@ -36,6 +38,10 @@ pub(crate) async fn load(
     let (mut machine, disk) = (Machine::default(), &runtime.disk);
     let decoded = Source::Disk(disk, config).read_all().await?;
     machine.compat_files = CompatFiles::read(disk, config).await?;
+    let decoded = match config.peers.is_some() || !is_leader {
+        true => record_lost_delays(disk, config, decoded).await?,
+        false => decoded,
+    };
     let lineage = lineage(config, store, &decoded, is_leader)?;
     let Decoded {
         mut state,
@@ -45,6 +51,7 @@ pub(crate) async fn load(
         manifest,
         manifest_position,
         has_stale_exports,
+        ..
     } = decoded;
     state.delays = state.delays.lowered_to(|level| match store.lost_deliveries() {
         true => 0,
@@ -74,6 +81,26 @@ pub(crate) async fn load(
         "retention could delete records that the replay needs"
     );
     Ok((machine, saved, found[0].is_none()))
+}
+
+/// Durably records a gap if `delayOffset.json` is lost, before startup creates that file again.
+async fn record_lost_delays(
+    disk: &Disk,
+    config: &BrokerConfig,
+    mut decoded: Decoded,
+) -> Result<Decoded, StartError> {
+    let is_lost = !decoded.has_delays && decoded.manifest.base.is_some();
+    let Some(position) = decoded.manifest_position.filter(|_| is_lost) else { return Ok(decoded) };
+    tracing::error!("config/delayOffset.json is missing; this replica needs a snapshot");
+    (decoded.manifest.has_gap, decoded.manifest.gap) = (true, Some(Gap::LostFiles));
+    let path = config.table_path(MANIFEST_FILE);
+    match table_file::replace(disk, &path, &mark::add(b"{}", position, &decoded.manifest)).await {
+        Err(source) if source.kind() != ErrorKind::StorageFull => {
+            Err(StartError::Disk { path, source })
+        }
+        // On a full disk, the next snapshot records the gap.
+        _ => Ok(decoded),
+    }
 }
 
 /// Adds the system topics and groups, which each broker derives from its own configuration.

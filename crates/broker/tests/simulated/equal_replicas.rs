@@ -41,7 +41,9 @@ async fn reset_to_zero(group: &Group, leader: usize) {
 
 #[test]
 fn member_that_lost_metadata_files_gets_the_state_of_its_group() {
-    for lost in ["config/", "snapshot.json", "topics.json", "consumerOffset.json"] {
+    for lost in
+        ["config/", "snapshot.json", "topics.json", "delayOffset.json", "consumerOffset.json"]
+    {
         run_group(7_400, async |group| {
             let leader = prepare(&group).await;
             group.nodes.iter().for_each(|node| group.control.kill(node));
