@@ -5,5 +5,6 @@ mod cluster;
 mod consuming;
 mod fake_broker;
 mod fake_namesrv;
+mod moved_api;
 mod pipelining;
 mod sending;
