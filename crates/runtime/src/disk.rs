@@ -202,7 +202,7 @@ impl Disk {
         self.0.boot_id()
     }
 
-    /// Returns a string that distinguishes a file from its copies, or `None` if the platform has none.
+    /// Returns a file identifier that copying does not preserve, or `None` if the platform has none.
     /// Writes, renames, reboots and block-level snapshots preserve the identity.
     ///
     /// # Errors
