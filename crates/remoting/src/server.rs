@@ -168,7 +168,11 @@ async fn accept(inner: Arc<Inner>, listener: Listener) {
             Either::Right(accepted) => accepted,
         };
         match accepted {
-            Ok(stream) => inner.start_connection(stream, &inner.handles.tasks),
+            Ok(mut stream) => {
+                // After an ordinary close, a Java 4 client waits 30 s for its long polls.
+                stream.reset_on_crash();
+                inner.start_connection(stream, &inner.handles.tasks);
+            }
             Err(error) => {
                 // The listener is still usable after errors such as too many open files, so back
                 // off and retry.

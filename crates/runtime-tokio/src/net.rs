@@ -137,6 +137,7 @@ struct SocketStream {
     stream: TcpStream,
     local: SocketAddr,
     peer: SocketAddr,
+    resets_on_crash: bool,
 }
 
 impl SocketStream {
@@ -147,7 +148,16 @@ impl SocketStream {
             TcpKeepalive::new().with_time(KEEPALIVE_AFTER).with_interval(KEEPALIVE_INTERVAL);
         SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
         let (local, peer) = (canonical(stream.local_addr()?), canonical(stream.peer_addr()?));
-        Ok(Self { stream, local, peer })
+        Ok(Self { stream, local, peer, resets_on_crash: false })
+    }
+}
+
+impl Drop for SocketStream {
+    fn drop(&mut self) {
+        if self.resets_on_crash {
+            // This fails only if the connection has already ended.
+            let _ = SockRef::from(&self.stream).set_linger(None);
+        }
     }
 }
 
@@ -163,6 +173,10 @@ impl StreamBackend for SocketStream {
 
     fn peer_addr(&self) -> SocketAddr {
         self.peer
+    }
+
+    fn reset_on_crash(&mut self) {
+        self.resets_on_crash = SockRef::from(&self.stream).set_linger(Some(Duration::ZERO)).is_ok();
     }
 
     fn check_readable(&self, bytes: &[u8]) -> io::Result<()> {

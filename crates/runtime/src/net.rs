@@ -41,6 +41,8 @@ pub trait StreamBackend: AsyncRead + AsyncWrite + Send + Unpin {
     fn local_addr(&self) -> SocketAddr;
     /// See [`Stream::peer_addr`].
     fn peer_addr(&self) -> SocketAddr;
+    /// See [`Stream::reset_on_crash`]. The default does nothing.
+    fn reset_on_crash(&mut self) {}
     /// See [`Stream::check_readable`]. The default assumes that no file is mapped.
     fn check_readable(&self, _bytes: &[u8]) -> io::Result<()> {
         Ok(())
@@ -126,6 +128,12 @@ impl Stream {
     /// Returns the remote address.
     pub fn peer_addr(&self) -> SocketAddr {
         self.0.peer_addr()
+    }
+
+    /// Requests that the peer receives a reset if this process dies. Dropping the stream still
+    /// delivers the written data. Call it before the first read.
+    pub fn reset_on_crash(&mut self) {
+        self.0.reset_on_crash();
     }
 
     /// Checks that `bytes` can be read without a fault. A layer that transforms data before writing

@@ -171,6 +171,12 @@ async fn accept(
 }
 
 impl StreamBackend for MaybeTlsStream {
+    fn reset_on_crash(&mut self) {
+        if let State::New { stream, .. } | State::Plain(stream) = &mut self.state {
+            stream.reset_on_crash();
+        }
+    }
+
     fn local_addr(&self) -> SocketAddr {
         self.local
     }
