@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::decision::{Decision, Report, Step, choose, choose_verified};
-use crate::node::{BEGIN_TICKS, Election, SILENCE_TICKS};
+use crate::node::{BEGIN_TICKS, Election, Output, SILENCE_TICKS, Transfer};
 use crate::wholeness::tolerate_defects;
 
 /// How long an election waits for more reports before it relies on restarted members, in ticks.
@@ -26,16 +26,20 @@ const RETURN_AFTER_STALL_TICKS: u32 = 6_000;
 /// How long a membership change waits for a stable leader before it is dropped, in ticks. By then
 /// the operator's command has timed out or retried.
 const CHANGE_TICKS: u32 = 50;
+/// How long a transfer waits for the leader's requests and for the target's log, in ticks.
+const PAUSE_TICKS: u32 = 10;
 
 impl Election {
     /// Proposes the next step, if this member is the Raft leader and a step is due.
     pub(crate) fn decide(&mut self) {
         if !self.is_coordinator() {
             self.coordinator.changes.clear();
+            self.coordinator.transfer = None;
             self.coordinator.following_at = self.now.time;
             return;
         }
         let decision = self.raft.store().decision.clone();
+        self.coordinator.transfer.take_if(|it| it.term != decision.term);
         // This member comes first, so it wins ties. With both leader roles on one member, there is
         // one less member whose failure matters.
         let reports = self.reports(SILENCE_TICKS);
@@ -71,14 +75,54 @@ impl Election {
             self.coordinator.replaced_at = Some(self.now.time);
             return Some(Step::StartTerm { transfer_to: None });
         }
+        if self.coordinator.transfer.is_some() {
+            return self.complete_transfer(report, reports);
+        }
         // A quorum must first have replicated everything written before this term.
         if report.leader_term != Some(decision.term) || !report.is_settled {
             return None;
         }
         let change = self.next_members(decision, reports);
-        change
-            .or_else(|| self.hand_over(decision, report, reports))
-            .or_else(|| self.transfer_to_preferred(decision, reports))
+        change.or_else(|| {
+            let target = self.hand_over(decision, report, reports);
+            let target = target.or_else(|| self.transfer_to_preferred(decision, reports))?;
+            self.begin_transfer(target)
+        })
+    }
+
+    /// Requests that the leader pauses, so that the transfer to `target` fails no request. Returns
+    /// the step that starts the next term if there is no leader that can pause.
+    pub(crate) fn begin_transfer(&mut self, target: u64) -> Option<Step> {
+        let term = self.raft.store().decision.term;
+        let can_pause = |it: &Report| it.leader_term == Some(term) && it.paused_term.is_some();
+        if !self.reports(SILENCE_TICKS).iter().any(|(_, it)| can_pause(it)) {
+            return Some(Step::StartTerm { transfer_to: Some(target) });
+        }
+        let earlier = self.coordinator.transfer.filter(|it| it.term == term);
+        let began = earlier.map_or(self.now.time, |it| it.began);
+        self.coordinator.transfer = Some(Transfer { term, target, began, paused_at: None });
+        self.pause_if_leading(term);
+        self.send_report(true);
+        None
+    }
+
+    pub(crate) fn pause_if_leading(&mut self, term: u64) {
+        if self.now.broker.leader_term == Some(term) {
+            self.outputs.push(Output::Pause(term));
+        }
+    }
+
+    /// Returns the step that starts the next term, once the target has the paused leader's log.
+    fn complete_transfer(&mut self, leader: &Report, reports: &[(u64, Report)]) -> Option<Step> {
+        let transfer = self.coordinator.transfer.as_mut()?;
+        if leader.paused_term == Some(transfer.term) {
+            transfer.paused_at = transfer.paused_at.or(leader.position);
+        }
+        let Transfer { target, began, paused_at, .. } = *transfer;
+        let is_ready = paused_at.is_some()
+            && reports.iter().any(|(id, it)| *id == target && it.position >= paused_at);
+        (is_ready || !self.is_within(began, PAUSE_TICKS))
+            .then_some(Step::StartTerm { transfer_to: Some(target) })
     }
 
     fn has_replaced_within(&self, ticks: u32) -> bool {
@@ -116,13 +160,9 @@ impl Election {
         is_final.then_some(Step::ElectLeader { term, member, process })
     }
 
-    /// Returns a step that transfers leadership to the preferred member once it has caught up. A
-    /// leader that an operator chose is not replaced.
-    fn transfer_to_preferred(
-        &self,
-        decision: &Decision,
-        reports: &[(u64, Report)],
-    ) -> Option<Step> {
+    /// Returns the preferred member once it has caught up and should take over. A leader that an
+    /// operator chose is not replaced.
+    fn transfer_to_preferred(&self, decision: &Decision, reports: &[(u64, Report)]) -> Option<u64> {
         let preferred = self.config.preferred?;
         let transfer_to = Some(preferred);
         let backoff =
@@ -130,27 +170,26 @@ impl Election {
         let is_due = ![transfer_to, decision.transfer_to].contains(&decision.leader)
             && !self.is_within(self.coordinator.decided_at, backoff)
             && !self.has_replaced_within(RETURN_AFTER_STALL_TICKS);
-        (is_due && can_take_over(decision, reports, preferred))
-            .then_some(Step::StartTerm { transfer_to })
+        (is_due && can_take_over(decision, reports, preferred)).then_some(preferred)
     }
 
-    /// Returns a step that replaces a `leader` that prefers to follow or is not whole, if another
+    /// Returns the successor of a `leader` that prefers to follow or is not whole, if another
     /// voter can take over.
     fn hand_over(
         &self,
         decision: &Decision,
         leader: &Report,
         reports: &[(u64, Report)],
-    ) -> Option<Step> {
+    ) -> Option<u64> {
         let has_failed = decision.transfer_to.is_some() && decision.transfer_to != decision.leader;
-        let backoff = if has_failed { RETURN_TICKS } else { SILENCE_TICKS };
+        let backoff = if has_failed && !leader.is_leaving { RETURN_TICKS } else { SILENCE_TICKS };
         let yields = leader.prefers_to_follow || !leader.is_whole();
         if !yields || self.is_within(self.coordinator.decided_at, backoff) {
             return None;
         }
         let targets = reports.iter().filter(|(id, _)| can_take_over(decision, reports, *id));
         let (target, _) = targets.max_by_key(|(_, it)| (it.has_spare_space, it.position))?;
-        Some(Step::StartTerm { transfer_to: Some(*target) })
+        Some(*target)
     }
 
     /// Returns the next membership change to propose, if any. The caller guarantees that a quorum

@@ -80,6 +80,11 @@ pub(crate) enum Step {
 }
 
 impl Decision {
+    /// Returns true if the term began with a transfer instead of a failure.
+    pub fn is_planned(&self) -> bool {
+        self.transfer_to.is_some()
+    }
+
     /// Applies the committed Raft entry at `index`.
     pub(crate) fn apply(&mut self, index: u64, step: Step) {
         match step {
@@ -195,6 +200,15 @@ pub struct Report {
     /// See [`BrokerStatus::prefers_to_follow`](crate::BrokerStatus::prefers_to_follow).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) prefers_to_follow: bool,
+    /// See [`BrokerStatus::is_leaving`](crate::BrokerStatus::is_leaving).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_leaving: bool,
+    /// See [`BrokerStatus::paused_term`](crate::BrokerStatus::paused_term).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) paused_term: Option<u64>,
+    /// The term whose leader should pause, because this Raft leader is preparing a transfer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ending_term: Option<u64>,
     /// True if the member is new because its store was restored.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_restored: bool,

@@ -71,6 +71,11 @@ pub struct BrokerStatus {
     pub has_spare_space: bool,
     /// True if another voter should lead where possible.
     pub prefers_to_follow: bool,
+    /// True if the broker is about to shut down, so a leadership transfer is urgent.
+    pub is_leaving: bool,
+    /// The term in which the leader has paused its clients and completed their requests, or 0.
+    /// `None` if the broker cannot pause.
+    pub paused_term: Option<u64>,
 }
 
 /// The last reported status of another voter.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use raft::{Config, INVALID_ID, RawNode, StateRole};
 
 use crate::counters::{Verdict, Witnessed};
-use crate::decision::{Decision, Report, Step};
+use crate::decision::{Decision, LogPosition, Report, Step};
 use crate::interface::{ElectionConfig, Now, Voter};
 use crate::members::{Change, Members};
 use crate::peer_message::PeerMessage;
@@ -40,6 +40,8 @@ pub enum Output {
     Announce,
     /// Let the broker lead this term.
     Lead(u64),
+    /// Request that the broker pauses its clients, because a transfer is about to end this term.
+    Pause(u64),
     /// Report each peer's silence in milliseconds, and the members that an election waits for.
     Health(BTreeMap<u64, u64>, Option<String>),
     /// Step with `Input::Timer` at this time, which replaces any earlier timer.
@@ -76,10 +78,21 @@ pub(crate) struct PeerStatus {
     pub(crate) verdict: Option<Verdict>,
 }
 
+/// A leadership transfer that waits for the leader to pause and for the target to catch up.
+#[derive(Clone, Copy)]
+pub(crate) struct Transfer {
+    pub(crate) term: u64,
+    pub(crate) target: u64,
+    pub(crate) began: Duration,
+    /// The position of the leader's log when the leader first reported its pause.
+    pub(crate) paused_at: Option<LogPosition>,
+}
+
 /// The state with which a Raft leader paces its proposals.
 #[derive(Default)]
 pub(crate) struct Coordinator {
     pub(crate) proposed: Option<(Step, Duration)>,
+    pub(crate) transfer: Option<Transfer>,
     /// When a leader was last replaced because its disk stalled.
     pub(crate) replaced_at: Option<Duration>,
     /// The pending membership changes and their arrival times. The Raft leader applies them one at
@@ -256,7 +269,10 @@ impl Election {
             log_start: broker.position.map(|_| broker.log_start),
             commit_point: broker.commit_point,
             has_spare_space: broker.has_spare_space,
-            prefers_to_follow: broker.prefers_to_follow,
+            prefers_to_follow: broker.prefers_to_follow || broker.is_leaving,
+            is_leaving: broker.is_leaving,
+            paused_term: broker.paused_term,
+            ending_term: self.coordinator.transfer.map(|it| it.term),
             counters: Some(self.saved.counters(report.process)),
             last_index: Some(self.raft.raft.raft_log.last_index()),
             ..report

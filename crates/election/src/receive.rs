@@ -4,7 +4,7 @@ use raft::eraftpb::{Message, MessageType};
 use raft::{ProgressState, SnapshotStatus};
 
 use crate::counters::Verdict;
-use crate::decision::{Decision, Report, Step};
+use crate::decision::{Decision, Report};
 use crate::node::{Election, Output, PeerStatus};
 use crate::peer_message::{PeerMessage, RaftMessage};
 use crate::recovery::{RecoveryResponse, is_confirmed};
@@ -14,7 +14,9 @@ impl Election {
         match message {
             PeerMessage::Report(report) => self.handle_report(from, report),
             PeerMessage::TransferTo(member) if self.is_coordinator() => {
-                self.propose(Step::StartTerm { transfer_to: Some(member) });
+                if let Some(step) = self.begin_transfer(member) {
+                    self.propose(step);
+                }
             }
             PeerMessage::Change(change) if self.is_coordinator() => {
                 // The latest request for a member replaces earlier ones.
@@ -56,6 +58,7 @@ impl Election {
         if progress.is_some_and(|it| it.state == ProgressState::Snapshot) {
             self.raft.report_snapshot(from, SnapshotStatus::Finish);
         }
+        report.ending_term.into_iter().for_each(|term| self.pause_if_leading(term));
         if report.requests_state {
             self.outputs.push(Output::Send(from, PeerMessage::Recovery(self.recovery_response())));
         }

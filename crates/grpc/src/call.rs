@@ -22,6 +22,8 @@ use crate::sessions::{ClientKey, Session};
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// The interval at which a waiting request checks whether its broker has a new leader.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a replaced leader may take to forward a request that it held during a transfer.
+const REPLACED_LEADER_GRACE: Duration = Duration::from_millis(250);
 
 /// A broker, and a topic in whose route the broker appears.
 #[derive(Clone, Copy)]
@@ -255,7 +257,12 @@ impl Call<'_> {
         }
         runtime::sometimes!("grpc: a request was forwarded to another node");
         let response = upstream.request(address, request, self.deadline.since(self.now()));
-        match race(response, replaced()).await {
+        let abandoned = async {
+            let cause = replaced().await;
+            clock.sleep(REPLACED_LEADER_GRACE).await;
+            cause
+        };
+        match race(response, abandoned).await {
             Either::Left(response) => Ok(response),
             Either::Right(cause) => Err(Failure::Unknown(cause)),
         }

@@ -26,6 +26,11 @@ impl Ha {
         }
     }
 
+    /// Returns the last term that this role has led, or `None` on a follower and in a pair.
+    pub fn leader_term(&self) -> Option<u64> {
+        self.0.replicas.leader_term()
+    }
+
     /// Returns the status of the other voters, or an empty list in a pair.
     pub fn voters(&self) -> Vec<Voter> {
         self.election().map(Election::voters).unwrap_or_default()

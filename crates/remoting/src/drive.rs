@@ -229,8 +229,10 @@ impl Driver {
             self.end_if_drained(&status, context)?;
             return Ok(collected || wrote);
         }
-        let read =
-            !self.must_pause_reading(&status) && self.poll_budget(context) && self.read(context)?;
+        let read = !self.must_pause_reading(&status)
+            && self.fast.as_mut().is_none_or(|fast| fast.poll_ready(context).is_ready())
+            && self.poll_budget(context)
+            && self.read(context)?;
         Ok(collected || wrote || read)
     }
 

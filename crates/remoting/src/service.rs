@@ -74,6 +74,11 @@ pub trait Service: Send + Sync + 'static {
 /// Serves batches of requests inline in the connection task. It never blocks, and needs no task,
 /// channel or timer per message.
 pub trait FastPath: Send {
+    /// Returns `Pending` while the connection must not read requests. It still writes responses.
+    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<()> {
+        Poll::Ready(())
+    }
+
     /// Receives all complete frames of one read, undecoded and in order. Removes the requests that
     /// it handles, and leaves the rest in order for the ordinary path. It must not remove response
     /// frames. Immediate responses go to `out`, and deferred responses come from

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 /// After [`StopSignals::install`], these signals no longer kill the process. A signal that arrives
 /// before any task waits for it is remembered. Clones observe the same signal.
 #[derive(Clone, Debug)]
-pub struct StopSignals(watch::Receiver<Option<&'static str>>);
+pub struct StopSignals(watch::Receiver<Vec<&'static str>>);
 
 impl StopSignals {
     /// Installs the signal handlers.
@@ -26,16 +26,19 @@ impl StopSignals {
             true => None,
             false => Some(signal(SignalKind::hangup())?),
         };
-        let (sender, receiver) = watch::channel(None);
+        let (sender, receiver) = watch::channel(Vec::new());
         tokio::spawn(async move {
-            let name = tokio::select! {
-                biased;
-                _ = terminate.recv() => "SIGTERM",
-                _ = interrupt.recv() => "SIGINT",
-                () = next(&mut hangup) => "SIGHUP",
-            };
-            sender.send_replace(Some(name));
-            // Keep the handlers installed, so that a second signal cannot interrupt the shutdown.
+            for _ in 0..2 {
+                let name = tokio::select! {
+                                biased;
+                                _ = terminate.recv() => "SIGTERM",
+                                _ = interrupt.recv() => "SIGINT",
+                                () = next(&mut hangup) => "SIGHUP",
+                () = sender.closed() => return,
+                            };
+                sender.send_modify(|names| names.push(name));
+            }
+            // Keep the handlers installed, so that a further signal cannot interrupt the shutdown.
             sender.closed().await;
         });
         Ok(Self(receiver))
@@ -43,8 +46,17 @@ impl StopSignals {
 
     /// Waits for a shutdown signal and returns its name.
     pub async fn requested(&self) -> &'static str {
+        self.nth(0).await
+    }
+
+    /// Waits for a second shutdown signal and returns its name.
+    pub async fn repeated(&self) -> &'static str {
+        self.nth(1).await
+    }
+
+    async fn nth(&self, index: usize) -> &'static str {
         let mut receiver = self.0.clone();
-        let name = receiver.wait_for(Option::is_some).await.ok().and_then(|name| *name);
+        let name = receiver.wait_for(|names| names.len() > index).await.ok().map(|it| it[index]);
         match name {
             Some(name) => name,
             // This happens only when the tokio runtime shuts down.

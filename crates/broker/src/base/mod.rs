@@ -4,6 +4,7 @@ pub(crate) mod config;
 pub(crate) mod counters;
 pub(crate) mod error;
 pub(crate) mod limiter;
+pub(crate) mod pause;
 pub(crate) mod properties;
 pub(crate) mod response;
 pub(crate) mod table_file;

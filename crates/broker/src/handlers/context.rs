@@ -154,14 +154,32 @@ impl Context {
         cx
     }
 
-    /// Returns the context of the latest role, after waiting for a role change that is in progress.
+    /// Returns the context of the latest role, after waiting for a transfer or a role change.
     pub(crate) async fn current(self: &Arc<Self>) -> Arc<Self> {
+        if self.latest().is_paused() {
+            Box::pin(self.latest().clone().resumed()).await;
+        }
         let mut cx = self.latest();
         while cx.draining.is_stopped() && !cx.stopping.is_stopped() {
             race(cx.replaced.stopped(), cx.stopping.stopped()).await;
             cx = cx.latest();
         }
         cx.clone()
+    }
+
+    /// Returns true while this leader holds new requests for its successor.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.pause.is_active() && !self.replaced.is_stopped() && !self.stopping.is_stopped()
+    }
+
+    /// Waits until [`Context::is_paused`] is false.
+    pub(crate) async fn resumed(self: Arc<Self>) {
+        tokio::select! {
+            biased;
+            () = self.pause.ended() => {}
+            () = self.replaced.stopped() => {}
+            () = self.stopping.stopped() => {}
+        }
     }
 
     /// Removes the clients of a closed connection and notifies the remaining consumers.

@@ -1,5 +1,7 @@
 //! POP_MESSAGE (200050), NOTIFICATION (200054) and POLLING_INFO (200055).
 
+use std::time::Duration;
+
 use protocol::header::{
     NotificationRequestHeader, NotificationResponseHeader, PollingInfoRequestHeader,
     PollingInfoResponseHeader, PopMessageRequestHeader, PopMessageResponseHeader,
@@ -9,6 +11,7 @@ use remoting::{Connection, Reply};
 
 use crate::base::{HandlerResult, success};
 use crate::handlers::context::{Context, Leader};
+use crate::services::cluster::forward::{Upstream, forward_long_poll};
 use crate::services::pop::delivery::Found;
 use crate::services::pop::polling::{HOLD_MAX, LongPoll, receive, wait_for_message};
 use crate::services::pop::request::{ORDERED, PopRequest, millis};
@@ -42,6 +45,18 @@ pub(crate) async fn serve(
         request.ext_fields.get(PopMessageRequestHeader::AUTO_RENEW).map(|it| it == "true");
     let pop = PopRequest { bytes_max, consumer: &consumer, auto_renew, ..pop };
     Ok(reply(request, &pop, receive(&leader.pops, &poll, &pop, timeout).await?))
+}
+
+/// Forwards a pop to the leader, which may hold it for its poll time.
+pub(crate) async fn forward(
+    upstream: &Upstream,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> Option<Reply> {
+    let header = request.header::<PopMessageRequestHeader>();
+    let hold = header.map_or(Duration::ZERO, |it| millis(it.poll_time).min(HOLD_MAX));
+    let _held = connection.suspend();
+    forward_long_poll(upstream, request.clone(), hold).await
 }
 
 /// Reports whether a message can be popped.

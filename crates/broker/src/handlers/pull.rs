@@ -6,12 +6,15 @@ use protocol::header::{PullMessageRequestHeader, PullMessageResponseHeader};
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::{Connection, Reply};
 use state::{Change, GroupOffset, queue_key};
-use store::{GetResult, GetStatus, QueueHandle, Store};
+use store::{GetResult, GetStatus, QueueHandle};
 
 use crate::base::{HandlerResult, success};
 use crate::handlers::context::Context;
 use crate::services::consume::positions;
-use crate::services::consume::pull::{admit, delay_redirect, has_leader, read_or_wait};
+use crate::services::consume::pull::{
+    admit, delay_redirect, has_leader, leader_id_in_route, read_or_wait, serves_as_former_leader,
+    wait_for_heartbeat,
+};
 use crate::services::pop::retry_relay;
 use crate::services::queues::{bytes_behind, find_queue};
 use crate::services::subscription::{Filter, is_tag_type, unsupported};
@@ -28,10 +31,17 @@ pub(crate) async fn serve(
     }
     let permit = cx.acquire_pull_permit()?;
     let header: PullMessageRequestHeader = request.header()?;
-    if !cx.is_leader() && !cx.config().slave_read && has_leader(cx.ha.as_ref()) {
+    if !cx.is_leader()
+        && !cx.config().slave_read
+        && has_leader(cx.ha.as_ref())
+        && !serves_as_former_leader(&cx.pulls, &header)
+    {
         // A consumer that kept reading here would miss the messages that only the master has.
         delay_redirect(&cx.pulls, connection, &header, &permit).await;
-        return Ok(redirect_to_leader(&cx.store, &header, request));
+        return Ok(redirect_to_leader(cx, &header, request));
+    }
+    if cx.is_leader() && cx.ha.as_ref().is_some_and(|ha| ha.election().is_some()) {
+        wait_for_heartbeat(&cx.pulls, connection, &header, &permit, cx.shared.startup.at).await;
     }
     let pull = admit(&cx.pulls, connection, &header).await?;
     if let Some(redirection) = redirect_after_reset(cx, &header, &pull.queue, request) {
@@ -58,14 +68,14 @@ pub(crate) async fn serve(
 /// Returns the response that makes the consumer repeat its pull on the master. The offsets are
 /// required, because the Go client restarts at offset 0 if `nextBeginOffset` is missing.
 fn redirect_to_leader(
-    store: &Store,
+    cx: &Context,
     header: &PullMessageRequestHeader,
     request: &RemotingCommand,
 ) -> Reply {
     let from = header.queue_offset;
-    let queue = find_queue(store, &header.topic, header.queue_id);
+    let queue = find_queue(&cx.store, &header.topic, header.queue_id);
     let unchanged = PullMessageResponseHeader {
-        suggest_which_broker_id: 0,
+        suggest_which_broker_id: leader_id_in_route(&cx.pulls, header),
         next_begin_offset: from,
         min_offset: queue.as_ref().map_or(from, |it| from.min(it.min_offset().0 as i64)),
         max_offset: queue.as_ref().map_or(from, |it| from.max(it.max_offset().0 as i64)),

@@ -307,8 +307,12 @@ async fn execute(
     let Route { served_by, auditing, .. } = route(code);
     if let (ServedBy::Leader | ServedBy::LeaderOrPair, Some(upstream)) = (served_by, cx.upstream())
     {
+        if code == RequestCode::POP_MESSAGE {
+            return Box::pin(pop::forward(upstream, connection, request)).await;
+        }
         return Box::pin(forward::forward_request(upstream, request.clone())).await;
     }
+    let _write = (served_by != ServedBy::Any).then(|| cx.pause.track_write());
     let is_audited = auditing == Auditing::Audited;
     let account = grant.filter(|_| is_audited).and_then(|grant| grant.account(request));
     if served_by != ServedBy::AnyOrLeader {

@@ -14,6 +14,7 @@ use store::{FlushMode, Store};
 use crate::base::counters::activity::Activity;
 use crate::base::counters::send_times::SendTimes;
 use crate::base::counters::statistics::Statistics;
+use crate::base::pause::Pause;
 use crate::base::{BrokerConfig, Role};
 use crate::log::machine::Machine;
 
@@ -48,6 +49,8 @@ pub(crate) struct Replica {
     pub(crate) outbound: Arc<OnceLock<remoting::Client>>,
     /// Signalled when the broker shuts down or restarts.
     pub(crate) stopping: Stop,
+    /// Signalled when the drain that precedes a shutdown begins.
+    pub(crate) leaving: Stop,
 
     // A role change replaces the following fields.
     pub(crate) role: ResolvedRole,
@@ -60,6 +63,7 @@ pub(crate) struct Replica {
     pub(crate) role_start: u64,
     /// Signalled when the role ends, so that held requests respond and background tasks stop.
     pub(crate) draining: Stop,
+    pub(crate) pause: Pause,
 }
 
 impl Replica {

@@ -15,6 +15,7 @@ use store::{Store, StoreHandles};
 use crate::base::counters::send_times::SendTimes;
 use crate::base::counters::statistics::Statistics;
 use crate::base::error::ShutdownError;
+use crate::base::pause::Pause;
 use crate::base::{BrokerConfig, Limiter, Role, StartError};
 use crate::handlers::context::{Shared, Startup};
 use crate::log::applier::Cursor;
@@ -23,7 +24,7 @@ use crate::log::{Replica, load};
 use crate::node::metrics::http;
 use crate::node::role::{RoleConfig, RunningRole};
 use crate::node::service::BrokerService;
-use crate::node::{endpoint, jobs, replication};
+use crate::node::{drain, endpoint, jobs, replication};
 use crate::services::security::access::Access;
 use crate::services::security::audit::Audit;
 use crate::services::takeover;
@@ -156,6 +157,11 @@ impl Broker {
                 return Ok(Some(role));
             }
         }
+    }
+
+    /// Returns the drain that precedes a shutdown. The caller must keep performing role changes.
+    pub(crate) fn drain(&self) -> impl Future<Output = ()> + use<> {
+        drain::run(self.role.cx.clone())
     }
 
     /// Opens the metrics port, if one is configured. If the port is in use, for example by another
@@ -469,12 +475,14 @@ async fn open_shared(
         advertised: Arc::new(advertise.map(OnceLock::from).unwrap_or_default()),
         outbound: Arc::default(),
         stopping: Stop::new(),
+        leaving: Stop::new(),
         role: role.clone(),
         config: Arc::new(ArcSwap::from_pointee(config.clone())),
         store: store.clone(),
         ha: None,
         role_start: startup.log_end,
         draining: Stop::new(),
+        pause: Pause::new(),
     };
     Ok(Shared {
         latest: Arc::new(ArcSwap::from_pointee(replica)),

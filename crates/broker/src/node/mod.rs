@@ -1,6 +1,7 @@
 //! Startup, role changes, background tasks, metrics and the gRPC host.
 
 pub(crate) mod broker;
+pub(crate) mod drain;
 pub(crate) mod endpoint;
 pub(crate) mod jobs;
 pub(crate) mod metrics;

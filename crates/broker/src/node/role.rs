@@ -14,6 +14,7 @@ use runtime::sync::{Mutex, Stop};
 use runtime::{Runtime, Task};
 use store::{ReplicationMode, Store, StoreConfig};
 
+use crate::base::pause::Pause;
 use crate::base::{BrokerConfig, Role, StartError};
 use crate::handlers::context::{ActiveRole, Context, Leader, Shared};
 use crate::log::applier::{Applier, Cursor};
@@ -21,8 +22,8 @@ use crate::log::deduplication::Deduplicator;
 use crate::log::replica::ResolvedRole;
 use crate::log::snapshot::Snapshots;
 use crate::log::{Replica, StateLog, Writer, gaps, load};
-use crate::node::jobs;
 use crate::node::replication::{self, ReplicatedTables};
+use crate::node::{drain, jobs};
 use crate::services::cluster::discovery;
 use crate::services::cluster::forward::Upstream;
 use crate::services::cluster::name_servers::NameServers;
@@ -107,6 +108,7 @@ impl RunningRole {
             store: store.clone(),
             ha: None,
             draining: Stop::new(),
+            pause: Pause::new(),
             ..Replica::clone(&shared.latest.load())
         };
         prepare_state(&snapshots(shared, &replica), runtime).await?;
@@ -157,6 +159,9 @@ impl RunningRole {
             jobs.push(tasks.spawn("broker.retention", jobs::lead_retention(leader.clone())));
             let progress = jobs::record_delay_progress(leader.clone());
             jobs.push(tasks.spawn("broker.delay_progress", progress));
+        }
+        if let Some(leader) = cx.as_leader().filter(|_| cx.config().peers.is_some()) {
+            jobs.push(tasks.spawn("broker.transfer", drain::pause_for_transfers(leader.clone())));
         }
         if cx.shared.access.is_some() {
             jobs.push(tasks.spawn("broker.accounts", jobs::reload_accounts(cx.clone())));

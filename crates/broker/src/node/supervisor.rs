@@ -2,10 +2,12 @@
 
 use std::convert::Infallible;
 use std::future::pending;
+use std::pin::pin;
 use std::time::Duration;
 
 use ha::Election;
 use runtime::Runtime;
+use runtime::sync::race;
 
 use crate::base::error::RunError;
 use crate::base::{BrokerConfig, StartError};
@@ -19,6 +21,12 @@ pub trait Supervisor: Sync {
     /// Completes once the broker should shut down, and keeps completing on later calls. By default
     /// it never completes.
     fn stop_requested(&self) -> impl Future<Output = ()> + Send {
+        pending()
+    }
+
+    /// Completes if a broker that has received a stop request should shut down without finishing
+    /// its leadership transfer and its `shutdownDrainTime`. By default it never completes.
+    fn drain_cancelled(&self) -> impl Future<Output = ()> + Send {
         pending()
     }
 
@@ -88,7 +96,9 @@ impl<'a> StartAttempt<'a> {
 
 impl Broker {
     /// Starts a broker and runs it until `supervisor` requests a stop or the store fails, and then
-    /// shuts it down. A role change keeps the store open and the clients connected, unless the
+    /// shuts it down. After a stop request, the broker first transfers its leadership and drains.
+    ///
+    /// A role change keeps the store open and the clients connected, unless the
     /// store must be recovered again. If the disk is full, that restart waits for free space.
     ///
     /// # Errors
@@ -116,8 +126,16 @@ impl Broker {
         supervisor: &impl Supervisor,
     ) -> Result<(), RunError> {
         let mut broker = self;
+        let mut has_drained = false;
         loop {
-            match wait_for_event(&broker, supervisor).await {
+            let mut event = wait_for_event(&broker, supervisor, supervisor.stop_requested()).await;
+            if let Event::StopRequested = event {
+                // A series of restarts must not postpone the shutdown.
+                let may_restart =
+                    !std::mem::replace(&mut has_drained, true) && !config.drain_time().is_zero();
+                event = Box::pin(drain(&mut broker, supervisor, may_restart)).await;
+            }
+            match event {
                 Event::RoleChanged => {
                     // Boxing this large future keeps the callers' stack frames small.
                     if Box::pin(broker.change_role()).await {
@@ -125,6 +143,9 @@ impl Broker {
                         continue;
                     }
                     tracing::info!("replication role changed; restarting the broker");
+                }
+                Event::DrainInterrupted => {
+                    tracing::info!("restarting the broker to finish its drain")
                 }
                 Event::StopRequested => return Ok(broker.shutdown().await?),
                 Event::Failed(reason) => {
@@ -178,12 +199,35 @@ impl Broker {
 /// The reason why a running broker must stop.
 enum Event {
     RoleChanged,
+    /// A role change during the drain requires a restart.
+    DrainInterrupted,
     Failed(String),
     StopRequested,
 }
 
+/// Runs the broker, including its role changes, until its drain ends or its store fails.
+async fn drain(broker: &mut Broker, supervisor: &impl Supervisor, may_restart: bool) -> Event {
+    let draining = broker.drain();
+    let mut drained = pin!(async { _ = race(supervisor.drain_cancelled(), draining).await });
+    loop {
+        match wait_for_event(broker, supervisor, drained.as_mut()).await {
+            Event::RoleChanged => {}
+            event => return event,
+        }
+        if !Box::pin(broker.change_role()).await {
+            return if may_restart { Event::DrainInterrupted } else { Event::StopRequested };
+        }
+        supervisor.role_changed(broker);
+    }
+}
+
 /// Runs [`Supervisor::serving`] until the broker must stop.
-async fn wait_for_event(broker: &Broker, supervisor: &impl Supervisor) -> Event {
+async fn wait_for_event(
+    broker: &Broker,
+    supervisor: &impl Supervisor,
+    stop: impl Future<Output = ()>,
+) -> Event {
+    let mut stop = pin!(stop);
     let serving = async {
         supervisor.serving(broker).await;
         pending::<Infallible>().await
@@ -193,11 +237,11 @@ async fn wait_for_event(broker: &Broker, supervisor: &impl Supervisor) -> Event 
         // A series of role changes must not postpone a shutdown.
         () = broker.changed() => tokio::select! {
             biased;
-            () = supervisor.stop_requested() => Event::StopRequested,
+            () = stop.as_mut() => Event::StopRequested,
             () = async {} => Event::RoleChanged,
         },
         never = serving => match never {},
         reason = broker.failed() => Event::Failed(reason),
-        () = supervisor.stop_requested() => Event::StopRequested,
+        () = stop.as_mut() => Event::StopRequested,
     }
 }

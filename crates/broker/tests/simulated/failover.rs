@@ -1,5 +1,7 @@
 //! Brokers that have lost their quorum or their disk must not act as the master.
 
+use std::time::Duration;
+
 use broker::{BrokerConfig, Peers, Role};
 use protocol::body::LockBatchRequestBody;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
@@ -78,8 +80,17 @@ impl Cluster {
         at: usize,
         request: RemotingCommand,
     ) -> Option<RemotingCommand> {
-        let (client, address) = (self.client.clone(), format!("{}:10911", self.node(at).ip()));
-        let response = async move { client.request(&address, request, 3 * SECOND).await.ok() };
+        self.request_to(format!("{}:10911", self.node(at).ip()), request, 3 * SECOND).await
+    }
+
+    pub(crate) async fn request_to(
+        &self,
+        address: String,
+        request: RemotingCommand,
+        timeout: Duration,
+    ) -> Option<RemotingCommand> {
+        let client = self.client.clone();
+        let response = async move { client.request(&address, request, timeout).await.ok() };
         self.control.on(&self.control.node("client"), response).await.flatten()
     }
 

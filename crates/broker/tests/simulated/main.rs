@@ -17,6 +17,7 @@ mod dead_letters;
 mod delay;
 mod deployment;
 mod dispatch_lag;
+mod drain;
 mod durability;
 mod equal_replicas;
 mod failover;

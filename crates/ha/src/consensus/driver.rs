@@ -96,6 +96,11 @@ impl Driver {
                     Output::Connect(addresses) => self.connect(addresses),
                     Output::Publish(decision, led) => {
                         let mut state = handle.state();
+                        if state.decision.leader == Some(handle.id())
+                            && decision.leader != Some(handle.id())
+                        {
+                            state.deposed_at = Some(handle.0.handles.clock.monotonic());
+                        }
                         (state.decision, state.led) = (decision, led);
                     }
                     Output::Announce => {
@@ -109,6 +114,7 @@ impl Driver {
                         (state.silent_ms, state.waiting_for) = (silent_ms, waiting_for);
                         state.voters = self.core.voters();
                     }
+                    Output::Pause(term) => handle.0.pause_requests.raise_to(term),
                     Output::SetTimer(at) => self.timer = at,
                     Output::Probe(Probe::Persisted) => {
                         runtime::sometimes!("ha: a vote or a Raft entry was persisted")
@@ -142,6 +148,7 @@ impl Driver {
         now.broker = candidate.map(|it| it.broker_status()).unwrap_or_default();
         let mut state = self.handle.state();
         now.broker.prefers_to_follow |= state.prefers_to_follow;
+        (now.broker.is_leaving, now.broker.paused_term) = (state.is_leaving, state.paused_term);
         if now.broker.position.is_some() && !now.broker.has_state_defect {
             state.reported_intact_in = state.decision.term;
         }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
 
 use election::{BrokerStatus, Change, Decision, ElectionConfig, Input, Peer, PeerMessage, Voter};
 use protocol::replication::Member;
 use runtime::sync::{Mutex, Stop, Watermark, race};
-use runtime::{Boxed, Stream, Task};
+use runtime::{Boxed, Monotonic, Stream, Task};
 use store::RecoveryWatch;
 use tokio::sync::{mpsc, oneshot};
 
@@ -48,6 +49,8 @@ pub(super) struct Shared {
     /// Counts the decisions, and wakes waiters on each one.
     pub(super) decisions: Watermark,
     pub(super) failed_writes: Watermark,
+    /// The last term in which a transfer has requested that this member's broker pauses.
+    pub(super) pause_requests: Watermark,
     /// Signaled when the shutdown starts. Failed writes are then no longer retried.
     pub(super) closing: Stop,
     pub(super) events: mpsc::UnboundedSender<Event>,
@@ -74,6 +77,11 @@ pub(super) struct State {
     pub(super) voters: Vec<Voter>,
     pub(super) is_complete: bool,
     pub(super) prefers_to_follow: bool,
+    pub(super) is_leaving: bool,
+    /// See [`BrokerStatus::paused_term`].
+    pub(super) paused_term: Option<u64>,
+    /// When this member last learned that its term as the leader had ended.
+    pub(super) deposed_at: Option<Monotonic>,
     /// See [`election::Election::permitted_leaders`].
     pub(super) permitted_leaders: Option<Vec<u64>>,
     /// The last term in which the broker reported a state without a defect.
@@ -173,6 +181,41 @@ impl Election {
 
     pub(crate) fn set_prefers_to_follow(&self, prefers: bool) {
         self.state().prefers_to_follow = prefers;
+    }
+
+    /// Announces a shutdown. From now on, this member leads only if no other voter can.
+    pub fn announce_leaving(&self) {
+        self.state().is_leaving = true;
+        self.send(Input::Changed);
+    }
+
+    /// Waits until a transfer requests a pause in a term above `after`, and returns that term.
+    pub async fn pause_requested(&self, after: u64) -> u64 {
+        let _ = self.0.pause_requests.wait(after + 1).await;
+        self.0.pause_requests.reached()
+    }
+
+    /// Reports that the leader of `term` has paused, or with `None` that the broker serves its
+    /// clients. Transfers wait for a pause only after the first call.
+    pub fn report_pause(&self, term: Option<u64>) {
+        self.state().paused_term = Some(term.unwrap_or(0));
+        self.send(Input::Changed);
+    }
+
+    /// Returns true if the current term began with a transfer instead of a failure.
+    pub fn is_planned_term(&self) -> bool {
+        self.state().decision.is_planned()
+    }
+
+    /// Returns the id of the elected leader.
+    pub fn leader_id(&self) -> Option<u64> {
+        self.state().decision.leader
+    }
+
+    /// Returns true if this member has learned within `period` that it is no longer the leader.
+    pub fn was_deposed_within(&self, period: Duration) -> bool {
+        let now = self.0.handles.clock.monotonic();
+        self.state().deposed_at.is_some_and(|at| now.since(at) < period)
     }
 
     /// Returns true if this member was elected despite a defect in its state, because no voter has

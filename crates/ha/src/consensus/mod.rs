@@ -79,6 +79,7 @@ impl Election {
             state: Mutex::default(),
             decisions: Watermark::default(),
             failed_writes: Watermark::default(),
+            pause_requests: Watermark::default(),
             closing: Stop::new(),
             events,
             ended: Stop::new(),

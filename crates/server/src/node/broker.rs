@@ -67,6 +67,11 @@ impl Supervisor for ServerSupervisor<'_> {
         tracing::info!(signal, "stopping");
     }
 
+    async fn drain_cancelled(&self) {
+        let signal = self.control.stop_repeated().await;
+        tracing::info!(signal, "received a second signal; ending the drain");
+    }
+
     async fn start(&self, mut attempt: StartAttempt<'_>) -> Result<Option<Broker>, StartError> {
         let (bar, watch) = RecoveryBar::watch(self.runtime, self.control.owns_terminal());
         attempt.config.store.recovery = watch;

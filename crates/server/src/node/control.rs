@@ -33,6 +33,14 @@ impl Control {
         }
     }
 
+    /// Waits for a second signal, which an embedded server never receives.
+    pub(crate) async fn stop_repeated(&self) -> &'static str {
+        match self {
+            Self::Signals(signals) => signals.repeated().await,
+            Self::Embedded(_) => std::future::pending().await,
+        }
+    }
+
     /// Returns true if the servers may draw progress bars.
     pub(crate) fn owns_terminal(&self) -> bool {
         matches!(self, Self::Signals(_))

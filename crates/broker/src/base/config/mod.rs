@@ -232,6 +232,11 @@ impl BrokerConfig {
         self.number("scrubBytesPerSecondMax").unwrap_or(8 << 20)
     }
 
+    /// Returns `shutdownDrainTime`.
+    pub(crate) fn drain_time(&self) -> Duration {
+        Duration::from_millis(self.number("shutdownDrainTime").unwrap_or(0))
+    }
+
     /// Returns the value of a numeric setting that has no field.
     fn number(&self, name: &str) -> Option<u64> {
         self.properties.iter().rfind(|(key, _)| key == name)?.1.trim().parse().ok()

@@ -25,13 +25,16 @@ pub(crate) struct ConnectionPath {
     sends: Option<FastSendPath>,
     /// Set on a follower of a replica group, which forwards sends instead of appending them.
     forwarder: Option<Forwarder>,
+    /// Completes when the pause for a leadership transfer ends.
+    resumed: Option<Boxed<'static, ()>>,
 }
 
 impl ConnectionPath {
     pub(crate) fn new(cx: Arc<Context>, hosts: Hosts) -> Self {
         let sends = cx.as_leader().map(|leader| FastSendPath::new(leader.sends.clone(), hosts));
         let forwarder = cx.upstream().cloned().map(Forwarder::new);
-        Self { cx, hosts, verifier: None, offset_responses: Default::default(), sends, forwarder }
+        let (verifier, offset_responses, resumed) = Default::default();
+        Self { cx, hosts, verifier, offset_responses, sends, forwarder, resumed }
     }
 
     /// Switches to the latest role once every send of the previous role has its response.
@@ -67,6 +70,17 @@ impl ConnectionPath {
 }
 
 impl FastPath for ConnectionPath {
+    fn poll_ready(&mut self, context: &mut task::Context<'_>) -> Poll<()> {
+        while self.cx.latest().is_paused() {
+            let resumed =
+                self.resumed.get_or_insert_with(|| Box::pin(self.cx.latest().clone().resumed()));
+            task::ready!(resumed.as_mut().poll(context));
+            self.resumed = None;
+        }
+        self.resumed = None;
+        Poll::Ready(())
+    }
+
     fn serve(&mut self, frames: &mut Vec<Frame>, out: &mut Outbox) {
         if self.cx.replaced.is_stopped() {
             self.follow_role_change(out);

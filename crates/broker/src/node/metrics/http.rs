@@ -36,7 +36,7 @@ impl Monitored for BrokerService {
 
     fn not_ready_reason(&self) -> Option<String> {
         let cx = self.context();
-        if cx.draining.is_stopped() {
+        if cx.draining.is_stopped() || cx.leaving.is_stopped() {
             return Some("the broker is stopping".to_owned());
         }
         if let Some(failed) = cx.store.poisoned() {

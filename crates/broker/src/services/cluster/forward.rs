@@ -289,7 +289,7 @@ async fn forward(
 ) -> Outcome {
     let timeout = deadline.since(upstream.clock.monotonic());
     let response = leader.client.request(&leader.address, request.clone(), timeout);
-    let cause = match race(response, leader_replaced(&upstream)).await {
+    let cause = match race(response, leader_lost(&upstream)).await {
         Either::Left(Ok(response))
             if response.response_code() == ResponseCode::SERVICE_NOT_AVAILABLE =>
         {
@@ -318,6 +318,15 @@ async fn leader_replaced(upstream: &Upstream) {
     }
 }
 
+/// Returns when the current leader is no longer expected to respond. After a transfer, the former
+/// leader still forwards the requests that it has held.
+async fn leader_lost(upstream: &Upstream) {
+    leader_replaced(upstream).await;
+    if upstream.ha.as_ref().and_then(|ha| ha.election()).is_some_and(|it| it.is_planned_term()) {
+        upstream.clock.sleep(FORWARD_TIMEOUT).await;
+    }
+}
+
 /// Returns the log position at which a follower received this commit, if a follower forwarded it.
 pub(crate) fn forwarded_at(request: &RemotingCommand) -> Option<u64> {
     request.remark.as_ref()?.strip_prefix(FORWARDED_AT)?.parse().ok()
@@ -330,7 +339,31 @@ pub(crate) fn forwarded_at(request: &RemotingCommand) -> Option<u64> {
 /// request waits here until a new leader is elected.
 pub(crate) async fn forward_request(
     upstream: &Upstream,
+    request: RemotingCommand,
+) -> Option<Reply> {
+    forward_with_hold(upstream, request, Duration::ZERO).await
+}
+
+/// Forwards a request that the leader may hold for up to `hold`. A shutdown ends the wait.
+pub(crate) async fn forward_long_poll(
+    upstream: &Upstream,
+    request: RemotingCommand,
+    hold: Duration,
+) -> Option<Reply> {
+    let remark =
+        "the outcome is unknown, because the broker that forwarded the request is stopping";
+    match race(forward_with_hold(upstream, request.clone(), hold), upstream.stopping.stopped())
+        .await
+    {
+        Either::Left(reply) => reply,
+        Either::Right(()) => Some(Refusal::system(remark).reply_to(&request).into()),
+    }
+}
+
+async fn forward_with_hold(
+    upstream: &Upstream,
     mut request: RemotingCommand,
+    hold: Duration,
 ) -> Option<Reply> {
     if request.request_code() == RequestCode::UPDATE_CONSUMER_OFFSET
         && forwarded_at(&request).is_none()
@@ -355,12 +388,12 @@ pub(crate) async fn forward_request(
                 let _ = client.oneway(&leader, request).await;
                 return None;
             }
-            let sending = client.request(&leader, request.clone(), left);
+            let sending = client.request(&leader, request.clone(), left + hold);
             let unknown = |cause: &str| {
                 let prefix = "the request was forwarded to the leader and its outcome is unknown";
                 Some(Refusal::system(format!("{prefix}: {cause}")).reply_to(&request).into())
             };
-            let Either::Left(response) = race(sending, leader_replaced(upstream)).await else {
+            let Either::Left(response) = race(sending, leader_lost(upstream)).await else {
                 // The client retries immediately, and the retry waits for the new leader.
                 return unknown("the leader was replaced");
             };

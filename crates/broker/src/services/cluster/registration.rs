@@ -77,6 +77,9 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
     let mut previous = None;
     let mut silent = String::new();
     loop {
+        if is_withdrawn(service) {
+            return withdraw(service, client, server).await;
+        }
         let registering = async {
             // Without a quorum, another replica may already be registered as the leader.
             while service.lacks_majority().is_some() {
@@ -103,6 +106,7 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
                     biased;
                     () = service.draining.stopped() => {}
                     _ = service.machine.topics_changed.wait(changes + 1) => {}
+                    () = service.leaving.stopped(), if !service.is_leader() => {}
                     _ = connection.closed() => {}
                     () = full_due => {}
                     // Force a full registration even though the topics are unchanged.
@@ -128,6 +132,31 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
             return;
         }
     }
+}
+
+/// Returns true if this role must stay out of the routes from now on.
+fn is_withdrawn(service: &Registrar) -> bool {
+    service.leaving.is_stopped() && !service.is_leader()
+}
+
+/// Removes the broker from the routes of `server`, while the broker keeps running.
+async fn withdraw(service: &Registrar, client: &Client, server: &NameServer) {
+    server.topics_version.close("the broker has left the routes");
+    server.set_connection(None);
+    let unregistered = race(service.draining.stopped(), unregister(service, client, server)).await;
+    if let Either::Right(Err(error)) = unregistered {
+        tracing::warn!(namesrv = %server.address, %error, "failed to unregister; disconnecting");
+        // A name server also drops a broker when its connection closes.
+        client.close_connection(&server.address);
+    }
+}
+
+/// Returns the permission that masks the topics in the routes. A replica group stays writable
+/// during a drain, because its keys would otherwise move to other queues.
+fn route_permission(service: &Registrar) -> u32 {
+    let config = service.config();
+    let is_read_only = service.leaving.is_stopped() && config.peers.is_none();
+    if is_read_only { config.permission & !permission::WRITE } else { config.permission }
 }
 
 /// On an elected leader with `dLegerWriteNames`, returns the comma-separated broker IDs of the
@@ -178,7 +207,7 @@ async fn register(
     let connection = connect(service, client, server).await?;
     // Read the version before the topics, so that a concurrent change is registered afterwards.
     let (changes, permission) =
-        (service.machine.topics_changed.reached(), service.config().permission);
+        (service.machine.topics_changed.reached(), route_permission(service));
     let previous = previous.filter(|previous| previous.connection.id() == connection.id());
     let is_registered = previous.is_some();
     let mut merges_topics = previous.as_ref().and_then(|previous| previous.merges_topics);

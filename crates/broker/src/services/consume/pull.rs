@@ -9,6 +9,7 @@ use protocol::ResponseCode;
 use protocol::body::{SubscriptionGroupConfig, TopicConfig};
 use protocol::header::PullMessageRequestHeader;
 use remoting::Connection;
+use runtime::Monotonic;
 use runtime::sync::Mutex;
 use store::{GetRequest, GetResult, GetStatus, OnLoss, QueueHandle};
 
@@ -22,12 +23,21 @@ use crate::services::queues::{
 };
 use crate::services::subscription::{Filter, allowed};
 
+/// The `sysFlag` bit that requests a commit of the pull's `commitOffset`.
+pub(crate) const COMMIT_OFFSET: i32 = 1;
 /// The `sysFlag` bit that allows the request to be held until a message arrives.
 const SUSPEND: i32 = 2;
 /// The `sysFlag` bit that is set if the header carries the filter expression.
 const SUBSCRIPTION: i32 = 4;
 /// How long a slave delays the response that redirects a long poll to the master.
 const REDIRECT_DELAY: Duration = Duration::from_millis(100);
+/// Replaces [`REDIRECT_DELAY`] if the consumer can follow the redirection with its outdated route.
+const DETOUR_DELAY: Duration = Duration::from_millis(10);
+/// The time within which every client refreshes its routes and sends a heartbeat.
+const CLIENT_REFRESH_MAX: Duration = Duration::from_secs(60);
+/// How long a pull waits for its consumer's heartbeat, and the interval at which it checks.
+const HEARTBEAT_WAIT_MAX: Duration = Duration::from_secs(2);
+const HEARTBEAT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Delays the redirection of a long poll. RocketMQ's clients retry without a backoff, and return to
 /// this slave until their next route refresh.
@@ -39,8 +49,57 @@ pub(crate) async fn delay_redirect(
 ) {
     if let Some(hold) = hold(&pulls.config(), header) {
         let _held = (permit.pause(), connection.suspend());
-        pulls.clock.sleep(hold.min(REDIRECT_DELAY)).await;
+        let delay =
+            if leader_id_in_route(pulls, header) == 0 { REDIRECT_DELAY } else { DETOUR_DELAY };
+        pulls.clock.sleep(hold.min(delay)).await;
     }
+}
+
+/// Returns the broker ID under which the consumer's route lists the leader of this follower.
+///
+/// Consumers commit with a pull only if their route lists the broker as the leader. Such a route is
+/// outdated, and still lists the current leader under its ID as a follower.
+pub(crate) fn leader_id_in_route(pulls: &Pulls, header: &PullMessageRequestHeader) -> i64 {
+    let leader = pulls.ha.as_ref().and_then(|ha| ha.election()?.leader_id());
+    leader.filter(|_| header.sys_flag & COMMIT_OFFSET != 0).map_or(0, |id| id as i64)
+}
+
+/// Returns true if this follower serves the pull, because routes may still list it as the leader.
+pub(crate) fn serves_as_former_leader(pulls: &Pulls, header: &PullMessageRequestHeader) -> bool {
+    let Some(ha) = &pulls.ha else { return false };
+    let (topic, group) = (&header.topic, &header.consumer_group);
+    ha.election().is_some_and(|election| election.was_deposed_within(CLIENT_REFRESH_MAX))
+        && !ha.is_catching_up()
+        && ha.defect().is_none()
+        && knows_subscription(pulls, header)
+        // Only the leader can end a reset.
+        && pulls.state().offsets.pending_reset(topic, group, header.queue_id).is_none()
+}
+
+fn knows_subscription(pulls: &Pulls, header: &PullMessageRequestHeader) -> bool {
+    header.sys_flag & SUBSCRIPTION != 0
+        || pulls.clients.consumers().subscription(&header.consumer_group, &header.topic).is_some()
+}
+
+/// Holds a long poll briefly if this elected leader has `started` too recently to know the consumer.
+/// Java 4 and Go clients send their heartbeat 1 s after a route refresh, but pause 3 s after an error.
+pub(crate) async fn wait_for_heartbeat(
+    pulls: &Pulls,
+    connection: &Connection,
+    header: &PullMessageRequestHeader,
+    permit: &Permit,
+    started: Monotonic,
+) {
+    let now = pulls.clock.monotonic();
+    if now.since(started) > CLIENT_REFRESH_MAX || knows_subscription(pulls, header) {
+        return;
+    }
+    let Some(hold) = hold(&pulls.config(), header) else { return };
+    let _held = (permit.pause(), connection.suspend());
+    while pulls.clock.monotonic().since(now) < hold.min(HEARTBEAT_WAIT_MAX)
+        && pulls.sleep(HEARTBEAT_POLL_INTERVAL).await
+        && !knows_subscription(pulls, header)
+    {}
 }
 
 /// Records the duration of a store read. The statistic has a resolution of 1 ms, so most reads do

@@ -157,7 +157,7 @@ async fn lease_retried(
 }
 
 /// Holds a request until a message may be available or its deadline passes. Returns false if the
-/// request must end because the connection, a queue or the broker is closing.
+/// request must end because the connection, a queue or the role is ending.
 async fn hold(
     replica: &Replica,
     poll: &LongPoll<'_>,
@@ -182,6 +182,7 @@ async fn hold(
     tokio::select! {
         biased;
         () = replica.draining.stopped() => false,
+        () = replica.pause.begun() => false,
         _ = poll.connection.closed() => false,
         Some(is_open) = watch => is_open,
         Some(()) = optional(waiter.map(|it| it.signal.notified())) => true,

@@ -162,6 +162,12 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("maxDelayTime", "Unused, also in RocketMQ."),
     ("regionId", "Region name, which producers record in message traces."),
     ("registerBrokerTimeoutMills", "Timeout, in milliseconds, for registering with a name server."),
+    (
+        "shutdownDrainTime",
+        "Time, in milliseconds, for which a stopping broker keeps serving after it has left the \
+         routes. 35000 exceeds the clients' route refresh. A second signal ends the drain. \
+         Specific to hotfire.",
+    ),
     ("slaveReadEnable", "Whether consumers with a large lag are redirected to a slave."),
     (
         "disableConsumeIfConsumerReadSlowly",
