@@ -33,12 +33,17 @@ Tests with real processes:
                                    [SYNC,false ASYNC,true SYNC,true ASYNC,false]
   failover [ROUNDS]     Kill a SYNC_MASTER under load, promote its slave and verify it [10 rounds]
   election [ROUNDS]     Fail the leader of a replica group under unmodified clients [6 rounds]
-  store-size [GB]       Compare failover times with a small and a large store [10 GB]
                           HOW      faults of successive rounds; cut requires root [killed paused cut]
                           CLIENTS  clients to run [java-4.9.8 java-5.3.3 go]
                           GONE     seconds for which the leader is unavailable [6]
                           WINDOW   duplicateSendWindow; 0 allows duplicates [60000]
                           SERVER   test this RocketMQ version instead, such as 4.9.7 with GONE=25
+                          CONSUMERS   1 also measures the consumers' pause, in longer rounds [0]
+                          ROUTE_POLL  pollNameServerInterval of the Java clients [30000]
+  rolling-restart [ROUNDS]
+                        Drain and restart each member of a replica group while CLIENTS send by key
+                        [1 round]
+  store-size [GB]       Compare failover times with a small and a large store [10 GB]
   upgrade OLD_BINARY    Upgrade a pair and a replica group one broker at a time under traffic
   tutorial FILE...      Run the `sh` code blocks of Markdown pages
 
@@ -89,6 +94,8 @@ fn run(arguments: &[&str]) -> Result<()> {
         ["store-size", gb] => election::size::run(positive(gb)?),
         ["election"] => election::run(6),
         ["election", rounds] => election::run(positive(rounds)?),
+        ["rolling-restart"] => election::rolling::run(1),
+        ["rolling-restart", rounds] => election::rolling::run(positive(rounds)?),
         ["upgrade", old_binary] => upgrade::run(Path::new(old_binary)),
         ["tutorial", ref pages @ ..] if !pages.is_empty() => tutorial::run(pages),
         ["scaling", ref cases @ ..] => scaling::run(cases),

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,7 +19,13 @@ import (
 // Measures a leader failover as this client sees it. The input and output match Failover.java.
 func failover(topic string) {
 	names := primitive.NewPassthroughResolver([]string{namesrv})
-	p, err := rocketmq.NewProducer(producer.WithNsResolver(names), producer.WithGroupName("failover-go"))
+	options := []producer.Option{producer.WithNsResolver(names), producer.WithGroupName("failover-go")}
+	keyed, interval := os.Getenv("KEYED") != "", 10*time.Millisecond
+	if keyed {
+		options = append(options, producer.WithQueueSelector(producer.NewHashQueueSelector()), producer.WithRetry(0))
+		interval = 50 * time.Millisecond
+	}
+	p, err := rocketmq.NewProducer(options...)
 	if err == nil {
 		err = p.Start()
 	}
@@ -31,17 +38,35 @@ func failover(topic string) {
 	last.Store(time.Now().UnixMilli())
 	sinceLast := func() int64 { return time.Now().UnixMilli() - last.Load() }
 	acknowledged, offsets := map[string]bool{}, map[string]map[string]bool{}
+	pending, queueOfKey := map[string]time.Time{}, map[string]string{}
+	var delay time.Duration
+	var moved int
 	var lock sync.Mutex
 	done := make(chan bool)
 	// Each send runs in its own goroutine, as in an application, so a blocked send delays no other.
-	send := func(body string) {
-		result, err := p.SendSync(context.Background(), primitive.NewMessage(topic, []byte(body)))
+	send := func(body, key string) {
+		message := primitive.NewMessage(topic, []byte(body))
+		if keyed {
+			message.WithShardingKey(key)
+		}
+		lock.Lock()
+		pending[body] = time.Now()
+		lock.Unlock()
+		result, err := p.SendSync(context.Background(), message)
+		lock.Lock()
+		defer lock.Unlock()
 		if err != nil || result.Status != primitive.SendOK {
+			fmt.Fprintln(os.Stderr, "failed to send:", err)
+			delete(pending, body)
 			failures.Add(1)
 			return
 		}
-		lock.Lock()
-		defer lock.Unlock()
+		broker, _, _ := strings.Cut(result.MessageQueue.BrokerName, "#")
+		queue := fmt.Sprint(broker, ":", result.MessageQueue.QueueId)
+		if previous, known := queueOfKey[key]; keyed && known && previous != queue {
+			moved++
+		}
+		queueOfKey[key] = queue
 		acknowledged[body] = true
 		gap.Store(max(gap.Load(), sinceLast()))
 		last.Store(time.Now().UnixMilli())
@@ -52,9 +77,9 @@ func failover(topic string) {
 			sends.Add(1)
 			go func() {
 				defer sends.Done()
-				send(fmt.Sprintf("go-%d", i))
+				send(fmt.Sprintf("go-%d", i), fmt.Sprint(i%100))
 			}()
-			time.Sleep(10 * time.Millisecond)
+			time.Sleep(interval)
 		}
 		sends.Wait()
 		done <- true
@@ -67,6 +92,10 @@ func failover(topic string) {
 			defer lock.Unlock()
 			for _, msg := range messages {
 				body := string(msg.Body)
+				if sentAt, isPending := pending[body]; isPending {
+					delay = max(delay, time.Since(sentAt))
+					delete(pending, body)
+				}
 				if offsets[body] == nil {
 					offsets[body] = map[string]bool{}
 				}
@@ -83,7 +112,13 @@ func failover(topic string) {
 		os.Exit(1)
 	}
 	for marks := bufio.NewScanner(os.Stdin); marks.Scan(); {
-		fmt.Println(max(gap.Swap(0), sinceLast()), failures.Swap(0))
+		lock.Lock()
+		for _, sentAt := range pending {
+			delay = max(delay, time.Since(sentAt))
+		}
+		fmt.Println(max(gap.Swap(0), sinceLast()), failures.Swap(0), delay.Milliseconds(), moved)
+		delay, moved = 0, 0
+		lock.Unlock()
 	}
 	over.Store(true)
 	<-done

@@ -1,4 +1,4 @@
-//! An unmodified RocketMQ client that sends a message every 10 ms and consumes its own topic.
+//! An unmodified RocketMQ client that sends at a fixed rate and consumes its own topic.
 //!
 //! The programs are `Failover.java` and `failover.go` in `ci/interop`. They print one sample for
 //! each line on stdin, and a summary when stdin is closed.
@@ -7,11 +7,23 @@ use std::io::Write;
 use std::process::{ChildStdin, Command};
 use std::sync::mpsc::Receiver;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 
 use crate::harness::hotfire::Cluster;
 use crate::harness::process::Process;
 use crate::harness::{Harness, wait, workspace};
+
+/// A consumer has caught up when its messages are at most this late.
+const CAUGHT_UP_DELAY_MS: u64 = 500;
+
+/// How a client's producer chooses queues.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sends {
+    /// In turn, with the client's default retries.
+    RoundRobin,
+    /// By key and without retries, in a topic that spans all brokers.
+    Keyed,
+}
 
 /// A client's measurements since its previous sample.
 #[derive(Clone, Copy)]
@@ -19,6 +31,10 @@ pub(super) struct Sample {
     /// The longest time without a successful send.
     pub(super) gap_ms: u64,
     pub(super) failed_sends: u64,
+    /// The longest time from a send to its consumption, including messages that are not consumed yet.
+    pub(super) delay_ms: u64,
+    /// The number of keyed sends that went to another queue than the previous send of their key.
+    pub(super) moved_keys: u64,
 }
 
 /// A client's final result.
@@ -39,10 +55,20 @@ pub(super) struct Client<'a> {
 
 impl<'a> Client<'a> {
     /// Builds the client called `name` (`go` or `java-VERSION`), creates its topic and starts it.
-    pub(super) fn start(harness: &'a Harness, cluster: &Cluster, name: &'a str) -> Result<Self> {
+    pub(super) fn start(
+        harness: &'a Harness,
+        cluster: &Cluster,
+        name: &'a str,
+        sends: Sends,
+    ) -> Result<Self> {
         let directory = workspace::build("ci/interop/build", &[name])?;
         let id = name.replace('.', "-");
         let topic = format!("Drill-{id}");
+        if sends == Sends::Keyed {
+            workspace::stdout_of(
+                &mut cluster.command(&["topic", "create", &topic, "--queues", "4"]),
+            )?;
+        }
         cluster.create_topic(&topic)?;
         let mut command;
         if let Some(version) = name.strip_prefix("java-") {
@@ -56,6 +82,7 @@ impl<'a> Client<'a> {
             command = Command::new(directory.join("interop-go"));
             command.args([&cluster.namesrv, "failover", &topic]);
         }
+        command.envs((sends == Sends::Keyed).then_some(("KEYED", "1")));
         let mut process = harness.spawn_piped(name, &mut command)?;
         Ok(Self { name, stdin: process.take_stdin(), lines: process.take_lines(), process })
     }
@@ -66,10 +93,22 @@ impl<'a> Client<'a> {
         self.stdin.write_all(b"\n")?;
         let line = self.lines.recv_timeout(wait::TIMEOUT);
         let line = line.with_context(|| format!("{} printed no sample", self.name))?;
-        let sample = line.split_once(' ').and_then(|(gap, failed)| {
-            Some(Sample { gap_ms: gap.parse().ok()?, failed_sends: failed.parse().ok()? })
-        });
-        sample.with_context(|| format!("{} printed {line:?} instead of a sample", self.name))
+        let numbers: Vec<u64> = line.split(' ').map_while(|it| it.parse().ok()).collect();
+        let [gap_ms, failed_sends, delay_ms, moved_keys] = numbers[..] else {
+            bail!("{} printed {line:?} instead of a sample", self.name)
+        };
+        Ok(Sample { gap_ms, failed_sends, delay_ms, moved_keys })
+    }
+
+    /// Waits until the consumer has caught up, and returns the longest delay since the last sample.
+    pub(super) fn await_consumer(&mut self) -> Result<u64> {
+        let mut longest = 0;
+        wait::until(&format!("the consumer of {} to catch up", self.name), wait::TIMEOUT, || {
+            let delay_ms = self.sample()?.delay_ms;
+            longest = longest.max(delay_ms);
+            Ok(delay_ms <= CAUGHT_UP_DELAY_MS)
+        })?;
+        Ok(longest)
     }
 
     /// Stops sending, and waits until the client has consumed its messages or given up.

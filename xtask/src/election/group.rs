@@ -10,6 +10,8 @@ use crate::harness::process::Process;
 use crate::harness::{Harness, ports, wait, workspace};
 
 pub(super) const BROKERS: usize = 3;
+/// The `shutdownDrainTime` of the systemd unit and the Helm chart.
+const DRAIN_TIME_MS: u64 = 35_000;
 
 /// A way to make the leader unavailable.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,6 +90,13 @@ impl<'a> Group<'a> {
         })
     }
 
+    /// Stops a broker with SIGTERM, waits for its drain, and starts it again.
+    pub(super) fn restart(&mut self, broker: usize) -> Result<()> {
+        self.brokers[broker].stop()?;
+        self.brokers[broker] = self.start_broker(broker)?;
+        Ok(())
+    }
+
     pub(super) fn inject(&mut self, fault: Fault, broker: usize) -> Result<()> {
         match fault {
             Fault::Killed => self.brokers[broker].kill(),
@@ -106,7 +115,9 @@ impl<'a> Group<'a> {
 
     /// Returns the leader that the name server knows, and the number of registered brokers.
     fn registrations(&self) -> Result<(Option<usize>, usize)> {
-        let brokers = self.cluster.query(&["cluster"])?;
+        let mut brokers = self.cluster.query(&["cluster"])?;
+        let is_member = |address: &str| (0..BROKERS).any(|it| address == self.address(it, 0));
+        brokers.retain(|it| it["id"].is_number() && it["address"].as_str().is_some_and(is_member));
         let leader = brokers.iter().find(|broker| broker["id"] == 0).and_then(|leader| {
             (0..BROKERS).find(|&broker| leader["address"] == self.address(broker, 0))
         });
@@ -133,6 +144,7 @@ impl<'a> Group<'a> {
         let command = match self.server {
             Server::Hotfire { duplicate_window_ms } => {
                 settings.push(format!("duplicateSendWindow={duplicate_window_ms}"));
+                settings.push(format!("shutdownDrainTime={DRAIN_TIME_MS}"));
                 self.cluster.server("broker", &data, &self.address(broker, 0), &settings)
             }
             Server::RocketMq { version } => {

@@ -2,11 +2,12 @@
 //!
 //! Each round kills, pauses or partitions the leader. The test fails if no other broker takes over,
 //! or if an acknowledged message is lost or stored twice. It also reports how long each client went
-//! without a successful send, but sets no limit on that time.
+//! without a successful send, and optionally its consumer's pause, but sets no limit on those times.
 
 mod client;
 mod group;
 mod network;
+pub(crate) mod rolling;
 pub(crate) mod size;
 
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use self::client::{Client, Sample};
+use self::client::{Client, Sample, Sends};
 use self::group::{BROKERS, Fault, Group, Server};
 use self::network::Network;
 use crate::harness::Harness;
@@ -26,6 +27,8 @@ struct Options {
     clients: Vec<String>,
     /// The minimum duration of a fault. The default exceeds every client and election timeout.
     outage: Duration,
+    /// The clients' route refresh interval, if the consumers' pause is measured.
+    route_poll: Option<Duration>,
     server: Server,
 }
 
@@ -42,6 +45,8 @@ impl Options {
             faults: faults.split_whitespace().map(Fault::parse).collect::<Result<_>>()?,
             clients: clients.split_whitespace().map(str::to_owned).collect(),
             outage: Duration::from_secs(number("GONE", "6")?),
+            route_poll: (number("CONSUMERS", "0")? > 0)
+                .then_some(Duration::from_millis(number("ROUTE_POLL", "30000")?)),
             server: match std::env::var("SERVER") {
                 Ok(version) if !version.is_empty() => Server::RocketMq { version },
                 _ => Server::Hotfire { duplicate_window_ms: number("WINDOW", "60000")? },
@@ -65,12 +70,16 @@ pub(crate) fn run(rounds: usize) -> Result<()> {
         };
         let mut group = Group::start(harness, network, &options.server)?;
         group.await_full_group()?;
-        let start = |name| Client::start(harness, &group.cluster, name);
+        let start = |name| Client::start(harness, &group.cluster, name, Sends::RoundRobin);
         let names = options.clients.iter().map(String::as_str);
         let mut clients: Vec<Client> = names.map(start).collect::<Result<_>>()?;
         // Let the clients warm up, so that their startup does not distort the first round.
         sleep(Duration::from_secs(5));
-        print_table(&run_rounds(&options, &mut group, &mut clients)?);
+        let samples = run_rounds(&options, &mut group, &mut clients)?;
+        print_table("Time without a successful send", &samples, |it| it.gap_ms);
+        if options.route_poll.is_some() {
+            print_table("Consumers' pause", &samples, |it| it.delay_ms);
+        }
         verify(&options.server, clients).inspect_err(|_| harness.keep_scratch())
     })
 }
@@ -85,18 +94,30 @@ fn run_rounds<'a>(
         group.await_full_group()?;
         // Let the previous round settle, then discard its measurements.
         sleep(Duration::from_secs(2));
+        if let Some(interval) = options.route_poll {
+            clients.iter_mut().try_for_each(|client| client.await_consumer().map(drop))?;
+            // Inject the fault when all routes are current, at a random time between two refreshes.
+            sleep(interval.mul_f64(1.0 + fastrand::f64()));
+        }
         let leader = group.await_full_group()?;
         clients.iter_mut().try_for_each(|client| client.sample().map(drop))?;
         group.inject(fault, leader)?;
         sleep(options.outage);
-        let mut gaps = Vec::new();
-        for client in &mut *clients {
-            let sample @ Sample { gap_ms, failed_sends } = client.sample()?;
-            samples.entry((client.name, fault)).or_default().push(sample);
-            gaps.push(format!("{} {gap_ms} ms, {failed_sends} failed", client.name));
-        }
+        let measured: Vec<Sample> =
+            clients.iter_mut().map(Client::sample).collect::<Result<_>>()?;
         group.await_new_leader(leader)?;
         group.heal(fault, leader)?;
+        let mut gaps = Vec::new();
+        for (client, mut sample) in clients.iter_mut().zip(measured) {
+            let mut text =
+                format!("{} {} ms, {} failed", client.name, sample.gap_ms, sample.failed_sends);
+            if options.route_poll.is_some() {
+                sample.delay_ms = sample.delay_ms.max(client.await_consumer()?);
+                text = format!("{text}, consumer paused {} ms", sample.delay_ms);
+            }
+            samples.entry((client.name, fault)).or_default().push(sample);
+            gaps.push(text);
+        }
         println!(
             "round {round}: n{leader} {}; longest send gap: {}",
             fault.name(),
@@ -107,10 +128,10 @@ fn run_rounds<'a>(
     Ok(samples)
 }
 
-fn print_table(samples: &Samples) {
-    println!("\nclient      leader        median   longest  rounds  failed sends");
+fn print_table(title: &str, samples: &Samples, time_ms: fn(&Sample) -> u64) {
+    println!("\n{title}\nclient      leader        median   longest  rounds  failed sends");
     for ((client, fault), samples) in samples {
-        let mut gaps: Vec<u64> = samples.iter().map(|sample| sample.gap_ms).collect();
+        let mut gaps: Vec<u64> = samples.iter().map(time_ms).collect();
         gaps.sort_unstable();
         let (fault, rounds) = (fault.name(), gaps.len());
         let (median, longest) =
