@@ -12,7 +12,7 @@ use crate::services::consume::commit;
 use crate::services::queues::CATCH_UP_WAIT_MAX;
 
 /// The requests that report or depend on the replicated state without changing it.
-const READS_STATE: [RequestCode; 13] = [
+const READS_STATE: [RequestCode; 15] = [
     RequestCode::GET_POP_HISTORY,
     RequestCode::PULL_MESSAGE,
     RequestCode::LITE_PULL_MESSAGE,
@@ -26,6 +26,19 @@ const READS_STATE: [RequestCode; 13] = [
     RequestCode::GET_ALL_TOPIC_CONFIG,
     RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG,
     RequestCode::GET_ALL_SUBSCRIPTIONGROUP_CONFIG,
+    RequestCode::GET_ALL_MESSAGE_REQUEST_MODE,
+    RequestCode::GET_ALL_DELAY_OFFSET,
+];
+
+/// The requests that report the replicated settings or accounts, which take effect after the state.
+const READS_OVERRIDES: [RequestCode; 7] = [
+    RequestCode::GET_BROKER_CONFIG,
+    RequestCode::GET_BROKER_CLUSTER_ACL_INFO,
+    RequestCode::GET_BROKER_CLUSTER_ACL_CONFIG,
+    RequestCode::AUTH_GET_USER,
+    RequestCode::AUTH_LIST_USER,
+    RequestCode::AUTH_GET_ACL,
+    RequestCode::AUTH_LIST_ACL,
 ];
 
 /// The requests that read the committed offsets of whole groups or topics.
@@ -54,6 +67,10 @@ pub(crate) async fn wait_until_loaded(
 ) -> Result<(), Refusal> {
     if is_change || READS_STATE.contains(&code) {
         cx.tables.wait_until_ready().await?;
+    }
+    if READS_OVERRIDES.contains(&code) {
+        cx.tables.wait_until_ready().await?;
+        cx.reconciler.wait_until_reconciled(CATCH_UP_WAIT_MAX).await?;
     }
     if READS_OFFSETS.contains(&code) {
         commit::wait_for_received(&cx.pulls).await;

@@ -260,7 +260,7 @@ async fn new_context(
         tables,
         clients,
         registrar,
-        reconciler: Reconciler { settings, access, written },
+        reconciler: Reconciler { settings, access, written, reconciled: Stop::new() },
         snapshots: snapshots(shared, &replica),
         successor: OnceLock::new(),
         replaced: Stop::new(),

@@ -5,7 +5,7 @@ use hotfire_client::Credentials;
 use namesrv::NamesrvConfig;
 use protocol::body::AclConfig;
 use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
-use sim::fault::wiped_disk;
+use sim::fault::{lost_files, slow_disk, wiped_disk};
 
 use crate::deployment::{Deployment, run};
 use crate::scene::SECOND;
@@ -402,6 +402,24 @@ fn a_leader_replicates_an_edited_white_list_but_not_an_emptied_file() {
         group.write_file(0, "");
         group.on.sleep(3).await;
         assert_eq!(group.acl(1).await.global_white_addrs, ["192.0.2.{1,2}"]);
+    });
+}
+
+#[test]
+fn a_new_leader_reports_its_settings_only_after_it_has_applied_them() {
+    run(3322, async |on| {
+        let pair = Secured::start(on, 2).await;
+        pair.ok(0, update("transactionCheckMax=7")).await;
+        pair.kill(0);
+        // The change is now only in the log, as on a follower that had not applied it.
+        let (control, node) = (&pair.on.control, pair.on.node(0));
+        lost_files::remove(control, &node, |path| {
+            path.contains("changedSettings") || path.contains("appliedChanges")
+        });
+        slow_disk::files(control, &node, "appliedChanges", SECOND / 6);
+        pair.on.start(0, pair.config(0));
+        control.sleep(SECOND / 6).await;
+        assert_eq!(pair.setting(0, "transactionCheckMax").await, "7");
     });
 }
 

@@ -40,8 +40,11 @@ async fn wait_once(applier: &Applier) -> bool {
                 return true;
             }
         }
-        if !applier.sleep(POLL_INTERVAL).await {
-            return false;
+        tokio::select! {
+            biased;
+            is_active = applier.sleep(POLL_INTERVAL) => if !is_active { return false },
+            // A new leader starts to serve at this offset, so its settings must not wait for a poll.
+            Ok(()) = applier.machine.applied.wait(applier.role_start), if !applier.is_ready() => {}
         }
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use runtime::Monotonic;
-use runtime::sync::race;
+use runtime::sync::{Stop, race};
 use state::{Change, Latest, Override, Stamp, Table};
 
 use crate::base::Refusal;
@@ -44,6 +44,8 @@ pub(crate) struct Reconciler {
     pub(crate) access: Option<Arc<Access>>,
     /// The lock is held while the files are written.
     pub(crate) written: Arc<tokio::sync::Mutex<WrittenOverrides>>,
+    /// Signalled once a leader has reconciled the changes of all earlier leaders.
+    pub(crate) reconciled: Stop,
 }
 
 deref_to_replica!(Reconciler.settings);
@@ -91,6 +93,9 @@ impl Reconciler {
             let version = self.machine.overrides_changed.reached();
             let was_ready = self.is_ready();
             let Outcome { has_pending, has_queued, .. } = self.reconcile().await;
+            if was_ready && !self.draining.is_stopped() {
+                self.reconciled.stop();
+            }
             if let Some(log) = self.log().filter(|_| has_queued) {
                 // Waiting appends the edits immediately. They remain queued after a failure.
                 race(self.draining.stopped(), log.wait(log.last())).await;
@@ -115,6 +120,22 @@ impl Reconciler {
                 () = reloaded => {}
                 () = async { self.clock.sleep(RETRY_INTERVAL).await }, if has_pending => {}
             }
+        }
+    }
+
+    /// Waits until the settings and accounts of a ready leader include the changes of earlier leaders.
+    ///
+    /// # Errors
+    /// Returns SERVICE_NOT_AVAILABLE after `timeout`, or if the role ends.
+    pub(crate) async fn wait_until_reconciled(&self, timeout: Duration) -> Result<(), Refusal> {
+        if !self.is_leader() || self.state().overrides.0.is_empty() {
+            return Ok(());
+        }
+        let remark = "the broker has just become the leader and has not applied its settings yet";
+        tokio::select! {
+            biased;
+            () = self.reconciled.stopped() => Ok(()),
+            _ = self.sleep(timeout) => Err(Refusal::unavailable(remark)),
         }
     }
 
