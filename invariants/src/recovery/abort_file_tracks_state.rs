@@ -21,7 +21,7 @@ const CLAIM: Claim = Claim {
                after a graceful shutdown does not modify the log or the queues.",
     source: "ROCKETMQ-320: the file is removed although dispatch lags",
     limits: "A node is known to serve after a successful recovery or an acknowledged send. A \
-             failed startup does not count, nor does a restarted master that does not lead yet, \
+             failed startup does not count, nor does a restarted replica of a pair without a role, \
              because both can close the store gracefully. After a lost \
              disk or a disk error, checks resume at the next successful startup, unless the node \
              served and then had a fatal error, which must leave the abort file in place. A crash \
@@ -59,31 +59,24 @@ fn gave_up(world: &World<'_>, node: &str, end: &Entry) -> bool {
     end.fault == Fault::ProcessKill && before.is_some_and(|entry| entry.fault == Fault::GaveUp)
 }
 
-/// Returns true if `end` terminated a master before it reported that it leads. A master that has
-/// recovered its log tail from a slave closes its store gracefully and opens it again.
-fn was_recovering_tail(world: &World<'_>, node: &str, end: &Entry) -> bool {
+/// Returns true if `end` terminated a replica of a pair before it reported its role. A master that has
+/// recovered its log tail or found its successor closes its store gracefully and opens it again.
+fn was_resolving_role(world: &World<'_>, node: &str, end: &Entry) -> bool {
     let is_step = |it: &&Entry| {
         it.index < end.index && matches!(it.fault, Fault::Started | Fault::Leads { .. })
     };
-    // A replaced master starts as a master until it has found its successor.
-    let is_role = |it: &&Entry| {
-        it.index < end.index && matches!(it.fault, Fault::Leads { .. } | Fault::SteppedDown { .. })
-    };
-    let led_last =
-        world.ledger.of(node).rfind(is_role).map(|it| matches!(it.fault, Fault::Leads { .. }));
-    let is_master = |broker: &Broker| {
+    let is_pair = |broker: &Broker| {
         broker.copies.len() > 1
             && broker.replication != Replication::Raft
             && broker.copies.iter().any(|it| it.node == node)
-            && (broker.served_by(end.at_ms, world.ledger).node == node
-                || led_last.unwrap_or(broker.copies[0].node == node))
     };
     // The first startup has no tail to recover.
     let is_restart = |start: &Entry| {
         start.fault == Fault::Started
             && world.ledger.of(node).any(|it| it.index < start.index && it.fault.ends())
+            && !world.ledger.has_followed_between(start, end)
     };
-    world.cluster.values().any(is_master)
+    world.cluster.values().any(is_pair)
         && world.ledger.of(node).rfind(is_step).is_some_and(is_restart)
 }
 
@@ -145,7 +138,7 @@ impl Invariant for AbortFileTracksState {
                     |entry: &&Entry| matches!(entry.fault, Fault::Stopped | Fault::DiskLost);
                 let begun_ms = world.ledger.of(node).filter(is_new).map(|entry| entry.at_ms).max();
                 let served = served_ms > Some(begun_ms.unwrap_or(0));
-                if served && !was_recovering_tail(world, node, end) {
+                if served && !was_resolving_role(world, node, end) {
                     found.check(before.abort && before.abort_is_durable(), [], || {
                         "the node crashed while serving, but has no durable abort file".to_owned()
                     });
@@ -317,8 +310,10 @@ mod tests {
             let a = run.send(0, 0);
             run.fault_on("slave", Fault::Leads { held_to: 0 });
             run.restart(Fault::PowerLoss, raised(&[a]), raised(&[a]));
+            // The runner also records this entry while split brain is merely possible.
+            run.fault(Fault::SteppedDown { both_since_ms: 0 });
             if has_stepped_down {
-                run.fault(Fault::SteppedDown { both_since_ms: 0 });
+                run.follow("n");
             }
             run.restart(Fault::PowerLoss, disk(&[a]), raised(&[a]));
             assert_eq!(run.has_violation(), has_stepped_down);

@@ -228,6 +228,11 @@ impl Observer {
         self.charge(self.control.now_true_ms(), node, fault);
     }
 
+    /// Records that `node` serves as a slave or follower.
+    pub(crate) fn follows(&mut self, node: &str) {
+        self.watch.follows(node);
+    }
+
     /// Records that the running process of `node` was requested to shut down gracefully.
     pub(crate) fn shutdown_requested(&mut self, node: &str) {
         self.watch.shutdown_requested(node);

@@ -698,6 +698,7 @@ impl Director {
             }
             News::ChangedInPlace { node } => self.observer.fault(node.name(), Fault::RoleChanged),
             News::Follows { node } => {
+                self.observer.follows(node.name());
                 self.step_down(&node);
             }
             News::Failed { node, incarnation } => {
