@@ -95,6 +95,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
         plan::remove_derived(disk, layout).await?;
     }
     let (_, mut checkpoint, mut times) = read_checkpoint(disk, layout).await?;
+    let saved = checkpoint;
     let mut is_truncated = false;
     if let (Some(Plan::TruncateTo(to)), Some(page)) = (plan, &mut checkpoint)
         && page.durable_to > to
@@ -155,6 +156,11 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     // With SYNC_FLUSH, a queue entry proves that its record was durable and committed.
     let is_proof = config.is_in_group() && config.flush == FlushMode::Sync && plan.is_none();
     log_view.dispatched = is_proof.then(Default::default);
+    // The checkpoint's entry count includes the records that a truncation removes.
+    let untruncated_entries = match saved.filter(|_| is_truncated) {
+        Some(page) => Some(queues::count_entries(&queues, &deleted, page.durable_to).await?),
+        None => None,
+    };
     let whole = queues::restore_offsets(disk, layout, &queues, stamp).await?
         || queues::truncate(&queues, &log_view).await?;
     // Repeat this for all queues, including those whose files reappeared after a power loss and
@@ -165,8 +171,8 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
         queue_entries += queue.end();
         queue.assign_from(queue.end());
     }
-    // After a truncation, the checkpoint's entry count does not apply and cannot be compared.
-    let is_whole = |page: Checkpoint| is_truncated || page.queue_entries == queue_entries;
+    let found_entries = untruncated_entries.unwrap_or(queue_entries);
+    let is_whole = |page: Checkpoint| page.queue_entries == found_entries;
     let whole = whole && !emptied && checkpoint.is_some_and(is_whole);
     let filled_to = if whole { checkpointed } else { first };
 
@@ -244,8 +250,8 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     create_parent(disk, layout, &layout.checkpoint()).await?;
     if checkpoint.is_none() || is_truncated {
         let mark = Checkpoint {
-            durable_to: filled_to,
-            queue_entries,
+            durable_to: checkpointed,
+            queue_entries: if filled_to < checkpointed { REBUILDING } else { queue_entries },
             index: IndexMark { timestamp: times.index, ..IndexMark::default() },
             store_timestamp,
         };

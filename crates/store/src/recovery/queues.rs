@@ -242,6 +242,24 @@ impl<'a> LogView<'a> {
     }
 }
 
+/// Returns the sum of the queues' end offsets at the log offset `checkpointed`.
+pub(super) async fn count_entries(
+    queues: &Queues,
+    deleted: &Deleted,
+    checkpointed: u64,
+) -> Result<u64, OpenError> {
+    let sum = &AtomicU64::new(0);
+    let count = |queue: Arc<Queue>| async move {
+        let failed = |error| OpenError::disk(&queue.directory(), error);
+        remove_misaligned_files(&queue).await.map_err(failed)?;
+        let end = checkpointed_end(&queue, checkpointed).await.map_err(failed)?.unwrap_or(0);
+        sum.fetch_add(end.max(deleted.first(queue.topic(), queue.queue_id())), Ordering::Relaxed);
+        Ok::<_, OpenError>(())
+    };
+    run_all(queues.all().into_iter().map(count)).await?;
+    Ok(sum.load(Ordering::Relaxed))
+}
+
 /// Truncates every queue to the entries of checkpointed records. Returns true if all those entries
 /// were valid. Otherwise the queues must be rebuilt from the start of the log.
 pub(super) async fn truncate(queues: &Queues, log_view: &LogView<'_>) -> Result<bool, OpenError> {

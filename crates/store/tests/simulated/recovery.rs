@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use runtime::Rng;
+use sim::fault::lost_files;
 use sim::{Node, World};
 use store::{FlushMode, OpenError, Store};
 
@@ -120,6 +121,28 @@ fn deleted_queue_files_are_rebuilt_from_the_log() {
         world.restart(&node);
         let store = open(&world, &node, small(FlushMode::Async)).await.unwrap();
         assert_eq!(contents(&store).await, before);
+    });
+}
+
+#[test]
+fn queue_that_is_lost_before_a_truncation_is_rebuilt() {
+    let world = World::new(6);
+    let node = world.node("broker");
+    world.block_on(async {
+        let before = filled(&world, &node, 100).await;
+        world.restart(&node);
+        let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
+        let divergent = append(&store, &store.queue("Orders", 0), b"divergent").await.unwrap();
+        world.sleep(Duration::from_secs(60)).await;
+        store.truncate_at_next_open(divergent.physical.0).await.unwrap();
+        // The second loss interrupts the rebuild.
+        for lost in ["Orders/1/", "Orders/1/00000000000000000000"] {
+            world.kill(&node);
+            lost_files::remove(&world, &node, |path| path.contains(lost));
+            world.restart(&node);
+            let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
+            assert_eq!(contents(&store).await, before, "{lost}");
+        }
     });
 }
 
