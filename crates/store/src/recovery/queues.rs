@@ -152,7 +152,14 @@ pub(super) async fn remove_headless(
     loop {
         let record = match walk.next() {
             Ok(Some(record)) => record,
-            Ok(None) => return Ok(()),
+            // A lost segment is not quarantined yet at this step of recovery.
+            Ok(None) => match log.within(walk.at..end).iter().find(|next| next.base > walk.at) {
+                Some(next) => {
+                    walk.at = next.base;
+                    continue;
+                }
+                None => return Ok(()),
+            },
             Err(BadRecord::Disk(error)) => return Err(error),
             Err(bad) => {
                 let limit = log.find(walk.at).map_or(end, |segment| end.min(segment.end()));

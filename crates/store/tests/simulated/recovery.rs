@@ -9,7 +9,7 @@ use sim::fault::lost_files;
 use sim::{Node, World};
 use store::{FlushMode, OpenError, Store};
 
-use crate::harness::{Location, Oracle, QUEUES, append, open, read_everything, small};
+use crate::harness::{Location, Oracle, QUEUES, append, open, read_all, read_everything, small};
 
 /// Writes to a store for a while, cuts the power and restarts the node.
 async fn broken(world: &World, node: &Node, oracle: &Oracle, rng: &Rng) {
@@ -143,6 +143,29 @@ fn queue_that_is_lost_before_a_truncation_is_rebuilt() {
             let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
             assert_eq!(contents(&store).await, before, "{lost}");
         }
+    });
+}
+
+#[test]
+fn interrupted_rebuild_is_repeated_for_a_queue_after_a_lost_segment() {
+    let world = World::new(7);
+    let node = world.node("broker");
+    world.block_on(async {
+        let mut store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
+        for (topic, count, len) in [("Early", 3, 40_000), ("Late", 30, 1)] {
+            for _ in 0..count {
+                append(&store, &store.queue(topic, 0), &vec![1; len]).await.unwrap();
+            }
+        }
+        store.shutdown().await.unwrap();
+        let interrupted = ["Late/0/00000000000000000000", "commitlog/00000000000000065536"];
+        for lost in [&["Late/0/"][..], &interrupted] {
+            world.kill(&node);
+            lost_files::remove(&world, &node, |path| lost.iter().any(|it| path.contains(it)));
+            world.restart(&node);
+            store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
+        }
+        assert_eq!(read_all(&store, &store.queue("Late", 0)).await.len(), 30);
     });
 }
 
