@@ -50,3 +50,4 @@ pub use node::{Election, Output, Probe};
 pub use peer_message::PeerMessage;
 pub use raft_storage::PersistentState;
 pub use step::Input;
+pub use waiting::BROKER_NAME_PLACEHOLDER;

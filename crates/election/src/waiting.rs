@@ -3,7 +3,9 @@
 use crate::decision::{Decision, Report, choose};
 use crate::wholeness::tolerate_defects;
 
-const ACCEPT_LOSS: &str = "run `hotfire replica accept-loss BROKER`";
+/// The placeholder for the broker name in the explanation of a blocked election. The election knows
+/// only the name of its group, which can differ.
+pub const BROKER_NAME_PLACEHOLDER: &str = "{broker}";
 
 /// Returns a sentence with the cause that blocks an election and the command that applies, or
 /// `None` if an election can proceed. `reports` are those of the reachable members.
@@ -42,10 +44,11 @@ pub(crate) fn waiting_for(
     }
     let because =
         if causes.is_empty() { "" } else { ", because " }.to_owned() + &causes.join(" and ");
+    let accept_loss = format!("run `hotfire replica accept-loss {BROKER_NAME_PLACEHOLDER}`");
     Some(match absent.join(", ").as_str() {
-        "" => format!("waiting for an operator{because}; repair those stores, or {ACCEPT_LOSS}"),
+        "" => format!("waiting for an operator{because}; repair those stores, or {accept_loss}"),
         absent => format!(
-            "waiting for {absent}{because}; start the missing members, or {ACCEPT_LOSS} if their \
+            "waiting for {absent}{because}; start the missing members, or {accept_loss} if their \
              disks are lost"
         ),
     })

@@ -24,6 +24,7 @@ impl Ha {
         let master = self.link().clone();
         let epoch = self.state().epochs.reached(self.0.store.replicated_to());
         let waiting = self.election().and_then(Election::waiting_for);
+        let waiting = waiting.map(|it| it.replace(election::BROKER_NAME_PLACEHOLDER, &config.name));
         let error = match (master.last_error.or_else(|| self.lacks_majority()), waiting) {
             (Some(error), Some(waiting)) if !config.leads || self.0.replicas.is_deposed() => {
                 Some(format!("{error}; {waiting}"))

@@ -85,7 +85,7 @@ fn member_without_its_snapshot_waits_for_a_whole_member() {
         };
         leave_lagging_member_with(&cluster, without_snapshot).await;
         assert_blocked(&cluster, 1, "n1 lacks part of the replicated state").await;
-        assert_blocked(&cluster, 2, "accept-loss").await;
+        assert_blocked(&cluster, 2, "accept-loss broker-a`").await;
         let promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
         assert_eq!(cluster.code(1, promote).await, Some(ResponseCode::SYSTEM_ERROR));
         restore(&cluster, 0, &snapshot(&cluster, 0));
@@ -163,7 +163,7 @@ fn member_without_its_snapshot_fetches_the_state_after_accept_loss() {
             backup
         };
         leave_lagging_member_with(&cluster, without_snapshot).await;
-        assert_blocked(&cluster, 2, "accept-loss").await;
+        assert_blocked(&cluster, 2, "accept-loss broker-a`").await;
         let header = protocol::header::ChangeMembersRequestHeader {
             change: "acceptLoss".into(),
             member: 0,
