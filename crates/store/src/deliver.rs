@@ -50,20 +50,13 @@ impl Store {
         // Deliveries from before the restart are only known once the recovered records are
         // dispatched.
         let Either::Right(Ok(())) = race(stop.stopped(), self.caught_up()).await else { return };
-        if !self.delays().index().is_complete() {
-            let found = self.read_rocketmq_pending(&progress.levels).await;
-            tracing::info!(
-                found = found.len(),
-                "loaded the pending delayed messages left by RocketMQ"
-            );
-            self.delays().index().complete(found);
-        }
         let delivered = self.delivered_by_rocketmq(&progress.levels).await;
         let timers_read_to = match progress.timers_ms {
             0 => 0,
             _ => self.first_unread(topic::TIMER, 0, progress.timers_read_to).await,
         };
         self.delays().index().drop_done(delivered, (progress.timers_ms, timers_read_to));
+        self.delays().index().complete();
         while !stop.is_stopped() && !self.has_role_ended() {
             let changed = self.delays().index().changed().reached();
             let now_ms = self.clock().now_ms();
@@ -80,7 +73,7 @@ impl Store {
                 continue;
             }
             // Write a manifest before the first delivery. Without one, the next startup would
-            // assume a RocketMQ store and redeliver these messages.
+            // read the whole log, and an older version would redeliver these messages.
             if let Err(error) = self.delays().begin().await {
                 if let SaveError::Closed(_) = error {
                     return;
@@ -115,37 +108,6 @@ impl Store {
     /// set aside until the next startup.
     pub fn delays_set_aside(&self) -> usize {
         self.delays().index().aside_count()
-    }
-
-    /// Reads the pending messages from the schedule queues of a store taken over from RocketMQ, up
-    /// to the log offset from which dispatch feeds the index.
-    async fn read_rocketmq_pending(&self, progress: &BTreeMap<u32, QueueOffset>) -> Vec<Entry> {
-        let mut found = Vec::new();
-        for queue in self.queues().into_iter().filter(|queue| queue.topic() == topic::SCHEDULE) {
-            let level = queue.queue_id() + 1;
-            let delivered = progress.get(&level).copied();
-            let first = queue.min_offset().max(delivered.unwrap_or_default());
-            for at in first.0..queue.known_end().0 {
-                let entry = match queue.queue().entry(at).await {
-                    Ok(Some(entry)) if !entry.is_filler() => entry,
-                    Ok(_) => continue,
-                    Err(error) => {
-                        tracing::error!(
-                            ?queue,
-                            at,
-                            %error,
-                            "failed to read the queue entry of a delayed message"
-                        );
-                        continue;
-                    }
-                };
-                if entry.physical >= self.delays().index().from() {
-                    break;
-                }
-                found.push(self.waiting_at(&entry, level).await);
-            }
-        }
-        found
     }
 
     /// Builds the index entry for a schedule queue entry. The due time is computed from the record,

@@ -85,7 +85,7 @@ struct State {
     /// The number of merges so far.
     merges: u64,
     /// Whether the index contains all pending messages. For a store taken over from RocketMQ, this
-    /// is false until the schedule queues have been read.
+    /// is false until the log has been read and RocketMQ's deliveries are excluded.
     is_complete: bool,
     /// Whether a page of a run is corrupt. The next startup then rebuilds the index from the log.
     is_corrupt: bool,
@@ -262,14 +262,9 @@ impl DelayIndex {
         self.state.lock().first_parked
     }
 
-    /// Adds the pending messages found in RocketMQ's schedule queues and marks the index as
-    /// complete.
-    pub(crate) fn complete(&self, found: Vec<Entry>) {
-        let mut state = self.state.lock();
-        let first = found.iter().map(|entry| entry.physical).min();
-        state.first_parked = first.into_iter().chain(state.first_parked).min();
-        state.waiting.extend(found);
-        state.is_complete = true;
+    /// Marks the index as complete, after RocketMQ's deliveries have been excluded.
+    pub(crate) fn complete(&self) {
+        self.state.lock().is_complete = true;
     }
 
     /// Returns true if the index contains all pending messages.

@@ -71,6 +71,7 @@ pub(crate) struct Found {
 /// The kinds of delayed messages that a store has ever contained.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct EverDelayed {
+    /// Excludes expired messages, because they would cause a rebuild at every startup.
     pub(crate) by_level: bool,
     pub(crate) by_time: bool,
 }
@@ -81,8 +82,8 @@ pub(crate) struct EverDelayed {
 /// 1. If the manifest is valid, the index resumes from the manifest's position.
 /// 2. The index is rebuilt from the whole log if the manifest is corrupt. It is also rebuilt if the
 ///    manifest is missing but there are runs, or timer messages, which RocketMQ 4.9 does not have.
-/// 3. Otherwise, any messages with a delay level were written by RocketMQ. The delivery task, which
-///    knows RocketMQ's progress, reads the pending ones from their queues later.
+/// 3. Otherwise, messages with a delay level were written by RocketMQ, or the index was lost. The whole
+///    log is read, and the index is incomplete until the delivery task applies RocketMQ's progress.
 pub(crate) async fn open(
     disk: &Disk,
     directory: &str,
@@ -102,7 +103,8 @@ pub(crate) async fn open(
     let is_corrupt = matches!(manifest, Some(None));
     let manifest = match manifest {
         None if has_runs || ever.by_time => None,
-        None => return Ok(fresh(dispatched_from, !ever.by_level)),
+        None if ever.by_level => return Ok(fresh(log.start, false)),
+        None => return Ok(fresh(dispatched_from, true)),
         Some(manifest) => manifest,
     };
     // With a corrupt manifest, assume that the log was truncated. Duplicates are acceptable, but
@@ -127,7 +129,7 @@ pub(crate) async fn open(
         "the delay index is missing or unusable; rebuilding it from the whole CommitLog"
     );
     // Write a manifest before removing the runs. A startup that finds neither would assume a
-    // RocketMQ store and redeliver messages. The manifest also records the truncation for later
+    // RocketMQ store. The manifest also records the truncation for later
     // startups, until the next save.
     let noted_to = if is_truncated { u64::MAX } else { log.end };
     write(disk, directory, &Manifest::for_rebuild(noted_to)).await?;
@@ -139,7 +141,7 @@ pub(crate) async fn open(
 }
 
 /// Ensures that a replica has a manifest, writing one that requests a rebuild if necessary. Without
-/// a manifest, its first startup as a master would assume a RocketMQ store and redeliver the
+/// a manifest, an older version would assume a RocketMQ store and redeliver the
 /// messages that the previous master had delivered.
 pub(crate) async fn prepare_follower(disk: &Disk, directory: &str) -> io::Result<()> {
     if if_exists(disk.read(&join(directory, MANIFEST)).await)?.is_none() {
@@ -229,7 +231,7 @@ impl Saver {
     }
 
     /// Ensures that a manifest exists before the first delivery. Without one, the next startup
-    /// would assume a RocketMQ store and redeliver messages.
+    /// would read the whole log, and an older version would redeliver messages.
     ///
     /// The manifest's position must be durable. Otherwise a power loss could truncate the log below
     /// that position, new delayed messages could be stored in between, and the next startup would

@@ -290,8 +290,11 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
 /// Returns the kinds of delayed messages that the store has ever contained.
 fn ever_delayed(queues: &Queues) -> EverDelayed {
     let queues = queues.all();
-    let has = |topic: &str| queues.iter().any(|queue| queue.topic() == topic);
-    EverDelayed { by_level: has(topic::SCHEDULE), by_time: has(topic::TIMER) }
+    let mut levels = queues.iter().filter(|queue| queue.topic() == topic::SCHEDULE);
+    EverDelayed {
+        by_level: levels.any(|queue| queue.min_offset() < queue.next_offset()),
+        by_time: queues.iter().any(|queue| queue.topic() == topic::TIMER),
+    }
 }
 
 /// Scans `range` of the log, or up to the log's end, and records each message's offset in its

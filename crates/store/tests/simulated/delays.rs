@@ -215,6 +215,27 @@ fn pending_message_survives_the_deletion_of_its_segment() {
 }
 
 #[test]
+fn lost_index_does_not_repeat_the_delivery_of_a_delay_level() {
+    let world = World::new(2);
+    let node = world.node("store");
+    world.block_on(async {
+        let store = start(&world, &node, config()).await;
+        let queue = store.queue("SCHEDULE_TOPIC_XXXX", 0);
+        let properties = b"DELAY\x011\x02REAL_TOPIC\x01Real\x02REAL_QID\x010";
+        let appended = store.appender().append(&message(&queue, b"1", &[properties]));
+        appended.expect("the append succeeds");
+        world.sleep(Duration::from_secs(60)).await;
+        assert_eq!(delivered(&store).await.len(), 1);
+        world.kill(&node);
+        sim::fault::lost_files::remove(&world, &node, |path| path.contains("/delay/"));
+        world.restart(&node);
+        let store = start(&world, &node, config()).await;
+        world.sleep(Duration::from_secs(5)).await;
+        assert_eq!(delivered(&store).await.len(), 1);
+    });
+}
+
+#[test]
 fn undeliverable_message_does_not_block_others() {
     let world = World::new(1);
     let node = world.node("store");
