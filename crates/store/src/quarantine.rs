@@ -1,6 +1,7 @@
 //! Tracks durable log ranges that no longer parse as records, because of bit rot or a lost segment.
-//! Such ranges are logged and skipped, but never truncated. In a replica group, readers wait at a
-//! range until it is repaired or every voter has responded that it has no valid copy.
+//! Such ranges are logged and skipped, but never truncated once they are checkpointed.
+//! In a replica group, readers wait at a range until it is repaired or every voter has responded
+//! that it has no valid copy.
 //!
 //! *Invariant:* a range starts where a record is expected and ends at a record or at the start of a
 //! segment, so that a scan of the log can skip it. Ranges never overlap.
@@ -16,6 +17,9 @@ use serde::{Deserialize, Serialize};
 use crate::consume_queue::Queue;
 use crate::error::if_exists;
 
+/// Starts the cause of a range that a member of a replica group found beyond its commit point. Recovery
+/// truncates such a range unless the checkpoint covers it.
+pub(crate) const UNCOMMITTED: &str = "corrupt before its commit";
 /// The maximum number of corrupt queue entries that are remembered, to avoid examining them again.
 const CORRUPT_ENTRIES_MAX: usize = 4096;
 

@@ -11,6 +11,7 @@ use super::read::BadRecord;
 use super::scan::{next_readable_offset, next_valid_offset};
 use super::unreadable::UNREADABLE;
 use super::walk::Walk;
+use crate::quarantine::UNCOMMITTED;
 
 impl CommitLog {
     /// Returns true if the record at `offset` was durable and is now corrupt. Earlier corruption in
@@ -67,6 +68,9 @@ impl CommitLog {
                 continue;
             }
             match corrupt_range {
+                Ok((bad, to)) if self.config.is_in_group() && from >= self.visible().reached() => {
+                    self.quarantine.add(from, to, &format!("{UNCOMMITTED}: {bad}"));
+                }
                 Ok((bad, to)) => walk.pass(&bad, to)?,
                 Err(error) => match unreadable.note_failure(from..to, self.clock.monotonic()) {
                     Some(to) => {

@@ -314,6 +314,10 @@ async fn walk(
         note_queue_offset(queues, record);
     };
     let limit = range.end;
+    if context.config.is_in_group() {
+        let tail = durability.known_end..limit;
+        torn::release_uncommitted(&context.disk, &context.layout, quarantine, tail).await?;
+    }
     let end = log::find_end(segments, durability, quarantine, range, on_record)?;
     if context.config.is_in_group() && end.offset < limit {
         torn::note_if_corrupt(&context.disk, &context.layout, segments, end.offset).await?;

@@ -5,6 +5,7 @@
 //! a sector that contains only zeros from the start of the record on.
 
 use std::io;
+use std::ops::Range;
 
 use message::record::{RecordError, View};
 use runtime::Disk;
@@ -12,6 +13,7 @@ use runtime::Disk;
 use crate::commit_log::next_valid_offset;
 use crate::error::OpenError;
 use crate::layout::{BLANK_HEAD_LEN, Layout};
+use crate::quarantine::{Quarantine, UNCOMMITTED};
 use crate::segment_set::SegmentSet;
 
 const SECTOR_LEN: u64 = 512;
@@ -28,6 +30,24 @@ pub(super) async fn note_if_corrupt(
         return Ok(());
     }
     note_lost_tail(disk, layout, end).await
+}
+
+/// Releases the ranges in `tail` that were corrupt before their commit, so that the log ends there.
+/// Otherwise this member could win an election with records that no replica can read.
+pub(super) async fn release_uncommitted(
+    disk: &Disk,
+    layout: &Layout,
+    quarantine: &Quarantine,
+    tail: Range<u64>,
+) -> Result<(), OpenError> {
+    for range in quarantine.all() {
+        if tail.contains(&range.from) && range.cause.starts_with(UNCOMMITTED) {
+            // A quorum with a valid copy may have committed the range since.
+            note_lost_tail(disk, layout, range.from).await?;
+            quarantine.release(range.from..range.to);
+        }
+    }
+    Ok(())
 }
 
 /// Durably creates the `lost-tail` file.

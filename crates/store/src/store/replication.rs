@@ -11,6 +11,7 @@ use crate::commit_log::Part;
 use crate::consume_queue::QueueCache;
 use crate::error::{AppendError, ReplicateError};
 use crate::layout::join;
+use crate::quarantine::UNCOMMITTED;
 use crate::recovery::Plan;
 
 /// The maximum size of one file of truncated records in `cut/`.
@@ -74,19 +75,25 @@ impl Store {
     /// Fails the store if `part` skips a corrupt record whose sender still waits for the replicas.
     /// The replicas would confirm the range without storing the record, and the sender would get
     /// SEND_OK. After the restart, no sender waits for the range.
+    ///
+    /// A group also fails the store for a lost record of an earlier role that it has not committed. The
+    /// restart truncates that record, which would otherwise leave a gap in the state of every replica.
     fn refuse_unacknowledged_gap(&self, part: Option<Part>) -> io::Result<Option<Part>> {
         let acknowledged_to = self.acknowledgeable().reached().max(self.found_to());
-        match part {
-            // No sender is acknowledged after the role has ended.
-            part if self.has_role_ended() => Ok(part),
-            Some(Part::Damaged { from, to })
-                if self.1.mode == crate::ReplicationMode::Counted && to > acknowledged_to =>
-            {
-                let cause = format!("the record at {from} was corrupted before it was replicated");
-                Err(io::Error::other(self.0.log.poison(&cause)))
-            }
-            part => Ok(part),
+        let Some(Part::Damaged { from, to }) = part else { return Ok(part) };
+        let log = &self.0.log;
+        // No sender is acknowledged after the role has ended.
+        let has_sender = !self.has_role_ended()
+            && self.1.mode == crate::ReplicationMode::Counted
+            && to > acknowledged_to;
+        let is_lost_tail = from >= log.visible().reached()
+            && !log.awaits_repair(from..to)
+            && log.quarantine.cause_at(from).is_some_and(|it| it.starts_with(UNCOMMITTED));
+        if has_sender || is_lost_tail && log.config.is_in_group() {
+            let cause = format!("the record at {from} was corrupted before it was replicated");
+            return Err(io::Error::other(log.poison(&cause)));
         }
+        Ok(part)
     }
 
     /// Returns the offset at which the next replicated part must start.

@@ -301,6 +301,38 @@ fn corrupt_record_that_awaits_the_replicas_is_never_acknowledged() {
 }
 
 #[test]
+fn member_truncates_a_record_that_was_corrupt_before_its_commit() {
+    for is_from_earlier_role in [false, true] {
+        let world = World::new(6);
+        let one = world.node("one");
+        world.block_on(async {
+            let copies = ReplicationMode::Counted;
+            let config = StoreConfig { copies, shows_found: false, ..small(FlushMode::Sync) };
+            let mut leader = open(&world, &one, config.clone()).await.unwrap();
+            let queue = leader.queue("Orders", 0);
+            let kept = append(&leader, &queue, b"one").await.unwrap().end;
+            append(&leader, &queue, b"two").await.unwrap();
+            leader.flush().await.unwrap();
+            leader.advance_commit_point(kept);
+            world.sleep(Duration::from_secs(60)).await;
+            if is_from_earlier_role {
+                leader = leader.change_role(copies).await.unwrap().unwrap();
+            }
+            let mut corruptions = leader.corruptions();
+            world.spawn_on(&one, async move { corruptions.recv().await.unwrap().confirm_loss() });
+            let path = "store/commitlog/00000000000000000000";
+            assert!(sim::fault::bit_rot::flip(&world.control(), &one, path, (kept + 89, 0)));
+            assert!(leader.checked_part(kept, 1 << 20).await.is_err());
+            world.kill(&one);
+            world.restart(&one);
+            let member = crate::harness::open_without_catch_up(&world, &one, config).await.unwrap();
+            assert_eq!((member.replicated_to(), member.quarantined()), (kept, vec![]));
+            assert!(member.has_lost_tail());
+        });
+    }
+}
+
+#[test]
 fn recent_record_with_a_corrupt_length_is_reported_as_corrupt() {
     let world = World::new(7);
     let one = world.node("one");
