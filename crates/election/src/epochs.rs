@@ -14,6 +14,9 @@ pub const PROMOTION: u64 = 1_000_000;
 /// The base of elected leaders' epoch numbers. It exceeds all other epoch numbers, because a
 /// master-slave pair can be converted to a replica group.
 const ELECTION: u64 = 1 << 40;
+/// The number of epochs that are kept after retention has deleted their records. They show that a replica
+/// which was absent since then has the same history.
+const EXPIRED_MAX: usize = 100;
 
 /// A range of the log that one process wrote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -50,7 +53,7 @@ impl Epochs {
     }
 
     /// Starts an epoch at `start`, the log end offset. Drops the epochs whose data was lost beyond
-    /// `start`, and those that end before `first`, the log start offset.
+    /// `start`, and the oldest of those that end before `first`, the log start offset.
     ///
     /// If `promoted` is true, the epoch number jumps far ahead. The replaced master may restart
     /// several times before the two brokers make contact, and it must still lose.
@@ -157,7 +160,7 @@ impl Epochs {
         }
         let is_gone = |pair: &&[Epoch]| first > 0 && pair[1].start <= first;
         let gone = self.0.windows(2).take_while(is_gone).count();
-        self.0.drain(..gone);
+        self.0.drain(..gone.saturating_sub(EXPIRED_MAX));
         // Data written before replication was enabled belongs to the first epoch.
         let start = if self.0.is_empty() { 0 } else { start };
         let epoch = Epoch { number, writer, start };
@@ -278,13 +281,24 @@ mod tests {
     }
 
     #[test]
+    fn an_absent_slave_shares_an_expired_epoch_with_its_master() {
+        let (slave, mut master) = (epochs(&[(7, 0)]), epochs(&[(7, 0), (8, 100)]));
+        master.begin(9, (150, 200), false);
+        assert_eq!(master.common(200, &slave, 70), Some(70));
+    }
+
+    #[test]
     fn a_new_epoch_drops_lost_and_expired_epochs() {
         let mut epochs = epochs(&[(7, 0), (8, 100), (9, 200)]);
         assert_eq!(epochs.begin(5, (0, 150), false), Epoch { number: 4, writer: 5, start: 150 });
         assert_eq!(epochs.0.len(), 3);
         epochs.begin(6, (160, 400), true);
-        assert_eq!(epochs.0.iter().map(|epoch| epoch.writer).collect::<Vec<_>>(), [5, 6]);
+        assert_eq!(epochs.0.iter().map(|epoch| epoch.writer).collect::<Vec<_>>(), [7, 8, 5, 6]);
         assert_eq!(epochs.last().map(|last| last.number), Some(PROMOTION));
+        for end in 500..1_000 {
+            epochs.begin(end, (end, end), false);
+        }
+        assert_eq!(epochs.0.len(), EXPIRED_MAX + 2);
         let mut emptied = self::epochs(&[(7, 0)]);
         let slave = emptied.clone();
         emptied.begin(8, (0, 0), false);
@@ -308,6 +322,8 @@ mod tests {
         }
         let mut follower = leader.clone();
         leader.begin_term(4, 4, (250, 300));
+        // An older version keeps no expired epoch.
+        leader.0.drain(..2);
         follower.replace_with(&leader, 150);
         assert!(follower.ends_with(&leader));
         assert_eq!((follower.number_at(50), follower.number_at(150)), (0, Epochs::of_term(2)));
