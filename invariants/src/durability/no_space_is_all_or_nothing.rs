@@ -135,6 +135,17 @@ mod tests {
         run.assert_red(&[0]);
     }
 
+    #[test]
+    fn crash_can_tear_a_batch_whose_write_waits_for_space() {
+        let mut run = Run::new(NoSpaceIsAllOrNothing::default(), Flush::Sync);
+        let ids = batch(&mut run);
+        run.fault(Fault::NoSpace);
+        run.fault(Fault::ProcessKill);
+        run.fault(Fault::Started);
+        run.quiet(&[disk(&ids[..2])]);
+        run.assert_no_violation();
+    }
+
     fn misdirected(path: &str) -> Fault {
         Fault::Misdirected { path: path.into(), offset: 0, len: 4096 }
     }

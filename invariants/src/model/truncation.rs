@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | The writer lost an unflushed record, with SYNC_FLUSH | `Appended` | `Appended` |
 //! | The writer lost an unflushed record with ASYNC_FLUSH, its buffer pool or its disk | `Local` | `Appended` |
+//! | The writer exited while a full disk blocked the rest of a write | `Appended` | `Appended` |
 //! | A replica without the record became the leader | `Local` | `Appended` |
 //!
 //! No cause permits the loss of a `Replicated` record within the fault budget.
@@ -28,7 +29,7 @@ pub(crate) enum Level {
 pub(crate) enum Cause {
     /// The writer lost its page cache or its disk.
     Crash,
-    /// The writer exited with records in its buffer pool, which no disk write shows.
+    /// The writer exited with records in its buffer pool or backlog, which no disk write shows.
     Buffer,
     /// Another replica became the leader.
     Failover,
@@ -134,5 +135,20 @@ pub(super) fn without_records(
         };
         Some(Truncated { cause, permits: of_one_replica(broker), period: (from_ms, entry.at_ms) })
     };
-    ledger.entries().iter().filter_map(of_entry).collect()
+    let of_full_disk = |end: &Entry| {
+        let replica =
+            broker.copies.iter().position(|it| end.fault.ends() && it.node == end.node)?;
+        let earlier = ledger.of(&end.node).rev().skip_while(|it| it.index >= end.index);
+        let full =
+            earlier.take_while(|it| !it.fault.ends()).find(|it| it.fault == Fault::NoSpace)?;
+        let mut copies = kept.iter().filter_map(|it| it.copy_on(replica));
+        let has_resumed = copies.any(|it| (full.at_ms + 1..end.at_ms).contains(&it.written_ms));
+        let period = (full.at_ms, end.at_ms);
+        (!has_resumed).then_some(Truncated {
+            cause: Cause::Buffer,
+            permits: Level::Appended,
+            period,
+        })
+    };
+    ledger.entries().iter().filter_map(|it| of_entry(it).or_else(|| of_full_disk(it))).collect()
 }
