@@ -172,6 +172,9 @@ impl StateLog {
     ) -> Result<Ticket, Refusal> {
         let (key, mut backlog) = (queue_key(topic, group, queue), self.backlog.lock());
         backlog.prune(self.machine.applied.reached());
+        // An unapplied POP change can move the offset too.
+        let may_move =
+            backlog.applied.0 < backlog.last() && self.state().offsets.pops.get_in(&key).is_some();
         match backlog.commits.get(&key).copied() {
             Some((known, ticket)) if known == offset => return Ok(ticket),
             Some((_, ticket)) if ticket.0 > backlog.appended => {
@@ -184,6 +187,7 @@ impl StateLog {
             }
             None if self.is_ready()
                 && backlog.last_override <= backlog.applied.0
+                && !may_move
                 && self.state().offsets.get(topic, group, queue) == Some(offset) =>
             {
                 runtime::sim_assert!(

@@ -431,6 +431,21 @@ fn repeated_attempt_receives_the_same_messages_even_after_a_restart() {
 }
 
 #[test]
+fn commit_of_the_current_offset_follows_an_uncommitted_pop_change() {
+    run(13, config(FlushMode::Sync), async |scene| {
+        create_group(&scene, 0, &[]).await;
+        scene.send("poison").await;
+        assert_eq!(deliveries(&pop(&scene).await), [("poison", 0)]);
+        scene.control.sleep(11 * SECOND).await;
+        // A pop that only creates a dead letter responds before its change is committed.
+        assert!(pop(&scene).await.is_empty());
+        scene.commit("CG", 0).await;
+        scene.control.sleep(SECOND).await;
+        assert_eq!(scene.committed("CG").await, Ok(0));
+    });
+}
+
+#[test]
 fn message_becomes_a_dead_letter_at_the_retry_limit_despite_a_restart() {
     run(13, config(FlushMode::Sync), async |scene| {
         create_group(&scene, 1, &[]).await;
