@@ -78,6 +78,14 @@ impl<'a> Log<'a> {
         }
         let mut truncations = truncation::without_records(&kept, broker, ledger);
         truncations.extend(lost.values().flatten());
+        for fork in lost.keys().filter(|_| broker.replication != Replication::Raft) {
+            truncations.extend(truncation::before_fork(
+                &tree.records[*fork],
+                &kept,
+                broker,
+                ledger,
+            ));
+        }
         // An uncommitted release has no effect in a replica group, but a master acts alone.
         let releases = Vec::from_iter(ledger.releases.iter().filter(|it| {
             broker.copies.iter().any(|replica| replica.node == it.node)

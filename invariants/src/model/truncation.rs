@@ -114,6 +114,22 @@ pub(super) fn has_two_writers(written: &Written, broker: &Broker, ledger: &Ledge
     })
 }
 
+/// Returns the truncations of the final records that a master had lost in a crash when it wrote `fork`.
+/// It served without them until a promoted slave, which still had them, replaced it.
+pub(super) fn before_fork(
+    fork: &Written,
+    kept: &[&Written],
+    broker: &Broker,
+    ledger: &Ledger,
+) -> Vec<Truncated> {
+    let earlier = &kept[..kept.partition_point(|it| it.index < fork.index)];
+    let replaced = earlier.iter().rev().take_while(|it| Some(it.index) > fork.parent);
+    let own = replaced.filter(|it| it.copies[0].replica == fork.copies[0].replica);
+    own.filter_map(|it| of_record(it, broker, ledger))
+        .filter(|it| it.cause == Cause::Crash)
+        .collect()
+}
+
 /// Returns the truncations that leave no record behind. `kept` is the final log.
 pub(super) fn without_records(
     kept: &[&Written],
