@@ -34,6 +34,7 @@ pub(crate) async fn load(
     config: &BrokerConfig,
     store: &Store,
     is_leader: bool,
+    has_epochs: bool,
 ) -> Result<(Machine, Saved, bool), StartError> {
     let (mut machine, disk) = (Machine::default(), &runtime.disk);
     let decoded = Source::Disk(disk, config).read_all().await?;
@@ -42,7 +43,7 @@ pub(crate) async fn load(
         true => record_lost_delays(disk, config, decoded).await?,
         false => decoded,
     };
-    let mut lineage = lineage(config, store, &decoded, is_leader)?;
+    let mut lineage = lineage(config, store, &decoded, is_leader, has_epochs)?;
     if verify::has_mismatch(&decoded.altered) {
         let parts = &decoded.altered;
         tracing::error!(
@@ -128,11 +129,14 @@ fn lineage(
     store: &Store,
     decoded: &Decoded,
     is_leader: bool,
+    has_epochs: bool,
 ) -> Result<Lineage, StartError> {
     let (first, end) = (store.min_offset().0, store.appended().reached());
     let found = decoded.found;
     let Some(rest) = decoded.manifest_position else {
-        if end > 0 && !found.contains(&Some(UNKNOWN)) {
+        // A member with epochs has had its group's state, which can have imported tables but no record.
+        let had_state = end > 0 || has_epochs && config.peers.is_some();
+        if had_state && !found.contains(&Some(UNKNOWN)) {
             tracing::error!(
                 "config/snapshot.json is missing; rebuilding the metadata from the log"
             );

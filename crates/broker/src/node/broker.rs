@@ -421,7 +421,7 @@ async fn listen(runtime: &Runtime, service: &Arc<BrokerService>) -> Result<Serve
 /// Loads the accounts and the snapshot, and creates the state that all roles share.
 async fn open_shared(
     runtime: &Runtime,
-    RoleConfig { config, role, .. }: &RoleConfig,
+    RoleConfig { config, role, replica_state, .. }: &RoleConfig,
     store: &Store,
     advertise: Option<SocketAddr>,
 ) -> Result<Shared, StartError> {
@@ -431,8 +431,9 @@ async fn open_shared(
         Some(path) => Some(Arc::new(Access::open(disk, clock.clone(), path).await?)),
         None => None,
     };
+    let has_epochs = replica_state.as_ref().is_some_and(|it| !it.epochs.is_empty());
     let (machine, saved, is_new) =
-        load::load(runtime, config, store, role.kind != Role::Slave).await?;
+        load::load(runtime, config, store, role.kind != Role::Slave, has_epochs).await?;
     match machine.compat_files.write(disk, config, &machine.state().delays).await {
         // A full disk must not keep consumers from reading.
         Err(error) if error.kind() == ErrorKind::StorageFull => {

@@ -96,6 +96,20 @@ fn member_without_its_snapshot_waits_for_a_whole_member() {
 }
 
 #[test]
+fn member_without_its_snapshot_is_not_whole_even_if_the_log_is_empty() {
+    run(5, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.control.sleep(20 * SECOND).await;
+        assert_eq!(cluster.status(1).await.end, 0);
+        let mut backup = snapshot(&cluster, 1);
+        backup.files.retain(|path, _| !path.contains("config/"));
+        (0..3).for_each(|at| cluster.control.kill(&cluster.node(at)));
+        restore(&cluster, 1, &backup);
+        assert_blocked(&cluster, 1, "n1 lacks part of the replicated state").await;
+    });
+}
+
+#[test]
 fn restored_member_does_not_elect_a_lagging_member() {
     for evidence in ["identity", "start counter", "commit point"] {
         run(2, async |cluster| {
