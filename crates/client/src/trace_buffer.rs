@@ -142,7 +142,7 @@ async fn send(
     let unknown = || ClientError::TopicUnknown { topic: payload.topic().to_owned() };
     let queue = &route.publish[turn % route.publish.len().max(1)..];
     let queue = queue.first().ok_or_else(unknown)?;
-    let address = route.master(&queue.broker_name).ok_or_else(unknown)?;
+    let address = route.writer(&queue.broker_name).ok_or_else(unknown)?;
     let stamp = RequestMetadata {
         group: GROUP,
         default_topic_queue_nums: 4,

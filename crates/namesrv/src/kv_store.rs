@@ -33,6 +33,8 @@ pub enum KvLoadError {
 pub(crate) struct KvStore {
     disk: Disk,
     path: String,
+    /// Unique to the listen address, because name servers on one host can share a directory.
+    temporary: String,
     current: Mutex<Arc<KvConfig>>,
     /// Serializes writes to the file.
     writing: tokio::sync::Mutex<()>,
@@ -40,7 +42,7 @@ pub(crate) struct KvStore {
 
 impl KvStore {
     /// Loads the file, or starts empty if it does not exist.
-    pub(crate) async fn open(disk: Disk, path: &str) -> Result<Self, KvLoadError> {
+    pub(crate) async fn open(disk: Disk, path: &str, listen: &str) -> Result<Self, KvLoadError> {
         let path = path.to_owned();
         let current = match disk.read(&path).await {
             Ok(bytes) => match KvConfig::decode(&bytes) {
@@ -51,7 +53,9 @@ impl KvStore {
             Err(source) => return Err(KvLoadError::Read { path, source }),
         };
         let (current, writing) = (Mutex::new(Arc::new(current)), tokio::sync::Mutex::new(()));
-        Ok(Self { disk, path, current, writing })
+        let suffix = listen.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+let temporary = format!("{path}.{suffix}.tmp");
+Ok(Self { disk, path, temporary, current, writing })
     }
 
     /// Returns a snapshot of the current configuration.
@@ -66,10 +70,14 @@ impl KvStore {
         let _writing = self.writing.lock().await;
         let mut next = KvConfig::clone(&self.current());
         change(&mut next);
-        if let Some((directory, _)) = self.path.rsplit_once('/') {
+        let directory = self.path.rsplit_once('/').map(|(directory, _)| directory);
+        if let Some(directory) = directory {
             self.disk.create_dir(directory).await?;
         }
-        self.disk.replace(&self.path, &next.encode()).await?;
+        self.disk.write(&self.temporary, &next.encode()).await?;
+        self.disk.sync_file(&self.temporary).await?;
+        self.disk.rename(&self.temporary, &self.path).await?;
+        self.disk.sync_dir(directory.unwrap_or_default()).await?;
         *self.current.lock() = Arc::new(next);
         Ok(())
     }

@@ -2,7 +2,8 @@
 //!
 //! A broker stays in the route table while its connection is open and it keeps registering. Clients
 //! query the table for routes. Name servers are independent of each other. Brokers resend all state
-//! within 30 s, except for the key-value configuration, which is stored in a file.
+//! within 30 s, except for the key-value configuration, which is stored in a file and includes the
+//! names of all brokers that have registered.
 //!
 //! *Invariant:* the route table uses neither the clock nor the network; the time and connection ids
 //! are arguments. No response waits for another server.
@@ -13,6 +14,7 @@ mod broker_auth;
 mod config;
 mod expire;
 mod handlers;
+mod known_brokers;
 mod kv_config;
 mod kv_store;
 mod metrics;
@@ -30,7 +32,9 @@ pub use config::{NamesrvConfig, ORDER_TOPIC_CONFIG};
 pub use expire::Expired;
 pub use kv_config::{KvConfig, KvConfigError};
 pub use kv_store::KvLoadError;
-pub use metrics::{METRICS, Metric};
+#[expect(deprecated, reason = "a released name")]
+pub use metrics::METRICS;
+pub use metrics::{ALL_METRICS, Metric};
 pub use namesrv::{Namesrv, StartError};
 pub use query::Units;
 pub use register::{CONFLICT_TOLD_EVERY, Registered, Registration};

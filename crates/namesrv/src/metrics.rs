@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+use std::collections::BTreeMap;
 
 use remoting::Server;
 use runtime::Monotonic;
 use web::monitoring::{Monitored, write_sample};
+use protocol::known_brokers::{NAMES, PAIRS, missing_replicas};
 
 use crate::state::State;
 use crate::table::MASTER_ID;
@@ -50,6 +52,11 @@ impl Metric {
 }
 
 /// The metrics that a name server exports.
+pub const ALL_METRICS: &[Metric] =
+    &[BROKERS, BROKERS_LOST, CONNECTIONS, DENIALS, HAS_MASTER, MISSING_SLAVES, REGISTRATIONS, REQUESTS, TOPICS];
+
+/// The metrics of version 0.1.
+#[deprecated(note = "use `ALL_METRICS`")]
 pub const METRICS: [Metric; 8] =
     [BROKERS, BROKERS_LOST, CONNECTIONS, DENIALS, HAS_MASTER, REGISTRATIONS, REQUESTS, TOPICS];
 
@@ -76,7 +83,12 @@ const DENIALS: Metric = Metric {
 const HAS_MASTER: Metric = Metric {
     name: "hotfire_namesrv_has_master",
     labels: &["cluster", "broker"],
-    help: "1 if a broker name has a registered master or leader, otherwise 0.",
+    help: "1 if a known broker name has a registered master or leader, otherwise 0.",
+};
+const MISSING_SLAVES: Metric = Metric {
+    name: "hotfire_namesrv_missing_slaves",
+    labels: &["cluster", "broker"],
+    help: "Number of known replicas of a master-slave pair that are not registered.",
 };
 const REGISTRATIONS: Metric = Metric {
     name: "hotfire_namesrv_registrations_total",
@@ -120,11 +132,22 @@ impl Monitored for Monitor {
 
         let table = self.state.table();
         TOPICS.write(&mut page, [([], table.topics.len() as u64)]);
-        let brokers = table.brokers.iter();
-        let brokers = brokers.map(|(name, it)| ([&*it.cluster, &**name], &it.broker_addrs));
+        let State { known, kv, .. } = &*self.state;
+        let mut clusters = known.namespace(kv, NAMES).unwrap_or_default().table;
+        clusters.extend(table.brokers.iter().map(|(name, it)| (name.clone(), it.cluster.clone())));
+        let none = BTreeMap::new();
+        let brokers = clusters.iter().map(|(name, cluster)| {
+            ([&**cluster, &**name], table.brokers.get(name).map_or(&none, |it| &it.broker_addrs))
+        });
         BROKERS.write(&mut page, brokers.clone().map(|(labels, ids)| (labels, ids.len() as u64)));
-        let masters = brokers.map(|(labels, ids)| (labels, ids.contains_key(&MASTER_ID).into()));
+        let masters = brokers.clone().map(|(labels, ids)| (labels, ids.contains_key(&MASTER_ID).into()));
         HAS_MASTER.write(&mut page, masters);
+        let slaves = brokers.filter_map(|(labels @ [_, name], ids)| {
+            let saved = known.get(kv, PAIRS, name).filter(|_| !table.is_group(name))?;
+            let registered: Vec<&str> = ids.values().map(String::as_str).collect();
+            Some((labels, missing_replicas(&saved, &registered).len() as u64))
+        });
+        MISSING_SLAVES.write(&mut page, slaves);
         page
     }
 

@@ -17,6 +17,7 @@ use crate::kv_store::{KvLoadError, KvStore};
 use crate::metrics::Monitor;
 use crate::service::NamesrvService;
 use crate::state::State;
+use crate::known_brokers::KnownBrokers;
 
 /// The reason why a name server failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -41,6 +42,7 @@ pub struct Namesrv {
     started: Monotonic,
     stop: Stop,
     expiry: Task,
+    saving: Task,
 }
 
 impl Namesrv {
@@ -50,7 +52,19 @@ impl Namesrv {
     /// Returns an error if the configuration file is corrupt or unreadable, or if the address
     /// cannot be bound.
     pub async fn start(runtime: &Runtime, config: NamesrvConfig) -> Result<Namesrv, StartError> {
-        let kv = KvStore::open(runtime.disk.clone(), &config.kv_config_path).await?;
+        Self::start_with(runtime, config, KnownBrokers::new(true)).await
+    }
+
+    /// Starts a name server that saves no broker names, because it stops together with its brokers.
+    ///
+    /// # Errors
+    /// See [`Namesrv::start`].
+    pub async fn start_standalone(runtime: &Runtime, config: NamesrvConfig) -> Result<Namesrv, StartError> {
+        Self::start_with(runtime, config, KnownBrokers::new(false)).await
+    }
+
+    async fn start_with(runtime: &Runtime, config: NamesrvConfig, known: KnownBrokers) -> Result<Namesrv, StartError> {
+        let kv = KvStore::open(runtime.disk.clone(), &config.kv_config_path, &config.listen).await?;
         let broker_auth = config.cluster_secret.map(|secret| BrokerAuth::new(runtime, secret));
         let access = match config.acl_file {
             Some(path) => Some(Access::open(runtime, path).await),
@@ -59,6 +73,7 @@ impl Namesrv {
         let state = Arc::new(State::new(
             runtime.clock.clone(),
             kv,
+known,
             config.order_message_enable,
             config.properties,
             broker_auth,
@@ -71,7 +86,12 @@ impl Namesrv {
         let expiry = expire(state.clone(), config.broker_silence_max, config.scan_interval);
         let expiry = runtime.tasks.spawn("expire brokers", expiry);
         let started = runtime.clock.monotonic();
-        Ok(Namesrv { server: Arc::new(server), state, started, stop: Stop::new(), expiry })
+        let stop = Stop::new();
+let (shared, stopped) = (state.clone(), stop.clone());
+let saving = runtime.tasks.spawn("save known brokers", async move {
+shared.known.keep_saving(&shared.kv, &shared.clock, &stopped).await;
+});
+Ok(Namesrv { server: Arc::new(server), state, started, stop, expiry, saving })
     }
 
     /// Serves `/metrics`, `/healthz` and `/readyz` on `HOST:PORT` until shutdown, and returns the
@@ -101,6 +121,7 @@ impl Namesrv {
         self.expiry.cancel();
         self.expiry.join().await;
         self.server.shutdown().await;
+        self.saving.join().await;
     }
 }
 

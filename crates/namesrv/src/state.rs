@@ -12,6 +12,7 @@ use crate::access::Access;
 use crate::broker_auth::BrokerAuth;
 use crate::kv_store::KvStore;
 use crate::table::RouteTable;
+use crate::known_brokers::KnownBrokers;
 
 /// The events that the name server has counted since startup.
 #[derive(Default)]
@@ -27,6 +28,7 @@ pub(crate) struct State {
     /// Expiry uses the monotonic clock, so that a wall clock jump cannot expire a broker.
     pub(crate) clock: Clock,
     pub(crate) kv: KvStore,
+    pub(crate) known: KnownBrokers,
     /// Authenticates brokers, if the cluster has a secret.
     pub(crate) broker_auth: Option<BrokerAuth>,
     /// Authorizes administrative writes, if ACL is enabled.
@@ -47,6 +49,7 @@ impl State {
     pub(crate) fn new(
         clock: Clock,
         kv: KvStore,
+        known: KnownBrokers,
         order_message_enable: bool,
         properties: Vec<(String, String)>,
         broker_auth: Option<BrokerAuth>,
@@ -55,6 +58,7 @@ impl State {
         Self {
             clock,
             kv,
+known,
             broker_auth,
             access,
             order_message_enable,
@@ -69,6 +73,14 @@ impl State {
     /// Locks the route table. The lock must not be held across a wait.
     pub(crate) fn table(&self) -> MutexGuard<'_, RouteTable> {
         self.table.lock()
+    }
+
+    /// Adds the broker called `name` to the known brokers, if it is registered.
+    pub(crate) fn record_known(&self, name: &str) {
+        let table = self.table();
+        if let Some(broker) = table.brokers.get(name) {
+            self.known.record(&self.kv, broker, table.is_group(name));
+        }
     }
 
     /// Locks the map of broker connections.

@@ -54,12 +54,25 @@ pub(crate) struct LiveBroker {
     /// topic, the next registration restores it. Otherwise producers could send to it through the
     /// auto-create route, and no consumer would find the messages.
     pub(crate) misses_topics: bool,
+    /// True for a member of a replica group, which forwards sends while it is a follower.
+    pub(crate) is_member: bool,
 }
 
 impl RouteTable {
     /// Creates an empty table.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Records that the broker at `address` is a member of a replica group.
+    pub(crate) fn mark_member(&mut self, address: &str) {
+        self.live.get_mut(address).into_iter().for_each(|live| live.is_member = true);
+    }
+
+    /// Returns true if a registered replica of `broker_name` is a member of a replica group.
+    pub(crate) fn is_group(&self, broker_name: &str) -> bool {
+        let mut addresses = self.brokers.get(broker_name).into_iter().flat_map(|it| it.broker_addrs.values());
+        addresses.any(|address| self.live.get(address).is_some_and(|live| live.is_member))
     }
 
     /// Removes the address of a broker that has expired or unregistered.

@@ -21,7 +21,7 @@ impl RouteTable {
     /// If `topic` is itself a write name, returns a route with the address of that name. RocketMQ's
     /// proxy resolves a broker name this way, for example to commit a transaction.
     pub fn route_for_clients(&self, topic: &str) -> Option<TopicRouteData> {
-        let Some(mut route) = self.route(topic) else { return self.write_name_route(topic) };
+        let Some(mut route) = self.stable_route(topic) else { return self.write_name_route(topic) };
         if topic::is_closed_to_producers(topic) {
             // Admin tools enumerate brokers through the routes of these topics.
             return Some(route);
@@ -36,6 +36,23 @@ impl RouteTable {
                     ..queues.clone()
                 });
                 route.broker_datas.push(broker);
+            }
+        }
+        Some(route)
+    }
+
+    /// Returns the route of `topic`, in which a follower also has id 0 if its replica group has no
+    /// registered leader. Clients would otherwise drop the group's queues, which moves keys.
+    pub(crate) fn stable_route(&self, topic: &str) -> Option<TopicRouteData> {
+        let mut route = self.route(topic)?;
+        for BrokerData { broker_name, broker_addrs, .. } in &mut route.broker_datas {
+            if broker_addrs.contains_key(&MASTER_ID) || topic::is_closed_to_producers(topic) {
+                continue;
+            }
+            let was_silent = |id: &i64| self.silent.get(broker_name).is_some_and(|it| it.contains(id));
+            let follower = broker_addrs.iter().min_by_key(|(id, _)| was_silent(id));
+            if let Some((_, address)) = follower.filter(|_| self.is_group(broker_name)) {
+                broker_addrs.insert(MASTER_ID, address.clone());
             }
         }
         Some(route)

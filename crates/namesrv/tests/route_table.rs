@@ -7,6 +7,7 @@ use message::permission;
 use namesrv::{MASTER_ID, Registered, Registration, RouteTable, Units, WritePermission};
 use protocol::body::{DataVersion, TopicConfig};
 use runtime::Monotonic;
+use protocol::route::Route;
 
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
@@ -369,6 +370,19 @@ fn group_with_write_names(topic_names: &[&str]) -> RouteTable {
         );
     }
     table
+}
+
+#[test]
+fn a_group_without_a_leader_keeps_its_writable_queues() {
+    let mut table = group_with_write_names(&["TopicA"]);
+    let route = |table: &RouteTable| Route::new("TopicA", &table.route_for_clients("TopicA").unwrap());
+    let before = route(&table);
+    table.note_silent("g", vec![1]);
+    table.connection_lost(0);
+    let after = route(&table);
+    assert_eq!(after.publish, before.publish);
+    assert_eq!((after.master("g"), after.writer("g")), (None, Some("two")));
+    assert!(!table.clusters().broker_addr_table["g"].broker_addrs.contains_key(&MASTER_ID));
 }
 
 #[test]

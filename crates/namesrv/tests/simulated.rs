@@ -586,7 +586,7 @@ fn metrics_describe_the_route_table_and_count_lost_brokers() {
     let fixture = fixture(1);
     let expect_samples = async |expected: &[&str]| {
         let (_, page) = http_get(&fixture, "/metrics").await;
-        for metric in namesrv::METRICS {
+        for metric in namesrv::ALL_METRICS {
             assert!(page.contains(&format!("# TYPE {} {}\n", metric.name, metric.kind())));
         }
         for sample in expected {
@@ -612,6 +612,7 @@ fn metrics_describe_the_route_table_and_count_lost_brokers() {
         fixture.world.sleep(Duration::from_secs(2)).await;
         expect_samples(&[
             r#"has_master{cluster="DefaultCluster",broker="broker-a"} 0"#,
+            r#"missing_slaves{cluster="DefaultCluster",broker="broker-a"} 1"#,
             r#"brokers_lost_total{reason="disconnected"} 1"#,
         ])
         .await;
@@ -621,5 +622,13 @@ fn metrics_describe_the_route_table_and_count_lost_brokers() {
             fixture.world.sleep(Duration::from_secs(30)).await;
         }
         expect_samples(&[r#"brokers_lost_total{reason="expired"} 1"#, "topics 0"]).await;
+        fixture.world.power_fail(&fixture.namesrv);
+        fixture.world.restart(&fixture.namesrv);
+        let (namesrv, runtime) = (fixture.start().await, fixture.world.runtime(&fixture.namesrv));
+        namesrv.serve_metrics(&runtime, "0.0.0.0:5556").await.unwrap();
+        expect_samples(&[
+            r#"brokers{cluster="DefaultCluster",broker="broker-a"} 0"#,
+            r#"has_master{cluster="DefaultCluster",broker="broker-a"} 0"#,
+        ]).await;
     });
 }

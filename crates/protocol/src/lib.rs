@@ -16,6 +16,7 @@ pub mod fast;
 pub mod frame;
 mod head;
 pub mod header;
+pub mod known_brokers;
 mod language;
 mod lenient;
 pub mod limits;
@@ -29,6 +30,7 @@ mod response_code;
 pub mod route;
 mod scalar;
 mod serialize_type;
+pub mod settings;
 mod swar;
 pub mod version;
 

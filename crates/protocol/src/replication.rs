@@ -48,6 +48,11 @@ impl Status {
     pub fn read(body: &[u8]) -> Result<Self, String> {
         FullStatus::read(body).map(|full| full.status)
     }
+
+    /// Returns true if the follower with this broker id is connected to this leader and in sync.
+    pub fn is_in_sync(&self, id: i64) -> bool {
+        self.replicas.iter().any(|replica| replica.id == id && replica.in_sync)
+    }
 }
 
 /// A [`Status`] with the fields that later versions have added to the same JSON object.
@@ -59,6 +64,8 @@ pub struct FullStatus {
     pub status: Status,
     /// The cause and the remedy if the replica lacks data that a leader must have.
     pub defect: Option<String>,
+    /// The replica's `zoneName`, if it has one.
+    pub zone: Option<String>,
 }
 
 impl Deref for FullStatus {
@@ -71,7 +78,7 @@ impl Deref for FullStatus {
 
 impl From<Status> for FullStatus {
     fn from(status: Status) -> Self {
-        Self { status, defect: None }
+        Self { status, defect: None, zone: None }
     }
 }
 

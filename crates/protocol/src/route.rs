@@ -10,6 +10,10 @@ use crate::body::{QueueData, TopicRouteData};
 /// The broker ID of a master.
 pub const MASTER_ID: i64 = 0;
 
+/// The number of write names of a replica group. It does not depend on the number of members,
+/// because clients select the queue of a key by its position among all writable queues.
+pub const WRITE_NAMES: usize = 2;
+
 /// The queues and broker addresses of one topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
@@ -76,6 +80,15 @@ impl Route {
 
     /// Returns the address of the master named `broker_name`.
     pub fn master(&self, broker_name: &str) -> Option<&str> {
+        let addresses = self.brokers.get(broker_name)?;
+        let master = addresses.get(&MASTER_ID)?;
+        // A follower that has id 0 during an election is also listed under its own id.
+        (addresses.values().filter(|it| *it == master).count() == 1).then_some(master.as_str())
+    }
+
+    /// Returns the address that accepts sends for `broker_name`. While a replica group has no
+    /// leader, this is a follower, which forwards the sends after the election.
+    pub fn writer(&self, broker_name: &str) -> Option<&str> {
         self.brokers.get(broker_name)?.get(&MASTER_ID).map(String::as_str)
     }
 

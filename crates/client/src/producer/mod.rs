@@ -290,7 +290,7 @@ fn target<'a>(
     AttemptTarget {
         number,
         queue,
-        address: route.master(name),
+        address: route.writer(name),
         stored_by: route.real_name(name),
         deadline,
     }

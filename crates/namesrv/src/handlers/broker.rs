@@ -7,6 +7,7 @@ use protocol::header::{
 };
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::Connection;
+use protocol::route::WRITE_NAMES;
 
 use crate::config::ORDER_TOPIC_CONFIG;
 use crate::register::Registration;
@@ -18,8 +19,8 @@ use crate::table::MASTER_ID;
 /// the topic table.
 const VERSION_OF_REGISTER_BODY: i32 = 37;
 
-/// The maximum number of write names for one broker name.
-const WRITE_NAMES_MAX: usize = 8;
+/// The maximum number of unreachable members that are recorded for one broker name.
+const SILENT_IDS_MAX: usize = 8;
 
 /// Handles REGISTER_BROKER (103).
 pub(crate) fn register(
@@ -32,7 +33,7 @@ pub(crate) fn register(
     let claimed = format!("{} (brokerId {})", header.broker_name, header.broker_id);
     let address = header.broker_addr.clone();
     let field = |name| request.ext_fields.get(name).and_then(|text| text.parse::<u64>().ok());
-    let (write_names, epoch) = (field("writeNames").unwrap_or(0) as usize, field("epoch"));
+    let (write_names, epoch) = (field("writeNames"), field("epoch"));
     let registration = Registration {
         cluster_name: header.cluster_name,
         broker_name: header.broker_name.clone(),
@@ -42,7 +43,8 @@ pub(crate) fn register(
         data_version: topics.data_version,
         topics: topics.topic_config_table,
         connection: connection.id(),
-        write_names: write_names.min(WRITE_NAMES_MAX),
+        // Older brokers request one name for each other voter.
+write_names: if write_names > Some(0) { WRITE_NAMES } else { 0 },
         epoch,
     };
     state.registrants().insert(connection.id(), connection.clone());
@@ -51,9 +53,13 @@ pub(crate) fn register(
         let remark = format!("registration rejected: {leader} leads {claimed} in a later epoch");
         return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
     }
+    if write_names.is_some() {
+        state.table().mark_member(&address);
+    }
+    state.record_known(&header.broker_name);
     if header.broker_id == MASTER_ID {
         let silent = request.ext_fields.get("silentIds").unwrap_or_default().split(',');
-        let ids = silent.take(WRITE_NAMES_MAX).filter_map(|id| id.parse().ok());
+        let ids = silent.take(SILENT_IDS_MAX).filter_map(|id| id.parse().ok());
         state.table().note_silent(&header.broker_name, ids.collect());
     }
     if connection.is_closed() {

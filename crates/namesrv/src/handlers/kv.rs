@@ -54,9 +54,9 @@ pub(crate) async fn delete(
     request: &RemotingCommand,
 ) -> Result<RemotingCommand, RequestError> {
     let DeleteKvConfigRequestHeader { namespace, key } = request.header()?;
-    if state.kv.current().get(&namespace, &key).is_some() {
-        state.kv.change(|kv| kv.delete(&namespace, &key)).await.map_err(disk_error)?;
-    }
+    state.known.delete(&state.kv, &namespace, &key).await.map_err(disk_error)?;
+    // Replicas that are registered remain known.
+    state.record_known(&key);
     Ok(success(request))
 }
 
@@ -66,12 +66,11 @@ pub(crate) fn get(
     request: &RemotingCommand,
 ) -> Result<RemotingCommand, RequestError> {
     let GetKvConfigRequestHeader { namespace, key } = request.header()?;
-    let kv = state.kv.current();
-    let Some(value) = kv.get(&namespace, &key) else {
+    let Some(value) = state.known.get(&state.kv, &namespace, &key) else {
         let remark = format!("No config item, Namespace: {namespace} Key: {key}");
         return Err(RequestError::new(ResponseCode::QUERY_NOT_FOUND, remark));
     };
-    Ok(success(request).with_header(&GetKvConfigResponseHeader { value: Some(value.to_owned()) }))
+    Ok(success(request).with_header(&GetKvConfigResponseHeader { value: Some(value) }))
 }
 
 /// Handles GET_KVLIST_BY_NAMESPACE (219).
@@ -80,7 +79,7 @@ pub(crate) fn list(
     request: &RemotingCommand,
 ) -> Result<RemotingCommand, RequestError> {
     let GetKvListByNamespaceRequestHeader { namespace } = request.header()?;
-    let Some(table) = state.kv.current().namespace(&namespace) else {
+    let Some(table) = state.known.namespace(&state.kv, &namespace) else {
         let remark = format!("No config item, Namespace: {namespace}");
         return Err(RequestError::new(ResponseCode::QUERY_NOT_FOUND, remark));
     };

@@ -34,7 +34,7 @@ pub(crate) fn route(
     let order_conf = order_conf.flatten();
     let route = match order_conf {
         // The order configuration lists the real queues, so no write names are added.
-        Some(_) => state.table().route(&topic),
+        Some(_) => state.table().stable_route(&topic),
         None => state.table().route_for_clients(&topic),
     };
     let Some(mut route) = route else {

@@ -81,7 +81,7 @@ pub(crate) async fn start(options: Options, control: &Control) -> Result<Option<
         acl_file: config.acl_file.clone(),
         ..NamesrvConfig::default()
     };
-    let namesrv = start_namesrv(&runtime, namesrv).await?;
+    let namesrv = start_namesrv(&runtime, namesrv, true).await?;
     let address = namesrv.local_addr().to_string();
     let configured = settings.text("namesrvAddr");
     if !configured.is_empty() && configured != address {

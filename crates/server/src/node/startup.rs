@@ -51,6 +51,7 @@ pub(crate) fn warn_about_open_ports(config: &BrokerConfig) {
 pub(crate) async fn start_namesrv(
     runtime: &Runtime,
     config: NamesrvConfig,
+    is_standalone: bool,
 ) -> Result<Namesrv, Failure> {
     if let Some(path) = &config.acl_file {
         check_acl_files(runtime, path).await.map_err(|cause| {
@@ -59,7 +60,8 @@ pub(crate) async fn start_namesrv(
                 .remedy("correct the file, or set aclFile to another path")
         })?;
     }
-    Namesrv::start(runtime, config).await.map_err(|error| {
+    let started = match is_standalone { true => Namesrv::start_standalone(runtime, config).await, false => Namesrv::start(runtime, config).await, };
+started.map_err(|error| {
         Failure::from_error("failed to start the name server", &error)
             .remedy("stop the process that uses the address, or choose another address")
     })

@@ -150,7 +150,7 @@ async fn connect(
     let mut lanes = Vec::new();
     for number in 0..args.bench.connections as usize {
         let broker_name = brokers[number % brokers.len()];
-        let Some(address) = route.master(broker_name) else { continue };
+        let Some(address) = route.writer(broker_name) else { continue };
         let mine = route.publish.iter().filter(|queue| queue.broker_name == broker_name);
         let mut queues: Vec<u32> = mine.map(|queue| queue.queue_id).collect();
         if queues.is_empty() {
