@@ -1,14 +1,15 @@
 //! Manages accounts and their permissions, with the user and ACL requests of RocketMQ 5.3.
 //! RocketMQ 4.9 rejects these requests as unsupported.
 //!
-//! Accounts are not replicated. Apply each change to every address in [`Admin::broker_addresses`].
+//! Each broker name has its own accounts, and a replica can have local accounts. Apply each change to
+//! every address that [`Admin::accounts`] returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use protocol::body::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo, decode_list};
+use protocol::body::{AclConfig, AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo, decode_list};
 use protocol::header::{AclRequestHeader, UserRequestHeader};
-use protocol::{RemotingCommand, RequestCode};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
 
 use crate::admin::Admin;
 use crate::error::ClientError;
@@ -166,6 +167,12 @@ impl Admin {
     /// Returns an error if access control is disabled on the broker, or if the client's account is
     /// not an administrator. See also [`Admin::topics_at`].
     pub async fn accounts_at(&self, address: &str) -> Result<Vec<Account>, ClientError> {
+        let (users, acls) = self.users_at(address).await?;
+        Ok(to_accounts(users, acls))
+    }
+
+    /// Returns the users of one broker, including their secret keys, and their rules.
+    pub(crate) async fn users_at(&self, address: &str) -> Result<(Vec<UserInfo>, Vec<AclInfo>), ClientError> {
         let request = RemotingCommand::request_without_header;
         // RocketMQ responds with an empty body instead of an empty list.
         let users = self.get(address, request(RequestCode::AUTH_LIST_USER)).await?;
@@ -174,23 +181,17 @@ impl Admin {
         let acls = self.get(address, request(RequestCode::AUTH_LIST_ACL)).await?;
         let acls: Vec<AclInfo> =
             acls.body(|body| if body.is_empty() { Ok(Vec::new()) } else { decode_list(body) })?;
-        let mut policies: BTreeMap<String, Vec<PolicyInfo>> =
-            acls.into_iter().map(|acl| (acl.subject, acl.policies)).collect();
-        let mut accounts = Vec::new();
-        for user in users {
-            let policies = policies.remove(&subject(&user.username)).unwrap_or_default();
-            let entries = policies.into_iter().flat_map(|policy| policy.entries);
-            let mut rules: Vec<AccessRule> = entries.map(AccessRule::from_entry).collect();
-            rules.sort();
-            accounts.push(Account {
-                admin: user.user_type.eq_ignore_ascii_case("Super"),
-                disabled: user.user_status.eq_ignore_ascii_case("disable"),
-                name: user.username,
-                rules,
-            });
+        Ok((users, acls))
+    }
+
+    /// Returns the contents of one broker's ACL files, including the secret keys and white lists, or
+    /// `None` if the broker does not support the request.
+    pub(crate) async fn acl_config_at(&self, address: &str) -> Result<Option<AclConfig>, ClientError> {
+        let code = RequestCode::GET_BROKER_CLUSTER_ACL_CONFIG;
+        match self.get(address, RemotingCommand::request_without_header(code)).await {
+            Err(ClientError::Refused { code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. }) => Ok(None),
+            response => response?.body(AclConfig::decode).map(Some),
         }
-        accounts.sort_by(|left, right| left.name.cmp(&right.name));
-        Ok(accounts)
     }
 
     /// Creates an account on one broker, and then grants its permissions.
@@ -283,6 +284,27 @@ impl Admin {
         let command = RemotingCommand::request(RequestCode::AUTH_CREATE_ACL, &header);
         self.get(address, command.with_body(body.encode())).await.map(drop)
     }
+}
+
+/// Combines users with their rules, sorted by name.
+pub(crate) fn to_accounts(users: Vec<UserInfo>, acls: Vec<AclInfo>) -> Vec<Account> {
+        let mut policies: BTreeMap<String, Vec<PolicyInfo>> =
+            acls.into_iter().map(|acl| (acl.subject, acl.policies)).collect();
+        let mut accounts = Vec::new();
+        for user in users {
+            let policies = policies.remove(&subject(&user.username)).unwrap_or_default();
+            let entries = policies.into_iter().flat_map(|policy| policy.entries);
+            let mut rules: Vec<AccessRule> = entries.map(AccessRule::from_entry).collect();
+            rules.sort();
+            accounts.push(Account {
+                admin: user.user_type.eq_ignore_ascii_case("Super"),
+                disabled: user.user_status.eq_ignore_ascii_case("disable"),
+                name: user.username,
+                rules,
+            });
+        }
+        accounts.sort_by(|left, right| left.name.cmp(&right.name));
+accounts
 }
 
 fn subject(name: &str) -> String {

@@ -17,11 +17,11 @@ use protocol::header::{
     CreateTopicRequestHeader, DeleteSubscriptionGroupRequestHeader,
     DeleteTopicInNamesrvRequestHeader, DeleteTopicRequestHeader,
     GetConsumeStatsInBrokerRequestHeader, GetConsumeStatsRequestHeader,
-    GetConsumerConnectionListRequestHeader, GetMaxOffsetRequestHeader, GetMaxOffsetResponseHeader,
+    GetKvListByNamespaceRequestHeader, GetConsumerConnectionListRequestHeader, GetMaxOffsetRequestHeader, GetMaxOffsetResponseHeader,
     ResetOffsetRequestHeader, SearchOffsetRequestHeader, SearchOffsetResponseHeader,
     TopicRequestHeader, UpdateConsumerOffsetRequestHeader,
 };
-use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode, paging};
+use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode, known_brokers, paging};
 
 use crate::client::Client;
 use crate::error::ClientError;
@@ -33,7 +33,11 @@ use crate::transport::invalid_response;
 /// Obtain it from [`Client::admin`]. Methods whose name ends in `_at` contact only the broker at
 /// the given address.
 #[derive(Clone)]
-pub struct Admin(pub(crate) Client);
+pub struct Admin(
+    pub(crate) Client,
+    /// The brokers selected by [`Admin::limited_to`].
+    Option<Vec<Master>>,
+);
 
 /// A master broker.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,11 +75,18 @@ pub struct Move {
 impl Client {
     /// Returns an administrative client that shares this client's connections.
     pub fn admin(&self) -> Admin {
-        Admin(self.clone())
+        Admin(self.clone(), None)
     }
 }
 
 impl Admin {
+    /// Returns a client whose cluster-wide methods use only `masters`, and therefore work while
+    /// other brokers are down.
+    #[must_use]
+    pub fn limited_to(&self, masters: Vec<Master>) -> Self {
+        Self(self.0.clone(), Some(masters))
+    }
+
     /// Returns all clusters and brokers registered with the name server.
     ///
     /// # Errors
@@ -98,19 +109,26 @@ impl Admin {
     /// # Errors
     /// See [`Admin::clusters`].
     pub async fn masters(&self) -> Result<Vec<Master>, ClientError> {
-        Ok(masters_of(self.clusters().await?))
+match &self.1 { Some(selected) => Ok(selected.clone()), None => Ok(masters_of(self.clusters().await?)), }
     }
 
-    /// Returns the master of every registered broker, sorted by cluster and broker name.
+    /// Returns the master of every known broker, sorted by cluster and broker name.
     ///
     /// # Errors
     /// Returns [`ClientError::BrokerUnknown`] if no broker is registered or a broker has no master.
     /// See also [`Admin::clusters`].
     pub async fn all_masters(&self) -> Result<Vec<Master>, ClientError> {
+        if let Some(selected) = &self.1 {
+            return Ok(selected.clone());
+        }
         let clusters = self.clusters().await?;
-        let mut brokers = clusters.broker_addr_table.values();
-        match brokers.find(|broker| !broker.broker_addrs.contains_key(&MASTER_ID)) {
-            Some(broker) => Err(ClientError::no_master(&broker.broker_name)),
+        let request = namespace_request(known_brokers::NAMES);
+        let saved = namespace_entries(self.0.0.transport.request_namesrv(&request).await)?;
+        let registered = &clusters.broker_addr_table;
+        let has_master =
+            |name: &str| registered.get(name).is_some_and(|it| it.broker_addrs.contains_key(&MASTER_ID));
+        match registered.keys().chain(saved.keys()).find(|name| !has_master(name)) {
+            Some(name) => Err(ClientError::no_master(name)),
             None if clusters.broker_addr_table.is_empty() => Err(ClientError::no_master("")),
             None => Ok(masters_of(clusters)),
         }
@@ -201,20 +219,34 @@ impl Admin {
         Ok(())
     }
 
+    /// Deletes a topic from one broker. Its route remains until [`Admin::delete_topic`] is called.
+    ///
+    /// # Errors
+    /// See [`Admin::topics_at`].
+    pub async fn delete_topic_at(&self, address: &str, topic: &str) -> Result<(), ClientError> {
+        let header = DeleteTopicRequestHeader { topic: topic.to_owned() };
+        self.execute(address, RequestCode::DELETE_TOPIC_IN_BROKER, &header).await
+    }
+
     /// Deletes a topic from `masters`, and then removes its route from all name servers so that
-    /// clients are no longer directed to those brokers.
+    /// clients are no longer directed to those brokers. Continues after a server has failed.
     ///
     /// # Errors
     /// See [`Admin::topics_at`]. The call is safe to retry.
     pub async fn delete_topic(&self, topic: &str, masters: &[Master]) -> Result<(), ClientError> {
+        let (mut result, mut has_deleted) = (Ok(()), masters.is_empty());
         for master in masters {
-            let header = DeleteTopicRequestHeader { topic: topic.to_owned() };
-            self.execute(&master.address, RequestCode::DELETE_TOPIC_IN_BROKER, &header).await?;
+            let deleted = self.delete_topic_at(&master.address, topic).await;
+            has_deleted |= deleted.is_ok();
+            result = result.and(deleted);
+        }
+        if !has_deleted {
+            return result;
         }
         let header =
             DeleteTopicInNamesrvRequestHeader { topic: topic.to_owned(), ..Default::default() };
         let command = RemotingCommand::request(RequestCode::DELETE_TOPIC_IN_NAMESRV, &header);
-        self.0.0.transport.request_all_namesrvs(&command).await
+        result.and(self.0.0.transport.request_all_namesrvs(&command).await)
     }
 
     /// Returns the minimum and maximum offsets of each of a topic's queues, across all brokers.
@@ -717,6 +749,24 @@ impl Admin {
     ) -> Result<BrokerResponse, ClientError> {
         let response = self.0.0.transport.request(address, command).await?;
         Ok(BrokerResponse { address: address.to_owned(), response })
+    }
+}
+
+/// Builds the request for a key-value namespace of a name server.
+pub(crate) fn namespace_request(namespace: &str) -> RemotingCommand {
+    let header = GetKvListByNamespaceRequestHeader { namespace: namespace.to_owned() };
+    RemotingCommand::request(RequestCode::GET_KVLIST_BY_NAMESPACE, &header)
+}
+
+/// Decodes the response to a [`namespace_request`]. A namespace that does not exist is empty.
+pub(crate) fn namespace_entries(
+    response: Result<RemotingCommand, ClientError>,
+) -> Result<BTreeMap<String, String>, ClientError> {
+    match response {
+        Err(ClientError::Refused { code: ResponseCode::QUERY_NOT_FOUND | ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. }) => Ok(BTreeMap::new()),
+        response => KvTable::decode(&response?.body)
+            .map(|it| it.table)
+            .map_err(|error| invalid_response("the name server", error)),
     }
 }
 

@@ -46,6 +46,7 @@ pub mod fault;
 mod first_request_gate;
 mod group;
 mod group_settings;
+pub mod health;
 mod inbound;
 mod inspector;
 mod lag;

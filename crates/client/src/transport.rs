@@ -64,7 +64,7 @@ impl Transport {
         Ok(self.remoting.request(address, command, timeout).await?)
     }
 
-    /// Sends a request to every name server in turn, stopping at the first failure.
+    /// Sends a request to every name server, and returns the first error.
     pub(crate) async fn request_all_namesrvs(
         &self,
         command: &RemotingCommand,
@@ -72,12 +72,20 @@ impl Transport {
         if self.namesrv.is_empty() {
             return Err(ClientError::NoNamesrv);
         }
-        for name in &self.namesrv {
-            for address in self.servers_of(name).await {
-                self.request(&address, command.clone()).await?;
-            }
+        let mut result = Ok(());
+        for address in self.all_namesrvs().await {
+            result = result.and(self.request(&address, command.clone()).await.map(drop));
         }
-        Ok(())
+        result
+    }
+
+    /// Returns the address of every name server.
+    pub(crate) async fn all_namesrvs(&self) -> Vec<String> {
+        let mut all = Vec::new();
+        for name in &self.namesrv {
+            all.extend(self.servers_of(name).await);
+        }
+        all
     }
 
     /// Returns the address of each name server that `name` resolves to. If the lookup fails,

@@ -1,0 +1,135 @@
+//! Finds missing brokers, failing replicas and risky placements in a survey. Performs no I/O.
+
+use std::collections::BTreeMap;
+
+use protocol::replication::Standing;
+
+use super::finding::{Finding, Kind};
+use super::known::KnownBroker;
+use super::survey::{Replica, Survey};
+
+impl Survey {
+    /// Returns the problems of availability and placement, with the errors first.
+    pub fn findings(&self) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        for broker in self.known.brokers.values() {
+            let replicas = self.replicas_of(&broker.name);
+            let leader = replicas.iter().copied().find(|it| it.is_leader());
+            findings.extend(missing(broker, leader));
+            findings.extend(replicas.iter().filter_map(|it| out_of_sync(it, leader, replicas.len())));
+            findings.extend(quorum_in_one_zone(&broker.name, &replicas));
+        }
+        findings.extend(uneven_leaders(&self.replicas));
+        findings.sort();
+        findings
+    }
+}
+
+fn missing(broker: &KnownBroker, leader: Option<&Replica>) -> Option<Finding> {
+    let name = &broker.name;
+    let finding = |detail: &str| Finding::new(Kind::BrokerMissing, name, name, detail);
+    if broker.addresses.is_empty() {
+        let fix = format!("start the broker, or run `hotfire broker forget {name}` if it is retired");
+        return Some(Finding { fix, ..finding("no replica is registered") });
+    }
+    let Some(leader) = leader else { return Some(finding("no leader is registered")) };
+    match (&leader.stats, &leader.status) {
+        (Err(error), _) => leader.is_down().then(|| finding(&error.to_string())),
+        (_, Some(status)) if !status.leads => Some(finding("the registered leader has stepped down")),
+        (_, Some(status)) if leader.member.is_some() => status.trouble.as_deref().map(finding),
+        _ => leader.stat("storePoisoned").map(finding),
+    }
+}
+
+/// Reports the problem of one of a broker's `count` replicas, unless [`missing`] reports it.
+fn out_of_sync(replica: &Replica, leader: Option<&Replica>, count: usize) -> Option<Finding> {
+    let broker = &replica.broker;
+    let finding = |detail: &str| Finding::new(Kind::ReplicaOutOfSync, broker, replica.label(), detail);
+    if replica.id.is_none() {
+        let removal = match &replica.member {
+            Some(member) => format!("replica remove {broker} {member}"),
+            None => format!("broker forget {broker} --slaves"),
+        };
+        let fix = format!("start the replica, or run `hotfire {removal}` if it is retired");
+        return Some(Finding { fix, ..finding("the replica is not registered") });
+    }
+    if let Err(error) = &replica.stats {
+        return (replica.is_down() && !replica.is_leader()).then(|| finding(&error.to_string()));
+    }
+    let status = replica.status.as_ref()?;
+    let error = status.trouble.as_deref().filter(|_| replica.role() != "leader");
+    if let Some(cause) = error.or(status.defect.as_deref()) {
+        return Some(finding(cause));
+    }
+    if replica.is_leader() {
+        let lacks_slave = status.sync && replica.member.is_none() && count == 1;
+        return lacks_slave.then(|| finding("the synchronous master has no slave"));
+    }
+    let leader = leader?.status.as_ref().filter(|it| it.leads && !it.is_in_sync(status.id))?;
+    Some(match leader.replicas.iter().find(|it| it.id == status.id) {
+        Some(it) => finding(&format!("the replica lags by {} bytes", it.behind_bytes)),
+        None => finding("the replica is not connected to its leader"),
+    })
+}
+
+fn is_voter(replica: &Replica) -> bool {
+    replica.member.is_some() && replica.standing.is_none_or(|it| it == Standing::Member)
+}
+
+fn host(replica: &Replica) -> &str {
+    replica.address.rsplit_once(':').map_or(&replica.address, |(host, _)| host)
+}
+
+fn quorum_in_one_zone(broker: &str, replicas: &[&Replica]) -> Option<Finding> {
+    let voters: Vec<_> = replicas.iter().filter(|it| is_voter(it)).collect();
+    let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
+    for voter in voters.iter().filter(|it| it.stats.is_ok()) {
+        *zones.entry(voter.zone().unwrap_or(host(voter))).or_default() += 1;
+    }
+    let (zone, count) = zones.into_iter().find(|(_, count)| *count > voters.len() / 2)?;
+    let detail = format!("{count} of {} voters share this zone or host", voters.len());
+    Some(Finding::new(Kind::QuorumInOneZone, broker, zone, detail))
+}
+
+fn uneven_leaders(replicas: &[Replica]) -> Option<Finding> {
+    let mut hosts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for voter in replicas.iter().filter(|it| is_voter(it) && it.stats.is_ok()) {
+        hosts.entry(host(voter)).or_default().extend(voter.is_leader().then_some(&*voter.broker));
+    }
+    let (busiest, most) = hosts.iter().max_by_key(|(_, leaders)| leaders.len())?;
+    let (other, fewest) = hosts.iter().min_by_key(|(_, leaders)| leaders.len())?;
+    let detail = format!("the host has {} leaders, but {other} has {}", most.len(), fewest.len());
+    (most.len() >= fewest.len() + 2).then(|| Finding::new(Kind::LeadersUneven, most[0], busiest, detail))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn voter(id: i64, address: &str, zone: &str) -> Replica {
+        Replica {
+            id: Some(id),
+            member: Some(format!("n{id}")),
+            stats: Ok([("zoneName".to_owned(), zone.to_owned())].into()),
+            ..Replica::unregistered(&KnownBroker::default(), address)
+        }
+    }
+
+    #[test]
+    fn a_quorum_is_located_by_zone_and_otherwise_by_host() {
+        let shared = |zones: [&str; 3]| {
+            let voters = [voter(0, "a:1", zones[0]), voter(1, "a:2", zones[1]), voter(2, "b:1", zones[2])];
+            quorum_in_one_zone("g", &voters.each_ref()).map(|it| it.name)
+        };
+        assert_eq!(shared(["", "", ""]).as_deref(), Some("a"));
+        assert_eq!(shared(["x", "y", "y"]).as_deref(), Some("y"));
+        assert_eq!(shared(["x", "y", "z"]), None);
+    }
+
+    #[test]
+    fn leaders_are_uneven_from_a_difference_of_two() {
+        let voters = [voter(1, "b:1", ""), voter(0, "a:1", ""), voter(0, "a:2", "")];
+        assert_eq!(uneven_leaders(&voters[..2]), None);
+        assert_eq!(uneven_leaders(&voters).map(|it| it.name).as_deref(), Some("a"));
+    }
+}

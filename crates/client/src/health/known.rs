@@ -1,0 +1,250 @@
+//! The broker names that the name servers have seen, whether or not they are registered now.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join3};
+use protocol::body::ClusterInfo;
+use protocol::header::DeleteKvConfigRequestHeader;
+use protocol::known_brokers::{NAMES, PAIRS, missing_replicas};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use runtime::sync::{Either, Stop, race};
+
+use crate::admin::{Admin, Master, namespace_entries, namespace_request};
+use crate::error::ClientError;
+use crate::route::MASTER_ID;
+
+/// The maximum wait for the other name servers after one has responded.
+const OTHER_NAMESRVS_WAIT: Duration = Duration::from_secs(1);
+
+/// The union of the brokers that the name servers know.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct KnownBrokers {
+    /// The brokers, keyed by name.
+    pub brokers: BTreeMap<String, KnownBroker>,
+    /// The addresses of the name servers that did not respond.
+    pub unreachable_namesrvs: Vec<String>,
+}
+
+/// A broker name that has registered and has not been [forgotten](Admin::forget_broker).
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct KnownBroker {
+    /// The cluster name.
+    pub cluster: String,
+    /// The broker name.
+    pub name: String,
+    /// The addresses of the registered replicas, keyed by broker id.
+    pub addresses: BTreeMap<i64, String>,
+    /// The last addresses of the replicas of a pair that are not registered. This includes a former
+    /// master.
+    pub missing_slaves: Vec<String>,
+}
+
+/// A broker or replica that an operation failed to reach. If a request timed out, its change may
+/// still take effect.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Missed {
+    /// The broker name.
+    pub broker: String,
+    /// The replica, or `None` if the operation missed the whole broker.
+    pub replica: Option<String>,
+    /// The cause.
+    pub error: Arc<ClientError>,
+}
+
+/// The result of an operation on all brokers.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+#[must_use = "the operation may have missed brokers"]
+pub struct Outcome<T> {
+    /// The masters on which the operation succeeded, with their results.
+    pub reached: Vec<(Master, T)>,
+    /// The other brokers and replicas.
+    pub missed: Vec<Missed>,
+}
+
+impl Missed {
+    pub(super) fn broker(name: &str, error: ClientError) -> Self {
+        Self { broker: name.to_owned(), replica: None, error: Arc::new(error) }
+    }
+}
+
+impl fmt::Display for Missed {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let broker = &self.broker;
+        match (&self.replica, &*self.error) {
+            (None, ClientError::BrokerUnknown { .. }) => write!(to, "{broker}: no master is registered"),
+            (None, error) => write!(to, "{broker}: {error}"),
+            (Some(replica), error) => write!(to, "{broker}, replica {replica}: {error}"),
+        }
+    }
+}
+
+impl KnownBroker {
+    /// Returns the registered master or leader.
+    pub fn master(&self) -> Option<Master> {
+        let address = self.addresses.get(&MASTER_ID)?.clone();
+        Some(Master { cluster: self.cluster.clone(), name: self.name.clone(), address })
+    }
+}
+
+impl KnownBrokers {
+    /// Returns the registered masters, sorted by cluster and broker name.
+    pub fn masters(&self) -> Vec<Master> {
+        let mut masters: Vec<_> = self.brokers.values().filter_map(KnownBroker::master).collect();
+        masters.sort();
+        masters
+    }
+
+    /// Returns the brokers that have no registered master.
+    pub fn missing(&self) -> Vec<Missed> {
+        let missing = self.brokers.values().filter(|it| it.master().is_none());
+        missing.map(|it| Missed::broker(&it.name, ClientError::no_master(&it.name))).collect()
+    }
+
+    /// Runs `operation` on every master concurrently. Each known broker is either reached or missed.
+    pub async fn on_masters<T, F>(&self, operation: impl Fn(Master) -> F) -> Outcome<T>
+    where
+        F: Future<Output = Result<T, ClientError>>,
+    {
+        let masters = self.masters();
+        let results = join_all(masters.clone().into_iter().map(operation)).await;
+        let mut outcome = Outcome { reached: Vec::new(), missed: self.missing() };
+        for (master, result) in masters.into_iter().zip(results) {
+            match result {
+                Ok(value) => outcome.reached.push((master, value)),
+                Err(error) => outcome.missed.push(Missed::broker(&master.name, error)),
+            }
+        }
+        outcome
+    }
+
+    /// Returns the union of `views`. If they disagree about a replica, the earlier view wins.
+    fn merge(views: &[View]) -> Self {
+        let mut known = Self::default();
+        for view in views {
+            for (name, data) in &view.registered.broker_addr_table {
+                let broker = known.entry(name, &data.cluster);
+                for (id, address) in &data.broker_addrs {
+                    if *id == MASTER_ID && !broker.addresses.contains_key(id) {
+                        broker.addresses.retain(|_, it| it != address);
+                    }
+                    if !broker.addresses.values().any(|it| it == address) {
+                        broker.addresses.entry(*id).or_insert_with(|| address.clone());
+                    }
+                }
+            }
+        }
+        for (name, cluster) in views.iter().flat_map(|view| &view.names) {
+            known.entry(name, cluster);
+        }
+        for (name, saved) in views.iter().flat_map(|view| &view.pairs) {
+            let Some(broker) = known.brokers.get_mut(name) else { continue };
+            let registered: Vec<&str> = broker.addresses.values().map(String::as_str).collect();
+            let missing = missing_replicas(saved, &registered);
+            if missing.len() > broker.missing_slaves.len() {
+                broker.missing_slaves = missing.into_iter().map(str::to_owned).collect();
+            }
+        }
+        known
+    }
+
+    fn entry(&mut self, name: &str, cluster: &str) -> &mut KnownBroker {
+        self.brokers.entry(name.to_owned()).or_insert_with(|| KnownBroker {
+            cluster: cluster.to_owned(),
+            name: name.to_owned(),
+            ..KnownBroker::default()
+        })
+    }
+}
+
+/// The brokers that one name server knows.
+struct View {
+    registered: ClusterInfo,
+    names: BTreeMap<String, String>,
+    pairs: BTreeMap<String, String>,
+}
+
+impl Admin {
+    /// Returns the brokers that any name server knows. RocketMQ's name servers know only the
+    /// registered brokers.
+    ///
+    /// # Errors
+    /// Returns an error if no name server responds.
+    pub async fn known_brokers(&self) -> Result<KnownBrokers, ClientError> {
+        let (servers, responded) = (self.0.0.transport.all_namesrvs().await, Stop::new());
+        let results = join_all(servers.iter().map(|it| self.timely_view(it, &responded))).await;
+        let (mut views, mut unreachable_namesrvs, mut error) = (Vec::new(), Vec::new(), None);
+        for (address, result) in servers.into_iter().zip(results) {
+            match result {
+                Some(Ok(view)) => views.push(view),
+                failed => {
+                    error = error.or(failed.and_then(Result::err));
+                    unreachable_namesrvs.push(address);
+                }
+            }
+        }
+        if views.is_empty() {
+            return Err(error.unwrap_or(ClientError::NoNamesrv));
+        }
+        Ok(KnownBrokers { unreachable_namesrvs, ..KnownBrokers::merge(&views) })
+    }
+
+    /// Removes a retired broker name from every name server. Returns false if the name was unknown.
+    ///
+    /// # Errors
+    /// Returns an error if a replica of the broker is registered, or if a name server is unreachable.
+    /// The call is safe to retry.
+    pub async fn forget_broker(&self, name: &str) -> Result<bool, ClientError> {
+        let mut was_known = false;
+        for address in self.0.0.transport.all_namesrvs().await {
+            let view = self.view(&address).await?;
+            if view.registered.broker_addr_table.contains_key(name) {
+                let remark = format!("broker {name} is still registered");
+                return Err(ClientError::Refused { address, code: ResponseCode::SYSTEM_ERROR, remark });
+            }
+            was_known |= view.names.contains_key(name);
+        }
+        self.forget_slaves(name).await?;
+        self.delete_key(NAMES, name).await.map(|()| was_known)
+    }
+
+    /// Removes the [missing slaves](KnownBroker::missing_slaves) of a broker from every name server.
+    ///
+    /// # Errors
+    /// Returns an error if a name server is unreachable. The call is safe to retry.
+    pub async fn forget_slaves(&self, name: &str) -> Result<(), ClientError> {
+        self.delete_key(PAIRS, name).await
+    }
+
+    async fn delete_key(&self, namespace: &str, key: &str) -> Result<(), ClientError> {
+        let header = DeleteKvConfigRequestHeader { namespace: namespace.into(), key: key.into() };
+        let request = RemotingCommand::request(RequestCode::DELETE_KV_CONFIG, &header);
+        self.0.0.transport.request_all_namesrvs(&request).await
+    }
+
+    /// Queries one name server. Returns `None` if another server has `responded` much earlier.
+    async fn timely_view(&self, address: &str, responded: &Stop) -> Option<Result<View, ClientError>> {
+        let too_late = async {
+            responded.stopped().await;
+            self.0.0.clock.sleep(OTHER_NAMESRVS_WAIT).await;
+        };
+        let Either::Left(view) = race(self.view(address), too_late).await else { return None };
+        Some(view.inspect(|_| responded.stop()))
+    }
+
+    async fn view(&self, address: &str) -> Result<View, ClientError> {
+        let entries = |namespace| async move {
+            namespace_entries(self.0.0.transport.request(address, namespace_request(namespace)).await)
+        };
+        let request = RemotingCommand::request_without_header(RequestCode::GET_BROKER_CLUSTER_INFO);
+        let (clusters, names, pairs) =
+            try_join3(self.get(address, request), entries(NAMES), entries(PAIRS)).await?;
+        Ok(View { registered: clusters.body(ClusterInfo::decode)?, names, pairs })
+    }
+}

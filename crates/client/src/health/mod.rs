@@ -1,0 +1,21 @@
+//! Compares the brokers that a cluster should have with those that it has, and changes all of them.
+//!
+//! | Method | Queries | Result |
+//! |---|---|---|
+//! | [`Admin::known_brokers`](crate::Admin::known_brokers) | Every name server | The broker names, including those that are down |
+//! | [`Admin::survey`](crate::Admin::survey) | Also the status of every replica | The replicas, and [their problems](Survey::findings) |
+//! | [`Admin::check_cluster`](crate::Admin::check_cluster) | Also all accounts, topics, groups and settings | Also the differences between brokers |
+
+mod availability;
+mod changes;
+mod compare;
+mod finding;
+mod known;
+mod survey;
+mod user_names;
+
+pub use compare::Report;
+pub use finding::{Finding, Kind};
+pub use known::{KnownBroker, KnownBrokers, Missed, Outcome};
+pub use survey::{Replica, Survey};
+pub use user_names::{is_user_group, is_user_topic};
