@@ -1,6 +1,7 @@
 //! Reports a replica's status and readiness.
 
 use std::ops::Range;
+use std::collections::BTreeSet;
 
 use protocol::replication::{Member, Status};
 
@@ -67,6 +68,20 @@ impl Ha {
              the other members running until it has caught up"
                 .to_owned()
         })
+    }
+
+    /// Returns the addresses of the members, or of the earlier slaves, that `status` does not list as
+    /// connected to this leader. A member that has never connected has only its peer address.
+    pub fn disconnected_followers(&self, status: &Status) -> BTreeSet<String> {
+        let mut expected = self.0.replicas.addresses.lock().clone();
+        if status.number.is_some() {
+            let members = status.members.iter().map(|it| (it.id.cast_signed(), &it.address));
+            expected = members.map(|(id, peer)| (id, expected.get(&id).unwrap_or(peer).clone())).collect();
+        }
+        expected.retain(|id, address| {
+            status.leads && status.replicas.iter().all(|it| it.id != *id && it.address != *address)
+        });
+        expected.into_values().collect()
     }
 
     /// Returns true if the log has records but no epochs, so that it matches no other replica's log.

@@ -35,6 +35,8 @@ pub(crate) struct Replicas {
     clock: Clock,
     config: HaConfig,
     followers: Mutex<BTreeMap<u64, Follower>>,
+    /// The last client address of each follower that has connected in this role, by broker id.
+    pub(crate) addresses: Mutex<BTreeMap<i64, String>>,
     /// The highest offset that the required number of slaves have acknowledged.
     replicated: AtomicU64,
     mode: Mode,
@@ -54,8 +56,8 @@ struct Leadership {
 
 impl Replicas {
     pub(crate) fn new(store: Store, clock: Clock, config: HaConfig, mode: Mode) -> Self {
-        let (followers, replicated, leadership) = Default::default();
-        Self { store, clock, config, followers, replicated, mode, leadership }
+        let (followers, addresses, replicated, leadership) = Default::default();
+        Self { store, clock, config, followers, addresses, replicated, mode, leadership }
     }
 
     /// Records that this member leads `term`, whose epoch starts at `start`. All followers must
@@ -121,6 +123,7 @@ impl Replicas {
 
     /// Registers an accepted slave whose log ends at `end`.
     pub(crate) fn join(&self, connection: u64, id: i64, address: &str, end: u64) {
+        self.addresses.lock().insert(id, address.to_owned());
         let acked_at = self.clock.monotonic();
         let mut followers = self.followers.lock();
         // Drop any older connection of the same slave whose failure has not been detected yet.

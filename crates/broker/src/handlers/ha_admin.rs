@@ -9,13 +9,15 @@ use serde_json::json;
 
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
+use crate::base::config::settings;
 
 /// Returns the replication status in RocketMQ 5's format, with the full status under the key
 /// `hotfire`.
-pub(crate) fn status(ha: Option<&Ha>, request: &RemotingCommand) -> HandlerResult {
-    let Some(ha) = ha else { return Err(replication_disabled()) };
+pub(crate) fn status(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let Some(ha) = &cx.ha else { return Err(replication_disabled()) };
     let mut status = FullStatus::from(ha.status());
     status.defect = ha.defect();
+status.zone = settings::zone(&cx.config());
     let connections = status.replicas.iter().map(|replica| {
         json!({
             "addr": replica.address,

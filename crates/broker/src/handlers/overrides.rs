@@ -44,7 +44,9 @@ pub(crate) async fn change_settings(cx: &Context, request: &RemotingCommand) -> 
         Route::Forward(upstream) => {
             let (response, is_replicated) = forward_to_leader(cx, upstream, request).await?;
             if response.response_code() == ResponseCode::SUCCESS {
-                update::apply(own, if is_replicated { &local } else { &changes }).await?;
+                let mut changes = changes;
+changes.retain(|it| !is_replicated || settings::was_local(it.0));
+update::apply(own, &changes).await?;
             }
             return Ok(response.into());
         }

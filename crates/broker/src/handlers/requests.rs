@@ -221,7 +221,7 @@ request_table! {
     GET_BROKER_RUNTIME_INFO => Any, Unaudited, Other, runtime_info::serve(cx, request).await;
 
     // Replication
-    GET_BROKER_HA_STATUS => Any, Unaudited, Other, ha_admin::status(cx.ha.as_ref(), request);
+    GET_BROKER_HA_STATUS => Any, Unaudited, Other, ha_admin::status(cx, request);
     PROMOTE_BROKER => Any, Audited, Other, ha_admin::promote(cx, request).await;
     CHANGE_MEMBERS => Any, Audited, Other, ha_admin::change_members(cx.ha.as_ref(), request).await;
 

@@ -26,6 +26,7 @@ mod forward;
 mod grpc;
 mod grpc_cluster;
 mod grpc_sessions;
+mod health;
 mod identify_master;
 mod limits;
 mod loading;

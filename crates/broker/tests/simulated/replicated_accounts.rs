@@ -194,13 +194,13 @@ fn a_tool_can_send_a_creation_or_deletion_to_every_replica_in_any_order() {
 fn a_follower_forwards_cluster_wide_settings_and_keeps_local_ones() {
     run(3306, async |on| {
         let group = Secured::start(on, 3).await;
-        let hours = group.setting(0, "fileReservedTime").await;
-        group.expect(1, update("fileReservedTime=4\ntraceOn=maybe"), Status::SYSTEM_ERROR).await;
-        assert_eq!(group.setting(1, "fileReservedTime").await, hours);
-        group.ok(1, update("fileReservedTime=5\nbrokerPermission=4")).await;
-        for (at, hours) in [(1, "5"), (0, &hours), (2, &hours)] {
+        let ratio = group.setting(0, "diskMaxUsedSpaceRatio").await;
+        group.expect(1, update("diskMaxUsedSpaceRatio=4\ntraceOn=maybe"), Status::SYSTEM_ERROR).await;
+        assert_eq!(group.setting(1, "diskMaxUsedSpaceRatio").await, ratio);
+        group.ok(1, update("diskMaxUsedSpaceRatio=85\nbrokerPermission=4")).await;
+        for (at, ratio) in [(1, "85"), (0, &ratio), (2, &ratio)] {
             assert_eq!(group.setting(at, "brokerPermission").await, "4");
-            assert_eq!(group.setting(at, "fileReservedTime").await, hours);
+            assert_eq!(group.setting(at, "diskMaxUsedSpaceRatio").await, ratio);
             group.on.sleep(1).await;
         }
     });

@@ -2,6 +2,8 @@
 //!
 //! This module only computes the new configuration. The settings service persists and applies it.
 
+use protocol::settings::REPLICATED;
+
 use crate::base::config::{BrokerConfig, namesrv_list};
 
 /// The accessors of one dynamic setting.
@@ -70,25 +72,21 @@ const SETTINGS: &[Setting] = settings![
     "waitTimeMillsInTransactionQueue" transaction_wait_ms_max,
 ];
 
-/// The settings that describe one machine's network, disk, location or capacity. A change of any
-/// other setting is replicated.
-const LOCAL: [&str; 11] = [
-    "brokerFastFailureEnable",
-    "cleanFileForciblyEnable",
-    "deleteWhen",
-    "diskMaxUsedSpaceRatio",
-    "fileReservedTime",
-    "namesrvAddr",
-    "regionId",
-    "waitTimeMillsInHeartbeatQueue",
-    "waitTimeMillsInPullQueue",
-    "waitTimeMillsInSendQueue",
-    "waitTimeMillsInTransactionQueue",
-];
-
-/// Returns true if a change of this setting applies only to the broker that receives it.
+/// Returns true if a change of this setting applies only to the broker that receives it. Such a
+/// setting describes one machine's network, disk, location or capacity.
 pub(crate) fn is_local(name: &str) -> bool {
-    LOCAL.contains(&name)
+    !REPLICATED.contains(&name)
+}
+
+/// Returns true if a leader of the previous release does not replicate this setting.
+pub(crate) fn was_local(name: &str) -> bool {
+    is_local(name) || name == RESERVED_TIME.name
+}
+
+/// Returns `zoneName`, or `None` if it is not set.
+pub(crate) fn zone(config: &BrokerConfig) -> Option<String> {
+    let (_, zone) = config.properties.iter().find(|(key, _)| key == "zoneName")?;
+    (!zone.is_empty()).then(|| zone.clone())
 }
 
 fn settings() -> impl Iterator<Item = &'static Setting> {
@@ -167,9 +165,8 @@ mod tests {
     }
 
     #[test]
-    fn every_local_setting_exists() {
-        let exists = |name| name == "namesrvAddr" || settings().any(|it| it.name == name);
-        assert_eq!(LOCAL.into_iter().find(|name| !exists(*name)), None);
+    fn every_replicated_setting_exists() {
+        assert_eq!(settings().filter(|it| !is_local(it.name)).count(), REPLICATED.len());
     }
 
     #[test]

@@ -73,6 +73,9 @@ async fn runtime(cx: &Context, page: &mut Page) {
         ("boottime", &startup),
         ("broker_version", &version),
     ];
+    let stat = |name: &str| stats.get(name).map_or("", String::as_str);
+    let build = [("version", protocol::build::VERSION), ("commit", stat("buildCommit")), ("zone", stat("zoneName"))];
+    page.put("hotfire_build_info", &[node_labels(cx), build].concat(), 1.0);
     for (name, key, index) in names::RUNTIME {
         // A slave's counts of stored messages are those that it has replicated.
         let is_repeated = !cx.is_leader() && key.to_lowercase().contains("put");
@@ -227,6 +230,9 @@ fn replica_metrics(cx: &Context, page: &mut Page) {
     page.put("hotfire_state_digest_mismatches_total", &own, cx.machine.digest_mismatches() as f64);
     let log_start = cx.store.log_start().unwrap_or(cx.store.min_offset().0);
     page.put("hotfire_log_start_offset", &own, log_start as f64);
+    for address in ha.disconnected_followers(&status) {
+        page.put("hotfire_replica_in_sync", &[cluster, ("brokerIP", &address), name], 0.0);
+    }
     for replica in status.replicas {
         let labels = [&own[..], &[("replica", &replica.address)]].concat();
         page.put("hotfire_replica_behind_bytes", &labels, replica.behind_bytes as f64);

@@ -65,6 +65,7 @@ const HELP: &[(&str, &str)] = &[
         "Requests that ACL denied, by reason: authentication or permission.",
     ),
     ("hotfire_admin_changes_total", "Administrative changes, by result: success or error."),
+    ("hotfire_build_info", "Always 1. The labels contain the version, the commit and the zone."),
     ("hotfire_connections", "Number of open client connections."),
     (
         "hotfire_delay_lateness_seconds",
@@ -89,7 +90,7 @@ const HELP: &[(&str, &str)] = &[
     ),
     ("hotfire_replica_behind_bytes", "Replication lag of a replica, in bytes."),
     ("hotfire_replica_behind_milliseconds", "Replication lag of a replica, in milliseconds."),
-    ("hotfire_replica_in_sync", "1 if the replica is in sync, otherwise 0."),
+    ("hotfire_replica_in_sync", "1 if the replica is in sync, or 0 if it lags or is down."),
     (
         "hotfire_replica_whole",
         "1 if this replica has all the data that a leader needs, otherwise 0.",

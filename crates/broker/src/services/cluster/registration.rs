@@ -325,15 +325,9 @@ async fn send_parts(
         if epoch > 0 {
             request.ext_fields.insert("epoch", epoch.to_string());
         }
-        let has_write_names =
-            service.config().peers.as_ref().is_some_and(|peers| peers.write_names);
-        let election = service.ha.as_ref().and_then(|ha| ha.election()).filter(|_| has_write_names);
-        if let Some(election) = election {
-            let counts = |member: &protocol::replication::Member| {
-                member.standing == Some(ha::Standing::Member)
-            };
-            let others = election.members().iter().filter(|member| counts(member)).count();
-            request.ext_fields.insert("writeNames", others.to_string());
+        if let Some(peers) = &service.config().peers {
+            let count = if peers.write_names { protocol::route::WRITE_NAMES } else { 0 };
+            request.ext_fields.insert("writeNames", count.to_string());
         }
         if !silent.is_empty() {
             request.ext_fields.insert("silentIds", silent.to_owned());

@@ -1,0 +1,110 @@
+//! Known brokers, the cluster check, and changes that must reach every replica.
+
+use broker::BrokerConfig;
+use hotfire_client::health::Kind;
+use hotfire_client::{Admin, Client, ClientConfig};
+use namesrv::NamesrvConfig;
+use state::topics::plain;
+use store::FlushMode;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::deployment::{Deployment, run};
+use crate::scene::{SECOND, config};
+
+/// Starts a name server and the brokers, and returns an admin client.
+async fn start(on: &Deployment, brokers: impl IntoIterator<Item = BrokerConfig>) -> Admin {
+    on.start_namesrv("namesrv", NamesrvConfig::default()).await;
+    brokers.into_iter().enumerate().for_each(|(at, config)| on.start(at, config));
+    on.sleep(12).await;
+    let runtime = on.control.runtime(&on.control.node("client"));
+    Client::start(&runtime, ClientConfig::new(vec!["namesrv:9876".to_owned()])).admin()
+}
+
+async fn kill(on: &Deployment, at: usize) {
+    on.control.kill(&on.node(at));
+    on.sleep(2).await;
+}
+
+async fn assert_findings(admin: &Admin, expected: &[(Kind, &str)]) {
+    let report = admin.check_cluster().await.unwrap();
+    let found: Vec<_> = report.findings.iter().map(|it| (it.kind, &*it.name)).collect();
+    assert!(found == expected && report.missed.is_empty(), "{report:?}");
+}
+
+/// Changes a setting everywhere, and returns the missed brokers and replicas.
+async fn change(admin: &Admin, name: &str, value: &str) -> Vec<String> {
+    let (survey, settings) = (admin.survey().await.unwrap(), [(name.into(), value.into())]);
+    let missed = admin.change_settings(&survey, &settings).await.missed;
+    missed.into_iter().map(|it| it.replica.unwrap_or(it.broker)).collect()
+}
+
+/// Returns the value of `hotfire_replica_in_sync` for a follower of broker 0.
+async fn in_sync_metric(on: &Deployment, at: usize) -> Option<char> {
+    let net = on.control.runtime(&on.control.node("client")).net;
+    let mut stream = net.connect(&on.address(0, 5557), SECOND).await.unwrap();
+    stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: b\r\nConnection: close\r\n\r\n").await.unwrap();
+    let mut page = String::new();
+    stream.read_to_string(&mut page).await.unwrap();
+    let mut samples = page.lines().filter(|it| it.starts_with("hotfire_replica_in_sync"));
+    samples.find(|it| it.contains(&on.address(at, 10911)))?.chars().last()
+}
+
+#[test]
+fn a_dead_member_is_reported_and_misses_only_local_settings() {
+    run(6101, async |on| {
+        let admin = start(&on, (0..3).map(|at| on.member(at, 3))).await;
+        assert_findings(&admin, &[]).await;
+        kill(&on, 2).await;
+        assert_findings(&admin, &[(Kind::ReplicaOutOfSync, "n2")]).await;
+        assert_eq!(in_sync_metric(&on, 1).await, Some('1'));
+        assert_eq!(in_sync_metric(&on, 2).await, Some('0'));
+        assert!(change(&admin, "fileReservedTime", "720").await.is_empty());
+        assert_eq!(change(&admin, "regionId", "east").await, ["n2"]);
+        on.start(2, on.member(2, 3));
+        on.sleep(8).await;
+        for at in 0..3 {
+            let settings = admin.settings_at(&on.address(at, 10911)).await.unwrap();
+            assert_eq!(settings["fileReservedTime"], "720");
+            assert_eq!(settings["regionId"] == "east", at < 2);
+        }
+        assert_findings(&admin, &[]).await;
+    });
+}
+
+#[test]
+fn a_dead_slave_is_reported_until_it_is_forgotten() {
+    run(6102, async |on| {
+        let admin = start(&on, (0..3).map(|at| on.replica(at))).await;
+        kill(&on, 1).await;
+        assert_findings(&admin, &[(Kind::ReplicaOutOfSync, &on.address(1, 10911))]).await;
+        assert_eq!(in_sync_metric(&on, 1).await, Some('0'));
+        admin.forget_slaves("broker-a").await.unwrap();
+        assert_findings(&admin, &[]).await;
+    });
+}
+
+#[test]
+fn a_stopped_broker_is_missed_until_it_is_forgotten() {
+    run(6103, async |on| {
+        let single = |at| BrokerConfig { name: format!("b{at}"), listen: on.address(at, 10911), ..config(FlushMode::Async) };
+        let admin = start(&on, (0..3).map(single)).await;
+        for at in 0..3 {
+            if at == 2 {
+                assert_findings(&admin, &[(Kind::BrokerNotJoined, "b2")]).await;
+            }
+            admin.put_topic_at(&on.address(at, 10911), &plain("T", 1, 6)).await.unwrap();
+        }
+        kill(&on, 2).await;
+        assert_findings(&admin, &[(Kind::BrokerMissing, "b2")]).await;
+        assert_eq!(change(&admin, "transactionCheckMax", "7").await, ["b2"]);
+        assert!(admin.topic_stats("T").await.is_err());
+
+        on.start(2, single(2));
+        on.sleep(3).await;
+        assert_findings(&admin, &[(Kind::SettingDiffers, "transactionCheckMax")]).await;
+        assert!(admin.forget_broker("b2").await.is_err());
+        kill(&on, 2).await;
+        assert!(admin.forget_broker("b2").await.unwrap());
+        assert_findings(&admin, &[]).await;
+    });
+}
