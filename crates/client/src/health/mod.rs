@@ -2,7 +2,7 @@
 //!
 //! | Method | Queries | Result |
 //! |---|---|---|
-//! | [`Admin::known_brokers`](crate::Admin::known_brokers) | Every name server | The broker names, including those that are down |
+//! | [`Admin::known_brokers`](crate::Admin::known_brokers) | Every name server | All broker names, registered or not |
 //! | [`Admin::survey`](crate::Admin::survey) | Also the status of every replica | The replicas, and [their problems](Survey::findings) |
 //! | [`Admin::check_cluster`](crate::Admin::check_cluster) | Also all accounts, topics, groups and settings | Also the differences between brokers |
 

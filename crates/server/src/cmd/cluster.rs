@@ -1,81 +1,168 @@
-//! `hotfire cluster`: lists brokers with their throughput and disk usage.
+//! `hotfire cluster`: lists the replicas of all known brokers, or checks the cluster's health.
 
-use clap::Args;
-use hotfire_client::ClientError;
+use clap::{Args, Subcommand};
+use hotfire_client::health::{Finding, Kind, Replica};
 use serde_json::json;
 use text::grouped;
 
 use super::common::admin::AdminSession;
 use super::common::args::NameServers;
 use crate::failure::Failure;
+use crate::term::output;
 use crate::term::table::table;
 
 /// Arguments of `cluster`.
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct ClusterArgs {
+    #[command(subcommand)]
+    command: Option<ClusterCommand>,
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// Print one JSON object per broker, including all its runtime statistics
+    /// Print one JSON object per registered replica, including all its runtime statistics
     #[arg(long)]
     pub(crate) json: bool,
 }
 
-/// Prints one row per broker. Fails afterwards if a broker did not report its statistics or has no
-/// master.
+/// Subcommands of `cluster`.
+#[derive(Debug, Subcommand)]
+enum ClusterCommand {
+    /// Report missing brokers, failing replicas and differences between brokers. Exit with code 1
+    /// if any finding is an error
+    Check(ClusterCheckArgs),
+}
+
+/// Arguments of `cluster check`.
+#[derive(Debug, Args)]
+struct ClusterCheckArgs {
+    #[command(flatten)]
+    servers: NameServers,
+    /// Print the number of findings of each kind in Prometheus' text format
+    #[arg(long, conflicts_with = "json")]
+    prometheus: bool,
+    /// Print one JSON object per finding
+    #[arg(long)]
+    json: bool,
+}
+
+/// Runs `cluster` or `cluster check`. Both fail after printing if a broker or replica is down.
 pub(crate) async fn run(args: ClusterArgs) -> Result<(), Failure> {
-    let session = AdminSession::start(&args.servers)?;
-    let result = brokers(&session, args.json).await;
+    let check_args = args.command.map(|ClusterCommand::Check(args)| args);
+    let session = AdminSession::start(check_args.as_ref().map_or(&args.servers, |it| &it.servers))?;
+    let result = match &check_args {
+        Some(args) => check(&session, args).await,
+        None => list(&session, args.json).await,
+    };
     session.finish(result).await
 }
 
-async fn brokers(session: &AdminSession, is_json: bool) -> Result<String, Failure> {
-    let clusters = session.admin.clusters().await;
-    let clusters =
-        clusters.map_err(|error| session.tool.failed("failed to list the brokers", &error))?;
-    // This call reports an empty cluster and brokers without a master.
-    session.available_masters().await?;
-    let (mut rows, mut lines) = (Vec::new(), String::new());
-    for broker in clusters.broker_addr_table.values() {
-        for (id, address) in &broker.broker_addrs {
-            // An unreachable broker still gets a row.
-            let stats = session.admin.figures_at(address).await;
-            let error = stats.as_ref().err().map(ToString::to_string);
-            let has_responded = matches!(stats, Ok(_) | Err(ClientError::Refused { .. }));
-            let known = session.or_skip(&broker.broker_name, stats)?;
-            let known = known.as_ref();
-            if is_json {
-                lines += &json!({
-                    "cluster": broker.cluster,
-                    "broker": broker.broker_name,
-                    "id": id,
-                    "address": address,
-                    "figures": known,
-                    "error": error,
-                })
-                .to_string();
-                lines.push('\n');
-                continue;
-            }
-            let stat = |name: &str| known.and_then(|known| known.get(name)).cloned();
-            rows.push(vec![
-                broker.cluster.clone(),
-                broker.broker_name.clone(),
-                id.to_string(),
-                address.clone(),
-                stat("brokerVersionDesc").unwrap_or_else(|| {
-                    if has_responded { "unknown" } else { "unreachable" }.to_owned()
-                }),
-                rate(stat("putTps")),
-                rate(stat("getTransferedTps")),
-                percent(stat("commitLogDiskRatio")),
-            ]);
-        }
+async fn list(session: &AdminSession, is_json: bool) -> Result<String, Failure> {
+    let survey = session.survey(None).await?;
+    session.record_missed(&survey.missed());
+    if survey.replicas.iter().any(|it| it.stats.is_err() && !it.is_down()) {
+        // The request was denied.
+        session.check_complete()?;
     }
     if is_json {
-        return Ok(lines);
+        return Ok(survey.replicas.iter().filter(|it| it.id.is_some()).map(json_line).collect());
     }
-    let headings = ["CLUSTER", "BROKER", "ID", "ADDRESS", "VERSION", "IN/S", "OUT/S", "DISK"];
+    let headings = ["CLUSTER", "BROKER", "MEMBER", "ROLE", "ADDRESS", "VERSION", "COMMIT", "IN/S", "OUT/S", "DISK"];
+    let mut rows = Vec::new();
+    for broker in survey.known.brokers.values() {
+        let replicas = survey.replicas_of(&broker.name);
+        if replicas.is_empty() {
+            let mut row = vec![broker.cluster.clone(), broker.name.clone(), "-".into(), "down".into()];
+            row.resize(headings.len(), "-".to_owned());
+            rows.push(row);
+        }
+        rows.extend(replicas.into_iter().map(row));
+    }
     Ok(table(&headings, rows))
+}
+
+fn row(replica: &Replica) -> Vec<String> {
+    let or_dash = |text: Option<&str>| text.unwrap_or("-").to_owned();
+    let stat = |name| replica.stat(name).map(str::to_owned);
+    vec![
+        replica.cluster.clone(),
+        replica.broker.clone(),
+        or_dash(replica.member.as_deref()),
+        replica.role().to_owned(),
+        replica.address.clone(),
+        or_dash(replica.version()),
+        or_dash(replica.commit()),
+        rate(stat("putTps")),
+        rate(stat("getTransferedTps")),
+        percent(stat("commitLogDiskRatio")),
+    ]
+}
+
+fn json_line(replica: &Replica) -> String {
+    let object = json!({
+        "cluster": replica.cluster,
+        "broker": replica.broker,
+        "id": replica.id,
+        "member": replica.member,
+        "role": replica.role(),
+        "address": replica.address,
+        "version": replica.version(),
+        "commit": replica.commit(),
+        "zone": replica.zone(),
+        "stats": replica.stats.as_ref().ok(),
+        "figures": replica.stats.as_ref().ok(),
+        "error": replica.stats.as_ref().err().map(ToString::to_string),
+    });
+    format!("{object}\n")
+}
+
+async fn check(session: &AdminSession, args: &ClusterCheckArgs) -> Result<String, Failure> {
+    let survey = session.survey(None).await?;
+    for address in &survey.known.unreachable_namesrvs {
+        output::warn(&format!("the name server at {address} did not respond"));
+    }
+    let report = session.admin.check(&survey).await;
+    session.record_missed(&report.missed);
+    let findings = &report.findings;
+    let text = match args {
+        ClusterCheckArgs { prometheus: true, .. } => as_metrics(findings),
+        ClusterCheckArgs { json: true, .. } => findings.iter().map(finding_line).collect(),
+        _ if !findings.is_empty() => {
+            let rows = findings.iter().cloned().map(|it| {
+                vec![it.kind.severity().into(), it.kind.name().into(), it.broker, it.name, it.detail, it.fix]
+            });
+            table(&["SEVERITY", "KIND", "BROKER", "NAME", "DETAIL", "FIX"], rows)
+        }
+        _ if session.is_complete() => "no problems found\n".to_owned(),
+        _ => String::new(),
+    };
+    output::write(text.as_bytes())?;
+    match findings.iter().filter(|it| it.kind.is_error()).count() {
+        0 => Ok(String::new()),
+        1 => Err(Failure::new("the check found 1 error")),
+        errors => Err(Failure::new(format!("the check found {errors} errors"))),
+    }
+}
+
+fn finding_line(finding: &Finding) -> String {
+    let object = json!({
+        "severity": finding.kind.severity(),
+        "kind": finding.kind.name(),
+        "broker": finding.broker,
+        "name": finding.name,
+        "detail": finding.detail,
+        "fix": finding.fix,
+    });
+    format!("{object}\n")
+}
+
+fn as_metrics(findings: &[Finding]) -> String {
+    let name = "hotfire_cluster_findings";
+    let mut page = format!("# HELP {name} Findings of the cluster check.\n# TYPE {name} gauge\n");
+    for kind in Kind::ALL {
+        let count = findings.iter().filter(|it| it.kind == *kind).count();
+        page += &format!("{name}{{kind={:?},severity={:?}}} {count}\n", kind.name(), kind.severity());
+    }
+    page
 }
 
 /// Formats the first value of a RocketMQ TPS statistic, which is the average over the last 10 s.

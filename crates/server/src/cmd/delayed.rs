@@ -13,6 +13,7 @@ use super::common::tool::Tool;
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::table::table;
+use super::common::admin::AdminSession;
 
 /// The maximum number of characters of a tag or key shown in the table.
 const SHOWN_MAX: usize = 40;
@@ -92,8 +93,7 @@ pub(crate) async fn run(command: DelayedCommand) -> Result<(), Failure> {
         DelayedCommand::Count(args) => count(&tool, &args.selection, args.json).await,
         DelayedCommand::Cancel(args) => cancel(&tool, args).await,
     };
-    tool.client.shutdown().await;
-    output::write(result?.as_bytes()).map(drop)
+    AdminSession::finish_routed(tool, result).await
 }
 
 /// Fetches each broker's list. Fails if nothing matches because the selected topic does not exist.

@@ -12,6 +12,7 @@ use super::consume::as_json;
 use crate::failure::Failure;
 use crate::term::table::table;
 use crate::term::{escape, output};
+use super::common::admin::AdminSession;
 
 /// The maximum number of characters of a body or key shown in the table.
 const SHOWN_MAX: usize = 40;
@@ -81,8 +82,7 @@ pub(crate) async fn run(command: DlqCommand) -> Result<(), Failure> {
         DlqCommand::Retry(args) => retry(&tool, args).await,
         DlqCommand::Resend(args) => resend(&tool, args).await,
     };
-    tool.client.shutdown().await;
-    output::write(result?.as_bytes()).map(drop)
+    AdminSession::finish_routed(tool, result).await
 }
 
 async fn list(tool: &Tool, args: &DlqListArgs) -> Result<String, Failure> {

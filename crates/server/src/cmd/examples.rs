@@ -57,6 +57,8 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("import", "Import the topics of a RocketMQ broker", "hotfire import store/config/topics.json --broker broker-a"),
     ("lag", "Show the lag of one group", "hotfire lag --group billing"),
     ("cluster", "List the brokers of a cluster", "hotfire cluster -n 10.0.0.1:9876"),
+    ("cluster check", "Check the cluster before restarting the next replica", "hotfire cluster check"),
+    ("broker forget", "Stop reporting a retired broker as missing", "hotfire broker forget broker-c"),
     ("top", "Refresh every 5 seconds", "hotfire top --every 5s"),
     ("clients", "List the consumers of a group", "hotfire clients --group billing"),
     ("delayed list", "List the next messages of a topic", "hotfire delayed list -t Reminders --max 10"),

@@ -213,11 +213,12 @@ fn permissions(perm: u32) -> String {
 async fn show(session: &AdminSession, args: &TopicNameArgs) -> Result<String, Failure> {
     let name = &args.topic;
     let failed = |error| session.tool.failed(format!("failed to query topic {name}"), &error);
-    let stats = session.admin.topic_stats(name).await.map_err(failed)?.offset_table;
+    let admin = session.reachable_admin().await?;
+    let stats = admin.topic_stats(name).await.map_err(failed)?.offset_table;
     if stats.is_empty() {
         return Err(topic_not_found(name));
     }
-    let groups = session.admin.groups_of(name).await.map_err(failed)?;
+    let groups = admin.groups_of(name).await.map_err(failed)?;
     if args.json {
         let queues: Vec<_> = stats
             .iter()
@@ -250,17 +251,23 @@ async fn show(session: &AdminSession, args: &TopicNameArgs) -> Result<String, Fa
     Ok(format!("{table}consumed by: {}\n", escape::line(&groups)))
 }
 
+/// Returns true if the topic relies on the order of keys, which more queues would break.
+fn is_fifo(config: &TopicConfig) -> bool {
+    config.order || config.attributes.get("message.type").is_some_and(|it| it == "FIFO")
+}
+
 /// Creates a topic, or updates an existing topic if `exists` is set.
 async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Result<String, Failure> {
     let name = &args.topic;
-    let masters = session.masters(args.broker.as_deref()).await?;
+    let masters = session.reachable_masters(args.broker.as_deref()).await?;
     let known = configs(session, &masters, name).await?;
     match (known.keys().next(), exists, &args.broker) {
         (None, true, None) => return Err(topic_not_found(name)),
         (None, true, Some(broker)) => {
             return Err(topic_not_found(name).because(format!("{broker} does not host the topic")));
         }
-        (Some(broker), false, _) => {
+        // Repeating a creation completes it on the brokers that it missed.
+(Some(broker), false, _) if known.len() == masters.len() || known.values().any(is_fifo) => {
             return Err(Failure::new(format!("topic {name} already exists on {broker}")).remedy(
                 format!(
                     "change it with `hotfire topic update {name}`, or add a broker with --broker"
@@ -271,10 +278,10 @@ async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Resul
     }
     for master in masters {
         let here = known.get(&master.name);
-        if here.is_none() && exists {
+        if here.is_some() != exists {
             continue;
         }
-        let mut config = here.cloned().unwrap_or_else(|| TopicConfig {
+        let mut config = here.or(known.values().next()).cloned().unwrap_or_else(|| TopicConfig {
             topic_name: name.clone(),
             read_queue_nums: QUEUES_DEFAULT,
             write_queue_nums: QUEUES_DEFAULT,
@@ -306,8 +313,9 @@ async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Resul
         };
         let removed = config.read_queue_nums..here.map_or(0, |before| before.read_queue_nums);
         let warning = removed_queues::warning(&session.admin, &master, name, removed).await;
-        let warning = warning.map_err(failed)?;
-        session.admin.put_topic_at(&master.address, &config).await.map_err(failed)?;
+        let Some(warning) = session.or_miss(warning.map_err(failed)) else { continue };
+        let saved = session.admin.put_topic_at(&master.address, &config).await;
+        let Some(()) = session.or_miss(saved.map_err(failed)) else { continue };
         let verb = if exists { "updated" } else { "created" };
         let mut object = as_json(&config);
         object["topic"] = json!(name);
@@ -326,17 +334,16 @@ async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Resul
 
 async fn delete(session: &AdminSession, args: &TopicDeleteArgs) -> Result<String, Failure> {
     let name = &args.name.topic;
-    let mut masters = session.masters(None).await?;
+    let mut masters = session.reachable_masters(None).await?;
     let brokers = configs(session, &masters, name).await?;
     if brokers.is_empty() {
         return Err(topic_not_found(name));
     }
     confirm(&format!("delete topic {name} and all its messages"), args.yes)?;
     masters.retain(|master| brokers.contains_key(&master.name));
-    let deleted = session.admin.delete_topic(name, &masters).await;
-    deleted.map_err(|error| {
-        session.tool.failed(format!("failed to delete topic {name} from all servers"), &error)
-    })?;
+    if !session.delete_topic(name, &masters).await {
+        return Ok(String::new());
+    }
     let object = json!({ "topic": name, "result": "deleted" });
     Ok(output::result_line(args.name.json, &object, &format!("deleted {name}")))
 }

@@ -11,6 +11,7 @@ use super::common::tool::Tool;
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::table::table;
+use super::common::admin::AdminSession;
 
 /// The maximum number of characters of a key or group name shown in the table.
 const SHOWN_MAX: usize = 40;
@@ -93,8 +94,7 @@ pub(crate) async fn run(command: TxCommand) -> Result<(), Failure> {
         }
         TxCommand::Resume(args) => resume(&tool, args).await,
     };
-    tool.client.shutdown().await;
-    output::write(result?.as_bytes()).map(drop)
+    AdminSession::finish_routed(tool, result).await
 }
 
 /// A broker name and a transaction that is pending on that broker.

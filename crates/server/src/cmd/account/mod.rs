@@ -1,7 +1,7 @@
 //! `hotfire account`: manages the accounts of running brokers.
 //!
-//! Accounts are not replicated, so every command contacts all registered brokers, including slaves
-//! and followers. A change starts only if all of them respond.
+//! Every command contacts all replicas of all known brokers, because a replica can have accounts
+//! in its own files. A command changes the replicas that it reaches, and fails if it misses any.
 
 mod args;
 mod secret;
@@ -14,7 +14,6 @@ use serde_json::json;
 
 use super::common::admin::AdminSession;
 use super::common::tool::credentials;
-use super::replicas::fetch_statuses;
 use crate::failure::Failure;
 use crate::term::escape;
 use crate::term::prompt::confirm;
@@ -23,6 +22,7 @@ use args::{
     AccountCreateArgs, AccountDeleteArgs, AccountListArgs, AccountSelection, AccountSettings,
     AccountUpdateArgs,
 };
+use hotfire_client::health::Survey;
 
 pub(crate) use args::AccountCommand;
 
@@ -46,46 +46,29 @@ pub(crate) async fn run(command: AccountCommand) -> Result<(), Failure> {
     session.finish(result).await
 }
 
-/// Fetches the accounts of all registered brokers.
-async fn fetch(session: &AdminSession) -> Result<Accounts, Failure> {
-    let addresses = session.admin.broker_addresses().await;
-    let addresses =
-        addresses.map_err(|error| session.tool.failed("failed to list the brokers", &error))?;
-    let mut all = Accounts::new();
-    for address in addresses {
-        let accounts = session.admin.accounts_at(&address).await.map_err(|error| {
-            let failure =
-                session.tool.failed(format!("failed to list the accounts on {address}"), &error);
-            match error {
-                ClientError::Refused { code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. } => {
-                    failure.remedy("edit plain_acl.yml; this command needs hotfire or RocketMQ 5.3")
-                }
-                _ => failure,
-            }
-        })?;
-        all.insert(address, accounts);
-    }
-    record_absent_replicas(session).await?;
-    Ok(all)
+/// Fetches the accounts of all replicas, and records the missed replicas. Fails if none responds.
+async fn fetch(session: &AdminSession) -> Result<(Accounts, Survey), Failure> {
+    let survey = session.survey(None).await?;
+    let (all, missed) = session.admin.accounts(&survey).await;
+    let Some((first, others)) = missed.split_first().filter(|_| all.is_empty()) else {
+        session.record_missed(&missed);
+        return Ok((all, survey));
+    };
+    session.record_missed(others);
+    let what = format!("failed to list the accounts on {}", first.broker);
+    let failure = session.tool.failed(what, &first.error);
+    Err(match *first.error {
+        ClientError::Refused { code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. } => {
+            failure.remedy("edit plain_acl.yml; this command needs hotfire or RocketMQ 5.3")
+        }
+        _ => failure,
+    })
 }
 
-/// Marks the result as incomplete for each member of a replica group that is not registered,
-/// because that member keeps its old accounts.
-async fn record_absent_replicas(session: &AdminSession) -> Result<(), Failure> {
-    let found = fetch_statuses(&session.tool, None).await?;
-    let statuses =
-        || found.iter().filter_map(|(broker, status)| Some((&broker.name, status.as_ref().ok()?)));
-    let present: BTreeSet<_> = statuses().map(|(name, status)| (name, status.number)).collect();
-    for (name, status) in statuses() {
-        for member in status.members.iter().filter(|it| !present.contains(&(name, Some(it.id)))) {
-            session.record_gap(format!(
-                "the replica of {name} at {} is down, so its accounts were not read or changed; \
-                 copy plain_acl.yml to that replica before it restarts",
-                member.address
-            ));
-        }
-    }
-    Ok(())
+/// Returns the broker name and the address of a replica, for a message.
+fn describe(survey: &Survey, address: &str) -> String {
+    let replica = survey.replicas.iter().find(|it| it.address == address);
+    replica.map_or(address.to_owned(), |it| format!("{} ({address})", it.broker))
 }
 
 /// Returns the addresses of the brokers that have the account, and those of the other brokers.
@@ -101,7 +84,7 @@ fn not_found(name: &str) -> Failure {
 
 /// Lists each account once, or once per variant if the brokers disagree.
 async fn list(session: &AdminSession, args: &AccountListArgs) -> Result<String, Failure> {
-    let all = fetch(session).await?;
+    let (all, _) = fetch(session).await?;
     let mut variants: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (address, accounts) in &all {
         for Account { name, admin, disabled, rules } in accounts {
@@ -162,7 +145,7 @@ fn change(settings: &AccountSettings, generates: bool) -> Result<AccountChange, 
 async fn create(session: &AdminSession, args: &AccountCreateArgs) -> Result<String, Failure> {
     let (name, is_generated) = (&args.account.name, args.settings.secret_file.is_none());
     let change = change(&args.settings, true)?;
-    let all = fetch(session).await?;
+    let (all, survey) = fetch(session).await?;
     let (with, without) = locate(&all, name);
     if without.is_empty() {
         return Err(Failure::new(format!("account {name} already exists"))
@@ -184,7 +167,7 @@ async fn create(session: &AdminSession, args: &AccountCreateArgs) -> Result<Stri
         *result = session.admin.update_account_at(address, name, &grants).await;
     }
     let secret = change.secret.as_deref().filter(|_| is_generated);
-    report(session, &args.account, "create", &results, secret)
+    report(session, &survey, &args.account, "create", &results, secret)
 }
 
 async fn update(session: &AdminSession, args: &AccountUpdateArgs) -> Result<String, Failure> {
@@ -196,7 +179,7 @@ async fn update(session: &AdminSession, args: &AccountUpdateArgs) -> Result<Stri
         let remedy = "pass a setting such as --topic; see `hotfire account update --help`";
         return Err(Failure::new("no change was specified").remedy(remedy).usage_error());
     }
-    let all = fetch(session).await?;
+    let (all, survey) = fetch(session).await?;
     let (with, without) = locate(&all, name);
     if with.is_empty() {
         return Err(not_found(name));
@@ -214,19 +197,20 @@ async fn update(session: &AdminSession, args: &AccountUpdateArgs) -> Result<Stri
         confirm(&format!("remove the access of {name}, which is your own account"), args.yes)?;
     }
     for address in without {
-        session.record_gap(format!("{address} does not have the account {name}"));
+        let replica = describe(&survey, address);
+session.record_gap(format!("{replica} does not have the account {name}"));
     }
     let mut results = Vec::new();
     for address in with {
         results.push((address, session.admin.update_account_at(address, name, &change).await));
     }
     let secret = change.secret.as_deref().filter(|_| args.rotate_secret);
-    report(session, &args.account, "update", &results, secret)
+    report(session, &survey, &args.account, "update", &results, secret)
 }
 
 async fn delete(session: &AdminSession, args: &AccountDeleteArgs) -> Result<String, Failure> {
     let name = &args.account.name;
-    let all = fetch(session).await?;
+    let (all, survey) = fetch(session).await?;
     let (with, _) = locate(&all, name);
     if with.is_empty() {
         return Err(not_found(name));
@@ -237,7 +221,7 @@ async fn delete(session: &AdminSession, args: &AccountDeleteArgs) -> Result<Stri
     for address in with {
         results.push((address, session.admin.delete_account_at(address, name).await));
     }
-    report(session, &args.account, "delete", &results, None)
+    report(session, &survey, &args.account, "delete", &results, None)
 }
 
 /// Returns true if this command signs its requests as the account.
@@ -249,7 +233,7 @@ fn is_own(name: &str) -> Result<bool, Failure> {
 /// rejected the change. Otherwise each failed broker makes the result incomplete.
 fn report(
     session: &AdminSession,
-    account: &AccountSelection,
+survey: &Survey, account: &AccountSelection,
     verb: &str,
     results: &[(&str, Result<(), ClientError>)],
     secret: Option<&str>,
@@ -265,8 +249,16 @@ fn report(
                 return Err(session.tool.failed(format!("failed to {verb} account {name}"), error));
             }
             Err(error) => {
-                session.record_gap(format!("failed to {verb} {name} on {address}: {error}"))
+                let replica = describe(survey, address);
+session.record_gap(format!("failed to {verb} {name} on {replica}: {error}"))
             }
+        }
+    }
+    let changed = survey.replicas.iter().filter(|it| brokers.contains(&&*it.address));
+    for leader in changed.filter(|it| it.is_leader() && it.status.is_some()) {
+        if survey.replicas_of(&leader.broker).iter().any(|it| it.is_down()) {
+            let broker = &leader.broker;
+            session.record_gap(format!("{broker}: each replica applies the change when it has caught up"));
         }
     }
     let result = if brokers.is_empty() { "unknown".to_owned() } else { format!("{verb}d") };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use serde_json::json;
+use hotfire_client::{ClientError, Master};
 
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
@@ -19,6 +20,10 @@ pub(crate) struct BrokerSettingsArgs {
     /// Show or change this broker only
     #[arg(long, value_name = "NAME")]
     pub(crate) broker: Option<String>,
+    /// Show or change only this replica of the broker: a member name such as n1, or an address. A
+    /// replicated setting still changes on every member of a replica group
+    #[arg(long, value_name = "MEMBER", requires = "broker")]
+    replica: Option<String>,
     /// Settings to change. The changes apply immediately and persist across restarts
     #[arg(value_name = "KEY=VALUE", value_parser = setting)]
     pub(crate) set: Vec<(String, String)>,
@@ -42,24 +47,20 @@ pub(crate) async fn run(args: BrokerSettingsArgs) -> Result<(), Failure> {
 }
 
 async fn settings(session: &AdminSession, args: &BrokerSettingsArgs) -> Result<String, Failure> {
-    let mut text = String::new();
-    let masters = match args.set.is_empty() && args.broker.is_none() {
-        true => session.available_masters().await?,
-        false => session.masters(args.broker.as_deref()).await?,
+    let broker = args.broker.as_deref();
+    let targets = match &args.replica {
+        Some(replica) => vec![find_replica(session, broker, replica).await?],
+        None if !args.set.is_empty() => return change_all(session, args).await,
+        None if broker.is_none() => session.available_masters().await?,
+        None => session.masters(broker).await?,
     };
-    for master in masters {
+    let mut text = String::new();
+    for master in targets {
         let name = &master.name;
         if !args.set.is_empty() {
             let changed = session.admin.change_settings_at(&master.address, &args.set).await;
-            changed.map_err(|error| {
-                session.tool.failed(format!("failed to change the settings of {name}"), &error)
-            })?;
-            let changed: BTreeMap<_, _> = args.set.iter().cloned().collect();
-            let object = json!({ "broker": name, "changed": changed });
-            // Print each result immediately, because the next broker may fail.
-            let line = output::result_line(args.json, &object, &format!("changed {name}"));
-            output::write(line.as_bytes())?;
-            continue;
+            changed.map_err(|error| change_failed(session, name, &error))?;
+            return Ok(changed_line(args, name));
         }
         let settings = session.admin.settings_at(&master.address).await;
         let Some(settings) = session.or_skip(name, settings)? else { continue };
@@ -71,4 +72,35 @@ async fn settings(session: &AdminSession, args: &BrokerSettingsArgs) -> Result<S
         text += &table(&["BROKER", "SETTING", "VALUE"], rows);
     }
     Ok(text)
+}
+
+/// Changes the settings on every replica of the selected brokers.
+async fn change_all(session: &AdminSession, args: &BrokerSettingsArgs) -> Result<String, Failure> {
+    let survey = session.survey(args.broker.as_deref()).await?;
+    let outcome = session.admin.change_settings(&survey, &args.set).await;
+    if let ([], [first, others @ ..]) = (&outcome.reached[..], &outcome.missed[..]) {
+        session.record_missed(others);
+        return Err(change_failed(session, &first.broker, &first.error));
+    }
+    session.record_missed(&outcome.missed);
+    Ok(outcome.reached.iter().map(|(master, ())| changed_line(args, &master.name)).collect())
+}
+
+async fn find_replica(session: &AdminSession, broker: Option<&str>, wanted: &str) -> Result<Master, Failure> {
+    let mut replicas = session.survey(broker).await?.replicas.into_iter();
+    match replicas.find(|it| it.id.is_some() && (it.label() == wanted || it.address == wanted)) {
+        Some(it) => Ok(Master { cluster: it.cluster, name: it.broker, address: it.address }),
+        None => Err(Failure::new(format!("replica {wanted} is not registered"))
+            .remedy("list the replicas with `hotfire cluster`")),
+    }
+}
+
+fn change_failed(session: &AdminSession, name: &str, error: &ClientError) -> Failure {
+    session.tool.failed(format!("failed to change the settings of {name}"), error)
+}
+
+fn changed_line(args: &BrokerSettingsArgs, name: &str) -> String {
+    let changed: BTreeMap<_, _> = args.set.iter().cloned().collect();
+    let object = json!({ "broker": name, "changed": changed });
+    output::result_line(args.json, &object, &format!("changed {name}"))
 }

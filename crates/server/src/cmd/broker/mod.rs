@@ -1,6 +1,7 @@
 //! `hotfire broker`: runs a broker, or administers running brokers.
 
 mod config;
+mod forget;
 
 use std::path::PathBuf;
 
@@ -44,12 +45,13 @@ pub(crate) struct BrokerArgs {
 pub(crate) enum BrokerCommand {
     /// Show or change the configuration of running brokers
     Config(BrokerSettingsArgs),
+    /// Remove a retired broker from the name servers, so that it is no longer reported as missing
+    Forget(forget::BrokerForgetArgs),
 }
 
 /// Runs a `broker` subcommand.
 pub(crate) async fn administer(command: BrokerCommand) -> Result<(), Failure> {
-    let BrokerCommand::Config(args) = command;
-    config::run(args).await
+    match command { BrokerCommand::Config(args) => config::run(args).await, BrokerCommand::Forget(args) => forget::run(args).await, }
 }
 
 /// Runs a broker until it fails or the process is signalled to stop.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::MutexGuard;
 
-use hotfire_client::route::MASTER_ID;
+use hotfire_client::health::{KnownBrokers, Missed, Survey};
 use hotfire_client::{Admin, ClientError, Master};
 use runtime::sync::Mutex;
 
@@ -19,32 +19,53 @@ pub(crate) struct AdminSession {
     pub(crate) admin: Admin,
     /// The reasons why brokers are missing from the command's output.
     gaps: Mutex<BTreeSet<String>>,
+    /// The failures on single brokers, after which the command has continued.
+    failures: Mutex<Vec<Failure>>,
 }
 
 impl AdminSession {
     /// Creates a client for the given name servers.
     pub(crate) fn start(servers: &NameServers) -> Result<Self, Failure> {
-        let tool = Tool::start(servers.namesrv.clone())?;
-        Ok(Self { admin: tool.client.admin(), tool, gaps: Mutex::default() })
+        Tool::start(servers.namesrv.clone()).map(Self::new)
+    }
+
+    fn new(tool: Tool) -> Self {
+        Self { admin: tool.client.admin(), tool, gaps: Mutex::default(), failures: Mutex::default() }
+    }
+
+    /// [Finishes](Self::finish) a command that found its brokers in a route, which omits the brokers
+    /// that are down.
+    pub(crate) async fn finish_routed(tool: Tool, result: Result<String, Failure>) -> Result<(), Failure> {
+        let session = Self::new(tool);
+        let masters = session.available_masters().await;
+        if result.is_ok() {
+            session.or_miss(masters);
+        }
+        session.finish(result).await
     }
 
     /// Shuts down the client, then prints the command's output or returns its failure. Fails after
     /// printing if the output is incomplete.
     pub(crate) async fn finish(self, result: Result<String, Failure>) -> Result<(), Failure> {
         self.tool.client.shutdown().await;
-        output::write(result?.as_bytes())?;
+match result {
+Ok(text) => _ = output::write(text.as_bytes())?,
+Err(failure) => self.failures.lock().insert(0, failure),
+}
         self.check_complete()
     }
 
     /// Fails if a broker was skipped since the last call.
     pub(crate) fn check_complete(&self) -> Result<(), Failure> {
         let gaps = std::mem::take(&mut *self.gaps());
-        if gaps.is_empty() {
-            return Ok(());
-        }
-        let failure =
-            gaps.into_iter().fold(Failure::new("the result is incomplete"), Failure::because);
-        Err(failure.remedy("check the brokers with `hotfire cluster` and `hotfire replicas`"))
+        let mut failures = std::mem::take(&mut *self.failures.lock()).into_iter();
+        let first = match failures.next() {
+            Some(failure) => failure,
+            None if gaps.is_empty() => return Ok(()),
+            None => Failure::new("the result is incomplete")
+                .remedy("follow the advice of `hotfire cluster check`, then repeat the command"),
+        };
+        Err(failures.map(|it| it.summary()).chain(gaps).fold(first, Failure::because))
     }
 
     /// Records why the result is incomplete, so that the command fails after printing its output.
@@ -54,7 +75,7 @@ impl AdminSession {
 
     /// Returns true if no broker has been skipped.
     pub(crate) fn is_complete(&self) -> bool {
-        self.gaps().is_empty()
+        self.gaps().is_empty() && self.failures.lock().is_empty()
     }
 
     /// Returns the response of the broker called `name`. If the request failed, records that the
@@ -76,50 +97,105 @@ impl AdminSession {
         }
     }
 
-    /// Returns the master of every broker, or only of the broker called `name`. Fails if one of
-    /// those brokers has no master.
+    /// Returns the result of a change on one broker. If the change failed, records that
+    /// failure and returns `None`, so that the command continues with the other brokers.
+    pub(crate) fn or_miss<T>(&self, result: Result<T, Failure>) -> Option<T> {
+        result.map_err(|failure| self.failures.lock().push(failure)).ok()
+    }
+
+    /// Records the brokers and replicas that a command has missed.
+    pub(crate) fn record_missed(&self, missed: &[Missed]) {
+        for it in missed {
+            match it.error.is_denied() {
+                true => self.failures.lock().push(self.tool.failed(format!("{} denied the request", it.broker), &it.error)),
+                false => self.record_gap(it.to_string()),
+            }
+        }
+    }
+
+    /// Returns the master of every known broker, or only of the broker called `name`. Fails if one
+    /// of those brokers has no master.
     pub(crate) async fn masters(&self, name: Option<&str>) -> Result<Vec<Master>, Failure> {
-        let (masters, missing) = self.find_masters(name).await?;
+        let known = self.known(name).await?;
+        let missing: Vec<String> = known.missing().into_iter().map(|it| it.broker).collect();
         if missing.is_empty() {
-            return Ok(masters);
+            return Ok(known.masters());
         }
         let what = format!("no master is registered for {}", missing.join(", "));
         Err(Failure::new(what).remedy(NO_MASTER))
     }
 
-    /// Returns the registered masters, for a command that prints partial results. Each broker
+    /// Returns the registered masters, for a command that prints partial results. Each known broker
     /// without a master makes the output incomplete.
     pub(crate) async fn available_masters(&self) -> Result<Vec<Master>, Failure> {
-        let (masters, missing) = self.find_masters(None).await?;
-        self.gaps().extend(missing.iter().map(|name| format!("{name}: no master is registered")));
-        Ok(masters)
+        let known = self.known(None).await?;
+        self.record_missed(&known.missing());
+        Ok(known.masters())
     }
 
-    /// Returns the matching masters, and the names of the matching brokers that have no master.
-    /// Fails if no broker matches.
-    async fn find_masters(
-        &self,
-        name: Option<&str>,
-    ) -> Result<(Vec<Master>, Vec<String>), Failure> {
-        let response = self.admin.clusters().await;
-        let clusters =
-            response.map_err(|error| self.tool.failed("failed to list the brokers", &error))?;
-        let (mut masters, mut missing) = (Vec::new(), Vec::new());
-        for mut broker in clusters.broker_addr_table.into_values() {
-            if name.is_some_and(|name| name != broker.broker_name) {
-                continue;
+    /// Returns the masters that respond, of all known brokers or of the broker called `name`. Each
+    /// other broker makes the result incomplete. Fails if no master responds.
+    pub(crate) async fn reachable_masters(&self, name: Option<&str>) -> Result<Vec<Master>, Failure> {
+        let probe = |master: Master| async move {
+            match self.admin.settings_at(&master.address).await {
+                Err(error @ ClientError::Remoting(_)) => Err(error),
+                _ => Ok(()),
             }
-            let (cluster, name) = (broker.cluster, broker.broker_name);
-            match broker.broker_addrs.remove(&MASTER_ID) {
-                Some(address) => masters.push(Master { cluster, name, address }),
-                None => missing.push(name),
-            }
+        };
+        let outcome = self.known(name).await?.on_masters(probe).await;
+        if let ([], [first, others @ ..]) = (&outcome.reached[..], &outcome.missed[..]) {
+            self.record_missed(others);
+            return Err(self.tool.failed(format!("failed to reach {}", first.broker), &first.error));
         }
-        masters.sort();
-        if !masters.is_empty() || !missing.is_empty() {
-            return Ok((masters, missing));
+        self.record_missed(&outcome.missed);
+        Ok(outcome.reached.into_iter().map(|(master, ())| master).collect())
+    }
+
+    /// Returns a client that is limited to the [reachable masters](Self::reachable_masters).
+    pub(crate) async fn reachable_admin(&self) -> Result<Admin, Failure> {
+        Ok(self.admin.limited_to(self.reachable_masters(None).await?))
+    }
+
+    /// Deletes a topic from `masters` and from the name servers. Returns true if any broker has
+    /// deleted the topic.
+    pub(crate) async fn delete_topic(&self, topic: &str, masters: &[Master]) -> bool {
+        let check = |server: &str, result: Result<(), ClientError>| {
+            let what = format!("failed to delete topic {topic} from {server}");
+            self.or_miss(result.map_err(|error| self.tool.failed(what, &error))).is_some()
+        };
+        let mut has_deleted = false;
+        for Master { name, address, .. } in masters {
+            has_deleted |= check(name, self.admin.delete_topic_at(address, topic).await);
         }
+        if has_deleted {
+            check("a name server", self.admin.delete_topic(topic, &[]).await);
+        }
+        has_deleted
+    }
+
+    /// Returns all known brokers, or only the broker called `name`. Fails if no broker matches.
+    pub(crate) async fn known(&self, name: Option<&str>) -> Result<KnownBrokers, Failure> {
+        let mut known = self.admin.known_brokers().await.map_err(|it| self.listing_failed(&it))?;
+        known.brokers.retain(|it, _| name.is_none_or(|name| name == it));
+        self.require_any(&known, name).map(|()| known)
+    }
+
+    /// Returns the replicas of the brokers that [`known`](Self::known) returns.
+    pub(crate) async fn survey(&self, name: Option<&str>) -> Result<Survey, Failure> {
+        let mut survey = self.admin.survey().await.map_err(|it| self.listing_failed(&it))?;
+        if let Some(name) = name {
+            survey.retain(name);
+        }
+        self.require_any(&survey.known, name).map(|()| survey)
+    }
+
+    fn listing_failed(&self, error: &ClientError) -> Failure {
+        self.tool.failed("failed to list the brokers", error)
+    }
+
+    fn require_any(&self, known: &KnownBrokers, name: Option<&str>) -> Result<(), Failure> {
         let what = match name {
+            _ if !known.brokers.is_empty() => return Ok(()),
             Some(name) => format!("broker {name} not found"),
             None => "no brokers found".to_owned(),
         };

@@ -14,7 +14,7 @@ pub(crate) const CLOSED: &str = "if the server requires TLS, pass --tls, or --tl
                                  client certificate; otherwise check the server's log";
 /// The suggested fix when a broker has no master.
 pub(crate) const NO_MASTER: &str =
-    "start the master, or check the replicas with `hotfire replicas`";
+    "start the master, or run `hotfire cluster check`";
 /// The suggested fix when permissions forbid reading or writing a topic.
 const FORBIDDEN: &str = "check the topic's permission with `hotfire topic list --all`, and \
                          brokerPermission with `hotfire broker config`";

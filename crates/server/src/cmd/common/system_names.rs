@@ -1,20 +1,3 @@
 //! Distinguishes the topics and consumer groups that users create from those that brokers create.
 
-use hotfire_client::Master;
-use message::{group, topic};
-
-/// Returns true unless `name` is a system, reply, retry or dead-letter topic.
-pub(crate) fn is_user_topic(name: &str, masters: &[Master]) -> bool {
-    // Each broker has one system topic named after the broker and one named after its cluster.
-    let is_named_after = |master: &Master| master.name == name || master.cluster == name;
-    !(topic::is_system(name)
-        || topic::is_retry(name)
-        || topic::is_dead_letter(name)
-        || name.ends_with(topic::REPLY_SUFFIX)
-        || masters.iter().any(is_named_after))
-}
-
-/// Returns true unless `name` is a system group or a group that every broker predefines.
-pub(crate) fn is_user_group(name: &str) -> bool {
-    !group::is_system(name) && !group::BUILT_IN.contains(&name)
-}
+pub(crate) use hotfire_client::health::{is_user_group, is_user_topic};

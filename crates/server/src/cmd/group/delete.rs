@@ -11,6 +11,7 @@ use crate::cmd::common::args::NameServers;
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::prompt::confirm;
+use crate::cmd::common::diagnosis::group_not_found;
 
 /// Arguments of `group delete`.
 #[derive(Debug, Args)]
@@ -33,7 +34,8 @@ pub(super) async fn run(session: &AdminSession, args: &GroupDeleteArgs) -> Resul
     let name = &args.group;
     let failed =
         |error| session.tool.failed(format!("failed to delete consumer group {name}"), &error);
-    let masters = session.masters(None).await?;
+    let masters = session.reachable_masters(None).await?;
+let admin = session.admin.limited_to(masters.clone());
     let (mut groups, mut topics) = (BTreeSet::new(), BTreeSet::new());
     for master in &masters {
         groups.extend(session.admin.groups_at(&master.address).await.map_err(failed)?.into_keys());
@@ -41,20 +43,27 @@ pub(super) async fn run(session: &AdminSession, args: &GroupDeleteArgs) -> Resul
     }
     let owned = owned_topics(name, &groups, &topics);
     // Topics without a group remain after an interrupted deletion, and can still be deleted.
-    if !groups.contains(name) && owned.is_empty() {
-        session.tool.require_group(name).await?;
+    if !groups.contains(name) && owned.is_empty() && !admin.group_exists(name).await.map_err(failed)? {
+        return Err(group_not_found(name));
     }
     let with_topics = match owned.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ") {
         none if none.is_empty() => none,
         names => format!(", and the messages in {names}"),
     };
     confirm(&format!("delete consumer group {name} and its offsets{with_topics}"), args.yes)?;
-    let has_consumers = session.admin.members(name).await.map_err(failed)?.is_some();
-    for master in &masters {
-        session.admin.delete_group_at(&master.address, name).await.map_err(failed)?;
+    let has_consumers = admin.members(name).await.map_err(failed)?.is_some();
+    let mut changed = Vec::new();
+    for master in masters {
+        let deleted = admin.delete_group_at(&master.address, name).await.map_err(|error| {
+            session.tool.failed(format!("failed to delete {name} from {}", master.name), &error)
+        });
+        changed.extend(session.or_miss(deleted).map(|()| master));
+    }
+    if changed.is_empty() {
+        return Ok(String::new());
     }
     for topic in &owned {
-        session.admin.delete_topic(topic, &masters).await.map_err(failed)?;
+        session.delete_topic(topic, &changed).await;
     }
     if has_consumers {
         output::warn(&format!("{name} has connected consumers, which can create the group again"));

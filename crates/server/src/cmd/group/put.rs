@@ -76,14 +76,18 @@ struct Target {
     topics: BTreeSet<String>,
 }
 
-/// Creates the group on every selected broker. Fails if any of them already has the group.
+/// Creates the group on every selected broker that lacks it. Fails if all of them have the group.
 pub(super) async fn create(session: &AdminSession, args: &GroupPutArgs) -> Result<String, Failure> {
     let (name, targets) = (&args.group, inspect(session, args).await?);
-    if let Some(Target { master, .. }) = targets.iter().find(|target| target.has_group) {
+    let (existing, targets): (Vec<_>, Vec<_>) = targets.into_iter().partition(|it| it.has_group);
+    if let ([Target { master, .. }, ..], []) = (&existing[..], &targets[..]) {
         let what = format!("consumer group {name} already exists on {}", master.name);
         return Err(
             Failure::new(what).remedy(format!("change it with `hotfire group update {name}`"))
         );
+    }
+    for Target { master, .. } in existing {
+        output::warn(&format!("{name} already exists on {}, where it is unchanged", master.name));
     }
     apply(session, args, &targets).await
 }
@@ -125,7 +129,7 @@ async fn inspect(session: &AdminSession, args: &GroupPutArgs) -> Result<Vec<Targ
         );
     }
     let mut targets = Vec::new();
-    for master in session.masters(args.broker.as_deref()).await? {
+    for master in session.reachable_masters(args.broker.as_deref()).await? {
         let failed =
             |error| session.tool.failed(format!("failed to query {}", master.name), &error);
         let config = session.admin.group_at(&master.address, &args.group).await.map_err(failed)?;
@@ -145,8 +149,15 @@ async fn apply(
     args: &GroupPutArgs,
     targets: &[Target],
 ) -> Result<String, Failure> {
+    for target in targets {
+        session.or_miss(apply_to(session, args, target).await);
+    }
+    Ok(String::new())
+}
+
+async fn apply_to(session: &AdminSession, args: &GroupPutArgs, target: &Target) -> Result<(), Failure> {
     let (admin, name) = (&session.admin, &args.group);
-    for Target { master: Master { name: broker, address, .. }, has_group, topics } in targets {
+    let Target { master: Master { name: broker, address, .. }, has_group, topics } = target;
         let result = if *has_group { "updated" } else { "created" };
         let failed = |error| {
             session.tool.failed(format!("failed to save consumer group {name} on {broker}"), &error)
@@ -195,8 +206,5 @@ async fn apply(
         object["broker"] = json!(broker);
         object["result"] = json!(result);
         let line = format!("{result} {name} on {broker}: {}", summary.join("; "));
-        // Print each result immediately, because the next broker may fail.
-        output::write(output::result_line(args.json, &object, &line).as_bytes())?;
-    }
-    Ok(String::new())
+output::write(output::result_line(args.json, &object, &line).as_bytes()).map(drop)
 }

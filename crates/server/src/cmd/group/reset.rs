@@ -57,17 +57,20 @@ pub(super) async fn run(session: &AdminSession, args: &GroupResetArgs) -> Result
     };
     let failed =
         |error| session.tool.failed(format!("failed to reset the offsets of {group}"), &error);
-    let exists = session.admin.group_exists(group).await.map_err(failed)?;
+    let broker = args.queue.as_deref().and_then(|it| Some(it.rsplit_once(':')?.0));
+    let masters = session.reachable_masters(broker.filter(|_| !args.create)).await?;
+    let admin = session.admin.limited_to(masters.clone());
+    let exists = admin.group_exists(group).await.map_err(failed)?;
     if !exists && !args.create {
         return Err(group_not_found(group).remedy(
             "list the consumer groups with `hotfire group list`, or pass --create for a new group",
         ));
     }
-    let mut moves = session.admin.plan_reset(group, topic, to).await.map_err(failed)?;
+    let mut moves = admin.plan_reset(group, topic, to).await.map_err(failed)?;
     if moves.is_empty() {
         return Err(topic_not_found(topic));
     }
-    let ranges = session.admin.topic_stats(topic).await.map_err(failed)?;
+    let ranges = admin.topic_stats(topic).await.map_err(failed)?;
     if let Some(wanted) = &args.queue {
         let selected = queue::select(topic, moves.iter().map(|it| &it.queue), wanted)?;
         moves.retain(|it| it.queue == selected);
@@ -88,17 +91,28 @@ pub(super) async fn run(session: &AdminSession, args: &GroupResetArgs) -> Result
     if args.dry_run {
         return Ok(text);
     }
-    if !exists {
-        let config = SubscriptionGroupConfig { group_name: group.clone(), ..Default::default() };
-        for master in session.masters(None).await? {
-            session.admin.put_group_at(&master.address, &config).await.map_err(failed)?;
-        }
+    let (mut is_reset, mut has_members) = (false, false);
+    for master in masters {
+        let admin = admin.limited_to(vec![master.clone()]);
+        let has_queue = moves.iter().any(|it| it.queue.broker_name == master.name);
+        let resetting = async {
+            if !exists {
+                let config = SubscriptionGroupConfig { group_name: group.clone(), ..Default::default() };
+                admin.put_group_at(&master.address, &config).await?;
+            }
+            match args.queue {
+                Some(_) if has_queue => admin.reset_queue(group, &moves[0].queue, moves[0].to).await,
+                _ => admin.reset(group, topic, to, &moves).await,
+            }
+        };
+        let what = format!("failed to reset the offsets of {group} on {}", master.name);
+        let result = session.or_miss(resetting.await.map_err(|it| session.tool.failed(what, &it)));
+        is_reset |= has_queue && result.is_some();
+        has_members |= result == Some(true);
     }
-    let has_members = match args.queue {
-        Some(_) => session.admin.reset_queue(group, &moves[0].queue, moves[0].to).await,
-        None => session.admin.reset(group, topic, to, &moves).await,
-    };
-    let has_members = has_members.map_err(failed)?;
+    if !is_reset {
+        return Ok(String::new());
+    }
     if !args.json {
         text += match has_members {
             true => "offsets reset; connected consumers resume at the new offsets in about 10 s\n",

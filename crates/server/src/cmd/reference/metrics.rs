@@ -88,7 +88,7 @@ pub(super) async fn page() -> Result<String, Failure> {
         text += &format!("## {title}\n\n");
         text += &table(&["Metric", "Type", "Labels", "Description"], rows);
     }
-    let rows = namesrv::ALL_METRICS.iter().iter().map(|metric| {
+    let rows = namesrv::ALL_METRICS.iter().map(|metric| {
         let labels: BTreeSet<String> = metric.labels.iter().map(ToString::to_string).collect();
         vec![code(metric.name), metric.kind().to_owned(), code_list(&labels), escape(metric.help)]
     });

@@ -71,6 +71,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::flag("transferMsgByHeap", "true").not_applicable(),
     Key::number("maxDelayTime", "40").not_applicable(),
     Key::text("regionId", "DefaultRegion").supported(),
+    Key::text("zoneName", "").supported(),
     Key::number("registerBrokerTimeoutMills", "6000").supported(),
     Key::number("shutdownDrainTime", "0").within(0, 3_600_000).supported(),
     Key::flag("slaveReadEnable", "false").supported(),

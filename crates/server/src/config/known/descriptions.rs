@@ -161,6 +161,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("transferMsgByHeap", "Whether pulled messages are copied through the Java heap."),
     ("maxDelayTime", "Unused, also in RocketMQ."),
     ("regionId", "Region name, which producers record in message traces."),
+    ("zoneName", "Failure zone of this replica. `cluster check` warns if a quorum shares a zone."),
     ("registerBrokerTimeoutMills", "Timeout, in milliseconds, for registering with a name server."),
     (
         "shutdownDrainTime",
