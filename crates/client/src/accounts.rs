@@ -172,7 +172,10 @@ impl Admin {
     }
 
     /// Returns the users of one broker, including their secret keys, and their rules.
-    pub(crate) async fn users_at(&self, address: &str) -> Result<(Vec<UserInfo>, Vec<AclInfo>), ClientError> {
+    pub(crate) async fn users_at(
+        &self,
+        address: &str,
+    ) -> Result<(Vec<UserInfo>, Vec<AclInfo>), ClientError> {
         let request = RemotingCommand::request_without_header;
         // RocketMQ responds with an empty body instead of an empty list.
         let users = self.get(address, request(RequestCode::AUTH_LIST_USER)).await?;
@@ -186,10 +189,15 @@ impl Admin {
 
     /// Returns the contents of one broker's ACL files, including the secret keys and white lists, or
     /// `None` if the broker does not support the request.
-    pub(crate) async fn acl_config_at(&self, address: &str) -> Result<Option<AclConfig>, ClientError> {
+    pub(crate) async fn acl_config_at(
+        &self,
+        address: &str,
+    ) -> Result<Option<AclConfig>, ClientError> {
         let code = RequestCode::GET_BROKER_CLUSTER_ACL_CONFIG;
         match self.get(address, RemotingCommand::request_without_header(code)).await {
-            Err(ClientError::Refused { code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. }) => Ok(None),
+            Err(ClientError::Refused {
+                code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, ..
+            }) => Ok(None),
             response => response?.body(AclConfig::decode).map(Some),
         }
     }
@@ -288,23 +296,23 @@ impl Admin {
 
 /// Combines users with their rules, sorted by name.
 pub(crate) fn to_accounts(users: Vec<UserInfo>, acls: Vec<AclInfo>) -> Vec<Account> {
-        let mut policies: BTreeMap<String, Vec<PolicyInfo>> =
-            acls.into_iter().map(|acl| (acl.subject, acl.policies)).collect();
-        let mut accounts = Vec::new();
-        for user in users {
-            let policies = policies.remove(&subject(&user.username)).unwrap_or_default();
-            let entries = policies.into_iter().flat_map(|policy| policy.entries);
-            let mut rules: Vec<AccessRule> = entries.map(AccessRule::from_entry).collect();
-            rules.sort();
-            accounts.push(Account {
-                admin: user.user_type.eq_ignore_ascii_case("Super"),
-                disabled: user.user_status.eq_ignore_ascii_case("disable"),
-                name: user.username,
-                rules,
-            });
-        }
-        accounts.sort_by(|left, right| left.name.cmp(&right.name));
-accounts
+    let mut policies: BTreeMap<String, Vec<PolicyInfo>> =
+        acls.into_iter().map(|acl| (acl.subject, acl.policies)).collect();
+    let mut accounts = Vec::new();
+    for user in users {
+        let policies = policies.remove(&subject(&user.username)).unwrap_or_default();
+        let entries = policies.into_iter().flat_map(|policy| policy.entries);
+        let mut rules: Vec<AccessRule> = entries.map(AccessRule::from_entry).collect();
+        rules.sort();
+        accounts.push(Account {
+            admin: user.user_type.eq_ignore_ascii_case("Super"),
+            disabled: user.user_status.eq_ignore_ascii_case("disable"),
+            name: user.username,
+            rules,
+        });
+    }
+    accounts.sort_by(|left, right| left.name.cmp(&right.name));
+    accounts
 }
 
 fn subject(name: &str) -> String {

@@ -17,9 +17,10 @@ use protocol::header::{
     CreateTopicRequestHeader, DeleteSubscriptionGroupRequestHeader,
     DeleteTopicInNamesrvRequestHeader, DeleteTopicRequestHeader,
     GetConsumeStatsInBrokerRequestHeader, GetConsumeStatsRequestHeader,
-    GetKvListByNamespaceRequestHeader, GetConsumerConnectionListRequestHeader, GetMaxOffsetRequestHeader, GetMaxOffsetResponseHeader,
-    ResetOffsetRequestHeader, SearchOffsetRequestHeader, SearchOffsetResponseHeader,
-    TopicRequestHeader, UpdateConsumerOffsetRequestHeader,
+    GetConsumerConnectionListRequestHeader, GetKvListByNamespaceRequestHeader,
+    GetMaxOffsetRequestHeader, GetMaxOffsetResponseHeader, ResetOffsetRequestHeader,
+    SearchOffsetRequestHeader, SearchOffsetResponseHeader, TopicRequestHeader,
+    UpdateConsumerOffsetRequestHeader,
 };
 use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode, known_brokers, paging};
 
@@ -109,7 +110,10 @@ impl Admin {
     /// # Errors
     /// See [`Admin::clusters`].
     pub async fn masters(&self) -> Result<Vec<Master>, ClientError> {
-match &self.1 { Some(selected) => Ok(selected.clone()), None => Ok(masters_of(self.clusters().await?)), }
+        match &self.1 {
+            Some(selected) => Ok(selected.clone()),
+            None => Ok(masters_of(self.clusters().await?)),
+        }
     }
 
     /// Returns the master of every known broker, sorted by cluster and broker name.
@@ -125,8 +129,9 @@ match &self.1 { Some(selected) => Ok(selected.clone()), None => Ok(masters_of(se
         let request = namespace_request(known_brokers::NAMES);
         let saved = namespace_entries(self.0.0.transport.request_namesrv(&request).await)?;
         let registered = &clusters.broker_addr_table;
-        let has_master =
-            |name: &str| registered.get(name).is_some_and(|it| it.broker_addrs.contains_key(&MASTER_ID));
+        let has_master = |name: &str| {
+            registered.get(name).is_some_and(|it| it.broker_addrs.contains_key(&MASTER_ID))
+        };
         match registered.keys().chain(saved.keys()).find(|name| !has_master(name)) {
             Some(name) => Err(ClientError::no_master(name)),
             None if clusters.broker_addr_table.is_empty() => Err(ClientError::no_master("")),
@@ -763,7 +768,10 @@ pub(crate) fn namespace_entries(
     response: Result<RemotingCommand, ClientError>,
 ) -> Result<BTreeMap<String, String>, ClientError> {
     match response {
-        Err(ClientError::Refused { code: ResponseCode::QUERY_NOT_FOUND | ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. }) => Ok(BTreeMap::new()),
+        Err(ClientError::Refused {
+            code: ResponseCode::QUERY_NOT_FOUND | ResponseCode::REQUEST_CODE_NOT_SUPPORTED,
+            ..
+        }) => Ok(BTreeMap::new()),
         response => KvTable::decode(&response?.body)
             .map(|it| it.table)
             .map_err(|error| invalid_response("the name server", error)),

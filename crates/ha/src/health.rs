@@ -1,7 +1,7 @@
 //! Reports a replica's status and readiness.
 
-use std::ops::Range;
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use protocol::replication::{Member, Status};
 
@@ -76,7 +76,8 @@ impl Ha {
         let mut expected = self.0.replicas.addresses.lock().clone();
         if status.number.is_some() {
             let members = status.members.iter().map(|it| (it.id.cast_signed(), &it.address));
-            expected = members.map(|(id, peer)| (id, expected.get(&id).unwrap_or(peer).clone())).collect();
+            expected =
+                members.map(|(id, peer)| (id, expected.get(&id).unwrap_or(peer).clone())).collect();
         }
         expected.retain(|id, address| {
             status.leads && status.replicas.iter().all(|it| it.id != *id && it.address != *address)

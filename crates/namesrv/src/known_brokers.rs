@@ -48,7 +48,8 @@ impl KnownBrokers {
             return;
         }
         let mut unsaved = self.unsaved.lock();
-        if unsaved.has_space(namespace, key, value) && kv.current().has_space(namespace, key, value) {
+        if unsaved.has_space(namespace, key, value) && kv.current().has_space(namespace, key, value)
+        {
             unsaved.put(namespace.into(), key.into(), value.into());
             self.changed.notify_one();
         } else {

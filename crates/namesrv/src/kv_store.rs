@@ -54,8 +54,8 @@ impl KvStore {
         };
         let (current, writing) = (Mutex::new(Arc::new(current)), tokio::sync::Mutex::new(()));
         let suffix = listen.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
-let temporary = format!("{path}.{suffix}.tmp");
-Ok(Self { disk, path, temporary, current, writing })
+        let temporary = format!("{path}.{suffix}.tmp");
+        Ok(Self { disk, path, temporary, current, writing })
     }
 
     /// Returns a snapshot of the current configuration.

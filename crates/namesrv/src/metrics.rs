@@ -1,14 +1,14 @@
 //! The name server's Prometheus metrics and its readiness.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use std::collections::BTreeMap;
 
+use protocol::known_brokers::{NAMES, PAIRS, missing_replicas};
 use remoting::Server;
 use runtime::Monotonic;
 use web::monitoring::{Monitored, write_sample};
-use protocol::known_brokers::{NAMES, PAIRS, missing_replicas};
 
 use crate::state::State;
 use crate::table::MASTER_ID;
@@ -52,8 +52,17 @@ impl Metric {
 }
 
 /// The metrics that a name server exports.
-pub const ALL_METRICS: &[Metric] =
-    &[BROKERS, BROKERS_LOST, CONNECTIONS, DENIALS, HAS_MASTER, MISSING_SLAVES, REGISTRATIONS, REQUESTS, TOPICS];
+pub const ALL_METRICS: &[Metric] = &[
+    BROKERS,
+    BROKERS_LOST,
+    CONNECTIONS,
+    DENIALS,
+    HAS_MASTER,
+    MISSING_SLAVES,
+    REGISTRATIONS,
+    REQUESTS,
+    TOPICS,
+];
 
 /// The metrics of version 0.1.
 #[deprecated(note = "use `ALL_METRICS`")]
@@ -140,7 +149,8 @@ impl Monitored for Monitor {
             ([&**cluster, &**name], table.brokers.get(name).map_or(&none, |it| &it.broker_addrs))
         });
         BROKERS.write(&mut page, brokers.clone().map(|(labels, ids)| (labels, ids.len() as u64)));
-        let masters = brokers.clone().map(|(labels, ids)| (labels, ids.contains_key(&MASTER_ID).into()));
+        let masters =
+            brokers.clone().map(|(labels, ids)| (labels, ids.contains_key(&MASTER_ID).into()));
         HAS_MASTER.write(&mut page, masters);
         let slaves = brokers.filter_map(|(labels @ [_, name], ids)| {
             let saved = known.get(kv, PAIRS, name).filter(|_| !table.is_group(name))?;

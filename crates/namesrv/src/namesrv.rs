@@ -13,11 +13,11 @@ use runtime::{Monotonic, Runtime, Task};
 use crate::access::Access;
 use crate::broker_auth::BrokerAuth;
 use crate::config::NamesrvConfig;
+use crate::known_brokers::KnownBrokers;
 use crate::kv_store::{KvLoadError, KvStore};
 use crate::metrics::Monitor;
 use crate::service::NamesrvService;
 use crate::state::State;
-use crate::known_brokers::KnownBrokers;
 
 /// The reason why a name server failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -59,12 +59,20 @@ impl Namesrv {
     ///
     /// # Errors
     /// See [`Namesrv::start`].
-    pub async fn start_standalone(runtime: &Runtime, config: NamesrvConfig) -> Result<Namesrv, StartError> {
+    pub async fn start_standalone(
+        runtime: &Runtime,
+        config: NamesrvConfig,
+    ) -> Result<Namesrv, StartError> {
         Self::start_with(runtime, config, KnownBrokers::new(false)).await
     }
 
-    async fn start_with(runtime: &Runtime, config: NamesrvConfig, known: KnownBrokers) -> Result<Namesrv, StartError> {
-        let kv = KvStore::open(runtime.disk.clone(), &config.kv_config_path, &config.listen).await?;
+    async fn start_with(
+        runtime: &Runtime,
+        config: NamesrvConfig,
+        known: KnownBrokers,
+    ) -> Result<Namesrv, StartError> {
+        let kv =
+            KvStore::open(runtime.disk.clone(), &config.kv_config_path, &config.listen).await?;
         let broker_auth = config.cluster_secret.map(|secret| BrokerAuth::new(runtime, secret));
         let access = match config.acl_file {
             Some(path) => Some(Access::open(runtime, path).await),
@@ -73,7 +81,7 @@ impl Namesrv {
         let state = Arc::new(State::new(
             runtime.clock.clone(),
             kv,
-known,
+            known,
             config.order_message_enable,
             config.properties,
             broker_auth,
@@ -87,11 +95,11 @@ known,
         let expiry = runtime.tasks.spawn("expire brokers", expiry);
         let started = runtime.clock.monotonic();
         let stop = Stop::new();
-let (shared, stopped) = (state.clone(), stop.clone());
-let saving = runtime.tasks.spawn("save known brokers", async move {
-shared.known.keep_saving(&shared.kv, &shared.clock, &stopped).await;
-});
-Ok(Namesrv { server: Arc::new(server), state, started, stop, expiry, saving })
+        let (shared, stopped) = (state.clone(), stop.clone());
+        let saving = runtime.tasks.spawn("save known brokers", async move {
+            shared.known.keep_saving(&shared.kv, &shared.clock, &stopped).await;
+        });
+        Ok(Namesrv { server: Arc::new(server), state, started, stop, expiry, saving })
     }
 
     /// Serves `/metrics`, `/healthz` and `/readyz` on `HOST:PORT` until shutdown, and returns the

@@ -100,7 +100,7 @@ impl RouteTable {
             ha_server_addr: from.ha_server_addr,
             broker_name: from.broker_name.clone(),
             misses_topics: false,
-is_member: from.write_names > 0,
+            is_member: from.write_names > 0,
         };
         self.live.insert(from.broker_addr, live);
         Registered { conflict_with, ..self.master_for(&from.broker_name, from.broker_id) }

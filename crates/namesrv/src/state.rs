@@ -10,9 +10,9 @@ use runtime::sync::{Mutex, Watermark};
 
 use crate::access::Access;
 use crate::broker_auth::BrokerAuth;
+use crate::known_brokers::KnownBrokers;
 use crate::kv_store::KvStore;
 use crate::table::RouteTable;
-use crate::known_brokers::KnownBrokers;
 
 /// The events that the name server has counted since startup.
 #[derive(Default)]
@@ -58,7 +58,7 @@ impl State {
         Self {
             clock,
             kv,
-known,
+            known,
             broker_auth,
             access,
             order_message_enable,

@@ -71,7 +71,8 @@ impl RouteTable {
 
     /// Returns true if a registered replica of `broker_name` is a member of a replica group.
     pub(crate) fn is_group(&self, broker_name: &str) -> bool {
-        let mut addresses = self.brokers.get(broker_name).into_iter().flat_map(|it| it.broker_addrs.values());
+        let mut addresses =
+            self.brokers.get(broker_name).into_iter().flat_map(|it| it.broker_addrs.values());
         addresses.any(|address| self.live.get(address).is_some_and(|live| live.is_member))
     }
 

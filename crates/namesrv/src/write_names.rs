@@ -49,7 +49,8 @@ impl RouteTable {
             if broker_addrs.contains_key(&MASTER_ID) || topic::is_closed_to_producers(topic) {
                 continue;
             }
-            let was_silent = |id: &i64| self.silent.get(broker_name).is_some_and(|it| it.contains(id));
+            let was_silent =
+                |id: &i64| self.silent.get(broker_name).is_some_and(|it| it.contains(id));
             let follower = broker_addrs.iter().min_by_key(|(id, _)| was_silent(id));
             if let Some((_, address)) = follower.filter(|_| self.is_group(broker_name)) {
                 broker_addrs.insert(MASTER_ID, address.clone());

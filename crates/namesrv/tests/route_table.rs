@@ -6,8 +6,8 @@ use std::time::Duration;
 use message::permission;
 use namesrv::{MASTER_ID, Registered, Registration, RouteTable, Units, WritePermission};
 use protocol::body::{DataVersion, TopicConfig};
-use runtime::Monotonic;
 use protocol::route::Route;
+use runtime::Monotonic;
 
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
@@ -375,7 +375,8 @@ fn group_with_write_names(topic_names: &[&str]) -> RouteTable {
 #[test]
 fn a_group_without_a_leader_keeps_its_writable_queues() {
     let mut table = group_with_write_names(&["TopicA"]);
-    let route = |table: &RouteTable| Route::new("TopicA", &table.route_for_clients("TopicA").unwrap());
+    let route =
+        |table: &RouteTable| Route::new("TopicA", &table.route_for_clients("TopicA").unwrap());
     let before = route(&table);
     table.note_silent("g", vec![1]);
     table.connection_lost(0);

@@ -629,6 +629,7 @@ fn metrics_describe_the_route_table_and_count_lost_brokers() {
         expect_samples(&[
             r#"brokers{cluster="DefaultCluster",broker="broker-a"} 0"#,
             r#"has_master{cluster="DefaultCluster",broker="broker-a"} 0"#,
-        ]).await;
+        ])
+        .await;
     });
 }

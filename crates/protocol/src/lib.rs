@@ -5,6 +5,7 @@
 //! allocations in proportion to the maximum frame size.
 
 pub mod body;
+pub mod build;
 mod cause;
 mod codec;
 mod command;

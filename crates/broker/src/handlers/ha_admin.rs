@@ -7,9 +7,9 @@ use protocol::header::ChangeMembersRequestHeader;
 use protocol::replication::{ACCEPT_LOSS_FIELD, FullStatus};
 use serde_json::json;
 
+use crate::base::config::settings;
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
-use crate::base::config::settings;
 
 /// Returns the replication status in RocketMQ 5's format, with the full status under the key
 /// `hotfire`.
@@ -17,7 +17,7 @@ pub(crate) fn status(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let Some(ha) = &cx.ha else { return Err(replication_disabled()) };
     let mut status = FullStatus::from(ha.status());
     status.defect = ha.defect();
-status.zone = settings::zone(&cx.config());
+    status.zone = settings::zone(&cx.config());
     let connections = status.replicas.iter().map(|replica| {
         json!({
             "addr": replica.address,

@@ -45,8 +45,8 @@ pub(crate) async fn change_settings(cx: &Context, request: &RemotingCommand) -> 
             let (response, is_replicated) = forward_to_leader(cx, upstream, request).await?;
             if response.response_code() == ResponseCode::SUCCESS {
                 let mut changes = changes;
-changes.retain(|it| !is_replicated || settings::was_local(it.0));
-update::apply(own, &changes).await?;
+                changes.retain(|it| !is_replicated || settings::was_local(it.0));
+                update::apply(own, &changes).await?;
             }
             return Ok(response.into());
         }

@@ -10,9 +10,9 @@ use protocol::body::KvTable;
 use protocol::header::ViewBrokerStatsDataRequestHeader;
 use runtime::DiskSpace;
 
+use crate::base::config::settings;
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
-use crate::base::config::settings;
 
 /// Returns the broker's runtime statistics.
 pub(crate) async fn serve(cx: &Context, request: &RemotingCommand) -> HandlerResult {
@@ -33,8 +33,8 @@ pub(crate) async fn runtime_stats(cx: &Context) -> BTreeMap<String, String> {
     let stats = [
         ("brokerVersionDesc", format!("hotfire {}", env!("CARGO_PKG_VERSION"))),
         ("brokerVersion", protocol::VERSION.to_string()),
-("buildCommit", protocol::build::commit().unwrap_or_default().to_owned()),
-("zoneName", settings::zone(&cx.config()).unwrap_or_default()),
+        ("buildCommit", protocol::build::commit().unwrap_or_default().to_owned()),
+        ("zoneName", settings::zone(&cx.config()).unwrap_or_default()),
         ("commitLogMinOffset", store.min_offset().to_string()),
         ("commitLogMaxOffset", store.appended().reached().to_string()),
         ("commitLogFlushedOffset", store.flushed().reached().to_string()),

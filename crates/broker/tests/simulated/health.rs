@@ -42,7 +42,10 @@ async fn change(admin: &Admin, name: &str, value: &str) -> Vec<String> {
 async fn in_sync_metric(on: &Deployment, at: usize) -> Option<char> {
     let net = on.control.runtime(&on.control.node("client")).net;
     let mut stream = net.connect(&on.address(0, 5557), SECOND).await.unwrap();
-    stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: b\r\nConnection: close\r\n\r\n").await.unwrap();
+    stream
+        .write_all(b"GET /metrics HTTP/1.1\r\nHost: b\r\nConnection: close\r\n\r\n")
+        .await
+        .unwrap();
     let mut page = String::new();
     stream.read_to_string(&mut page).await.unwrap();
     let mut samples = page.lines().filter(|it| it.starts_with("hotfire_replica_in_sync"));
@@ -86,7 +89,11 @@ fn a_dead_slave_is_reported_until_it_is_forgotten() {
 #[test]
 fn a_stopped_broker_is_missed_until_it_is_forgotten() {
     run(6103, async |on| {
-        let single = |at| BrokerConfig { name: format!("b{at}"), listen: on.address(at, 10911), ..config(FlushMode::Async) };
+        let single = |at| BrokerConfig {
+            name: format!("b{at}"),
+            listen: on.address(at, 10911),
+            ..config(FlushMode::Async)
+        };
         let admin = start(&on, (0..3).map(single)).await;
         for at in 0..3 {
             if at == 2 {

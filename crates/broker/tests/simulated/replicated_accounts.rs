@@ -195,7 +195,9 @@ fn a_follower_forwards_cluster_wide_settings_and_keeps_local_ones() {
     run(3306, async |on| {
         let group = Secured::start(on, 3).await;
         let ratio = group.setting(0, "diskMaxUsedSpaceRatio").await;
-        group.expect(1, update("diskMaxUsedSpaceRatio=4\ntraceOn=maybe"), Status::SYSTEM_ERROR).await;
+        group
+            .expect(1, update("diskMaxUsedSpaceRatio=4\ntraceOn=maybe"), Status::SYSTEM_ERROR)
+            .await;
         assert_eq!(group.setting(1, "diskMaxUsedSpaceRatio").await, ratio);
         group.ok(1, update("diskMaxUsedSpaceRatio=85\nbrokerPermission=4")).await;
         for (at, ratio) in [(1, "85"), (0, &ratio), (2, &ratio)] {

@@ -16,7 +16,8 @@ impl Survey {
             let replicas = self.replicas_of(&broker.name);
             let leader = replicas.iter().copied().find(|it| it.is_leader());
             findings.extend(missing(broker, leader));
-            findings.extend(replicas.iter().filter_map(|it| out_of_sync(it, leader, replicas.len())));
+            findings
+                .extend(replicas.iter().filter_map(|it| out_of_sync(it, leader, replicas.len())));
             findings.extend(quorum_in_one_zone(&broker.name, &replicas));
         }
         findings.extend(uneven_leaders(&self.replicas));
@@ -29,13 +30,16 @@ fn missing(broker: &KnownBroker, leader: Option<&Replica>) -> Option<Finding> {
     let name = &broker.name;
     let finding = |detail: &str| Finding::new(Kind::BrokerMissing, name, name, detail);
     if broker.addresses.is_empty() {
-        let fix = format!("start the broker, or run `hotfire broker forget {name}` if it is retired");
+        let fix =
+            format!("start the broker, or run `hotfire broker forget {name}` if it is retired");
         return Some(Finding { fix, ..finding("no replica is registered") });
     }
     let Some(leader) = leader else { return Some(finding("no leader is registered")) };
     match (&leader.stats, &leader.status) {
         (Err(error), _) => leader.is_down().then(|| finding(&error.to_string())),
-        (_, Some(status)) if !status.leads => Some(finding("the registered leader has stepped down")),
+        (_, Some(status)) if !status.leads => {
+            Some(finding("the registered leader has stepped down"))
+        }
         (_, Some(status)) if leader.member.is_some() => status.trouble.as_deref().map(finding),
         _ => leader.stat("storePoisoned").map(finding),
     }
@@ -44,7 +48,8 @@ fn missing(broker: &KnownBroker, leader: Option<&Replica>) -> Option<Finding> {
 /// Reports the problem of one of a broker's `count` replicas, unless [`missing`] reports it.
 fn out_of_sync(replica: &Replica, leader: Option<&Replica>, count: usize) -> Option<Finding> {
     let broker = &replica.broker;
-    let finding = |detail: &str| Finding::new(Kind::ReplicaOutOfSync, broker, replica.label(), detail);
+    let finding =
+        |detail: &str| Finding::new(Kind::ReplicaOutOfSync, broker, replica.label(), detail);
     if replica.id.is_none() {
         let removal = match &replica.member {
             Some(member) => format!("replica remove {broker} {member}"),
@@ -99,7 +104,8 @@ fn uneven_leaders(replicas: &[Replica]) -> Option<Finding> {
     let (busiest, most) = hosts.iter().max_by_key(|(_, leaders)| leaders.len())?;
     let (other, fewest) = hosts.iter().min_by_key(|(_, leaders)| leaders.len())?;
     let detail = format!("the host has {} leaders, but {other} has {}", most.len(), fewest.len());
-    (most.len() >= fewest.len() + 2).then(|| Finding::new(Kind::LeadersUneven, most[0], busiest, detail))
+    (most.len() >= fewest.len() + 2)
+        .then(|| Finding::new(Kind::LeadersUneven, most[0], busiest, detail))
 }
 
 #[cfg(test)]
@@ -118,7 +124,8 @@ mod tests {
     #[test]
     fn a_quorum_is_located_by_zone_and_otherwise_by_host() {
         let shared = |zones: [&str; 3]| {
-            let voters = [voter(0, "a:1", zones[0]), voter(1, "a:2", zones[1]), voter(2, "b:1", zones[2])];
+            let voters =
+                [voter(0, "a:1", zones[0]), voter(1, "a:2", zones[1]), voter(2, "b:1", zones[2])];
             quorum_in_one_zone("g", &voters.each_ref()).map(|it| it.name)
         };
         assert_eq!(shared(["", "", ""]).as_deref(), Some("a"));

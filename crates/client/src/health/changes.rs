@@ -13,7 +13,11 @@ use crate::admin::Admin;
 impl Admin {
     /// Changes settings on every replica in `survey`. A replica that is down is not missed if it will
     /// receive all the changes from its leader's log. The call is safe to repeat.
-    pub async fn change_settings(&self, survey: &Survey, settings: &[(String, String)]) -> Outcome<()> {
+    pub async fn change_settings(
+        &self,
+        survey: &Survey,
+        settings: &[(String, String)],
+    ) -> Outcome<()> {
         let changing = survey.known.on_masters(|master| async move {
             self.change_settings_at(&master.address, settings).await
         });
@@ -31,7 +35,11 @@ impl Admin {
             }
             for follower in followers {
                 let error = match &follower.stats {
-                    Ok(_) => self.change_settings_at(&follower.address, settings).await.err().map(Into::into),
+                    Ok(_) => self
+                        .change_settings_at(&follower.address, settings)
+                        .await
+                        .err()
+                        .map(Into::into),
                     Err(error) => Some(error.clone()),
                 };
                 outcome.missed.extend(error.map(|error| follower.missed(error)));

@@ -68,16 +68,25 @@ impl Admin {
     pub async fn compare(&self, survey: &Survey) -> Report {
         let masters = survey.known.masters();
         let running = survey.replicas.iter().filter(|it| !it.is_down());
-        let mut all: Vec<_> = running.map(|replica| Definitions { replica, tables: BTreeMap::new() }).collect();
+        let mut all: Vec<_> =
+            running.map(|replica| Definitions { replica, tables: BTreeMap::new() }).collect();
         let results = join_all(all.iter_mut().map(|it| self.read_tables(it, &masters))).await;
-        let missed = all.iter().zip(results).filter_map(|(it, result)| Some(it.replica.missed(result.err()?)));
+        let missed = all
+            .iter()
+            .zip(results)
+            .filter_map(|(it, result)| Some(it.replica.missed(result.err()?)));
         Report { findings: differences(&all), missed: missed.collect() }
     }
 
-    async fn read_tables(&self, into: &mut Definitions<'_>, masters: &[Master]) -> Result<(), ClientError> {
+    async fn read_tables(
+        &self,
+        into: &mut Definitions<'_>,
+        masters: &[Master],
+    ) -> Result<(), ClientError> {
         let address = &into.replica.address;
         let mut settings = self.settings_at(address).await?;
-        let is_on = |name: &str| settings.get(name).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+        let is_on =
+            |name: &str| settings.get(name).is_some_and(|it| it.eq_ignore_ascii_case("true"));
         let has_acl = is_on("aclEnable") || is_on("authenticationEnabled");
         settings.retain(|name, _| REPLICATED.contains(&name.as_str()));
         into.tables.insert(Kind::SettingDiffers, settings);
@@ -86,8 +95,12 @@ impl Admin {
             into.tables.insert(Kind::GroupDiffers, self.group_table(address).await?);
         }
         let accounts = match self.account_table(address).await {
-            Err(ClientError::Refused { code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. }) => return Ok(()),
-            Err(ClientError::Refused { code: ResponseCode::SYSTEM_ERROR, .. }) if !has_acl => Table::new(),
+            Err(ClientError::Refused {
+                code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, ..
+            }) => return Ok(()),
+            Err(ClientError::Refused { code: ResponseCode::SYSTEM_ERROR, .. }) if !has_acl => {
+                Table::new()
+            }
             accounts => accounts?,
         };
         into.tables.insert(Kind::AccountDiffers, accounts);
@@ -95,14 +108,21 @@ impl Admin {
     }
 
     async fn topic_table(&self, address: &str, masters: &[Master]) -> Result<Table, ClientError> {
-        let topics = self.topics_at(address).await?.into_iter().filter(|it| is_user_topic(&it.0, masters));
-        Ok(topics.map(|(name, it)| (name, format!("{:?}", (it.attributes, it.order, it.perm)))).collect())
+        let topics =
+            self.topics_at(address).await?.into_iter().filter(|it| is_user_topic(&it.0, masters));
+        Ok(topics
+            .map(|(name, it)| (name, format!("{:?}", (it.attributes, it.order, it.perm))))
+            .collect())
     }
 
     async fn group_table(&self, address: &str) -> Result<Table, ClientError> {
         let form = |config| {
             let config = SubscriptionGroupConfig { group_name: String::new(), ..config };
-            if config == SubscriptionGroupConfig::default() { String::new() } else { format!("{config:?}") }
+            if config == SubscriptionGroupConfig::default() {
+                String::new()
+            } else {
+                format!("{config:?}")
+            }
         };
         let groups = self.groups_at(address).await?.into_iter().filter(|it| is_user_group(&it.0));
         Ok(groups.map(|(name, config)| (name, form(config))).collect())
@@ -111,7 +131,8 @@ impl Admin {
     async fn account_table(&self, address: &str) -> Result<Table, ClientError> {
         let (users, acls) = self.users_at(address).await?;
         let mut config = self.acl_config_at(address).await?.unwrap_or_default();
-        let mut table: Table = users.iter().map(|it| (it.username.clone(), it.password.clone())).collect();
+        let mut table: Table =
+            users.iter().map(|it| (it.username.clone(), it.password.clone())).collect();
         for account in to_accounts(users, acls) {
             table.entry(account.name.clone()).or_default().push_str(&format!("{account:?}"));
         }
@@ -119,7 +140,10 @@ impl Admin {
             table.entry(account.access_key).or_default().push_str(&account.white_remote_address);
         }
         config.global_white_addrs.sort();
-        table.entry(WHITE_LIST.to_owned()).or_default().push_str(&config.global_white_addrs.join(" "));
+        table
+            .entry(WHITE_LIST.to_owned())
+            .or_default()
+            .push_str(&config.global_white_addrs.join(" "));
         table.retain(|_, form| !form.is_empty());
         Ok(table)
     }
@@ -133,14 +157,18 @@ fn differences(all: &[Definitions<'_>]) -> Vec<Finding> {
     }
     let mut findings: Vec<_> = clusters.into_values().flat_map(compare_leaders).collect();
     for Definitions { replica, tables } in followers {
-        let Some(leader) = leaders.iter().find(|it| it.replica.broker == replica.broker) else { continue };
+        let Some(leader) = leaders.iter().find(|it| it.replica.broker == replica.broker) else {
+            continue;
+        };
         for (kind, table) in tables {
             let Some(expected) = leader.tables.get(kind) else { continue };
             for name in table.keys().chain(expected.keys()).collect::<BTreeSet<_>>() {
                 let (value, expected) = (table.get(name), expected.get(name));
-                if value != expected && (requires_presence(*kind) || value.and(expected).is_some()) {
+                if value != expected && (requires_presence(*kind) || value.and(expected).is_some())
+                {
                     let difference = describe(*kind, value, expected);
-                    let detail = format!("{difference} on {}, unlike on its leader", replica.label());
+                    let detail =
+                        format!("{difference} on {}, unlike on its leader", replica.label());
                     findings.push(Finding::new(*kind, &replica.broker, name, detail));
                 }
             }
@@ -159,15 +187,25 @@ fn compare_leaders(mut leaders: Vec<&Definitions<'_>>) -> Vec<Finding> {
     // A new broker differs in everything, and must not outvote the others.
     for new in leaders.extract_if(.., |it| total > 0 && topic_count(it) == Some(0)) {
         let name = &new.replica.broker;
-        findings.push(Finding::new(Kind::BrokerNotJoined, name, name, "the broker has no user topic"));
+        findings.push(Finding::new(
+            Kind::BrokerNotJoined,
+            name,
+            name,
+            "the broker has no user topic",
+        ));
     }
     let have_same_topics = leaders.iter().all(|it| topic_count(it) == Some(total));
     for kind in Kind::ALL.iter().copied() {
-        let tables: Vec<_> = leaders.iter().filter_map(|it| Some((&*it.replica.broker, it.tables.get(&kind)?))).collect();
+        let tables: Vec<_> = leaders
+            .iter()
+            .filter_map(|it| Some((&*it.replica.broker, it.tables.get(&kind)?)))
+            .collect();
         for name in tables.iter().flat_map(|it| it.1.keys()).collect::<BTreeSet<_>>() {
-            let mut values: Vec<_> = tables.iter().map(|(broker, it)| (*broker, it.get(name))).collect();
+            let mut values: Vec<_> =
+                tables.iter().map(|(broker, it)| (*broker, it.get(name))).collect();
             // Consumers create a group with the default settings only on the brokers of their topics.
-            let is_automatic = !have_same_topics && values.iter().all(|it| it.1.is_none_or(String::is_empty));
+            let is_automatic =
+                !have_same_topics && values.iter().all(|it| it.1.is_none_or(String::is_empty));
             values.retain(|it| it.1.is_some() || requires_presence(kind) && !is_automatic);
             findings.extend(outliers(kind, name, &values));
         }
@@ -190,8 +228,11 @@ fn outliers(kind: Kind, name: &str, values: &[(&str, Option<&String>)]) -> Vec<F
     let mut findings = Vec::new();
     for (value, brokers) in &variants {
         let rival = variants.iter().filter(|it| it.0 != value).max_by_key(|it| it.1.len());
-        let Some((expected, others)) = rival.filter(|it| it.1.len() >= brokers.len()) else { continue };
-        let detail = format!("{}, unlike on {}", describe(kind, *value, *expected), others.join(", "));
+        let Some((expected, others)) = rival.filter(|it| it.1.len() >= brokers.len()) else {
+            continue;
+        };
+        let detail =
+            format!("{}, unlike on {}", describe(kind, *value, *expected), others.join(", "));
         findings.extend(brokers.iter().map(|broker| Finding::new(kind, broker, name, &detail)));
     }
     findings

@@ -42,20 +42,30 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: &[Self] = &[Self::BrokerMissing,Self::ReplicaOutOfSync,Self::BrokerNotJoined,Self::AccountDiffers,Self::TopicDiffers,Self::GroupDiffers,Self::SettingDiffers,Self::QuorumInOneZone,Self::LeadersUneven];
+    pub const ALL: &[Self] = &[
+        Self::BrokerMissing,
+        Self::ReplicaOutOfSync,
+        Self::BrokerNotJoined,
+        Self::AccountDiffers,
+        Self::TopicDiffers,
+        Self::GroupDiffers,
+        Self::SettingDiffers,
+        Self::QuorumInOneZone,
+        Self::LeadersUneven,
+    ];
 
     /// Returns the stable name, such as `broker-missing`.
     pub fn name(self) -> &'static str {
         match self {
-Self::BrokerMissing => "broker-missing",
-Self::ReplicaOutOfSync => "replica-out-of-sync",
-Self::BrokerNotJoined => "broker-not-joined",
-Self::AccountDiffers => "account-differs",
-Self::TopicDiffers => "topic-differs",
-Self::GroupDiffers => "group-differs",
-Self::SettingDiffers => "setting-differs",
-Self::QuorumInOneZone => "quorum-in-one-zone",
-Self::LeadersUneven => "leaders-uneven",
+            Self::BrokerMissing => "broker-missing",
+            Self::ReplicaOutOfSync => "replica-out-of-sync",
+            Self::BrokerNotJoined => "broker-not-joined",
+            Self::AccountDiffers => "account-differs",
+            Self::TopicDiffers => "topic-differs",
+            Self::GroupDiffers => "group-differs",
+            Self::SettingDiffers => "setting-differs",
+            Self::QuorumInOneZone => "quorum-in-one-zone",
+            Self::LeadersUneven => "leaders-uneven",
         }
     }
 

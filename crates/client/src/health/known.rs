@@ -78,7 +78,9 @@ impl fmt::Display for Missed {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         let broker = &self.broker;
         match (&self.replica, &*self.error) {
-            (None, ClientError::BrokerUnknown { .. }) => write!(to, "{broker}: no master is registered"),
+            (None, ClientError::BrokerUnknown { .. }) => {
+                write!(to, "{broker}: no master is registered")
+            }
             (None, error) => write!(to, "{broker}: {error}"),
             (Some(replica), error) => write!(to, "{broker}, replica {replica}: {error}"),
         }
@@ -206,7 +208,11 @@ impl Admin {
             let view = self.view(&address).await?;
             if view.registered.broker_addr_table.contains_key(name) {
                 let remark = format!("broker {name} is still registered");
-                return Err(ClientError::Refused { address, code: ResponseCode::SYSTEM_ERROR, remark });
+                return Err(ClientError::Refused {
+                    address,
+                    code: ResponseCode::SYSTEM_ERROR,
+                    remark,
+                });
             }
             was_known |= view.names.contains_key(name);
         }
@@ -229,7 +235,11 @@ impl Admin {
     }
 
     /// Queries one name server. Returns `None` if another server has `responded` much earlier.
-    async fn timely_view(&self, address: &str, responded: &Stop) -> Option<Result<View, ClientError>> {
+    async fn timely_view(
+        &self,
+        address: &str,
+        responded: &Stop,
+    ) -> Option<Result<View, ClientError>> {
         let too_late = async {
             responded.stopped().await;
             self.0.0.clock.sleep(OTHER_NAMESRVS_WAIT).await;
@@ -240,7 +250,9 @@ impl Admin {
 
     async fn view(&self, address: &str) -> Result<View, ClientError> {
         let entries = |namespace| async move {
-            namespace_entries(self.0.0.transport.request(address, namespace_request(namespace)).await)
+            namespace_entries(
+                self.0.0.transport.request(address, namespace_request(namespace)).await,
+            )
         };
         let request = RemotingCommand::request_without_header(RequestCode::GET_BROKER_CLUSTER_INFO);
         let (clusters, names, pairs) =

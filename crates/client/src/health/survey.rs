@@ -93,7 +93,11 @@ impl Replica {
     }
 
     pub(super) fn missed(&self, error: impl Into<Arc<ClientError>>) -> Missed {
-        Missed { broker: self.broker.clone(), replica: Some(self.label().into()), error: error.into() }
+        Missed {
+            broker: self.broker.clone(),
+            replica: Some(self.label().into()),
+            error: error.into(),
+        }
     }
 
     pub(super) fn unregistered(broker: &KnownBroker, address: &str) -> Self {
@@ -126,7 +130,8 @@ impl Survey {
 
     /// Returns the brokers without a master, and the replicas whose state is unknown.
     pub fn missed(&self) -> Vec<Missed> {
-        let replicas = self.replicas.iter().filter_map(|it| Some(it.missed(it.stats.as_ref().err()?.clone())));
+        let replicas =
+            self.replicas.iter().filter_map(|it| Some(it.missed(it.stats.as_ref().err()?.clone())));
         self.known.missing().into_iter().chain(replicas).collect()
     }
 }
@@ -143,11 +148,13 @@ impl Admin {
     }
 
     async fn survey_broker(&self, broker: &KnownBroker) -> Vec<Replica> {
-        let mut replicas = join_all(broker.addresses.keys().map(|id| self.survey_replica(broker, *id))).await;
+        let mut replicas =
+            join_all(broker.addresses.keys().map(|id| self.survey_replica(broker, *id))).await;
         // The leader is first, and has the newest membership.
         match replicas.iter().find(|it| it.member.is_some()).and_then(|it| it.status.clone()) {
             Some(status) => add_members(broker, &status, &mut replicas),
-            None => replicas.extend(broker.missing_slaves.iter().map(|it| Replica::unregistered(broker, it))),
+            None => replicas
+                .extend(broker.missing_slaves.iter().map(|it| Replica::unregistered(broker, it))),
         }
         replicas
     }
@@ -158,7 +165,10 @@ impl Admin {
         let (stats, status) = match status {
             Ok(body) => (stats, FullStatus::read(&body).ok()),
             // The broker has no replication, or is RocketMQ.
-            Err(ClientError::Refused { code: ResponseCode::SYSTEM_ERROR | ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. }) => (stats, None),
+            Err(ClientError::Refused {
+                code: ResponseCode::SYSTEM_ERROR | ResponseCode::REQUEST_CODE_NOT_SUPPORTED,
+                ..
+            }) => (stats, None),
             Err(error) => (Err(error), None),
         };
         let member = status.as_ref().and_then(|it| it.number).map(member_name);
@@ -176,12 +186,18 @@ fn add_members(broker: &KnownBroker, status: &FullStatus, replicas: &mut Vec<Rep
         let has_id = |it: &Replica| it.member.is_none() && it.id == Some(peer.id.cast_signed());
         match replicas.iter_mut().find(|it| it.member == member || has_id(it)) {
             Some(replica) => (replica.member, replica.standing) = (member, standing),
-            None => absent.push(Replica { member, standing, ..Replica::unregistered(broker, &peer.address) }),
+            None => absent.push(Replica {
+                member,
+                standing,
+                ..Replica::unregistered(broker, &peer.address)
+            }),
         }
     }
     // The id of an unresponsive leader does not identify the member.
     match (replicas.iter_mut().find(|it| it.is_leader() && it.member.is_none()), &absent[..]) {
-        (Some(leader), [only]) => (leader.member, leader.standing) = (only.member.clone(), only.standing),
+        (Some(leader), [only]) => {
+            (leader.member, leader.standing) = (only.member.clone(), only.standing)
+        }
         _ => replicas.extend(absent),
     }
 }

@@ -5,9 +5,9 @@ use protocol::header::{
     QueryDataVersionRequestHeader, QueryDataVersionResponseHeader, RegisterBrokerRequestHeader,
     RegisterBrokerResponseHeader, UnregisterBrokerRequestHeader,
 };
+use protocol::route::WRITE_NAMES;
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::Connection;
-use protocol::route::WRITE_NAMES;
 
 use crate::config::ORDER_TOPIC_CONFIG;
 use crate::register::Registration;
@@ -44,7 +44,7 @@ pub(crate) fn register(
         topics: topics.topic_config_table,
         connection: connection.id(),
         // Older brokers request one name for each other voter.
-write_names: if write_names > Some(0) { WRITE_NAMES } else { 0 },
+        write_names: if write_names > Some(0) { WRITE_NAMES } else { 0 },
         epoch,
     };
     state.registrants().insert(connection.id(), connection.clone());

@@ -66,12 +66,16 @@ async fn list(session: &AdminSession, is_json: bool) -> Result<String, Failure> 
     if is_json {
         return Ok(survey.replicas.iter().filter(|it| it.id.is_some()).map(json_line).collect());
     }
-    let headings = ["CLUSTER", "BROKER", "MEMBER", "ROLE", "ADDRESS", "VERSION", "COMMIT", "IN/S", "OUT/S", "DISK"];
+    let headings = [
+        "CLUSTER", "BROKER", "MEMBER", "ROLE", "ADDRESS", "VERSION", "COMMIT", "IN/S", "OUT/S",
+        "DISK",
+    ];
     let mut rows = Vec::new();
     for broker in survey.known.brokers.values() {
         let replicas = survey.replicas_of(&broker.name);
         if replicas.is_empty() {
-            let mut row = vec![broker.cluster.clone(), broker.name.clone(), "-".into(), "down".into()];
+            let mut row =
+                vec![broker.cluster.clone(), broker.name.clone(), "-".into(), "down".into()];
             row.resize(headings.len(), "-".to_owned());
             rows.push(row);
         }
@@ -128,7 +132,14 @@ async fn check(session: &AdminSession, args: &ClusterCheckArgs) -> Result<String
         ClusterCheckArgs { json: true, .. } => findings.iter().map(finding_line).collect(),
         _ if !findings.is_empty() => {
             let rows = findings.iter().cloned().map(|it| {
-                vec![it.kind.severity().into(), it.kind.name().into(), it.broker, it.name, it.detail, it.fix]
+                vec![
+                    it.kind.severity().into(),
+                    it.kind.name().into(),
+                    it.broker,
+                    it.name,
+                    it.detail,
+                    it.fix,
+                ]
             });
             table(&["SEVERITY", "KIND", "BROKER", "NAME", "DETAIL", "FIX"], rows)
         }
@@ -160,7 +171,8 @@ fn as_metrics(findings: &[Finding]) -> String {
     let mut page = format!("# HELP {name} Findings of the cluster check.\n# TYPE {name} gauge\n");
     for kind in Kind::ALL {
         let count = findings.iter().filter(|it| it.kind == *kind).count();
-        page += &format!("{name}{{kind={:?},severity={:?}}} {count}\n", kind.name(), kind.severity());
+        page +=
+            &format!("{name}{{kind={:?},severity={:?}}} {count}\n", kind.name(), kind.severity());
     }
     page
 }

@@ -7,13 +7,13 @@ use protocol::body::DelayedList;
 use serde_json::json;
 use text::{grouped, preview, utc};
 
+use super::common::admin::AdminSession;
 use super::common::args::{NameServers, point_in_time};
 use super::common::diagnosis::topic_not_found;
 use super::common::tool::Tool;
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::table::table;
-use super::common::admin::AdminSession;
 
 /// The maximum number of characters of a tag or key shown in the table.
 const SHOWN_MAX: usize = 40;

@@ -5,6 +5,7 @@ use hotfire_client::{ClientError, DeadLetter};
 use serde_json::json;
 use text::{preview, utc};
 
+use super::common::admin::AdminSession;
 use super::common::args::NameServers;
 use super::common::diagnosis::unreadable;
 use super::common::tool::Tool;
@@ -12,7 +13,6 @@ use super::consume::as_json;
 use crate::failure::Failure;
 use crate::term::table::table;
 use crate::term::{escape, output};
-use super::common::admin::AdminSession;
 
 /// The maximum number of characters of a body or key shown in the table.
 const SHOWN_MAX: usize = 40;

@@ -77,7 +77,7 @@ pub(crate) async fn run(args: NamesrvArgs, control: &Control) -> Result<(), Fail
             acl_file,
             ..NamesrvConfig::default()
         },
-false,
+        false,
     )
     .await?;
     let address = namesrv.local_addr().to_string();

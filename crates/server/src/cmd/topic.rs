@@ -267,7 +267,7 @@ async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Resul
             return Err(topic_not_found(name).because(format!("{broker} does not host the topic")));
         }
         // Repeating a creation completes it on the brokers that it missed.
-(Some(broker), false, _) if known.len() == masters.len() || known.values().any(is_fifo) => {
+        (Some(broker), false, _) if known.len() == masters.len() || known.values().any(is_fifo) => {
             return Err(Failure::new(format!("topic {name} already exists on {broker}")).remedy(
                 format!(
                     "change it with `hotfire topic update {name}`, or add a broker with --broker"

@@ -6,12 +6,12 @@ use protocol::body::UndecidedTransaction;
 use serde_json::json;
 use text::{preview, utc};
 
+use super::common::admin::AdminSession;
 use super::common::args::NameServers;
 use super::common::tool::Tool;
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::table::table;
-use super::common::admin::AdminSession;
 
 /// The maximum number of characters of a key or group name shown in the table.
 const SHOWN_MAX: usize = 40;

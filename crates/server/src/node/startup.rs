@@ -60,8 +60,11 @@ pub(crate) async fn start_namesrv(
                 .remedy("correct the file, or set aclFile to another path")
         })?;
     }
-    let started = match is_standalone { true => Namesrv::start_standalone(runtime, config).await, false => Namesrv::start(runtime, config).await, };
-started.map_err(|error| {
+    let started = match is_standalone {
+        true => Namesrv::start_standalone(runtime, config).await,
+        false => Namesrv::start(runtime, config).await,
+    };
+    started.map_err(|error| {
         Failure::from_error("failed to start the name server", &error)
             .remedy("stop the process that uses the address, or choose another address")
     })

@@ -74,7 +74,11 @@ async fn runtime(cx: &Context, page: &mut Page) {
         ("broker_version", &version),
     ];
     let stat = |name: &str| stats.get(name).map_or("", String::as_str);
-    let build = [("version", protocol::build::VERSION), ("commit", stat("buildCommit")), ("zone", stat("zoneName"))];
+    let build = [
+        ("version", protocol::build::VERSION),
+        ("commit", stat("buildCommit")),
+        ("zone", stat("zoneName")),
+    ];
     page.put("hotfire_build_info", &[node_labels(cx), build].concat(), 1.0);
     for (name, key, index) in names::RUNTIME {
         // A slave's counts of stored messages are those that it has replicated.

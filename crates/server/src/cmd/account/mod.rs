@@ -198,7 +198,7 @@ async fn update(session: &AdminSession, args: &AccountUpdateArgs) -> Result<Stri
     }
     for address in without {
         let replica = describe(&survey, address);
-session.record_gap(format!("{replica} does not have the account {name}"));
+        session.record_gap(format!("{replica} does not have the account {name}"));
     }
     let mut results = Vec::new();
     for address in with {
@@ -233,7 +233,8 @@ fn is_own(name: &str) -> Result<bool, Failure> {
 /// rejected the change. Otherwise each failed broker makes the result incomplete.
 fn report(
     session: &AdminSession,
-survey: &Survey, account: &AccountSelection,
+    survey: &Survey,
+    account: &AccountSelection,
     verb: &str,
     results: &[(&str, Result<(), ClientError>)],
     secret: Option<&str>,
@@ -250,7 +251,7 @@ survey: &Survey, account: &AccountSelection,
             }
             Err(error) => {
                 let replica = describe(survey, address);
-session.record_gap(format!("failed to {verb} {name} on {replica}: {error}"))
+                session.record_gap(format!("failed to {verb} {name} on {replica}: {error}"))
             }
         }
     }
@@ -258,7 +259,9 @@ session.record_gap(format!("failed to {verb} {name} on {replica}: {error}"))
     for leader in changed.filter(|it| it.is_leader() && it.status.is_some()) {
         if survey.replicas_of(&leader.broker).iter().any(|it| it.is_down()) {
             let broker = &leader.broker;
-            session.record_gap(format!("{broker}: each replica applies the change when it has caught up"));
+            session.record_gap(format!(
+                "{broker}: each replica applies the change when it has caught up"
+            ));
         }
     }
     let result = if brokers.is_empty() { "unknown".to_owned() } else { format!("{verb}d") };

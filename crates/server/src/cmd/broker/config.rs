@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use serde_json::json;
 use hotfire_client::{ClientError, Master};
+use serde_json::json;
 
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
@@ -86,7 +86,11 @@ async fn change_all(session: &AdminSession, args: &BrokerSettingsArgs) -> Result
     Ok(outcome.reached.iter().map(|(master, ())| changed_line(args, &master.name)).collect())
 }
 
-async fn find_replica(session: &AdminSession, broker: Option<&str>, wanted: &str) -> Result<Master, Failure> {
+async fn find_replica(
+    session: &AdminSession,
+    broker: Option<&str>,
+    wanted: &str,
+) -> Result<Master, Failure> {
     let mut replicas = session.survey(broker).await?.replicas.into_iter();
     match replicas.find(|it| it.id.is_some() && (it.label() == wanted || it.address == wanted)) {
         Some(it) => Ok(Master { cluster: it.cluster, name: it.broker, address: it.address }),

@@ -56,7 +56,8 @@ async fn forget(session: &AdminSession, args: &BrokerForgetArgs) -> Result<Strin
         true => session.admin.forget_slaves(name).await,
         false => session.admin.forget_broker(name).await.map(drop),
     };
-    forgotten.map_err(|error| session.tool.failed(format!("failed to forget {subject}"), &error))?;
+    forgotten
+        .map_err(|error| session.tool.failed(format!("failed to forget {subject}"), &error))?;
     let object = json!({ "broker": name, "result": "forgotten", "slaves": broker.missing_slaves });
     Ok(output::result_line(args.json, &object, &format!("forgot {subject}")))
 }

@@ -51,7 +51,10 @@ pub(crate) enum BrokerCommand {
 
 /// Runs a `broker` subcommand.
 pub(crate) async fn administer(command: BrokerCommand) -> Result<(), Failure> {
-    match command { BrokerCommand::Config(args) => config::run(args).await, BrokerCommand::Forget(args) => forget::run(args).await, }
+    match command {
+        BrokerCommand::Config(args) => config::run(args).await,
+        BrokerCommand::Forget(args) => forget::run(args).await,
+    }
 }
 
 /// Runs a broker until it fails or the process is signalled to stop.

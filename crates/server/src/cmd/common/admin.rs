@@ -30,12 +30,20 @@ impl AdminSession {
     }
 
     fn new(tool: Tool) -> Self {
-        Self { admin: tool.client.admin(), tool, gaps: Mutex::default(), failures: Mutex::default() }
+        Self {
+            admin: tool.client.admin(),
+            tool,
+            gaps: Mutex::default(),
+            failures: Mutex::default(),
+        }
     }
 
     /// [Finishes](Self::finish) a command that found its brokers in a route, which omits the brokers
     /// that are down.
-    pub(crate) async fn finish_routed(tool: Tool, result: Result<String, Failure>) -> Result<(), Failure> {
+    pub(crate) async fn finish_routed(
+        tool: Tool,
+        result: Result<String, Failure>,
+    ) -> Result<(), Failure> {
         let session = Self::new(tool);
         let masters = session.available_masters().await;
         if result.is_ok() {
@@ -48,10 +56,10 @@ impl AdminSession {
     /// printing if the output is incomplete.
     pub(crate) async fn finish(self, result: Result<String, Failure>) -> Result<(), Failure> {
         self.tool.client.shutdown().await;
-match result {
-Ok(text) => _ = output::write(text.as_bytes())?,
-Err(failure) => self.failures.lock().insert(0, failure),
-}
+        match result {
+            Ok(text) => _ = output::write(text.as_bytes())?,
+            Err(failure) => self.failures.lock().insert(0, failure),
+        }
         self.check_complete()
     }
 
@@ -107,7 +115,10 @@ Err(failure) => self.failures.lock().insert(0, failure),
     pub(crate) fn record_missed(&self, missed: &[Missed]) {
         for it in missed {
             match it.error.is_denied() {
-                true => self.failures.lock().push(self.tool.failed(format!("{} denied the request", it.broker), &it.error)),
+                true => self
+                    .failures
+                    .lock()
+                    .push(self.tool.failed(format!("{} denied the request", it.broker), &it.error)),
                 false => self.record_gap(it.to_string()),
             }
         }
@@ -135,7 +146,10 @@ Err(failure) => self.failures.lock().insert(0, failure),
 
     /// Returns the masters that respond, of all known brokers or of the broker called `name`. Each
     /// other broker makes the result incomplete. Fails if no master responds.
-    pub(crate) async fn reachable_masters(&self, name: Option<&str>) -> Result<Vec<Master>, Failure> {
+    pub(crate) async fn reachable_masters(
+        &self,
+        name: Option<&str>,
+    ) -> Result<Vec<Master>, Failure> {
         let probe = |master: Master| async move {
             match self.admin.settings_at(&master.address).await {
                 Err(error @ ClientError::Remoting(_)) => Err(error),
@@ -145,7 +159,9 @@ Err(failure) => self.failures.lock().insert(0, failure),
         let outcome = self.known(name).await?.on_masters(probe).await;
         if let ([], [first, others @ ..]) = (&outcome.reached[..], &outcome.missed[..]) {
             self.record_missed(others);
-            return Err(self.tool.failed(format!("failed to reach {}", first.broker), &first.error));
+            return Err(self
+                .tool
+                .failed(format!("failed to reach {}", first.broker), &first.error));
         }
         self.record_missed(&outcome.missed);
         Ok(outcome.reached.into_iter().map(|(master, ())| master).collect())

@@ -13,8 +13,7 @@ pub(crate) const DENIED: &str = "set HOTFIRE_ACCESS_KEY and HOTFIRE_SECRET_KEY t
 pub(crate) const CLOSED: &str = "if the server requires TLS, pass --tls, or --tls-config FILE for a \
                                  client certificate; otherwise check the server's log";
 /// The suggested fix when a broker has no master.
-pub(crate) const NO_MASTER: &str =
-    "start the master, or run `hotfire cluster check`";
+pub(crate) const NO_MASTER: &str = "start the master, or run `hotfire cluster check`";
 /// The suggested fix when permissions forbid reading or writing a topic.
 const FORBIDDEN: &str = "check the topic's permission with `hotfire topic list --all`, and \
                          brokerPermission with `hotfire broker config`";

@@ -8,10 +8,10 @@ use serde_json::json;
 use super::owned_topics::owned_topics;
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
+use crate::cmd::common::diagnosis::group_not_found;
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::prompt::confirm;
-use crate::cmd::common::diagnosis::group_not_found;
 
 /// Arguments of `group delete`.
 #[derive(Debug, Args)]
@@ -35,7 +35,7 @@ pub(super) async fn run(session: &AdminSession, args: &GroupDeleteArgs) -> Resul
     let failed =
         |error| session.tool.failed(format!("failed to delete consumer group {name}"), &error);
     let masters = session.reachable_masters(None).await?;
-let admin = session.admin.limited_to(masters.clone());
+    let admin = session.admin.limited_to(masters.clone());
     let (mut groups, mut topics) = (BTreeSet::new(), BTreeSet::new());
     for master in &masters {
         groups.extend(session.admin.groups_at(&master.address).await.map_err(failed)?.into_keys());
@@ -43,7 +43,10 @@ let admin = session.admin.limited_to(masters.clone());
     }
     let owned = owned_topics(name, &groups, &topics);
     // Topics without a group remain after an interrupted deletion, and can still be deleted.
-    if !groups.contains(name) && owned.is_empty() && !admin.group_exists(name).await.map_err(failed)? {
+    if !groups.contains(name)
+        && owned.is_empty()
+        && !admin.group_exists(name).await.map_err(failed)?
+    {
         return Err(group_not_found(name));
     }
     let with_topics = match owned.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ") {

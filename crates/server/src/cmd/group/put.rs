@@ -155,56 +155,60 @@ async fn apply(
     Ok(String::new())
 }
 
-async fn apply_to(session: &AdminSession, args: &GroupPutArgs, target: &Target) -> Result<(), Failure> {
+async fn apply_to(
+    session: &AdminSession,
+    args: &GroupPutArgs,
+    target: &Target,
+) -> Result<(), Failure> {
     let (admin, name) = (&session.admin, &args.group);
     let Target { master: Master { name: broker, address, .. }, has_group, topics } = target;
-        let result = if *has_group { "updated" } else { "created" };
-        let failed = |error| {
-            session.tool.failed(format!("failed to save consumer group {name} on {broker}"), &error)
-        };
-        let mut sent = admin.group_at(address, name).await.map_err(failed)?.unwrap_or_default();
-        sent.group_name.clone_from(name);
-        change(args).apply(&mut sent);
-        if let Some(factor) = args.priority_factor {
-            let key = SubscriptionGroupConfig::PRIORITY_FACTOR_KEY;
-            sent.attributes.insert(key.to_owned(), factor.to_string());
+    let result = if *has_group { "updated" } else { "created" };
+    let failed = |error| {
+        session.tool.failed(format!("failed to save consumer group {name} on {broker}"), &error)
+    };
+    let mut sent = admin.group_at(address, name).await.map_err(failed)?.unwrap_or_default();
+    sent.group_name.clone_from(name);
+    change(args).apply(&mut sent);
+    if let Some(factor) = args.priority_factor {
+        let key = SubscriptionGroupConfig::PRIORITY_FACTOR_KEY;
+        sent.attributes.insert(key.to_owned(), factor.to_string());
+    }
+    admin.put_group_at(address, &sent).await.map_err(failed)?;
+    // RocketMQ 4 accepts the request but drops the settings that it does not know.
+    let stored = admin.group_at(address, name).await.map_err(failed)?;
+    let stored = stored.ok_or_else(|| group_not_found(name))?;
+    for (option, is_dropped) in [
+        ("--retry-policy", stored.retry_policy() != sent.retry_policy()),
+        ("--ordered", stored.consume_message_orderly != sent.consume_message_orderly),
+        (
+            "--priority-factor",
+            args.priority_factor.is_some_and(|it| it != stored.priority_factor()),
+        ),
+    ] {
+        if is_dropped {
+            session.record_gap(format!("{broker} does not support {option}"));
         }
-        admin.put_group_at(address, &sent).await.map_err(failed)?;
-        // RocketMQ 4 accepts the request but drops the settings that it does not know.
-        let stored = admin.group_at(address, name).await.map_err(failed)?;
-        let stored = stored.ok_or_else(|| group_not_found(name))?;
-        for (option, is_dropped) in [
-            ("--retry-policy", stored.retry_policy() != sent.retry_policy()),
-            ("--ordered", stored.consume_message_orderly != sent.consume_message_orderly),
-            (
-                "--priority-factor",
-                args.priority_factor.is_some_and(|it| it != stored.priority_factor()),
-            ),
-        ] {
-            if is_dropped {
-                session.record_gap(format!("{broker} does not support {option}"));
-            }
-        }
-        let (mut object, mut summary) = (settings::as_json(&stored), settings::summary(&stored));
-        object["modes"] = json!({});
-        for (mode, selected) in [(ConsumeMode::Pop, &args.pop), (ConsumeMode::Pull, &args.pull)] {
-            for topic in selected.iter().filter(|topic| topics.contains(*topic)) {
-                match admin.set_consume_mode_at(address, name, topic, mode).await {
-                    Ok(()) => {
-                        object["modes"][topic] = json!(mode.name());
-                        summary.push(format!("{} mode for {topic}", mode.name()));
-                    }
-                    Err(ClientError::Refused {
-                        code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED,
-                        ..
-                    }) => session.record_gap(format!("{broker} supports only pull mode")),
-                    Err(error) => return Err(failed(error)),
+    }
+    let (mut object, mut summary) = (settings::as_json(&stored), settings::summary(&stored));
+    object["modes"] = json!({});
+    for (mode, selected) in [(ConsumeMode::Pop, &args.pop), (ConsumeMode::Pull, &args.pull)] {
+        for topic in selected.iter().filter(|topic| topics.contains(*topic)) {
+            match admin.set_consume_mode_at(address, name, topic, mode).await {
+                Ok(()) => {
+                    object["modes"][topic] = json!(mode.name());
+                    summary.push(format!("{} mode for {topic}", mode.name()));
                 }
+                Err(ClientError::Refused {
+                    code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED,
+                    ..
+                }) => session.record_gap(format!("{broker} supports only pull mode")),
+                Err(error) => return Err(failed(error)),
             }
         }
-        object["group"] = json!(name);
-        object["broker"] = json!(broker);
-        object["result"] = json!(result);
-        let line = format!("{result} {name} on {broker}: {}", summary.join("; "));
-output::write(output::result_line(args.json, &object, &line).as_bytes()).map(drop)
+    }
+    object["group"] = json!(name);
+    object["broker"] = json!(broker);
+    object["result"] = json!(result);
+    let line = format!("{result} {name} on {broker}: {}", summary.join("; "));
+    output::write(output::result_line(args.json, &object, &line).as_bytes()).map(drop)
 }

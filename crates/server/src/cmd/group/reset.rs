@@ -97,11 +97,14 @@ pub(super) async fn run(session: &AdminSession, args: &GroupResetArgs) -> Result
         let has_queue = moves.iter().any(|it| it.queue.broker_name == master.name);
         let resetting = async {
             if !exists {
-                let config = SubscriptionGroupConfig { group_name: group.clone(), ..Default::default() };
+                let config =
+                    SubscriptionGroupConfig { group_name: group.clone(), ..Default::default() };
                 admin.put_group_at(&master.address, &config).await?;
             }
             match args.queue {
-                Some(_) if has_queue => admin.reset_queue(group, &moves[0].queue, moves[0].to).await,
+                Some(_) if has_queue => {
+                    admin.reset_queue(group, &moves[0].queue, moves[0].to).await
+                }
                 _ => admin.reset(group, topic, to, &moves).await,
             }
         };
