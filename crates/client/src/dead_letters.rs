@@ -64,6 +64,8 @@ pub struct Resent {
 pub struct Retried {
     /// The number of messages that were queued for redelivery.
     pub retried: usize,
+    /// The number of messages that the broker ignored, because it had retried them within a minute.
+    pub repeated: usize,
     /// The IDs of the messages that were skipped because their original topic is unknown.
     pub without_origin: Vec<String>,
     /// The ID of the message whose request failed, and the error. If the broker did not respond,
@@ -193,22 +195,27 @@ impl Admin {
             let id = letter.message.message_id();
             if letter.origin().is_none() {
                 result.without_origin.push(id);
-            } else if let Err(error) = self.retry_dead_letter(&masters, letter).await {
-                result.failed = Some((id, error));
-                break;
-            } else {
-                result.retried += 1;
+                continue;
+            }
+            match self.retry_dead_letter(&masters, letter).await {
+                Ok(true) => result.retried += 1,
+                Ok(false) => result.repeated += 1,
+                Err(error) => {
+                    result.failed = Some((id, error));
+                    break;
+                }
             }
         }
         Ok(result)
     }
 
-    /// Sends a dead letter back to the master of the broker that stores it.
+    /// Sends a dead letter back to the master of the broker that stores it. Returns false if the
+    /// broker ignored the request as a duplicate.
     async fn retry_dead_letter(
         &self,
         masters: &[Master],
         letter: &DeadLetter,
-    ) -> Result<(), ClientError> {
+    ) -> Result<bool, ClientError> {
         let MessageQueue { topic, broker_name, .. } = &letter.queue;
         let master = masters.iter().find(|master| master.name == *broker_name);
         let master = master.ok_or_else(|| ClientError::no_master(broker_name))?;
@@ -225,7 +232,8 @@ impl Admin {
         };
         let mut request = RemotingCommand::request(RequestCode::CONSUMER_SEND_MSG_BACK, &header);
         request.ext_fields.insert(ConsumerSendMsgBackRequestHeader::RETRY_DEAD_LETTER, "true");
-        self.0.0.transport.request(&master.address, request).await.map(drop)
+        let response = self.0.0.transport.request(&master.address, request).await?;
+        Ok(response.ext_fields.get(ConsumerSendMsgBackRequestHeader::REPEATED) != Some("true"))
     }
 }
 

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use message::{MessageExt, PhysicalOffset, record, topic};
 use protocol::header::ViewMessageRequestHeader;
+use protocol::route::MASTER_ID;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 
 use crate::client::Client;
@@ -15,6 +16,25 @@ use crate::error::ClientError;
 use crate::transport::invalid_response;
 
 impl Client {
+    /// Returns the name of the broker that stores a message from a lookup, or `None` if no broker of
+    /// its topic has the message any longer.
+    ///
+    /// # Errors
+    /// Returns an error if the topic has no route, or if the message was not found and a request
+    /// failed.
+    pub async fn broker_of(&self, stored: &MessageExt) -> Result<Option<String>, ClientError> {
+        let route = self.route_to_read(&stored.message.topic).await?;
+        let names: Vec<&str> = route.broker_names().collect();
+        if let [name] = names[..] {
+            return Ok(Some(name.to_owned()));
+        }
+        let readers = names.iter().filter_map(|name| route.reader(name, MASTER_ID)).collect();
+        let found = self.locate(readers, stored.store_host, stored.physical_offset).await?;
+        let Some((address, _)) = found else { return Ok(None) };
+        let name = names.into_iter().find(|name| route.reader(name, MASTER_ID) == Some(address));
+        Ok(name.map(str::to_owned))
+    }
+
     /// Returns the first of `brokers` that has the message which `host` stored at `offset`,
     /// together with that message.
     ///

@@ -7,6 +7,17 @@ use serde::{Deserialize, Serialize};
 /// The field of a PROMOTE_BROKER request that, if `true`, promotes a slave despite its defect.
 pub const ACCEPT_LOSS_FIELD: &str = "acceptLoss";
 
+/// Formats an epoch number for operators: `term 2` in a replica group, and otherwise the number of
+/// promotions and the number of restarts since the last promotion, such as `1.4`.
+pub fn format_epoch(epoch: u64) -> String {
+    const FIRST_TERM: u64 = 1 << 40;
+    const PROMOTION: u64 = 1_000_000;
+    match epoch.checked_sub(FIRST_TERM) {
+        Some(term) => format!("term {term}"),
+        None => format!("{}.{}", epoch / PROMOTION, epoch % PROMOTION),
+    }
+}
+
 /// The replication status of a broker and its followers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -149,6 +160,11 @@ pub enum Standing {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn epochs_are_formatted_without_their_base() {
+        assert_eq!([3, 1_000_004, 1_099_511_627_778].map(format_epoch), ["0.3", "1.4", "term 2"]);
+    }
 
     #[test]
     fn a_status_without_an_epoch_start_is_parsed() {

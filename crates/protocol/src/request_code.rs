@@ -187,6 +187,7 @@ request_codes! {
     AUTO_CREATE_TOPIC = 330_003, "gRPC endpoint to broker (hotfire only): creates a missing topic.";
     DEAD_LETTER_POPPED = 330_004, "gRPC endpoint to broker (hotfire only): dead-letters a message.";
     RENEW_LEASES = 330_005, "gRPC endpoint to broker (hotfire only): renews a consumer's leases.";
+    PURGE_TOPIC = 330_009, "Admin to broker (hotfire only): deletes the messages of a topic.";
     PROMOTE_BROKER = 330_010, "Admin to slave (hotfire only): promotes the slave to master.";
     CHANGE_MEMBERS = 330_011, "Admin to broker (hotfire only): changes replica group membership.";
     CLUSTER_AUTH_CHALLENGE = 330_020, "Broker to name server (hotfire only): exchanges nonces.";

@@ -69,7 +69,7 @@ impl State {
                     self.request_modes.forget_topic(topic);
                 }
             }
-            Change::DeleteMessages { topic, if_absent, ends } => {
+            Change::DeleteMessages { topic, if_absent, ends, .. } => {
                 if to_topics && !(*if_absent && topics.get(topic).is_some()) {
                     effects.push(topics.delete_messages(topic, ends, offset));
                 }

@@ -71,8 +71,14 @@ pub enum Change {
     /// Deletes a topic with its messages, offsets and request modes.
     DeleteTopic { topic: String, ends: QueueEnds },
     /// Deletes the stored and pending messages of a topic, or only those of a topic that does not
-    /// exist.
-    DeleteMessages { topic: String, if_absent: bool, ends: QueueEnds },
+    /// exist. With `is_partial`, the leader appends the given `ends` instead of the current ones.
+    DeleteMessages {
+        topic: String,
+        if_absent: bool,
+        ends: QueueEnds,
+        #[serde(skip)]
+        is_partial: bool,
+    },
     /// Creates or updates a group.
     PutGroup { config: SubscriptionGroupConfig, if_absent: bool },
     /// Deletes a group with its request modes.
@@ -139,6 +145,7 @@ impl Change {
     /// Returns the topic and its queue ends, if they must be set under the append lock.
     pub fn ends_mut(&mut self) -> Option<(&str, &mut QueueEnds)> {
         match self {
+            Self::DeleteMessages { is_partial: true, .. } => None,
             Self::PutTopic { config, ends, .. } => Some((&config.topic_name, ends)),
             Self::DeleteTopic { topic, ends } | Self::DeleteMessages { topic, ends, .. } => {
                 Some((topic, ends))

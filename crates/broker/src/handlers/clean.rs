@@ -42,8 +42,12 @@ pub(crate) async fn unused_topics(
     unused.retain(has_messages);
     if !unused.is_empty() {
         tracing::info!(?unused, "deleting the messages of unused topics");
-        let delete =
-            |topic| Change::DeleteMessages { topic, if_absent: true, ends: QueueEnds::new() };
+        let delete = |topic| Change::DeleteMessages {
+            topic,
+            if_absent: true,
+            ends: QueueEnds::new(),
+            is_partial: false,
+        };
         let ticket = leader.log.submit(unused.into_iter().map(delete).collect()).await?;
         leader.log.check_replicated(ticket)?;
     }

@@ -126,6 +126,7 @@ pub(crate) async fn delete(
                 topic,
                 if_absent: false,
                 ends: QueueEnds::new(),
+                is_partial: false,
             });
         }
     }

@@ -206,6 +206,7 @@ request_table! {
         groups::update_list(cx, cx.leader()?, request).await;
     DELETE_TOPIC_IN_BROKER => Leader, Audited, Other,
         topics::delete(cx, cx.leader()?, request).await;
+    PURGE_TOPIC => Leader, Audited, Other, topics::purge(cx, cx.leader()?, request).await;
     DELETE_SUBSCRIPTIONGROUP => Leader, Audited, Other,
         groups::delete(cx, cx.leader()?, request).await;
     DELETE_EXPIRED_COMMITLOG => Any, Audited, Other, Ok(clean::delete_expired(&cx.store, request));

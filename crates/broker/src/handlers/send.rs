@@ -134,6 +134,11 @@ pub(crate) fn must_suppress_errors(request: &RemotingCommand) -> bool {
 pub(crate) async fn back(leader: &Leader, request: &RemotingCommand) -> HandlerResult {
     let flag = request.ext_fields.get(ConsumerSendMsgBackRequestHeader::RETRY_DEAD_LETTER);
     let is_redelivery = flag == Some("true");
-    send_back::store(&leader.send_backs, request.header()?, is_redelivery).await?;
-    Ok(success(request).into())
+    let is_repeated =
+        send_back::store(&leader.send_backs, request.header()?, is_redelivery).await?;
+    let mut response = success(request);
+    if is_redelivery && is_repeated {
+        response.ext_fields.insert(ConsumerSendMsgBackRequestHeader::REPEATED, "true");
+    }
+    Ok(response.into())
 }

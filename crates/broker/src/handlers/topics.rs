@@ -1,6 +1,6 @@
 //! Topic administration: UPDATE_AND_CREATE_TOPIC (17), UPDATE_AND_CREATE_TOPIC_LIST (18),
 //! GET_ALL_TOPIC_CONFIG (21), GET_SYSTEM_TOPIC_LIST_FROM_BROKER (305), GET_TOPIC_CONFIG (351),
-//! DELETE_TOPIC_IN_BROKER (215) and AUTO_CREATE_TOPIC (330003).
+//! DELETE_TOPIC_IN_BROKER (215), AUTO_CREATE_TOPIC (330003) and PURGE_TOPIC (330009).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,9 @@ use message::topic;
 use protocol::body::{
     CreateTopicListRequestBody, TopicConfig, TopicConfigSerializeWrapper, TopicList,
 };
-use protocol::header::{CreateTopicRequestHeader, DeleteTopicRequestHeader, TopicRequestHeader};
+use protocol::header::{
+    CreateTopicRequestHeader, DeleteTopicRequestHeader, PurgeTopicRequestHeader, TopicRequestHeader,
+};
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::Reply;
 use state::{Change, QueueEnds, Topics};
@@ -192,6 +194,39 @@ pub(crate) async fn delete(
     // arrive later.
     wait_until_registered(&cx.registrar).await;
     tracing::info!(topic, "deleted the topic");
+    leader.log.check_replicated(ticket)?;
+    Ok(success(request).into())
+}
+
+/// Deletes the stored, delayed and half messages of a topic, or the oldest dead letters of a queue.
+/// The topic and the offsets of its groups remain, as they do after retention.
+pub(crate) async fn purge(
+    cx: &Context,
+    leader: &Leader,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let PurgeTopicRequestHeader { topic, queue_id, offset, .. } = request.header()?;
+    check_name(&topic)?;
+    cx.tables.known_topic(&topic)?;
+    let ends = match (queue_id, offset) {
+        (None, None) => QueueEnds::new(),
+        // The change also drops all delayed and half messages, which dead letters never are.
+        (Some(id), Some(offset)) if topic::is_dead_letter(&topic) => {
+            let id = number("queueId", id)?;
+            let end = cx.store.next_offsets(&topic).get(&id).copied().unwrap_or(0);
+            let first = u64::try_from(offset).ok().filter(|first| (1..=end).contains(first));
+            let invalid = || format!("offset is {offset}; it must be between 1 and {end}");
+            [(id, first.ok_or_else(|| Refusal::system(invalid()))?)].into()
+        }
+        _ => {
+            let remark = "a partial purge requires a dead-letter topic, queueId and offset";
+            return Err(Refusal::system(remark));
+        }
+    };
+    let is_partial = offset.is_some();
+    let purge = Change::DeleteMessages { topic: topic.clone(), if_absent: false, ends, is_partial };
+    let ticket = leader.log.submit(vec![purge]).await?;
+    tracing::info!(topic, queue_id, offset, "purged the topic");
     leader.log.check_replicated(ticket)?;
     Ok(success(request).into())
 }

@@ -204,6 +204,7 @@ fn samples(fields: &Value) -> Vec<RemotingCommand> {
         post(Code::AUTH_UPDATE_USER, json!({ "userType": "Super" })),
         post(Code::AUTH_CREATE_ACL, policies.clone()),
         post(Code::AUTH_UPDATE_ACL, policies),
+        request(Code::PURGE_TOPIC, &json!({ "topic": TOPIC })),
         with(Code::UPDATE_AND_CREATE_ACL_CONFIG, json!({ "admin": true })),
     ]);
     samples.extend(

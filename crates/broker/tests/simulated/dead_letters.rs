@@ -72,7 +72,9 @@ fn retried_dead_letter_reaches_only_its_push_group_with_a_new_retry_count() {
             scene.control.sleep(5 * SECOND).await;
             retry(&client, "mail.eu").await;
             // An operator whose request timed out repeats it.
-            retry(&client, "mail.eu").await;
+            let dead = client.dead_letters("mail.eu", 10).await.expect("the dead letter remains");
+            let result = client.admin().retry_dead_letters(&dead).await.expect("a result");
+            assert_eq!((result.retried, result.repeated), (0, 1));
             let again = stream.next().await.expect("the redelivery");
             let MessageExt { message, reconsume_times, .. } = &again.message;
             assert_eq!((&*message.topic, &message.body[..]), (TOPIC, &b"charge"[..]));

@@ -64,7 +64,9 @@ pub use query::{QueryMessageRequestHeader, QueryMessageResponseHeader, ViewMessa
 pub use reset::{COMMIT_DISCARDED_REMARK, ResetOffsetRequestHeader};
 pub use send::{SendMessageRequestHeader, SendMessageResponseHeader};
 pub use send_back::ConsumerSendMsgBackRequestHeader;
-pub use topic::{CreateTopicRequestHeader, DeleteTopicRequestHeader, TopicRequestHeader};
+pub use topic::{
+    CreateTopicRequestHeader, DeleteTopicRequestHeader, PurgeTopicRequestHeader, TopicRequestHeader,
+};
 pub use transaction::{
     CheckTransactionStateRequestHeader, EndTransactionRequestHeader, ListTransactionsRequestHeader,
     ResumeCheckHalfMessageRequestHeader,

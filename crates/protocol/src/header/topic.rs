@@ -38,6 +38,19 @@ command_header! {
 }
 
 command_header! {
+    /// Deletes the messages of a topic, or the oldest messages of a dead-letter queue.
+    #[non_exhaustive]
+    PurgeTopicRequestHeader {
+        /// The topic name.
+        topic: String = "topic",
+        /// The dead-letter queue. It requires `offset`.
+        queue_id: Option<i32> = "queueId",
+        /// The first offset of that queue to keep.
+        offset: Option<i64> = "offset",
+    }
+}
+
+command_header! {
     /// Identifies the topic for `GET_TOPIC_STATS_INFO` and `GET_TOPIC_CONFIG`.
     TopicRequestHeader {
         /// The topic name.

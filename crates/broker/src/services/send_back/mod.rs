@@ -34,12 +34,13 @@ pub(crate) struct SendBacks {
 deref_to_replica!(SendBacks.tables);
 
 /// Stores a failed message or, with `is_redelivery`, a retried dead letter. Waits for the
-/// durability guarantee, because the client then commits past the original message.
+/// durability guarantee, because the client then commits past the original message. Returns true
+/// if an earlier request has already stored the message.
 pub(crate) async fn store(
     service: &SendBacks,
     header: ConsumerSendMsgBackRequestHeader,
     is_redelivery: bool,
-) -> Result<(), Refusal> {
+) -> Result<bool, Refusal> {
     if service.draining.is_stopped() {
         let remark = "the broker is shutting down; send the message back to another broker";
         return Err(Refusal::unavailable(remark));
@@ -50,16 +51,18 @@ pub(crate) async fn store(
         return Err(Refusal::new(ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, remark));
     };
     let offset = u64::try_from(header.offset).map_err(|_| no_message(header.offset))?;
+    let mut is_repeated = true;
     let end = loop {
         match service.recent.claim(&header.group, offset, service.clock.monotonic()) {
             Claimed::Granted(claim) => {
+                is_repeated = false;
                 let record = find(&service.store, &header, offset).await?;
                 let view = View::parse(&record).map_err(|_| no_message(header.offset))?;
                 let stored = match is_redelivery {
                     true => store_redelivery(service, &group, &view).await?,
                     false => store_retry(service, &header, &group, &view).await?,
                 };
-                let Some(end) = stored else { return Ok(()) };
+                let Some(end) = stored else { return Ok(false) };
                 claim.stored(end);
                 break end;
             }
@@ -71,7 +74,8 @@ pub(crate) async fn store(
             }
         }
     };
-    ack::wait_indefinitely(end, service.store.acknowledgeable()).await
+    ack::wait_indefinitely(end, service.store.acknowledgeable()).await?;
+    Ok(is_repeated)
 }
 
 /// Stores the retry message or dead letter, and returns the end of its record. Returns `None` if
