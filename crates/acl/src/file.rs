@@ -106,10 +106,43 @@ impl<'de> Deserialize<'de> for Text {
 
 impl Document {
     pub(crate) fn parse(text: &[u8]) -> Result<Self, AclError> {
-        let yaml = |error: serde_saphyr::Error| AclError::Yaml(describe_yaml_error(&error));
+        let yaml = |error: serde_saphyr::Error| {
+            let problem = describe_yaml_error(&error);
+            AclError::Yaml(match find_invisible_character(text) {
+                Some(cause) => format!("{cause}; the parser reported {problem}"),
+                None => problem,
+            })
+        };
         let document: Option<Document> = serde_saphyr::from_reader(text).map_err(yaml)?;
         Ok(document.unwrap_or_default())
     }
+}
+
+/// Describes the first tab or non-ASCII space in the indentation, in a key or directly after a key.
+fn find_invisible_character(text: &[u8]) -> Option<String> {
+    let decode = |unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = text.chunks_exact(2).map(|it| unit([it[0], it[1]])).collect();
+        String::from_utf16_lossy(&units)
+    };
+    let text = match text {
+        [0xff, 0xfe, ..] => decode(u16::from_le_bytes),
+        [0xfe, 0xff, ..] => decode(u16::from_be_bytes),
+        _ => String::from_utf8_lossy(text).into_owned(),
+    };
+    (1..).zip(text.trim_start_matches('\u{feff}').lines()).find_map(|(number, line)| {
+        let content = line.split('#').next()?.trim_end_matches([' ', '\t']);
+        let key_len = content.chars().take_while(|it| *it != ':').count();
+        (1..).zip(content.chars().take(key_len + 2)).find_map(|(column, character)| {
+            let name = match character {
+                '\t' => "tab",
+                '\u{a0}' | '\u{202f}' => "no-break space",
+                '\u{200b}' | '\u{feff}' => "zero-width space",
+                _ if character.is_whitespace() && !character.is_ascii() => "Unicode space",
+                _ => return None,
+            };
+            Some(format!("line {number}, column {column} has a {name}; use only ordinary spaces"))
+        })
+    })
 }
 
 impl Acl {
@@ -322,6 +355,9 @@ dataVersion:
             ("accounts:\n- {accessKey: longenough, secretKey: 12345678, admin: maybe}", "maybe"),
             ("globalWhiteRemoteAddresses: [host]", "host"),
             ("accounts: [", "line"),
+            ("accounts:\n- accessKey: longenough\n\tadmin: true", "line 3, column 1 has a tab"),
+            ("accounts:\n- accessKey: longenough\n\u{a0} admin: true", "column 1 has a no-break"),
+            ("accounts:\n- accessKey:\u{a0}longenough", "line 2, column 13 has a no-break"),
         ] {
             let error = Acl::parse(text.as_bytes()).expect_err(text).to_string();
             assert!(error.contains(cause), "{text}: {error}");

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -16,6 +17,7 @@ use crate::cmd::completion::CompletionArgs;
 use crate::cmd::config::ConfigCommandArgs;
 use crate::cmd::console::ConsoleArgs;
 use crate::cmd::consume::ConsumeArgs;
+use crate::cmd::context::ContextCommand;
 use crate::cmd::definitions::{ExportArgs, ImportArgs};
 use crate::cmd::delayed::DelayedCommand;
 use crate::cmd::dlq::DlqCommand;
@@ -37,6 +39,7 @@ use crate::cmd::store::StoreCommand;
 use crate::cmd::top::TopArgs;
 use crate::cmd::topic::TopicCommand;
 use crate::cmd::tx::TxCommand;
+use crate::cmd::version::VersionArgs;
 use crate::term::logging::LogFormat;
 
 /// The display order that puts the global options at the end of every help page.
@@ -47,9 +50,19 @@ const LAST: usize = 900;
 #[command(name = "hotfire", version, arg_required_else_help = true)]
 pub(crate) struct Cli {
     /// Connect to these name servers, separated by semicolons. Can also follow the subcommand
-    /// [default: $NAMESRV_ADDR, then 127.0.0.1:9876]
+    /// [default: $NAMESRV_ADDR, then the current context, then 127.0.0.1:9876]
     #[arg(short, long, value_name = "HOST:PORT[;…]")]
-    namesrv: Option<String>,
+    pub(crate) namesrv: Option<String>,
+    /// Connect with the settings of this context [default without -n: $HOTFIRE_CONTEXT]
+    #[arg(long, global = true, value_name = "CONTEXT", display_order = LAST)]
+    pub(crate) context: Option<String>,
+    /// Print one JSON object per line, if the command has JSON output
+    // A subcommand with JSON output defines its own `json` argument, which receives this value.
+    #[arg(long, global = true, display_order = LAST)]
+    json: bool,
+    /// True if the command is a client of a cluster, so that a context applies.
+    #[arg(skip)]
+    pub(crate) is_client: bool,
     /// Set the log level, or a filter such as `store=debug,info` [default: info for servers, warn
     /// for other commands]
     #[arg(long, global = true, value_name = "FILTER", display_order = LAST)]
@@ -86,7 +99,7 @@ pub(crate) enum Command {
     Consume(ConsumeArgs),
     /// Find messages by key or by message ID
     Query(QueryArgs),
-    /// List, inspect, create, update or delete topics
+    /// List, inspect, create, update, purge or delete topics
     #[command(subcommand)]
     Topic(TopicCommand),
     /// List, inspect, create, update or delete consumer groups, or reset their offsets
@@ -110,7 +123,7 @@ pub(crate) enum Command {
     /// Inspect, commit or roll back pending transactions
     #[command(subcommand)]
     Tx(TxCommand),
-    /// List, retry or resend the dead letters of a consumer group
+    /// List, retry, resend or delete the dead letters of a consumer group
     #[command(subcommand)]
     Dlq(DlqCommand),
     /// List, create, update or delete the accounts of running brokers
@@ -119,10 +132,11 @@ pub(crate) enum Command {
     /// Test account permissions against an ACL file (plain_acl.yml)
     #[command(subcommand)]
     Acl(AclCommand),
-    /// Inspect a replica group (DLedger), or change its leader or membership
+    /// Inspect replicas, or change the leader or membership of a replica group (DLedger)
     #[command(subcommand)]
     Replica(ReplicaCommand),
-    /// List masters and slaves with their replication lag
+    /// Same as `hotfire replica status`, but --json prints the raw status of each broker
+    #[command(hide = true)]
     Replicas(ReplicasArgs),
     /// Promote the slave with the longest log to master
     Promote(PromoteArgs),
@@ -139,6 +153,11 @@ pub(crate) enum Command {
     Doctor(DoctorArgs),
     /// List all configuration keys with their defaults, or check a configuration file
     Config(ConfigCommandArgs),
+    /// Save, select, list or delete the connection settings of clusters
+    #[command(subcommand)]
+    Context(ContextCommand),
+    /// Print the version and the commit of this binary
+    Version(VersionArgs),
     /// Print a shell completion script
     Completion(CompletionArgs),
     /// Generate man pages
@@ -150,7 +169,8 @@ pub(crate) enum Command {
 
 /// Returns the definition of the command line, with examples in its help pages.
 pub(crate) fn definition() -> clap::Command {
-    examples::attach(Cli::command())
+    static VERSION: LazyLock<String> = LazyLock::new(protocol::build::describe);
+    examples::attach(Cli::command().version(VERSION.as_str()))
 }
 
 /// Parses the arguments, starting with the program name. A `-n` before the subcommand becomes the
@@ -159,18 +179,32 @@ pub(crate) fn definition() -> clap::Command {
 /// The option cannot be global, because `--namesrv` has other meanings in `standalone` and in
 /// `config check`.
 pub(crate) fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
-    let mut matches = definition().try_get_matches_from(arguments)?;
+    let mut root = definition();
+    let mut matches = root.try_get_matches_from_mut(arguments)?;
+    let levels = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
+    let path = levels.clone().map(|(name, _)| name).collect::<Vec<_>>().join(" ");
+    let given = levels.filter_map(|(_, it)| it.try_get_one::<String>("namesrv").ok()?);
+    let namesrv = matches.get_one::<String>("namesrv").into_iter().chain(given).last().cloned();
+    let inapplicable = |option: &str| {
+        let message = format!("'{option}' does not apply to 'hotfire {path}'");
+        definition().error(ErrorKind::ArgumentConflict, message)
+    };
+    let names: Vec<&str> = path.split(' ').collect();
     if let Some(addresses) = matches.get_one::<String>("namesrv") {
-        let path = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
-        let path: Vec<&str> = path.map(|(name, _)| name).collect();
         // clap requires a static default value.
-        let Some(command) = with_namesrv(definition(), &path, addresses.clone().leak()) else {
-            let message = format!("'-n' does not apply to 'hotfire {}'", path.join(" "));
-            return Err(definition().error(ErrorKind::ArgumentConflict, message));
-        };
-        matches = command.try_get_matches_from(arguments)?;
+        let command = with_namesrv(definition(), &names, addresses.clone().leak());
+        matches = command.ok_or_else(|| inapplicable("-n"))?.try_get_matches_from(arguments)?;
     }
-    Cli::from_arg_matches(&matches)
+    let command = names.iter().fold(&root, |it, name| it.find_subcommand(name).unwrap_or(it));
+    let is_client = examples::is_client(command, &path);
+    let cli = Cli { namesrv, is_client, ..Cli::from_arg_matches(&matches)? };
+    if cli.json && !examples::has_json_output(command) && path != "export" {
+        return Err(inapplicable("--json"));
+    }
+    if cli.context.is_some() && !is_client {
+        return Err(inapplicable("--context"));
+    }
+    Ok(cli)
 }
 
 /// Sets the default of `-n` in the subcommand at `path`. Returns `None` if it has no such option.
@@ -275,6 +309,15 @@ mod tests {
     }
 
     #[test]
+    fn json_option_is_accepted_at_every_level() {
+        for line in ["--json topic list", "topic --json list", "topic list --json", "topic list"] {
+            let command = parse(&format!("hotfire {line}")).unwrap().command;
+            let Command::Topic(TopicCommand::List(args)) = command else { panic!("{line}") };
+            assert_eq!(args.json, line.contains("--json"), "{line}");
+        }
+    }
+
+    #[test]
     fn documented_commands_parse() {
         for line in [
             "hotfire standalone",
@@ -338,6 +381,8 @@ mod tests {
         for line in [
             "hotfire produce",
             "hotfire -n a:1 standalone",
+            "hotfire --json standalone",
+            "hotfire broker --context c",
             "hotfire -n a:1 config check f",
             "hotfire produce -t t body --body-file f",
             "hotfire produce -t t --delay 1s --delay-level 1",

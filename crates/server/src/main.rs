@@ -4,11 +4,20 @@
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// The commit of this build. Outside a Git repository, it is empty unless `HOTFIRE_COMMIT` is set.
+const COMMIT: &str = match option_env!("HOTFIRE_COMMIT") {
+    Some(commit) => commit,
+    None => {
+        git_version::git_version!(args = ["--always", "--abbrev=8", "--exclude=*"], fallback = "")
+    }
+};
+
 fn main() -> std::process::ExitCode {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if cfg!(target_feature = "crt-static") {
         use_built_in_name_services();
     }
+    protocol::build::set_commit(COMMIT);
     hotfire::run_cli()
 }
 

@@ -1,12 +1,14 @@
 //! The entry point of the `hotfire` command: parses the arguments, sets up logging and the tokio
 //! runtime, and dispatches the subcommand.
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use crate::cli::{self, Cli, Command};
 use crate::cmd;
 use crate::cmd::broker::BrokerArgs;
+use crate::cmd::common::contexts::ConnectionOptions;
 use crate::failure::Failure;
 use crate::node::control::Control;
 use crate::node::tls;
@@ -46,7 +48,13 @@ fn run(cli: Cli) -> Result<(), Failure> {
     let is_server = has_settings || matches!(cli.command, Command::Console(_));
     let filter = cli.log.as_deref().unwrap_or(if is_server { "info" } else { "warn" });
     logging::start(cli.log_format, filter)?;
-    if cli.tls || cli.tls_config.is_some() {
+    if cli.is_client {
+        let Cli { namesrv, context, tls, tls_config, .. } = cli;
+        let selected = ConnectionOptions { namesrv, context, tls, tls_config }.apply()?;
+        if let Some(name) = selected.filter(|_| std::io::stderr().is_terminal()) {
+            output::status(&format!("using context {name}"));
+        }
+    } else if cli.tls || cli.tls_config.is_some() {
         if has_settings {
             return Err(Failure::new("--tls and --tls-config apply only to client commands")
                 .remedy(
@@ -108,7 +116,9 @@ async fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Drill(command) => cmd::drill::run(command).await,
         Command::Doctor(args) => cmd::doctor::run(args).await,
         Command::Config(args) => cmd::config::run(&args).await,
-        Command::Completion(args) => cmd::completion::run(&args, cli::definition()),
+        Command::Completion(args) => cmd::completion::run(&args, cli::definition()).await,
+        Command::Context(command) => cmd::context::run(command),
+        Command::Version(args) => cmd::version::run(&args),
         Command::Man(args) => cmd::man::run(&args, cli::definition()),
         Command::Reference(args) => cmd::reference::run(args, cli::definition()).await,
     }

@@ -6,6 +6,8 @@
 mod administration;
 #[path = "hotfire/configuration.rs"]
 mod configuration;
+#[path = "hotfire/contexts.rs"]
+mod contexts;
 mod limits;
 #[path = "hotfire/messages.rs"]
 mod messages;
@@ -23,7 +25,11 @@ use runtime_tokio::TokioRuntime;
 /// Returns a command that runs the binary under test.
 fn hotfire() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hotfire"));
-    command.env_remove("NAMESRV_ADDR");
+    // The contexts of the developer must not direct a test to a real cluster.
+    command
+        .env_remove("NAMESRV_ADDR")
+        .env_remove("HOTFIRE_CONTEXT")
+        .env("XDG_CONFIG_HOME", env!("CARGO_TARGET_TMPDIR"));
     command
 }
 
@@ -144,7 +150,7 @@ impl Drop for Standalone {
 fn produced_lines_survive_a_graceful_restart() {
     let data = tempfile::tempdir().unwrap();
     let mut server = Standalone::start(data.path(), &[]);
-    server.produce("demo", "one\ntwo\n\nthree\n");
+    text_of(&server.command("produce -t demo --keep-empty", "one\ntwo\n\nthree\n"));
     assert_eq!(server.consume("demo", 4), ["one", "two", "", "three"], "in the order of the input");
     server.signal("-TERM");
     assert_eq!(server.wait().code(), Some(0), "SIGTERM causes a graceful shutdown");

@@ -76,7 +76,7 @@ fn lost_history(cx: &Context, ha: &Ha) -> Option<String> {
     let had_epochs = ha.election().is_none() && lineage.base.is_some() && !lineage.is_mirror;
     (had_epochs && ha.has_unknown_history()).then(|| {
         "replication.json is lost, so the log's history and the replication mode are unknown; stop \
-         this broker, and promote another slave once `hotfire replicas` lists that slave"
+         this broker, and promote another slave once `hotfire replica status` lists that slave"
             .to_owned()
     })
 }

@@ -11,8 +11,8 @@ use runtime::Runtime;
 use runtime_tokio::TokioRuntime;
 
 use super::common::args::NameServers;
-use super::common::tool::{NAMESRV_DEFAULT, credentials};
-use crate::config::address::{self, namesrv_addresses};
+use super::common::tool::{credentials, name_servers};
+use crate::config::address;
 use crate::failure::Failure;
 use crate::node::control::Control;
 use crate::node::tls;
@@ -39,10 +39,7 @@ pub(crate) struct ConsoleArgs {
 /// Serves the console for an existing cluster until the process is signalled to stop.
 pub(crate) async fn run(args: ConsoleArgs, control: &Control) -> Result<(), Failure> {
     let listen = address::parse_flag("--listen", &args.listen)?.to_string();
-    let mut namesrv = namesrv_addresses(args.servers.namesrv)?;
-    if namesrv.is_empty() {
-        namesrv.push(NAMESRV_DEFAULT.to_owned());
-    }
+    let namesrv = name_servers(args.servers.namesrv)?;
     // The console stores no files, so the root directory is irrelevant.
     let mut runtime = TokioRuntime::open(Path::new("."))
         .map_err(|error| Failure::from_error("failed to start the console", &error))?;

@@ -1,4 +1,4 @@
-//! `hotfire dlq`: lists, retries and resends the dead letters of a consumer group.
+//! `hotfire dlq`: lists, retries, resends and deletes the dead letters of a consumer group.
 
 use clap::{Args, Subcommand};
 use hotfire_client::{ClientError, DeadLetter};
@@ -11,6 +11,7 @@ use super::common::diagnosis::unreadable;
 use super::common::tool::Tool;
 use super::consume::as_json;
 use crate::failure::Failure;
+use crate::term::prompt::confirm;
 use crate::term::table::table;
 use crate::term::{escape, output};
 
@@ -21,12 +22,13 @@ const SHOWN_MAX: usize = 40;
 pub(crate) enum DlqCommand {
     /// List dead letters, oldest first
     List(DlqListArgs),
-    /// Redeliver dead letters to this consumer group only. The messages also remain in the
-    /// dead-letter queue
-    Retry(DlqSendArgs),
+    /// Redeliver dead letters to this consumer group only
+    Retry(DlqRetryArgs),
     /// Republish dead letters to their original topics, where every subscribed group receives them
     /// again. The messages also remain in the dead-letter queue
-    Resend(DlqSendArgs),
+    Resend(DlqLettersArgs),
+    /// Delete dead letters, starting with the oldest of each broker
+    Delete(DlqDeleteArgs),
 }
 
 /// Arguments that select a dead-letter queue.
@@ -53,10 +55,10 @@ pub(crate) struct DlqListArgs {
     pub(crate) json: bool,
 }
 
-/// Arguments of `dlq retry` and `dlq resend`.
+/// Arguments that select dead letters.
 #[derive(Debug, Args)]
 #[group(id = "which", required = true, multiple = false)]
-pub(crate) struct DlqSendArgs {
+pub(crate) struct DlqLettersArgs {
     #[command(flatten)]
     pub(crate) selection: DlqSelection,
     /// Message IDs of the dead letters
@@ -70,17 +72,44 @@ pub(crate) struct DlqSendArgs {
     pub(crate) json: bool,
 }
 
+/// Arguments of `dlq retry`.
+#[derive(Debug, Args)]
+pub(crate) struct DlqRetryArgs {
+    #[command(flatten)]
+    letters: DlqLettersArgs,
+    /// Delete the dead letters once all of them are queued for redelivery. Otherwise they remain in
+    /// the dead-letter queue
+    #[arg(long)]
+    delete: bool,
+}
+
+/// Arguments of `dlq delete`.
+#[derive(Debug, Args)]
+pub(crate) struct DlqDeleteArgs {
+    #[command(flatten)]
+    letters: DlqLettersArgs,
+    /// Also delete the older dead letters of the same queues
+    #[arg(long)]
+    include_older: bool,
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    yes: bool,
+}
+
 /// Runs a `dlq` subcommand.
 pub(crate) async fn run(command: DlqCommand) -> Result<(), Failure> {
     let selection = match &command {
         DlqCommand::List(args) => &args.selection,
-        DlqCommand::Retry(args) | DlqCommand::Resend(args) => &args.selection,
+        DlqCommand::Retry(args) => &args.letters.selection,
+        DlqCommand::Resend(args) => &args.selection,
+        DlqCommand::Delete(args) => &args.letters.selection,
     };
     let tool = Tool::start(selection.servers.namesrv.clone())?;
     let result = match &command {
         DlqCommand::List(args) => list(&tool, args).await,
-        DlqCommand::Retry(args) => retry(&tool, args).await,
+        DlqCommand::Retry(args) => retry(&tool, &args.letters, args.delete).await,
         DlqCommand::Resend(args) => resend(&tool, args).await,
+        DlqCommand::Delete(args) => delete(&tool, args).await,
     };
     AdminSession::finish_routed(tool, result).await
 }
@@ -113,8 +142,17 @@ async fn list(tool: &Tool, args: &DlqListArgs) -> Result<String, Failure> {
     Ok(table(&["STORED", "BROKER:QUEUE", "TOPIC", "FAILURES", "KEYS", "ID", "BODY"], rows))
 }
 
-async fn retry(tool: &Tool, args: &DlqSendArgs) -> Result<String, Failure> {
-    let (group, dead) = (&args.selection.group, selected(tool, args).await?);
+async fn retry(tool: &Tool, args: &DlqLettersArgs, must_delete: bool) -> Result<String, Failure> {
+    let (group, (dead, older)) = (&args.selection.group, selected(tool, args).await?);
+    if must_delete && older > 0 {
+        return Err(not_oldest(older).remedy("select the older dead letters too, or omit --delete"));
+    }
+    if let Some(letter) = dead.iter().find(|letter| must_delete && letter.origin().is_none()) {
+        let id = letter.message.message_id();
+        return Err(Failure::new("nothing was changed")
+            .because(format!("{id} cannot be retried, because its original topic is unknown"))
+            .remedy("omit --delete, and run `hotfire dlq delete` afterwards"));
+    }
     let result = tool.client.admin().retry_dead_letters(&dead).await;
     let result = result.map_err(|error| tool.failed("no dead letter was retried", &error))?;
     report_skipped(&result.without_origin);
@@ -123,13 +161,59 @@ async fn retry(tool: &Tool, args: &DlqSendArgs) -> Result<String, Failure> {
         let what = format!("failed to retry {} after retrying {retried}", escape::line(id));
         return Err(tool.failed(what, error));
     }
-    let object =
-        json!({ "group": group, "retried": result.retried, "skipped": result.without_origin });
-    Ok(output::result_line(args.json, &object, &format!("retried {retried} for {group} only")))
+    let mut summary = Vec::new();
+    if result.retried > 0 || result.repeated == 0 {
+        summary.push(format!("retried {retried} for {group} only"));
+    }
+    if result.repeated > 0 {
+        summary.push(format!(
+            "skipped {} already redelivered within the last minute",
+            letters(result.repeated)
+        ));
+    }
+    if must_delete {
+        let deleted = tool.client.admin().delete_dead_letters_through(&dead).await;
+        deleted.map_err(|error| {
+            tool.failed("the dead letters were retried, but not all were deleted", &error)
+        })?;
+        summary.push(format!("deleted {}", letters(dead.len())));
+    } else if !dead.is_empty() {
+        output::status("the dead letters stay listed until you run `hotfire dlq delete`");
+    }
+    let object = json!({
+        "group": group,
+        "retried": result.retried,
+        "repeated": result.repeated,
+        "skipped": result.without_origin,
+        "deleted": if must_delete { dead.len() } else { 0 },
+    });
+    Ok(output::result_line(args.json, &object, &summary.join("; ")))
 }
 
-async fn resend(tool: &Tool, args: &DlqSendArgs) -> Result<String, Failure> {
-    let (group, dead) = (&args.selection.group, selected(tool, args).await?);
+async fn delete(tool: &Tool, args: &DlqDeleteArgs) -> Result<String, Failure> {
+    let group = &args.letters.selection.group;
+    let (dead, older) = selected(tool, &args.letters).await?;
+    if older > 0 && !args.include_older {
+        return Err(not_oldest(older).remedy("pass --include-older to delete those too"));
+    }
+    let count = dead.len() + older;
+    if count > 0 {
+        confirm(&format!("delete {} of {group}", letters(count)), args.yes)?;
+    }
+    let deleted = tool.client.admin().delete_dead_letters_through(&dead).await;
+    deleted.map_err(|error| tool.failed("failed to delete the dead letters", &error))?;
+    let object = json!({ "group": group, "deleted": count });
+    Ok(output::result_line(args.letters.json, &object, &format!("deleted {}", letters(count))))
+}
+
+fn not_oldest(older: usize) -> Failure {
+    let cause =
+        format!("a queue is deleted from its start, and the selection omits {}", letters(older));
+    Failure::new("nothing was changed").because(cause)
+}
+
+async fn resend(tool: &Tool, args: &DlqLettersArgs) -> Result<String, Failure> {
+    let (group, (dead, _)) = (&args.selection.group, selected(tool, args).await?);
     let result = tool.client.resend(&dead).await;
     report_skipped(&result.without_origin);
     if result.sent > 0 {
@@ -147,18 +231,25 @@ async fn resend(tool: &Tool, args: &DlqSendArgs) -> Result<String, Failure> {
     Ok(output::result_line(args.json, &object, &format!("resent {resent}")))
 }
 
-/// Returns the dead letters that the arguments select. Fails if an ID matches no dead letter.
-async fn selected(tool: &Tool, args: &DlqSendArgs) -> Result<Vec<DeadLetter>, Failure> {
+/// Returns the dead letters that the arguments select, and the number of other dead letters that
+/// precede them in their queues. Fails if an ID matches no dead letter.
+async fn selected(tool: &Tool, args: &DlqLettersArgs) -> Result<(Vec<DeadLetter>, usize), Failure> {
     let group = &args.selection.group;
-    let mut dead = dead_letters(tool, group, u32::MAX).await?;
+    let dead = dead_letters(tool, group, u32::MAX).await?;
     if let Some(id) = args.ids.iter().find(|id| !dead.iter().any(|letter| letter.is(id))) {
         return Err(Failure::new(format!(
-            "{id} is not a dead letter of {group}; nothing was sent"
+            "{id} is not a dead letter of {group}; nothing was changed"
         ))
         .remedy(format!("list the dead letters with `hotfire dlq list --group {group}`")));
     }
-    dead.retain(|letter| args.all || args.ids.iter().any(|id| letter.is(id)));
-    Ok(dead)
+    let is_selected = |letter: &DeadLetter| args.all || args.ids.iter().any(|id| letter.is(id));
+    let (dead, others): (Vec<_>, Vec<_>) = dead.into_iter().partition(is_selected);
+    let is_older = |other: &&DeadLetter| {
+        let offset = other.message.queue_offset;
+        dead.iter().any(|it| it.queue == other.queue && it.message.queue_offset > offset)
+    };
+    let older = others.iter().filter(is_older).count();
+    Ok((dead, older))
 }
 
 fn report_skipped(ids: &[String]) {

@@ -3,14 +3,15 @@
 use clap::Command;
 
 /// The environment variables of the commands that connect to a cluster.
-pub(crate) const VARIABLES: [(&str, &str); 3] = [
+pub(crate) const VARIABLES: [(&str, &str); 4] = [
+    ("HOTFIRE_CONTEXT", "Context to use if -n and --context are omitted"),
     ("NAMESRV_ADDR", "Name servers to use if -n is omitted"),
     ("HOTFIRE_ACCESS_KEY", "Account name, for brokers with access control"),
     ("HOTFIRE_SECRET_KEY", "Secret key of that account"),
 ];
 
 /// The commands that accept `-n` but do not sign requests with an account.
-const WITHOUT_ACCOUNT: [&str; 2] = ["broker", "doctor"];
+const WITHOUT_ACCOUNT: [&str; 3] = ["broker", "context add", "doctor"];
 
 /// Every example, as the subcommand, a description and a shell command. A command with subcommands
 /// also shows the first example of each subcommand.
@@ -29,6 +30,7 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("console", "Serve the console at http://127.0.0.1:8082/", "hotfire console -n 10.0.0.1:9876"),
     ("produce", "Send a message with a key and a property, and print its ID", "hotfire produce -t Orders --key o-1 -p region=eu --print-id 'order 1'"),
     ("produce", "Send each KEY,BODY line of a file, in order per key", "hotfire produce -t Orders --key-separator , --ordered-by key < orders.txt"),
+    ("produce", "Copy a backlog with its tags, keys and properties", "hotfire consume -t Orders --until-end --json | hotfire produce -t Archive --input json"),
     ("produce", "Deliver a message after 90 minutes", "hotfire produce -t Reminders --delay 1h30m 'pay order 1'"),
     ("consume", "Print the 10 newest messages, then follow the topic", "hotfire consume -t Orders --last 10 --follow"),
     ("consume", "Print all stored messages that match a condition", "hotfire consume -t Orders --sql 'amount > 100' --until-end --properties"),
@@ -40,6 +42,7 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("topic show", "Show the offsets of each queue", "hotfire topic show Orders"),
     ("topic create", "Create a topic with 4 queues per broker", "hotfire topic create Orders --queues 4"),
     ("topic update", "Make a topic read-only", "hotfire topic update Orders --permission r"),
+    ("topic purge", "Delete all messages after confirmation", "hotfire topic purge Orders"),
     ("topic delete", "Delete a topic without a prompt", "hotfire topic delete Orders --yes"),
     ("group list", "List the consumer groups", "hotfire group list"),
     ("group show", "Show a group's settings and lag per queue", "hotfire group show billing"),
@@ -70,8 +73,9 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("tx rollback", "Discard a pending message", "hotfire tx rollback 7F00000100002A9F0000000000000000"),
     ("tx resume", "Check an abandoned transaction again", "hotfire tx resume 7F00000100002A9F0000000000000000"),
     ("dlq list", "List the newest dead letters of a group", "hotfire dlq list --group billing"),
-    ("dlq retry", "Redeliver all dead letters to the group", "hotfire dlq retry --group billing --all"),
+    ("dlq retry", "Redeliver all dead letters to the group, and then delete them", "hotfire dlq retry --group billing --all --delete"),
     ("dlq resend", "Republish a dead letter to all groups", "hotfire dlq resend --group billing 7F00000100002A9F0000000000000000"),
+    ("dlq delete", "Delete a dead letter and all older dead letters of its queue", "hotfire dlq delete --group billing 7F00000100002A9F0000000000000000 --include-older"),
     ("account list", "List all accounts", "hotfire account list"),
     ("account create", "Create an account for an application", "hotfire account create shop-app --topic 'Orders=PUB|SUB' --group billing=SUB"),
     ("account create", "Create an administrator with a given secret key", "hotfire account create operator --admin --secret-file operator.key"),
@@ -85,7 +89,6 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("replica add", "Replace n1 with a new machine", "hotfire replica add broker-a n1-10.0.0.5:40911"),
     ("replica remove", "Remove n1", "hotfire replica remove broker-a n1"),
     ("replica accept-loss", "Continue after two of three disks are lost", "hotfire replica accept-loss broker-a"),
-    ("replicas", "Show the master and slaves of a broker", "hotfire replicas broker-a"),
     ("promote", "Replace a master that is down", "hotfire promote broker-a"),
     ("bench produce", "Send 1 KiB messages for 30 seconds", "hotfire bench produce --size 1024 --duration 30s"),
     ("bench consume", "Read the messages that `bench produce` sent", "hotfire bench consume"),
@@ -105,6 +108,11 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("doctor", "Check this machine against a broker's configuration", "hotfire doctor -c broker.conf"),
     ("config", "List all keys with their defaults", "hotfire config"),
     ("config check", "Validate a broker's configuration", "hotfire config check broker.conf"),
+    ("context add", "Save a cluster that requires TLS and an account", "hotfire context add prod -n 10.0.0.1:9876 --tls-config client.conf --access-key operator --secret-file operator.key"),
+    ("context use", "Send later commands to that cluster", "hotfire context use prod"),
+    ("context list", "List the contexts", "hotfire context list"),
+    ("context delete", "Delete a context with its secret key", "hotfire context delete prod"),
+    ("version", "Print the version and the commit", "hotfire version"),
     ("completion", "Install completions for fish", "hotfire completion fish > ~/.config/fish/completions/hotfire.fish"),
     ("man", "Install man pages for the current user", "hotfire man ~/.local/share/man/man1"),
 ];
@@ -117,6 +125,16 @@ pub(crate) fn attach(root: Command) -> Command {
 /// Returns true if the command has the `-n` option.
 pub(crate) fn has_namesrv_option(command: &Command) -> bool {
     command.get_arguments().any(|arg| arg.get_id() == "namesrv" && arg.get_short() == Some('n'))
+}
+
+/// Returns true if the command at `path` connects to a cluster as a client.
+pub(crate) fn is_client(command: &Command, path: &str) -> bool {
+    has_namesrv_option(command) && !WITHOUT_ACCOUNT.contains(&path)
+}
+
+/// Returns true if the command defines `--json` instead of only inheriting the option.
+pub(crate) fn has_json_output(command: &Command) -> bool {
+    command.get_arguments().any(|arg| arg.get_id() == "json" && !arg.is_global_set())
 }
 
 /// Returns the examples of the subcommand at `path`, as alternating comment and command lines.
@@ -137,7 +155,7 @@ fn attach_at(command: Command, path: &str) -> Command {
     if !lines.is_empty() {
         sections.push(format!("Examples:\n  {}", lines.join("\n  ")));
     }
-    if has_namesrv_option(&command) && !WITHOUT_ACCOUNT.contains(&path) {
+    if is_client(&command, path) {
         let lines = VARIABLES.map(|(name, meaning)| format!("{name:20}{meaning}"));
         sections.push(format!("Environment:\n  {}", lines.join("\n  ")));
     }

@@ -11,7 +11,7 @@ use text::duration;
 
 use super::common::args::NameServers;
 use super::common::tool::Tool;
-use super::replicas::{ReplicaStatus, fetch_statuses, is_serving, wait_for_master};
+use super::replicas::{ReplicaStatus, fetch_statuses, is_serving};
 use crate::failure::Failure;
 use crate::term::output;
 
@@ -66,11 +66,12 @@ async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Fail
     // Another follower can win an election, but the current leader must have been replaced.
     let before = found.iter().find(|it| is_serving(it)).map(|(member, _)| member.address.as_str());
     let is_new = |master: &str| master == address || is_election && Some(master) != before;
-    let master = wait_for_master(tool, name, is_new, args.timeout).await.ok_or_else(|| {
-        Failure::new(format!("{name} has no new master after {:?}", args.timeout))
-            .because(format!("the promotion of {address} has started and may still complete"))
-            .remedy(format!("follow its progress with `hotfire replicas {name}`"))
-    })?;
+    let master =
+        tool.client.wait_for_master(name, is_new, args.timeout).await.ok_or_else(|| {
+            Failure::new(format!("{name} has no new master after {:?}", args.timeout))
+                .because(format!("the promotion of {address} has started and may still complete"))
+                .remedy(format!("follow its progress with `hotfire replica status {name}`"))
+        })?;
     if !is_election {
         output::warn(
             "if the old master is still running but unreachable, it keeps accepting messages until \

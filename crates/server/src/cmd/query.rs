@@ -7,7 +7,7 @@ use text::{Position, preview, utc};
 
 use super::common::args::TopicSelection;
 use super::common::tool::Tool;
-use super::consume::as_json;
+use super::consume::as_object;
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::table::table;
@@ -49,7 +49,7 @@ pub(crate) struct QueryArgs {
 /// the exit code.
 pub(crate) async fn run(args: QueryArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.selection.servers.namesrv.clone())?;
-    let found = find(&tool, &args).await;
+    let found = async { with_brokers(&tool, find(&tool, &args).await?).await }.await;
     tool.client.shutdown().await;
     let found = found?;
     if found.is_empty() {
@@ -64,7 +64,7 @@ pub(crate) async fn run(args: QueryArgs) -> Result<(), Failure> {
         return Err(Failure::new(what).remedy(remedy));
     }
     let text = match args.json {
-        true => found.iter().map(|message| as_json(&queue_of(message), message) + "\n").collect(),
+        true => found.iter().map(|(broker, message)| json_line(broker, message)).collect(),
         false => as_table(&found),
     };
     output::write(text.as_bytes()).map(drop)
@@ -101,20 +101,36 @@ fn time(bound: Option<Position>, otherwise: u64) -> u64 {
     }
 }
 
-/// Formats a message's location as the broker address and the queue ID.
-fn queue_of(message: &MessageExt) -> String {
-    format!("{}:{}", message.store_host, message.queue_id)
+/// Pairs each message with the name of its broker.
+async fn with_brokers(
+    tool: &Tool,
+    found: Vec<MessageExt>,
+) -> Result<Vec<(String, MessageExt)>, Failure> {
+    let mut pairs = Vec::new();
+    for message in found {
+        let broker = tool.client.broker_of(&message).await;
+        let broker = broker.map_err(|error| tool.failed("failed to locate a message", &error))?;
+        pairs.push((broker.unwrap_or_else(|| "unknown".to_owned()), message));
+    }
+    Ok(pairs)
 }
 
-fn as_table(found: &[MessageExt]) -> String {
+fn json_line(broker: &str, message: &MessageExt) -> String {
+    // Scripts for earlier versions expect an address in `queue`.
+    let mut object = as_object(&format!("{}:{}", message.store_host, message.queue_id), message);
+    (object["broker"], object["queueId"]) = (broker.into(), message.queue_id.into());
+    format!("{object}\n")
+}
+
+fn as_table(found: &[(String, MessageExt)]) -> String {
     let shown = |text: Option<&str>| {
         text.map_or_else(|| "-".into(), |it| preview(it.as_bytes(), SHOWN_MAX))
     };
-    let rows = found.iter().map(|stored| {
+    let rows = found.iter().map(|(broker, stored)| {
         let message = &stored.message;
         vec![
             utc(stored.store_timestamp),
-            queue_of(stored),
+            format!("{broker}:{}", stored.queue_id),
             stored.queue_offset.0.to_string(),
             shown(message.tags()),
             shown(message.keys()),

@@ -6,23 +6,22 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use hotfire_client::MemberChange;
-use protocol::replication::{FullStatus, Standing};
+use hotfire_client::{MemberChange, choose_successor};
+use protocol::replication::FullStatus;
 use serde_json::json;
 use text::grouped;
 
 use super::common::args::NameServers;
 use super::common::tool::Tool;
-use super::replicas::{
-    POLL_INTERVAL, ReplicaStatus, ReplicasArgs, fetch_statuses, wait_for_master, with_defect,
-};
+use super::replicas::{ReplicaStatus, ReplicasArgs, Row, fetch_statuses, name, rows, status};
 use crate::config::address::Address;
 use crate::config::broker::member_number;
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::prompt::confirm;
-use crate::term::table::table;
 
+/// The interval between status polls.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long to wait for a leadership or membership change to take effect.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How many times a membership change is submitted within `CHANGE_TIMEOUT`.
@@ -31,7 +30,7 @@ const CHANGE_ATTEMPTS: u32 = 5;
 /// Subcommands of `replica`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ReplicaCommand {
-    /// Show the replicas of each replica group with their roles and replication lag
+    /// Show the replicas of each broker name with their roles and replication lag
     Status(ReplicasArgs),
     /// Transfer leadership to another replica
     Transfer(ReplicaTransferArgs),
@@ -154,136 +153,6 @@ fn peer(text: &str) -> Result<(u64, String), String> {
     Ok((member_number(name).ok_or(expected)?, address.to_string()))
 }
 
-fn name(number: u64) -> String {
-    format!("n{}", number.saturating_sub(1))
-}
-
-/// Returns the replica's membership state as its table label and its JSON value.
-fn standing(row: &Row) -> (&'static str, &'static str) {
-    match row.standing {
-        Some(Standing::Member) => ("voter", "member"),
-        Some(Standing::Joining) => ("joining", "joining"),
-        Some(Standing::Learner) => ("learner", "learner"),
-        None if row.is_known => ("unknown", "unknown"),
-        None => ("not a member", "no member"),
-    }
-}
-
-/// The state of one replica, combined from its own status and its peers' statuses.
-#[derive(Clone, Debug, Default)]
-struct Row {
-    address: String,
-    /// True if any replica lists this replica as a member, regardless of its standing.
-    is_known: bool,
-    standing: Option<Standing>,
-    status: Option<FullStatus>,
-    /// The time since the last contact, as reported by the leader or else by another reachable
-    /// replica.
-    silent_ms: Option<u64>,
-    behind_bytes: Option<u64>,
-}
-
-/// Merges the statuses of a replica group's brokers into one row per replica number.
-fn rows(found: &[ReplicaStatus]) -> BTreeMap<u64, Row> {
-    let mut rows: BTreeMap<u64, Row> = BTreeMap::new();
-    let statuses = || found.iter().filter_map(|(_, status)| status.as_ref().ok());
-    // Apply the leader's status last, because it has the most recent membership.
-    let mut all: Vec<&FullStatus> = statuses().filter(|status| status.number.is_some()).collect();
-    all.sort_by_key(|status| (status.leads, status.epoch));
-    for status in &all {
-        for member in &status.members {
-            let row = rows.entry(member.id).or_default();
-            row.address.clone_from(&member.address);
-            row.is_known = true;
-            (row.standing, row.silent_ms) = (member.standing, member.silent_ms);
-        }
-    }
-    for status in all {
-        let Some(number) = status.number else { continue };
-        let row = rows.entry(number).or_default();
-        // Only a replica's peers report its standing.
-        row.is_known |= statuses().count() == 1;
-        (row.status, row.silent_ms) = (Some(status.clone()), Some(0));
-        let leader = statuses().find(|other| other.leads);
-        let replicas = leader.map_or(&[][..], |leader| &leader.replicas);
-        let replica = replicas.iter().find(|replica| replica.address == status.address);
-        row.behind_bytes = replica.map(|replica| replica.behind_bytes);
-    }
-    rows
-}
-
-/// Formats the status of every replica in the selected replica groups.
-async fn status(tool: &Tool, args: &ReplicasArgs) -> Result<String, Failure> {
-    let found = fetch_statuses(tool, args.name.as_deref()).await?;
-    let mut names: Vec<&String> = found.iter().map(|(member, _)| &member.name).collect();
-    names.dedup();
-    let (mut lines, mut cells) = (String::new(), Vec::new());
-    for broker in names {
-        let own: Vec<ReplicaStatus> =
-            found.iter().filter(|(member, _)| member.name == *broker).cloned().collect();
-        for (number, row) in rows(&own) {
-            let status = row.status.as_ref();
-            let leads = status.map(|status| status.leads);
-            let (membership, standing) = standing(&row);
-            lines += &format!(
-                "{}\n",
-                json!({
-                    "broker": broker,
-                    "member": name(number),
-                    "address": row.address,
-                    "standing": standing,
-                    "leads": leads,
-                    "epoch": status.map(|status| status.epoch),
-                    "end": status.map(|status| status.end),
-                    "behindBytes": row.behind_bytes,
-                    "silentMs": row.silent_ms,
-                    "trouble": status.and_then(|status| status.trouble.clone()),
-                    "defect": status.and_then(|status| status.defect.clone()),
-                })
-            );
-            let role = match (leads, status.and_then(|status| status.trouble.as_ref())) {
-                (None, _) => "unreachable".to_owned(),
-                (Some(true), None) => "leader".to_owned(),
-                (Some(true), Some(error)) => format!("leader: {error}"),
-                (Some(false), None) => "follower".to_owned(),
-                (Some(false), Some(error)) => format!("not following: {error}"),
-            };
-            let or_dash = |value: Option<u64>| value.map_or("-".to_owned(), grouped);
-            cells.push(vec![
-                broker.clone(),
-                name(number),
-                row.address.clone(),
-                membership.to_owned(),
-                or_dash(status.map(|status| status.end)),
-                or_dash(row.behind_bytes),
-                or_dash(row.silent_ms),
-                status.into_iter().fold(role, with_defect),
-            ]);
-        }
-    }
-    if cells.is_empty() {
-        let what = match found.iter().all(|(_, status)| status.is_ok()) {
-            true => "no replica group found",
-            false => "no replica group found among the brokers that reported their status",
-        };
-        return Err(Failure::new(what).remedy("run `hotfire replicas` to list masters and slaves"));
-    }
-    if args.json {
-        return Ok(lines);
-    }
-    let names = [
-        "BROKER",
-        "REPLICA",
-        "ADDRESS",
-        "MEMBERSHIP",
-        "LOG END",
-        "LAG BYTES",
-        "LAST SEEN MS",
-        "ROLE",
-    ];
-    Ok(table(&names, cells))
-}
-
 /// Fetches the replicas of one replica group. Fails if no replica responds.
 async fn members(
     tool: &Tool,
@@ -313,14 +182,9 @@ fn coordinator(rows: &BTreeMap<u64, Row>) -> Option<&FullStatus> {
 /// Transfers leadership to the requested follower, or else to the follower with the longest log.
 async fn transfer(tool: &Tool, args: &ReplicaTransferArgs) -> Result<String, Failure> {
     let (_, rows) = members(tool, &args.name).await?;
-    let followers = rows.iter().filter_map(|(number, row)| {
-        let status = row.status.as_ref().filter(|status| !status.leads)?;
-        (row.standing == Some(Standing::Member)).then_some((*number, status))
-    });
-    let wanted = followers.filter(|(number, _)| args.member.is_none_or(|wanted| wanted == *number));
-    let furthest =
-        wanted.max_by_key(|(_, status)| (status.defect.is_none(), status.epoch, status.end));
-    let (number, status) = furthest.ok_or_else(|| {
+    let statuses: Vec<FullStatus> = rows.values().filter_map(|row| row.status.clone()).collect();
+    let successor = choose_successor(&statuses, args.member).and_then(|it| Some((it.number?, it)));
+    let (number, status) = successor.ok_or_else(|| {
         let what = match args.member {
             Some(number)
                 if rows.iter().any(|(id, row)| {
@@ -339,7 +203,7 @@ async fn transfer(tool: &Tool, args: &ReplicaTransferArgs) -> Result<String, Fai
         tool.failed(format!("failed to transfer leadership to {}", name(number)), &error)
     })?;
     let is_chosen = |address: &str| address == status.address;
-    if wait_for_master(tool, &args.name, is_chosen, CHANGE_TIMEOUT).await.is_some() {
+    if tool.client.wait_for_master(&args.name, is_chosen, CHANGE_TIMEOUT).await.is_some() {
         let text = format!("{} is now the leader of {}", name(number), args.name);
         return Ok(output::result_line(args.json, &changed(&args.name, number, "leader"), &text));
     }
@@ -520,7 +384,7 @@ async fn accept_loss(tool: &Tool, args: &ReplicaAcceptLossArgs) -> Result<String
     let response = tool.client.change_members(&loss.address, &MemberChange::AcceptLoss).await;
     response.map_err(|error| tool.failed("failed to change the membership", &error))?;
     let is_chosen = |address: &str| address == loss.address;
-    if wait_for_master(tool, &args.name, is_chosen, CHANGE_TIMEOUT).await.is_none() {
+    if tool.client.wait_for_master(&args.name, is_chosen, CHANGE_TIMEOUT).await.is_none() {
         return Err(Failure::new(format!("{} has not become the leader yet", name(loss.member)))
             .remedy(format!("see `hotfire replica status {}`", args.name)));
     }

@@ -1,21 +1,20 @@
-//! `hotfire replicas`: lists masters and slaves with their replication lag.
+//! `hotfire replica status` and its older name `hotfire replicas`: list the replicas of each broker
+//! name with their roles and replication lag.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use clap::Args;
 use hotfire_client::Member;
 use hotfire_client::route::MASTER_ID;
-use protocol::replication::FullStatus;
+use protocol::replication::{FullStatus, Standing, format_epoch};
 use serde_json::{Value, json};
+use text::grouped;
 
 use super::common::args::NameServers;
 use super::common::tool::Tool;
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::table::table;
-
-/// The interval between status polls.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A broker with its replication status, or the error from requesting the status.
 pub(crate) type ReplicaStatus = (Member, Result<FullStatus, String>);
@@ -41,7 +40,7 @@ pub(crate) async fn run(args: ReplicasArgs) -> Result<(), Failure> {
     let found = found?;
     let text = match args.json {
         true => found.iter().map(|member| format!("{}\n", as_json(member))).collect(),
-        false => as_table(&found),
+        false => as_table(&describe_all(&found)),
     };
     output::write(text.as_bytes()).map(drop)
 }
@@ -80,91 +79,163 @@ pub(super) fn is_serving((member, status): &ReplicaStatus) -> bool {
     member.id == MASTER_ID && status.as_ref().is_ok_and(leads)
 }
 
-/// Waits until a broker called `name` accepts sends at an address for which `is_wanted` returns
-/// true. Returns that address, or `None` after `timeout`.
-pub(super) async fn wait_for_master(
-    tool: &Tool,
-    name: &str,
-    is_wanted: impl Fn(&str) -> bool,
-    timeout: Duration,
-) -> Option<String> {
-    let polling = async {
-        loop {
-            let found = fetch_statuses(tool, Some(name)).await.unwrap_or_default();
-            let master = found.into_iter().find(|it| is_serving(it) && is_wanted(&it.0.address));
-            match master {
-                Some((member, _)) => return member.address,
-                None => tool.runtime.clock.sleep(POLL_INTERVAL).await,
-            }
-        }
-    };
-    tool.runtime.clock.timeout(timeout, polling).await.ok()
+/// Returns the name of a member in `dLegerPeers`, such as `n0`.
+pub(super) fn name(number: u64) -> String {
+    format!("n{}", number.saturating_sub(1))
 }
 
-/// Returns the replication state that the master reports for the slave `of`.
-fn master_view<'a>(
-    found: &'a [ReplicaStatus],
-    of: &Member,
-) -> Option<&'a protocol::replication::Replica> {
-    let masters = found.iter().filter(|(member, _)| member.name == of.name);
-    let mut replicas =
-        masters.filter_map(|(_, status)| status.as_ref().ok()).flat_map(|it| &it.replicas);
-    replicas.find(|replica| replica.address == of.address)
-}
-
-/// Appends the replica's defect, if it has one, to the description of its role.
-pub(super) fn with_defect(role: String, status: &FullStatus) -> String {
-    match &status.defect {
-        Some(defect) => format!("{role}; not whole: {defect}"),
-        None => role,
+/// Returns the replica's membership state as its table label and its JSON value.
+fn standing(row: &Row) -> (&'static str, &'static str) {
+    match row.standing {
+        Some(Standing::Member) => ("voter", "member"),
+        Some(Standing::Joining) => ("joining", "joining"),
+        Some(Standing::Learner) => ("learner", "learner"),
+        None if row.is_known => ("unknown", "unknown"),
+        None => ("not a member", "no member"),
     }
 }
 
-fn as_table(found: &[ReplicaStatus]) -> String {
-    let rows = found.iter().map(|(member, status)| {
-        let head = [member.name.clone(), member.id.to_string(), member.address.clone()];
-        let rest = match status {
-            Err(cause) => [
-                format!("unknown: {cause}"),
-                "-".into(),
-                "-".into(),
-                "-".into(),
-                "-".into(),
-                "-".into(),
-            ],
-            Ok(status) => {
-                let of = master_view(found, member);
-                let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".into());
-                let role = match (status.leads, &status.trouble) {
-                    (true, _) if status.sync => "SYNC_MASTER".into(),
-                    (true, _) => "ASYNC_MASTER".into(),
-                    (false, Some(error)) => format!("SLAVE, not following: {error}"),
-                    (false, None) => "SLAVE".into(),
-                };
-                [
-                    with_defect(role, status),
-                    status.epoch.to_string(),
-                    status.end.to_string(),
-                    or_dash(of.map(|it| it.behind_bytes.to_string())),
-                    or_dash(of.map(|it| it.behind_ms.to_string())),
-                    or_dash(of.map(|it| it.silent_ms.to_string())),
-                ]
+/// The state of one replica, combined from its own status and its peers' statuses.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Row {
+    pub(super) address: String,
+    /// True if any replica lists this replica as a member, regardless of its standing.
+    is_known: bool,
+    pub(super) standing: Option<Standing>,
+    pub(super) status: Option<FullStatus>,
+    /// The time since the last contact, as reported by the leader or else by another reachable
+    /// replica.
+    silent_ms: Option<u64>,
+}
+
+/// Merges the statuses of a replica group's brokers into one row per replica number.
+pub(super) fn rows(found: &[ReplicaStatus]) -> BTreeMap<u64, Row> {
+    let mut rows: BTreeMap<u64, Row> = BTreeMap::new();
+    let statuses = || found.iter().filter_map(|(_, status)| status.as_ref().ok());
+    // Apply the leader's status last, because it has the most recent membership.
+    let mut all: Vec<&FullStatus> = statuses().filter(|status| status.number.is_some()).collect();
+    all.sort_by_key(|status| (status.leads, status.epoch));
+    for status in &all {
+        for member in &status.members {
+            let row = rows.entry(member.id).or_default();
+            row.address.clone_from(&member.address);
+            row.is_known = true;
+            (row.standing, row.silent_ms) = (member.standing, member.silent_ms);
+        }
+    }
+    for status in all {
+        let Some(number) = status.number else { continue };
+        let row = rows.entry(number).or_default();
+        // Only a replica's peers report its standing.
+        row.is_known |= statuses().count() == 1;
+        (row.status, row.silent_ms) = (Some(status.clone()), Some(0));
+    }
+    rows
+}
+
+/// Formats the status of every replica of the selected broker names.
+pub(super) async fn status(tool: &Tool, args: &ReplicasArgs) -> Result<String, Failure> {
+    let replicas = describe_all(&fetch_statuses(tool, args.name.as_deref()).await?);
+    Ok(match args.json {
+        true => replicas.iter().map(|replica| format!("{replica}\n")).collect(),
+        false => as_table(&replicas),
+    })
+}
+
+/// Returns one object for each member of a replica group, and for each other registered broker.
+fn describe_all(found: &[ReplicaStatus]) -> Vec<Value> {
+    let mut all = Vec::new();
+    for own in found.chunk_by(|(left, _), (right, _)| left.name == right.name) {
+        let members = rows(own);
+        for (registered, status) in own.iter().filter(|_| members.is_empty()) {
+            let mut object = describe(own, status.as_ref().ok());
+            object["clientAddress"] = json!(registered.address);
+            if let Err(cause) = status {
+                (object["role"], object["problem"]) = ("unknown".into(), json!(cause));
             }
-        };
-        head.into_iter().chain(rest).collect()
-    });
-    let names = [
-        "BROKER",
-        "ID",
-        "ADDRESS",
-        "ROLE",
-        "EPOCH",
-        "LOG END",
-        "LAG BYTES",
-        "LAG MS",
-        "LAST SEEN MS",
-    ];
-    table(&names, rows)
+            all.push(object);
+        }
+        for (number, row) in members {
+            let (mut object, (membership, standing)) =
+                (describe(own, row.status.as_ref()), standing(&row));
+            (object["member"], object["address"]) = (name(number).into(), row.address.into());
+            (object["membership"], object["standing"]) = (membership.into(), standing.into());
+            (object["lastSeenMs"], object["silentMs"]) =
+                (json!(row.silent_ms), json!(row.silent_ms));
+            all.push(object);
+        }
+    }
+    all
+}
+
+/// Describes one of the replicas in `own`, which share a broker name. `behindBytes`, `silentMs`,
+/// `standing` and `trouble` are older names that scripts still read.
+fn describe(own: &[ReplicaStatus], status: Option<&FullStatus>) -> Value {
+    let leaders = own.iter().filter_map(|(_, it)| it.as_ref().ok().filter(|it| it.leads));
+    let mut followers = leaders.flat_map(|leader| &leader.replicas);
+    let progress = status.and_then(|status| followers.find(|it| it.address == status.address));
+    let role = match status.map(|it| (it.number.is_some(), it.leads)) {
+        None => "down",
+        Some((true, true)) => "leader",
+        Some((true, false)) => "follower",
+        Some((false, true)) => "master",
+        Some((false, false)) => "slave",
+    };
+    let master = status.filter(|it| role == "master" && (it.sync || !it.replicas.is_empty()));
+    let trouble = status.and_then(|it| it.trouble.as_ref());
+    json!({
+        "broker": own[0].0.name,
+        "member": null,
+        "address": null,
+        "clientAddress": status.map(|it| &it.address),
+        "zone": status.and_then(|it| it.zone.as_ref()),
+        "role": role,
+        "leads": status.map(|it| it.leads),
+        "replication": master.map(|it| if it.sync { "sync" } else { "async" }),
+        "membership": null,
+        "standing": null,
+        "epoch": status.map(|it| it.epoch),
+        "end": status.map(|it| it.end),
+        "lagBytes": progress.map(|it| it.behind_bytes),
+        "behindBytes": progress.map(|it| it.behind_bytes),
+        "lagMs": progress.map(|it| it.behind_ms),
+        "lastSeenMs": progress.map(|it| it.silent_ms),
+        "silentMs": progress.map(|it| it.silent_ms),
+        "problem": trouble,
+        "trouble": trouble,
+        "defect": status.and_then(|it| it.defect.as_ref()),
+    })
+}
+
+/// The heading and the JSON field of each column.
+const COLUMNS: &[(&str, &str)] = &[
+    ("BROKER", "broker"),
+    ("MEMBER", "member"),
+    ("ADDRESS", "clientAddress"),
+    ("PEER ADDRESS", "address"),
+    ("ZONE", "zone"),
+    ("ROLE", "role"),
+    ("MEMBERSHIP", "membership"),
+    ("REPLICATION", "replication"),
+    ("EPOCH", "epoch"),
+    ("LOG END", "end"),
+    ("LAG BYTES", "lagBytes"),
+    ("LAG MS", "lagMs"),
+    ("LAST SEEN MS", "lastSeenMs"),
+    ("PROBLEM", "problem"),
+    ("NOT WHOLE", "defect"),
+];
+
+/// Formats the replicas as a table, without the columns that are empty for all replicas.
+fn as_table(replicas: &[Value]) -> String {
+    let used = COLUMNS.iter().filter(|(_, field)| replicas.iter().any(|it| !it[field].is_null()));
+    let (headings, fields): (Vec<&str>, Vec<&str>) = used.copied().unzip();
+    let cell = |replica: &Value, field: &str| match replica[field].as_u64() {
+        Some(epoch) if field == "epoch" => format_epoch(epoch),
+        Some(number) => grouped(number),
+        None => replica[field].as_str().unwrap_or("-").to_owned(),
+    };
+    table(&headings, replicas.iter().map(|it| fields.iter().map(|field| cell(it, field)).collect()))
 }
 
 fn as_json((member, status): &ReplicaStatus) -> Value {

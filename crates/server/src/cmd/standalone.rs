@@ -72,7 +72,7 @@ pub(crate) async fn run(args: StandaloneArgs, control: &Control) -> Result<(), F
     let (console, console_status) =
         console::start_standalone(servers.runtime(), &console, &reachable).await;
     let mut lines = vec![
-        format!("hotfire {} is ready after {:.1?}", env!("CARGO_PKG_VERSION"), servers.uptime()),
+        format!("hotfire {} is ready after {:.1?}", protocol::build::describe(), servers.uptime()),
         format!("  name server  {namesrv}"),
     ];
     for (number, broker) in servers.brokers().enumerate() {

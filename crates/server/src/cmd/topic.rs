@@ -1,4 +1,4 @@
-//! `hotfire topic`: lists, inspects, creates, updates and deletes topics.
+//! `hotfire topic`: lists, inspects, creates, updates, purges and deletes topics.
 
 use std::collections::BTreeMap;
 
@@ -33,6 +33,9 @@ pub(crate) enum TopicCommand {
     Create(TopicPutArgs),
     /// Update an existing topic
     Update(TopicPutArgs),
+    /// Delete a topic's stored and delayed messages and its pending transactions. The topic and its
+    /// groups' retries and dead letters remain
+    Purge(TopicDeleteArgs),
     /// Delete a topic and all its messages
     Delete(TopicDeleteArgs),
 }
@@ -92,7 +95,7 @@ pub(crate) struct TopicPutArgs {
     pub(crate) json: bool,
 }
 
-/// Arguments of `topic delete`.
+/// Arguments of `topic purge` and `topic delete`.
 #[derive(Debug, Args)]
 pub(crate) struct TopicDeleteArgs {
     #[command(flatten)]
@@ -119,7 +122,7 @@ pub(crate) async fn run(command: TopicCommand) -> Result<(), Failure> {
         TopicCommand::List(args) => &args.servers,
         TopicCommand::Show(args) => &args.servers,
         TopicCommand::Create(args) | TopicCommand::Update(args) => &args.servers,
-        TopicCommand::Delete(args) => &args.name.servers,
+        TopicCommand::Purge(args) | TopicCommand::Delete(args) => &args.name.servers,
     };
     let session = AdminSession::start(servers)?;
     let result = match &command {
@@ -127,6 +130,7 @@ pub(crate) async fn run(command: TopicCommand) -> Result<(), Failure> {
         TopicCommand::Show(args) => show(&session, args).await,
         TopicCommand::Create(args) => put(&session, args, false).await,
         TopicCommand::Update(args) => put(&session, args, true).await,
+        TopicCommand::Purge(args) => purge(&session, args).await,
         TopicCommand::Delete(args) => delete(&session, args).await,
     };
     session.finish(result).await
@@ -161,6 +165,26 @@ async fn configs(
         configs.extend(found.remove(name).map(|config| (master.name.clone(), config)));
     }
     Ok(configs)
+}
+
+async fn purge(session: &AdminSession, args: &TopicDeleteArgs) -> Result<String, Failure> {
+    let (name, mut text) = (&args.name.topic, String::new());
+    let masters = session.available_masters().await?;
+    let Some(brokers) = fetch(session, &masters).await?.remove(name) else {
+        session.check_complete()?;
+        return Err(topic_not_found(name));
+    };
+    let what = format!("delete all stored, delayed and uncommitted messages of topic {name}");
+    confirm(&what, args.yes)?;
+    for master in masters.iter().filter(|master| brokers.contains_key(&master.name)) {
+        let purged = session.admin.purge_topic_at(&master.address, name).await;
+        if session.or_skip(&master.name, purged)?.is_some() {
+            let object = json!({ "topic": name, "broker": master.name, "result": "purged" });
+            let line = format!("purged {name} on {}", master.name);
+            text += &output::result_line(args.name.json, &object, &line);
+        }
+    }
+    Ok(text)
 }
 
 async fn list(session: &AdminSession, args: &TopicListArgs) -> Result<String, Failure> {

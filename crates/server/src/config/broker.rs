@@ -38,6 +38,10 @@ pub(crate) fn broker_config(
         name if name.is_empty() => machine::host_name(),
         name => name,
     };
+    if settings.text("brokerClusterName").trim().is_empty() {
+        let problem = "must not be empty; set a name, or remove the key to use DefaultCluster";
+        return Err(settings.refuse("brokerClusterName", problem));
+    }
     let port = settings.number("listenPort").to_string();
     let host = settings.bind_host(endpoints.host_default);
     let listen = endpoints.listen.unwrap_or_else(|| Address::new(&host, &port));

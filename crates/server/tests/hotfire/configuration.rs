@@ -46,6 +46,7 @@ fn strict_check_rejects_unknown_keys_but_not_harmless_keys() {
 fn check_validates_guarantees_and_the_acl_and_tls_files() {
     let root = tempfile::tempdir().unwrap();
     let root = root.path();
+    assert_rejected(&check(root, "brokerClusterName=", &[]), "must not be empty");
     assert_rejected(&check(root, "minInSyncReplicas=2", &[]), "minInSyncReplicas");
     assert_rejected(&check(root, "aclEnable=true", &[]), "etc/plain_acl.yml");
     let accounts = "accounts:\n- accessKey: operator\n  secretKey: example-secret\n";

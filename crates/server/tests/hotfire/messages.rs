@@ -108,3 +108,35 @@ fn follow_continues_after_the_last_messages() {
     assert_eq!(lines.next().unwrap().unwrap(), "live");
     assert!(consumer.wait().unwrap().success());
 }
+
+#[test]
+fn backlog_is_copied_as_json_and_then_purged() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &["--set", "brokerName=b"]);
+    text_of(&server.command("produce -t T --tag new --key k -p region=eu", "a\n\n \r\nb\n"));
+    let backlog = server.text("consume -t T --until-end --json");
+    text_of(&server.command("produce -t U --queue 0 --input json", &backlog));
+    assert_eq!(server.text("consume -t U --until-end --sql region='eu'"), "a\nb\n");
+    let table = server.text("query -t U --key k");
+    assert!(table.contains(" b:0 ") && table.contains(" new "), "{table}");
+
+    server.assert_fails("topic purge T", "--yes");
+    assert_eq!(server.text("topic purge T --yes"), "purged T on b\n");
+    server.text("produce -t T c");
+    drop(server);
+    let server = Standalone::start(data.path(), &["--set", "brokerName=b"]);
+    assert_eq!(server.text("consume -t T --until-end"), "c\n");
+}
+
+#[test]
+fn dead_letters_are_deleted_from_the_oldest() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    let ids = server.text("produce -t %DLQ%g -p RETRY_TOPIC=T --print-id a b c");
+    let delete = format!("dlq delete -g g --yes {}", ids.lines().nth(1).unwrap());
+    server.assert_fails(&delete, "--include-older");
+    assert_eq!(server.json(&format!("{delete} --include-older"))[0]["deleted"], 2);
+    assert_eq!(server.json("dlq retry -g g --all --delete")[0]["retried"], 1);
+    assert!(server.json("dlq list -g g").is_empty());
+    assert_eq!(server.consume("%RETRY%g", 1), ["c"]);
+}

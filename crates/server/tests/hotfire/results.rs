@@ -34,7 +34,9 @@ fn mistyped_names_fail() {
     for line in ["delayed list -t typo", "delayed count -t typo", "topic update typo"] {
         server.assert_fails(line, "topic typo not found");
     }
-    server.assert_fails("replica status --json", "no replica group found");
+    server.assert_fails("replica status typo", "broker typo not found");
+    server.assert_fails("topic purge typo --yes", "topic typo not found");
+    assert_eq!(server.json("replica status")[0]["role"], "master");
     text_of(&server.command("group reset new -t T --to last --create", ""));
     assert_eq!(text_of(&server.command("lag -g new", "")), "new has no lag\n");
 }

@@ -4,7 +4,7 @@
 //! in its own files. A command changes the replicas that it reaches, and fails if it misses any.
 
 mod args;
-mod secret;
+pub(crate) mod secret;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -24,7 +24,7 @@ pub(super) fn generate() -> Result<String, Failure> {
 }
 
 /// Reads a secret key, without its surrounding white space.
-pub(super) fn read(path: &Path) -> Result<String, Failure> {
+pub(crate) fn read(path: &Path) -> Result<String, Failure> {
     let text = text_file::read(path, FILE_SIZE_MAX)?;
     match text.trim() {
         secret if !secret.is_empty() && !secret.contains('\n') => Ok(secret.to_owned()),

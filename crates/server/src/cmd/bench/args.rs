@@ -9,7 +9,7 @@ use text::duration;
 #[derive(Debug, Args)]
 pub(crate) struct BenchArgs {
     /// Connect to these name servers, separated by semicolons [default: $NAMESRV_ADDR, then
-    /// 127.0.0.1:9876]
+    /// the current context, then 127.0.0.1:9876]
     #[arg(short, long, value_name = "HOST:PORT[;…]")]
     pub(crate) namesrv: Option<String>,
     /// Use this topic

@@ -7,7 +7,7 @@ use text::{Position, duration};
 #[derive(Debug, Args)]
 pub(crate) struct NameServers {
     /// Connect to these name servers, separated by semicolons [default: $NAMESRV_ADDR, then
-    /// 127.0.0.1:9876]
+    /// the current context, then 127.0.0.1:9876]
     #[arg(short, long, value_name = "HOST:PORT[;…]")]
     pub(crate) namesrv: Option<String>,
 }

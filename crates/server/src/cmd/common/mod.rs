@@ -3,6 +3,7 @@
 pub(crate) mod admin;
 pub(crate) mod args;
 pub(crate) mod banner;
+pub(crate) mod contexts;
 pub(crate) mod diagnosis;
 pub(crate) mod pop_lag;
 pub(crate) mod pop_modes;

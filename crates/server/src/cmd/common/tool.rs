@@ -12,6 +12,7 @@ use remoting::RemotingError;
 use runtime::Runtime;
 use runtime_tokio::TokioRuntime;
 
+use super::contexts;
 use super::diagnosis::{self, CLOSED, DENIED, NO_MASTER};
 use crate::config::address::namesrv_addresses;
 use crate::failure::Failure;
@@ -41,16 +42,25 @@ pub(crate) struct Tool {
     pub(crate) namesrv: String,
 }
 
-/// Reads the ACL credentials from the environment. They are not accepted as arguments, which every
-/// user of the machine could see.
+/// Reads the ACL credentials from the environment, or else from the context. They are not accepted
+/// as arguments, which every user of the machine could see.
 pub(crate) fn credentials() -> Result<Option<Credentials>, Failure> {
     let of = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
     match (of(ACCESS_KEY), of(SECRET_KEY)) {
-        (None, None) => Ok(None),
+        (None, None) => Ok(contexts::selected().cloned().and_then(|context| {
+            Some(Credentials { access_key: context.access_key?, secret_key: context.secret_key? })
+        })),
         (Some(access_key), Some(secret_key)) => Ok(Some(Credentials { access_key, secret_key })),
         _ => Err(Failure::new(format!("only one of {ACCESS_KEY} and {SECRET_KEY} is set"))
             .remedy("set both variables, or neither")),
     }
+}
+
+/// Returns the name servers of a client command: those of `-n`, the context or the environment.
+pub(crate) fn name_servers(flag: Option<String>) -> Result<Vec<String>, Failure> {
+    let given = flag.or_else(|| Some(contexts::selected()?.namesrv.clone()));
+    let addresses = namesrv_addresses(given)?;
+    Ok(if addresses.is_empty() { vec![NAMESRV_DEFAULT.to_owned()] } else { addresses })
 }
 
 impl Tool {
@@ -60,10 +70,7 @@ impl Tool {
         let mut runtime = TokioRuntime::open(Path::new("."))
             .map_err(|error| Failure::from_error("failed to start the client", &error))?;
         tls::connect(&mut runtime)?;
-        let mut addresses = namesrv_addresses(namesrv)?;
-        if addresses.is_empty() {
-            addresses.push(NAMESRV_DEFAULT.to_owned());
-        }
+        let addresses = name_servers(namesrv)?;
         let namesrv = addresses.join(";");
         let config = ClientConfig { credentials: credentials()?, ..ClientConfig::new(addresses) };
         let client = Client::start(&runtime, config);
@@ -90,6 +97,10 @@ impl Tool {
                      9876"
                 ))
             }
+            ClientError::Refused {
+                code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, remark, ..
+            } if remark.contains("request type") => failure
+                .remedy("the server runs RocketMQ or an older hotfire; see `hotfire cluster`"),
             _ if error.is_denied() => failure.remedy(DENIED),
             ClientError::BrokerUnknown { broker_name, .. } if broker_name.is_empty() => {
                 failure.remedy(format!("start a broker: hotfire broker -n '{}'", self.namesrv))

@@ -103,9 +103,14 @@ impl Sink {
     }
 }
 
-/// Formats a message as one line of JSON. A body that is not UTF-8 is encoded in `bodyBase64`.
-/// `compressed` marks a body that the client could not decompress.
+/// Formats a message as one line of JSON.
 pub(crate) fn as_json(queue: &str, stored: &MessageExt) -> String {
+    as_object(queue, stored).to_string()
+}
+
+/// Converts a message to a JSON object. A body that is not UTF-8 is encoded in `bodyBase64`.
+/// `compressed` marks a body that the client could not decompress.
+pub(crate) fn as_object(queue: &str, stored: &MessageExt) -> serde_json::Value {
     let message = &stored.message;
     let mut object = json!({
         "topic": message.topic,
@@ -116,6 +121,7 @@ pub(crate) fn as_json(queue: &str, stored: &MessageExt) -> String {
         "offsetMessageId": stored.offset_message_id(),
         "tag": message.tags(),
         "keys": message.keys(),
+        "flag": message.flag,
         "storedMs": stored.store_timestamp,
         "retries": stored.reconsume_times,
         "properties": message.properties.iter().collect::<BTreeMap<_, _>>(),
@@ -127,5 +133,5 @@ pub(crate) fn as_json(queue: &str, stored: &MessageExt) -> String {
         Ok(text) => object["body"] = text.into(),
         Err(_) => object["bodyBase64"] = base64(&message.body).into(),
     }
-    object.to_string()
+    object
 }

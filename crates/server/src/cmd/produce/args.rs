@@ -17,6 +17,14 @@ pub(crate) struct ProduceArgs {
     /// Send each argument as a message, instead of each line of standard input
     #[arg(value_name = "BODY", conflicts_with = "body_file")]
     pub(crate) bodies: Vec<String>,
+    /// Choose the input format: text sends each line as a body, and json reads the output of
+    /// `consume --json` with its tags, keys and properties
+    #[arg(long, value_enum, default_value = "text", value_name = "FORMAT",
+          conflicts_with_all = ["key_separator", "keep_empty"])]
+    pub(crate) input: InputFormat,
+    /// Send blank lines of standard input instead of skipping them
+    #[arg(long)]
+    pub(crate) keep_empty: bool,
     /// Set this tag on every message
     #[arg(long)]
     pub(crate) tag: Option<String>,
@@ -69,6 +77,13 @@ pub(crate) struct ProduceArgs {
     pub(crate) json: bool,
 }
 
+/// The format of the input of `produce`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum InputFormat {
+    Text,
+    Json,
+}
+
 /// The ordering guarantee of `produce`. Order is preserved only within a queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OrderedBy {
@@ -81,6 +96,13 @@ pub(crate) enum OrderedBy {
 }
 
 impl ProduceArgs {
+    /// Returns true if the arguments or the input can provide keys.
+    pub(super) fn has_keys(&self) -> bool {
+        !self.keys.concat().is_empty()
+            || self.key_separator.is_some()
+            || self.input == InputFormat::Json
+    }
+
     /// Returns true if the messages have a delay or a delivery time.
     pub(super) fn is_delayed(&self) -> bool {
         self.delay.is_some() || self.at.is_some() || self.delay_level.is_some()

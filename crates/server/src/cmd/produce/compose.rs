@@ -2,7 +2,8 @@
 
 use message::{Message, property};
 
-use super::args::ProduceArgs;
+use super::args::{InputFormat, ProduceArgs};
+use super::json_input;
 
 /// Returns the message for a line, or the reason why the line is malformed.
 pub(super) fn compose(args: &ProduceArgs, mut line: Vec<u8>) -> Result<Message, String> {
@@ -13,7 +14,13 @@ pub(super) fn compose(args: &ProduceArgs, mut line: Vec<u8>) -> Result<Message, 
             keys.insert(0, key);
         }
     }
-    let mut message = Message::new(args.selection.topic.clone(), line);
+    let mut message = match args.input {
+        InputFormat::Text => Message::new(args.selection.topic.clone(), line),
+        InputFormat::Json => json_input::parse(&args.selection.topic, &line)?,
+    };
+    if let Some(own) = message.keys() {
+        keys.insert(0, own.to_owned());
+    }
     if let Some(tag) = &args.tag {
         message = message.with_tags(tag);
     }

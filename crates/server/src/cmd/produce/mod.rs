@@ -2,12 +2,13 @@
 
 mod args;
 mod compose;
+mod json_input;
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal};
 
 use hotfire_client::{ClientError, Producer, ProducerConfig, SendError, SendResult, SendStatus};
-use message::{Message, MessageQueue};
+use message::{Message, MessageQueue, property};
 use protocol::ResponseCode;
 use runtime::sync::{Either, race};
 use runtime_tokio::stop_requested;
@@ -39,7 +40,6 @@ pub(crate) async fn run(args: ProduceArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.selection.servers.namesrv.clone())?;
     let config = ProducerConfig {
         body_size_max: BODY_SIZE_MAX,
-        // An empty line is sent as an empty message.
         empty_bodies: true,
         ..ProducerConfig::default()
     };
@@ -144,7 +144,7 @@ impl Target {
         match args.ordered_by {
             OrderedBy::Input => Ok(Self::Same(None)),
             OrderedBy::Nothing => Ok(Self::Any(queues.await?.len())),
-            OrderedBy::Key if args.keys.concat().is_empty() && args.key_separator.is_none() => {
+            OrderedBy::Key if !args.has_keys() => {
                 Err(Failure::new("--ordered-by key requires a key")
                     .remedy("pass --key KEY or --key-separator SEPARATOR")
                     .usage_error())
@@ -176,6 +176,7 @@ impl Sender<'_> {
             let (mut waiting, mut unreadable) = (Vec::new(), None);
             for line in read.drain(..) {
                 match line {
+                    Ok((_, line)) if line.trim_ascii().is_empty() && !self.args.keep_empty => {}
                     Ok(line) => waiting.push(line),
                     Err(error) => unreadable = Some(error),
                 }
@@ -222,7 +223,8 @@ impl Sender<'_> {
         // A batch is stored in a single queue, so each queue needs its own batch.
         let share = pending.len().div_ceil(self.target.spread());
         // RocketMQ brokers do not support delays or priorities in batches.
-        let is_unbatched = self.args.is_delayed() || self.args.priority.is_some();
+        let has_priority = |(_, it): &Numbered| it.properties.get(property::PRIORITY).is_some();
+        let is_unbatched = self.args.is_delayed() || pending.iter().any(has_priority);
         let share = if is_unbatched { 1 } else { share.min(BATCH_LINES_MAX) };
         while let Some((_, first)) = pending.first() {
             let queue = self.target.queue_for(first);

@@ -10,8 +10,7 @@ pub(super) fn page(mut root: Command) -> String {
     root.build();
     let mut all = Vec::new();
     collect(&root, root.get_name(), &mut all);
-    let with_json =
-        all.iter().filter(|(_, it)| it.get_arguments().any(|arg| arg.get_id() == "json"));
+    let with_json = all.iter().filter(|(_, it)| examples::has_json_output(it));
     let mut text = String::from("# Command-line reference\n\n");
     text += &subcommand_table(&root, root.get_name());
     text += "## Global options\n\n";

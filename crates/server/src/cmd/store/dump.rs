@@ -215,6 +215,7 @@ fn object(view: &View<'_>) -> Value {
         "reconsumeTimes": view.reconsume_times,
         "preparedTransactionOffset": view.prepared_transaction_offset.0,
         "crcHolds": view.crc_holds(),
+        "checksumValid": view.crc_holds(),
         "properties": properties,
     });
     let body = printable_body(view);

@@ -140,6 +140,7 @@ pub(super) fn object(report: &Report, elapsed: Duration, is_running: bool) -> Va
     });
     json!({
         "sound": report.is_sound(),
+        "valid": report.is_sound(),
         "errors": report.findings.count(Severity::Error),
         "warnings": report.findings.count(Severity::Warning),
         "notes": report.findings.count(Severity::Note),
