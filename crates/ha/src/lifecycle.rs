@@ -18,6 +18,8 @@ use crate::replica_state::{AssignedRole, ReplicaStateError};
 /// The backoff before a follower reconnects. It is short because a newly elected leader is about to
 /// start.
 const BACKOFF_FOR_LEADER: Duration = Duration::from_millis(10);
+/// The limit of that backoff, which grows until the follower connects or the election decides again.
+const BACKOFF_FOR_LEADER_MAX: Duration = Duration::from_millis(200);
 /// The backoff after a record was rejected twice. It is long enough for a leader that has no other
 /// follower to step down.
 const BACKOFF_AFTER_REJECTION: Duration = Duration::from_secs(5);
@@ -129,14 +131,18 @@ impl Ha {
     /// Replicates from the current leader, reconnecting as needed, until shutdown or a role change.
     async fn run_follower(self) {
         let Shared { store, handles, mode, ended, changed, .. } = &*self.0;
-        let backoff = if let Mode::Pair = mode { BACKOFF } else { BACKOFF_FOR_LEADER };
-        let mut rejected_at = None;
+        let (least, most) = match mode {
+            Mode::Pair => (BACKOFF, BACKOFF),
+            Mode::Group(_) => (BACKOFF_FOR_LEADER, BACKOFF_FOR_LEADER_MAX),
+        };
+        let (mut backoff, mut rejected_at) = (least, None);
         loop {
+            let decision = mode.next_decision();
             tokio::select! {
                 biased;
                 () = ended.stopped() => {}
                 () = changed.stopped() => {}
-                () = self.follow_once(&mut rejected_at) => {}
+                has_connected = self.follow_once(&mut rejected_at) => if has_connected { backoff = least },
             }
             // An attempt can be cancelled after it has scheduled a truncation.
             if store.is_truncation_pending() {
@@ -145,7 +151,12 @@ impl Ha {
             if ended.is_stopped() || changed.is_stopped() {
                 return;
             }
-            race(ended.stopped(), handles.clock.sleep(backoff)).await;
+            backoff = tokio::select! {
+                biased;
+                () = ended.stopped() => return,
+                () = decision => least,
+                () = handles.clock.sleep(backoff) => most.min(backoff + backoff / 2),
+            };
         }
     }
 
@@ -163,10 +174,10 @@ impl Ha {
     }
 
     /// Replicates over one connection. `rejected_at` is the term and the offset of the last record
-    /// that the store rejected.
-    async fn follow_once(&self, rejected_at: &mut Option<(Option<u64>, u64)>) {
+    /// that the store rejected. Returns true if the leader accepted the connection.
+    async fn follow_once(&self, rejected_at: &mut Option<(Option<u64>, u64)>) -> bool {
         let (mode, term) = (&self.0.mode, self.0.mode.term());
-        let Some((leader, rocketmq)) = self.find_leader().await else { return };
+        let Some((leader, rocketmq)) = self.find_leader().await else { return false };
         let ended = match rocketmq {
             Some(range) => {
                 self.follow_rocketmq(&leader, range).await.map_err(FollowError::RocketMq)
@@ -177,10 +188,13 @@ impl Ha {
                 ended = self.follow(&leader, term) => ended,
             },
         };
-        self.link().is_connected = false;
+        let has_connected = std::mem::take(&mut self.link().is_connected);
         let error = match ended {
-            Ok(()) => return,
-            Err(FollowError::Changed) => return self.0.changed.stop(),
+            Ok(()) => return has_connected,
+            Err(FollowError::Changed) => {
+                self.0.changed.stop();
+                return has_connected;
+            }
             Err(error) => error,
         };
         self.record_failure(Stage::Replication, Some(&leader), error.to_string());
@@ -190,5 +204,6 @@ impl Ha {
             let backoff = self.0.handles.clock.sleep(BACKOFF_AFTER_REJECTION);
             race(mode.wait_for_term_end(term), backoff).await;
         }
+        has_connected
     }
 }

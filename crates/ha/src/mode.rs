@@ -29,6 +29,17 @@ impl Mode {
         self.election().is_none_or(|election| election.votes(id as u64))
     }
 
+    /// Returns a future that completes at the first decision after this call. A pair has none.
+    pub(crate) fn next_decision(&self) -> impl Future<Output = ()> {
+        let current = self.election().map(|election| (election, election.decisions()));
+        async move {
+            match current {
+                Some((election, count)) => election.wait_for_decision(count).await,
+                None => std::future::pending().await,
+            }
+        }
+    }
+
     /// Waits until `term` has ended, which never happens in a pair.
     pub(crate) async fn wait_for_term_end(&self, term: Option<u64>) {
         match self {
