@@ -12,11 +12,13 @@ use super::licenses;
 use crate::harness::workspace::{self, stdout_of};
 
 /// The files from the source tree, each with its path in the tarball.
-const SOURCE_FILES: [(&str, &str); 6] = [
+const SOURCE_FILES: [(&str, &str); 8] = [
     ("LICENSE", "LICENSE"),
     ("README.md", "README.md"),
     ("packaging/broker.conf", "conf/broker.conf"),
     ("packaging/namesrv.conf", "conf/namesrv.conf"),
+    ("packaging/monitoring/alerts.yml", "monitoring/alerts.yml"),
+    ("packaging/monitoring/dashboard.json", "monitoring/dashboard.json"),
     ("packaging/systemd/hotfire-broker.service", "systemd/hotfire-broker.service"),
     ("packaging/systemd/hotfire-namesrv.service", "systemd/hotfire-namesrv.service"),
 ];

@@ -10,7 +10,7 @@ use super::contents::{Contents, copy};
 use crate::harness::workspace::{self, stdout_of};
 
 /// The path of each file in the tarball and in the package. Man pages are added separately.
-const FILES: [(&str, &str); 10] = [
+const FILES: [(&str, &str); 12] = [
     ("hotfire", "usr/bin/hotfire"),
     ("conf/broker.conf", "etc/hotfire/broker.conf"),
     ("conf/namesrv.conf", "etc/hotfire/namesrv.conf"),
@@ -19,6 +19,8 @@ const FILES: [(&str, &str); 10] = [
     ("completions/hotfire.bash", "usr/share/bash-completion/completions/hotfire"),
     ("completions/_hotfire", "usr/share/zsh/vendor-completions/_hotfire"),
     ("completions/hotfire.fish", "usr/share/fish/vendor_completions.d/hotfire.fish"),
+    ("monitoring/alerts.yml", "usr/share/hotfire/monitoring/alerts.yml"),
+    ("monitoring/dashboard.json", "usr/share/hotfire/monitoring/dashboard.json"),
     ("LICENSE", "usr/share/doc/hotfire/copyright"),
     ("THIRD-PARTY-LICENSES", "usr/share/doc/hotfire/THIRD-PARTY-LICENSES"),
 ];

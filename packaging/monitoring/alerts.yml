@@ -1,0 +1,119 @@
+# Prometheus alerting rules. Scrape every broker and name server, in jobs whose names contain "hotfire".
+groups:
+  - name: hotfire
+    rules:
+      - alert: HotfireServerDown
+        expr: up{job=~".*hotfire.*"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+          runbook: docs/runbooks.md#hotfireserverdown
+
+      - alert: HotfireNoNameServer
+        expr: absent(hotfire_namesrv_topics)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No name server reports metrics."
+          runbook: docs/runbooks.md#hotfirenonameserver
+
+      - alert: HotfireNoLeader
+        expr: max by (job, cluster, broker) (hotfire_namesrv_has_master) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.broker }} has no leader or master."
+          runbook: docs/runbooks.md#hotfirenoleader
+
+      - alert: HotfireReplicaOutOfSync
+        expr: min by (job, cluster, broker) (hotfire_replica_in_sync) == 0
+          or min by (job, cluster, broker) (hotfire_namesrv_missing_slaves) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A replica of {{ $labels.broker }} is down or lags."
+          runbook: docs/runbooks.md#hotfirereplicaoutofsync
+
+      - alert: HotfireReplicaNotWhole
+        expr: hotfire_replica_whole == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lacks data and cannot lead."
+          runbook: docs/runbooks.md#hotfirereplicanotwhole
+
+      - alert: HotfireStoreFailed
+        expr: hotfire_store_failed > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A write or fsync has failed on {{ $labels.instance }}."
+          runbook: docs/runbooks.md#hotfirestorefailed
+
+      - alert: HotfireDiskFilling
+        expr: max by (job, cluster, instance) (rocketmq_brokeruntime_commitlog_disk_ratio) > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is over 80% full."
+          runbook: docs/runbooks.md#hotfirediskfilling
+
+      - alert: HotfireDiskFull
+        expr: hotfire_disk_full > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is too full for sends."
+          runbook: docs/runbooks.md#hotfirediskfull
+
+      - alert: HotfireCorruption
+        expr: hotfire_store_damaged_ranges > 0 or increase(hotfire_store_repairs_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found corrupt records."
+          runbook: docs/runbooks.md#hotfirecorruption
+
+      - alert: HotfireReplicasDiffer
+        expr: hotfire_store_conflicting_queues > 0 or increase(hotfire_state_digest_mismatches_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} differs from another replica."
+          runbook: docs/runbooks.md#hotfirereplicasdiffer
+
+      - alert: HotfireSlowSends
+        expr: histogram_quantile(0.99, sum by (job, cluster, node_id, le) (rate(hotfire_send_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The P99 of sends to {{ $labels.node_id }} exceeds 500 ms."
+          runbook: docs/runbooks.md#hotfireslowsends
+
+      - alert: HotfireConsumerLag
+        expr: max by (job, cluster, consumer_group, topic) (rocketmq_consumer_lag_latency_milliseconds) > 600000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.consumer_group }} lags by over 10 minutes in {{ $labels.topic }}."
+          runbook: docs/runbooks.md#hotfireconsumerlag
+
+      - alert: HotfireDeadLetters
+        expr: sum by (job, cluster, consumer_group) (increase(rocketmq_send_to_dlq_messages_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.consumer_group }} has new dead letters."
+          runbook: docs/runbooks.md#hotfiredeadletters
+
+      - alert: HotfireUnconsumedDeleted
+        expr: increase(hotfire_unconsumed_messages_deleted_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Retention has deleted unconsumed messages on {{ $labels.instance }}."
+          runbook: docs/runbooks.md#hotfireunconsumeddeleted
+
+      - alert: HotfireDelayedStuck
+        expr: hotfire_delayed_set_aside > 0 or rocketmq_timer_dequeue_latency_milliseconds > 60000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Delayed messages are overdue on {{ $labels.instance }}."
+          runbook: docs/runbooks.md#hotfiredelayedstuck
