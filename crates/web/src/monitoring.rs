@@ -25,6 +25,12 @@ pub trait Monitored: Send + Sync + 'static {
 
     /// Returns the reason why the server cannot currently fulfil its role, if any.
     fn not_ready_reason(&self) -> Option<String>;
+
+    /// Returns the reason for `/readyz?scope=replica`. That check omits the conditions that affect
+    /// all replicas at once without stopping their consumers.
+    fn replica_not_ready_reason(&self) -> Option<String> {
+        self.not_ready_reason()
+    }
 }
 
 /// Serves the endpoints of `monitored` until `stop` is signaled. `name` is the name of the
@@ -44,16 +50,14 @@ pub async fn serve(
 }
 
 async fn respond(monitored: &impl Monitored, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+    let query = request.uri().query().unwrap_or_default();
     let (status, text) = match (request.method(), request.uri().path()) {
         (&Method::GET | &Method::HEAD, "/metrics") => {
-            (StatusCode::OK, monitored.metrics(request.uri().query().unwrap_or_default()).await)
+            (StatusCode::OK, monitored.metrics(query).await)
         }
         // The server is alive if it responds at all.
         (&Method::GET | &Method::HEAD, "/healthz") => (StatusCode::OK, "alive\n".to_owned()),
-        (&Method::GET | &Method::HEAD, "/readyz") => match monitored.not_ready_reason() {
-            None => (StatusCode::OK, "ready\n".to_owned()),
-            Some(cause) => (StatusCode::SERVICE_UNAVAILABLE, cause + "\n"),
-        },
+        (&Method::GET | &Method::HEAD, "/readyz") => readiness(monitored, query),
         (&Method::GET | &Method::HEAD, _) => {
             let known = "not found; the endpoints are /metrics, /healthz and /readyz\n";
             (StatusCode::NOT_FOUND, known.to_owned())
@@ -65,6 +69,18 @@ async fn respond(monitored: &impl Monitored, request: &Request<Incoming>) -> Res
     let plain = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
     response.headers_mut().insert(CONTENT_TYPE, plain);
     response
+}
+
+fn readiness(monitored: &impl Monitored, query: &str) -> (StatusCode, String) {
+    let reason = match query.split('&').find_map(|it| it.strip_prefix("scope=")) {
+        None => monitored.not_ready_reason(),
+        Some("replica") => monitored.replica_not_ready_reason(),
+        Some(_) => return (StatusCode::BAD_REQUEST, "the only scope is replica\n".to_owned()),
+    };
+    match reason {
+        None => (StatusCode::OK, "ready\n".to_owned()),
+        Some(cause) => (StatusCode::SERVICE_UNAVAILABLE, cause + "\n"),
+    }
 }
 
 /// Appends the part of a sample line that follows the metric name: the escaped labels, the value

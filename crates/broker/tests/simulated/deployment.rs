@@ -113,12 +113,18 @@ impl Deployment {
 
     /// Returns the body of a broker's `/readyz` as an error unless the status is 200.
     pub(crate) async fn readiness(&self, at: usize) -> Result<(), String> {
+        self.probe(at, "/readyz").await
+    }
+
+    /// Returns the body of a broker's HTTP endpoint as an error unless the status is 200.
+    pub(crate) async fn probe(&self, at: usize, path: &'static str) -> Result<(), String> {
         let (client, address) = (self.control.node("client"), self.address(at, 5557));
         let net = self.control.runtime(&client).net;
         let response = self.control.on(&client, async move {
             let mut stream = net.connect(&address, SECOND).await.expect("the port is open");
-            let request = b"GET /readyz HTTP/1.1\r\nHost: broker\r\nConnection: close\r\n\r\n";
-            stream.write_all(request).await.expect("the broker reads");
+            let request =
+                format!("GET {path} HTTP/1.1\r\nHost: broker\r\nConnection: close\r\n\r\n");
+            stream.write_all(request.as_bytes()).await.expect("the broker reads");
             let mut response = String::new();
             stream.read_to_string(&mut response).await.expect("the broker responds");
             response

@@ -3,7 +3,7 @@
 use broker::BrokerConfig;
 use namesrv::NamesrvConfig;
 use protocol::ResponseCode;
-use sim::fault::{partition, wiped_disk};
+use sim::fault::{full_disk, partition, wiped_disk};
 
 use crate::deployment::run;
 use crate::scene::{SECOND, send_header, send_request};
@@ -28,6 +28,26 @@ fn a_broker_is_ready_only_while_a_name_server_lists_it() {
         cluster.start_namesrv("namesrv", NamesrvConfig::default()).await;
         cluster.sleep(6).await;
         assert_eq!(cluster.readiness(0).await, Ok(()));
+    });
+}
+
+#[test]
+fn the_replica_scope_ignores_name_servers_and_full_disks_but_needs_a_quorum() {
+    run(5, async |cluster| {
+        cluster.start_namesrv("namesrv", NamesrvConfig::default()).await;
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at, 3)));
+        cluster.sleep(15).await;
+        cluster.control.kill(&cluster.control.node("namesrv"));
+        (0..3).for_each(|at| full_disk::fill(&cluster.control, &cluster.node(at), 93));
+        cluster.sleep(15).await;
+        for at in 0..3 {
+            cluster.assert_not_ready(at, "the disk is full").await;
+            assert_eq!(cluster.probe(at, "/readyz?scope=replica").await, Ok(()));
+        }
+        assert!(cluster.probe(0, "/readyz?scope=x").await.unwrap_err().contains("only scope"));
+        (1..3).for_each(|at| cluster.control.kill(&cluster.node(at)));
+        cluster.sleep(7).await;
+        assert!(cluster.probe(0, "/readyz?scope=replica").await.is_err());
     });
 }
 

@@ -35,6 +35,25 @@ impl Monitored for BrokerService {
     }
 
     fn not_ready_reason(&self) -> Option<String> {
+        self.check_readiness(Scope::All)
+    }
+
+    fn replica_not_ready_reason(&self) -> Option<String> {
+        self.check_readiness(Scope::Replica)
+    }
+}
+
+/// The conditions that a readiness check includes.
+#[derive(Clone, Copy, PartialEq)]
+enum Scope {
+    All,
+    /// Omits the name servers and the disk usage.
+    Replica,
+}
+
+impl BrokerService {
+    /// Returns the first condition in `scope` that fails.
+    fn check_readiness(&self, scope: Scope) -> Option<String> {
         let cx = self.context();
         if cx.draining.is_stopped() || cx.leaving.is_stopped() {
             return Some("the broker is stopping".to_owned());
@@ -42,7 +61,7 @@ impl Monitored for BrokerService {
         if let Some(failed) = cx.store.poisoned() {
             return Some(format!("the store has failed: {failed}"));
         }
-        if let Some(cause) = cx.store.disk_full() {
+        if let Some(cause) = cx.store.disk_full().filter(|_| scope == Scope::All) {
             return Some(format!("the disk is full: {cause}"));
         }
         if let Some(cause) = cx.ha.as_ref().and_then(ha::Ha::not_ready_reason) {
@@ -53,7 +72,7 @@ impl Monitored for BrokerService {
         }
         let is_unregistered =
             !cx.config().namesrv.is_empty() && !cx.registrar.servers.any_registered();
-        if is_unregistered {
+        if is_unregistered && scope == Scope::All {
             return Some("the broker is not registered with any name server".to_owned());
         }
         cx.ha.as_ref().is_some_and(ha::Ha::is_catching_up).then(|| ha::Ha::CATCHING_UP.to_owned())
