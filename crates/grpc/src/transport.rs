@@ -12,6 +12,7 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
+use remoting::proxy_protocol::{UNEXPECTED_HEADER, starts_like_header};
 use runtime::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 
@@ -34,6 +35,9 @@ impl Transport {
     pub(crate) async fn accept(stream: Stream) -> io::Result<Self> {
         let mut transport = Self { stream, filter: Filter::new() };
         poll_fn(|context| transport.poll_fill(context)).await?;
+        if starts_like_header(&transport.filter.buffer) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, UNEXPECTED_HEADER));
+        }
         Ok(transport)
     }
 

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use crate::frame_budget::{FrameBudget, RETRY_INTERVAL, is_large};
 use crate::ordinary::Ordinary;
 use crate::outbox::Outbox;
+use crate::proxy_protocol::{UNEXPECTED_HEADER, starts_like_header};
 use crate::read_buffer::ReadBuffer;
 use crate::service::FastPath;
 use crate::shared::{ConnectionStatus, Phase, Shared};
@@ -402,6 +403,9 @@ impl Driver {
                     Err(error) => self.reject(&frame, &error),
                 },
                 Ok(None) => return None,
+                Err(_) if starts_like_header(self.read_buffer.bytes()) => {
+                    return Some(End::InvalidData(UNEXPECTED_HEADER.to_owned()));
+                }
                 Err(_) if self.read_buffer.is_http2() => {
                     return Some(End::Http2 { grpc_port: self.ordinary.service.grpc_port() });
                 }

@@ -27,6 +27,7 @@ mod ordinary;
 mod outbox;
 mod parts;
 mod pending;
+pub mod proxy_protocol;
 mod read_buffer;
 mod reply;
 mod request_limiter;

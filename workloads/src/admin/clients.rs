@@ -6,6 +6,15 @@ use serde_json::{Value, json};
 
 use super::session::{CALLBACK_BODY, Failure, Response, Session, Step, post, with};
 
+/// A PROXY protocol header of each version, with its client address.
+const PROXY_HEADERS: [(&[u8], &str); 2] = [
+    (b"PROXY TCP6 2001:db8::1 2001:db8::2 258 80\r\n", "[2001:db8::1]:258"),
+    (
+        b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\xc0\0\x02\x01\x0a\0\0\x01\x01\x02\0\x50",
+        "192.0.2.1:258",
+    ),
+];
+
 /// Lists the registered clients, and sends requests and a reply message to one through the broker.
 pub(super) async fn inspect_clients(session: &Session) -> Step {
     let name = &session.name;
@@ -52,7 +61,29 @@ pub(super) async fn inspect_clients(session: &Session) -> Step {
     }
     session.expect(reply, Status::SYSTEM_ERROR).await?;
     sometimes!("admin: a broker relayed requests and a reply to a client");
-    Ok(())
+    Box::pin(register_through_proxy(session)).await
+}
+
+/// Registers as the client of a load balancer, and checks the address that the broker lists.
+async fn register_through_proxy(session: &Session) -> Step {
+    let Session { broker_name, address, name, .. } = session;
+    let (header, client) = PROXY_HEADERS[session.stage.recorder.now_ms() as usize % 2];
+    let mut stage = session.stage.clone();
+    stage.runtime = remoting::proxy_protocol::sending(stage.runtime, header);
+    let proxied = Session::connect(&stage, broker_name, address.clone(), name.clone()).await;
+    let mut proxied = proxied.ok_or(Failure::Interrupted("the proxy failed to connect".into()))?;
+    let steps = async {
+        proxied.read_role().await?;
+        let producer = json!({ "clientID": name, "producerDataSet": [{ "groupName": name }] });
+        proxied.ok(post(Code::HEART_BEAT, producer)).await?;
+        let group = json!({ "producerGroup": name });
+        let listed = proxied.get(Code::GET_PRODUCER_CONNECTION_LIST, group).await?;
+        sometimes!("admin: a client connected with the PROXY protocol");
+        listed.has("/connectionSet/0/clientAddr", client)
+    };
+    let result = steps.await;
+    proxied.close().await;
+    result
 }
 
 /// Sends a request that the broker relays to the operator, whose response may arrive too late.

@@ -36,6 +36,7 @@ mod metrics;
 mod overload;
 mod pop;
 mod priority;
+mod proxy_protocol;
 mod pull;
 mod query;
 mod readiness;

@@ -11,7 +11,7 @@ use crate::config::paths::{acl_file, data_dir, store_paths};
 use crate::config::tls::TlsSources;
 use crate::config::{self, ConfigError, Role, Settings, address, known, replicas};
 use crate::failure::Failure;
-use crate::node::tls;
+use crate::node::{proxy_protocol, tls};
 use crate::term::output;
 
 /// Arguments of `config`.
@@ -86,6 +86,7 @@ async fn check(args: &ConfigCheckArgs) -> Result<(), Failure> {
         return Err(ConfigError::Refused(unknown).into());
     }
     tls::create(&tls_sources.read()?).map_err(Failure::usage_error)?;
+    proxy_protocol::trusted_addresses(&settings)?;
     let mut lines = setting_lines(&settings);
     let warnings = [settings.notes(), &unknown, &tls_sources.warnings()].concat();
     if lines.is_empty() && warnings.is_empty() {

@@ -16,7 +16,7 @@ use crate::config::{ConfigArgs, Role, Settings, cluster, paths};
 use crate::failure::Failure;
 use crate::node::control::Control;
 use crate::node::startup::{check_free, load_settings, open_runtime, start_namesrv};
-use crate::node::tls;
+use crate::node::{proxy_protocol, tls};
 use crate::term::output::announce;
 
 /// The default data directory of a name server.
@@ -65,6 +65,7 @@ pub(crate) async fn run(args: NamesrvArgs, control: &Control) -> Result<(), Fail
              metrics; use PROM"
         );
     }
+    let runtime = proxy_protocol::over(&settings, runtime)?;
     let runtime = tls::over(&tls, runtime, &[&metrics_listen]);
     let namesrv = start_namesrv(
         &runtime,

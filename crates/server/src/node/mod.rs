@@ -6,6 +6,7 @@ pub(crate) mod control;
 pub(crate) mod embedded;
 pub(crate) mod namesrv_security;
 mod open_files;
+pub(crate) mod proxy_protocol;
 pub(crate) mod standalone;
 pub(crate) mod startup;
 pub(crate) mod tls;

@@ -12,8 +12,8 @@ use store::StorePaths;
 use super::broker::RunningBroker;
 use super::control::Control;
 use super::startup::{check_free, open_runtime, start_namesrv, warn_about_open_ports};
-use super::tls;
 use super::topology::Topology;
+use super::{proxy_protocol, tls};
 use crate::config::address::{Address, reachable};
 use crate::config::broker::{Endpoints, broker_config};
 use crate::config::paths::{acl_file, store_paths};
@@ -67,6 +67,7 @@ pub(crate) async fn start(options: Options, control: &Control) -> Result<Option<
     check_free(&addresses).await?;
     let runtime = open_runtime(&data, &config.store.paths, &config.acl_file)?;
     let tls = tls::start(&runtime, &settings, &sources)?;
+    let runtime = proxy_protocol::over(&settings, runtime)?;
     let runtime = tls::over(&tls, runtime, &[&config.metrics_listen, &console]);
     let began = runtime.clock.monotonic();
     let shared = ["aclEnable", "clusterAuthMode"];
@@ -91,6 +92,7 @@ pub(crate) async fn start(options: Options, control: &Control) -> Result<Option<
     let all = [(runtime.clone(), config.clone())].into_iter().map(Ok);
     let all = all.chain(others.into_iter().map(|(directory, other)| {
         let runtime = open_runtime(&data.join(directory), &StorePaths::default(), &other.acl_file)?;
+        let runtime = proxy_protocol::over(&settings, runtime)?;
         let runtime = tls::over(&tls, runtime, &[&other.metrics_listen]);
         Ok((runtime, BrokerConfig { namesrv: config.namesrv.clone(), ..other }))
     }));

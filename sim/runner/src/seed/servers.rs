@@ -254,7 +254,12 @@ async fn start_broker(
         // Report this first, because the broker serves clients before its startup returns.
         let _ = to.send(News::Revived { node: node.clone(), recovery: seen });
     }
-    let runtime = control.runtime(&node);
+    // The operators also act as load balancers.
+    let world = control.clone();
+    let is_trusted = move |peer| {
+        world.nodes().iter().any(|it| it.ip() == peer && it.name().starts_with("admin-"))
+    };
+    let runtime = remoting::proxy_protocol::accepting(control.runtime(&node), is_trusted);
     let incarnation = control.incarnation(&node);
     let shuts_down_on_failure =
         control.stream(&format!("fault/failed/{node}/{incarnation}")).chance(0.5);

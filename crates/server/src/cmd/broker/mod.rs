@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::node::broker::RunningBroker;
 use crate::node::control::Control;
 use crate::node::startup::{check_free, load_settings, open_runtime, warn_about_open_ports};
-use crate::node::tls;
+use crate::node::{proxy_protocol, tls};
 use crate::term::output::announce;
 use config::BrokerSettingsArgs;
 
@@ -84,6 +84,7 @@ pub(crate) async fn run(args: BrokerArgs, control: &Control) -> Result<(), Failu
     check_free(&[&config.listen]).await?;
     let runtime = open_runtime(&data, &config.store.paths, &config.acl_file)?;
     let tls = tls::start(&runtime, &settings, &args.config)?;
+    let runtime = proxy_protocol::over(&settings, runtime)?;
     let runtime = tls::over(&tls, runtime, &[&config.metrics_listen]);
     let Some(running) = RunningBroker::start(runtime, config, control).await? else {
         return Ok(());

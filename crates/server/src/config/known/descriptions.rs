@@ -717,6 +717,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "Treatment of a peer without the clusterSecret: enforcing rejects the peer, and permissive \
          accepts it with a warning, for rolling restarts. Specific to hotfire.",
     ),
+    (
+        "proxyProtocolTrustedAddresses",
+        "Comma-separated IP addresses or CIDR blocks of the load balancers that may pass on a \
+         client's address in a PROXY protocol header. Specific to hotfire.",
+    ),
     ("useTLS", "Alias of tls.enable."),
     (
         "tls.server.mode",

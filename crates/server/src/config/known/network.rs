@@ -36,6 +36,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::text("clusterSecret", "").supported(),
     Key::text("clusterSecretFile", "").supported(),
     Key::choice("clusterAuthMode", &["enforcing", "permissive"]).supported(),
+    Key::text("proxyProtocolTrustedAddresses", "").supported(),
     Key::flag("useTLS", "false").supported(),
     // In RocketMQ, these are JVM system properties or entries in `tls.config.file`.
     Key::choice("tls.server.mode", &["permissive", "disabled", "enforcing"]).supported(),
