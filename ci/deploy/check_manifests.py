@@ -1,5 +1,6 @@
 """Checks that the rendered configuration is valid, and that it agrees with the Kubernetes resources."""
 
+import re
 import tempfile
 import unittest
 from pathlib import Path
@@ -50,6 +51,7 @@ class ManifestTest(unittest.TestCase):
             return
         root = Path(tempfile.mkdtemp(dir=SCRATCH))
         container.write_files(root)
+        container.initialize(root)
         keys = settings(container)
         if container.args[0] == "broker":
             # The advertised name resolves only in the cluster.
@@ -130,6 +132,68 @@ class ManifestTest(unittest.TestCase):
         expected = {"mappedFileSizeCommitLog": "1073741824", "traceOn": "false", "regionId": "a\\\\b:#c"}
         self.assertLessEqual(expected.items(), found["mq-hotfire-a-0"].items())
 
+    def test_preferred_leaders_rotate_and_each_pod_has_a_zone(self) -> None:
+        found = brokers(pods(render({"broker.groups": ["a", "b", "c", "d"]})))
+        expected = [leader for leader in ("n0", "n1", "n2", "n0") for _ in range(3)]
+        self.assertEqual([settings(it)["preferredLeaderId"] for it in found], expected)
+        self.assertEqual(settings(found[1])["zoneName"], "node-of-mq-hotfire-a-1")
+        overrides = {"preferredLeaderId": "", "zoneName": "east"}
+        for keys in self.check_chart({"broker.config": overrides}).values():
+            self.assertLessEqual(overrides.items(), keys.items())
+
+    def test_grace_periods_exceed_the_drain_time_by_a_minute(self) -> None:
+        key = "broker.config.shutdownDrainTime"
+        for values, seconds in (({}, 35), ({key: 0}, 0), ({key: 2_000_000}, 2_000)):
+            resources = render(values)
+            pod = of_kind(resources, "StatefulSet")["mq-hotfire-broker-a"]["spec"]["template"]["spec"]
+            self.assertEqual(pod["terminationGracePeriodSeconds"], seconds + 60)
+            self.assertEqual(settings(brokers(pods(resources))[0])["shutdownDrainTime"], str(seconds * 1000))
+        unit = (ROOT / "packaging/systemd/hotfire-broker.service").read_text()
+        drain_ms, timeout = map(int, re.findall(r"(?:SHUTDOWN_DRAIN_TIME|TimeoutStopSec)=(\d+)", unit))
+        self.assertEqual(timeout, drain_ms // 1000 + 60)
+
+    def test_custom_values_reach_every_pod(self) -> None:
+        values = yaml.safe_load((ROOT / "ci/deploy/custom-values.yaml").read_text())
+        values["image"]["repository"] = "hotfire"
+        self.assertEqual(self.check_chart(values)["mq-hotfire-b-2"]["zoneName"], "zone-of-mq-hotfire-b-2")
+        resources = render(values)
+        for workload in (it["spec"] for it in resources if it["kind"] in ("StatefulSet", "Deployment")):
+            pod = workload["template"]["spec"]
+            self.assertEqual(pod["topologySpreadConstraints"][0]["labelSelector"], workload["selector"])
+            self.assertIn("nodeAffinity", pod["affinity"])
+            self.assertEqual("podAntiAffinity" in pod["affinity"], "serviceName" in workload)
+            self.assertEqual(pod["priorityClassName"], "high")
+            self.assertIn(pod["serviceAccountName"], of_kind(resources, "ServiceAccount"))
+            self.assertEqual(pod["containers"][0]["image"].partition("@")[2], values["image"]["digest"])
+        policy = of_kind(resources, "NetworkPolicy")["mq-hotfire"]["spec"]
+        peers = {port["port"]: rule.get("from") for rule in policy["ingress"][1:] for port in rule["ports"]}
+        self.assertEqual(peers[10911], values["networkPolicy"]["clients"])
+        (rule,) = of_kind(resources, "Ingress")["mq-hotfire-console"]["spec"]["rules"]
+        for container in pods(resources):
+            self.assertTrue(container.matches(policy["podSelector"]["matchLabels"] | {"team": "shop"}))
+            self.assertEqual(container.env["TZ"], "UTC")
+            self.assertIn("--log=debug", container.args)
+            self.assertEqual(f"--host={rule['host']}" in container.args, container.args[0] == "console")
+            for name, port in container.ports.items():
+                self.assertEqual(port in peers, name != "replication", name)
+
+    def test_a_restart_keeps_the_changes_of_writable_accounts(self) -> None:
+        values = SECURE | {"acl.writable": True}
+        self.check_chart(values)
+        broker, root = brokers(pods(render(values)))[0], Path(tempfile.mkdtemp(dir=SCRATCH))
+        accounts = root / settings(broker)["aclFile"].lstrip("/")
+        self.assertTrue(accounts.is_relative_to(f"{root}{broker.volumes[0]}"))
+        broker.write_files(root)
+        broker.initialize(root)
+        accounts.write_text("changed")
+        broker.initialize(root)
+        self.assertEqual((accounts.read_text(), accounts.stat().st_mode & 0o777), ("changed", 0o600))
+
+    def test_tls_stages_before_the_last_accept_plaintext(self) -> None:
+        for stage, connects in (("accept", None), ("connect", "true")):
+            for keys in self.check_chart(SECURE | {"tls.stage": stage}).values():
+                self.assertEqual((keys["tls.server.mode"], keys.get("tls.enable")), ("permissive", connects))
+
     def test_a_configuration_change_restarts_only_the_affected_pods(self) -> None:
         before, after = (of_kind(render(it), "StatefulSet") for it in ({}, {"broker.config.traceOn": False}))
         self.assertEqual([name for name in before if before[name] != after[name]], ["mq-hotfire-broker-a"])
@@ -146,6 +210,9 @@ class ManifestTest(unittest.TestCase):
             ({"namesrv.config.clusterSecret": "x"}, "managed by the chart"),
             ({"broker.config.regionId": "a\naclEnable=false"}, "contains a line break"),
             ({"tls.requireClientCertificate": True}, "requires tls.existingSecret"),
+            ({"acl.writable": True}, "requires acl.existingSecret"),
+            ({"console.ingress.enabled": True}, "set console.ingress.host"),
+            ({"image.digest": "latest"}, "does not match pattern"),
             ({"external.type": "LoadBalancer"}, "set external.domain or"),
             ({"external.addresses.typo": "192.0.2.1"}, "is not a broker pod"),
         ]

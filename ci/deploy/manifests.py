@@ -46,6 +46,8 @@ class Container:
     probes: dict[str, tuple[int, str]] = field(default_factory=dict)
     # The headless Service under which the pod has a DNS name.
     subdomain: str = ""
+    # The command of each init container.
+    init_commands: list[list[str]] = field(default_factory=list)
 
     def write_files(self, root: Path) -> None:
         """Writes the mounted files below `root`."""
@@ -53,6 +55,11 @@ class Container:
             target = root / path.lstrip("/")
             target.parent.mkdir(parents=True, exist_ok=True)
             target.write_text(content)
+
+    def initialize(self, root: Path) -> None:
+        """Runs the init containers' commands on the files below `root`."""
+        for command in self.init_commands:
+            run(*(re.sub(r"/(etc|var/lib)/hotfire", lambda path: f"{root}{path[0]}", arg) for arg in command))
 
     def matches(self, selector: dict[str, str]) -> bool:
         return selector.items() <= self.labels.items()
@@ -119,7 +126,8 @@ def _pod(name: str, workload: Resource, config_maps: dict[str, Resource], secret
     (spec,) = template["spec"]["containers"]
     assert spec["command"] == ["hotfire"], spec["command"]
 
-    fields = {"metadata.name": name, "status.hostIP": NODE_IP}
+    fields = {"metadata.name": name, "status.hostIP": NODE_IP, "spec.nodeName": f"node-of-{name}"}
+    fields["metadata.labels['topology.kubernetes.io/zone']"] = f"zone-of-{name}"
     env = {it["name"]: it.get("value") or fields[it["valueFrom"]["fieldRef"]["fieldPath"]] for it in spec["env"]}
     for source in spec.get("envFrom", []):
         env |= secrets[source["secretRef"]["name"]]
@@ -127,6 +135,7 @@ def _pod(name: str, workload: Resource, config_maps: dict[str, Resource], secret
     pod = Container(name, args, env, subdomain=workload.get("serviceName", ""))
     pod.labels = template["metadata"]["labels"] | {"statefulset.kubernetes.io/pod-name": name}
     pod.ports = {it["name"]: it["containerPort"] for it in spec["ports"]}
+    pod.init_commands = [it["command"] for it in template["spec"].get("initContainers", [])]
 
     for kind in ("startup", "liveness", "readiness"):
         if probe := spec.get(f"{kind}Probe"):
@@ -153,6 +162,9 @@ def compose() -> tuple[list[Container], list[Resource]]:
     text = run("docker-compose", "--file", ROOT / "packaging/compose/compose.yaml", "config", "--format=json")
     services = json.loads(text)["services"]
     network = services.pop("network")
+    build = network["build"]
+    assert (Path(build["context"]) / "Cargo.lock").exists(), build
+    assert f" AS {build['args']['ORIGIN']}\n" in Path(build["context"], build["dockerfile"]).read_text(), build
     containers = []
     for name, service in services.items():
         assert service["network_mode"] == "service:network", name

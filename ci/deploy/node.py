@@ -6,7 +6,6 @@ binary and the mounted files. dnsmasq provides the cluster's DNS, and nftables p
 """
 
 import http.client
-import os
 import re
 import shutil
 import signal
@@ -76,6 +75,8 @@ class Node:
 
     def start(self, container: Container, network: str) -> None:
         command = self._command(container, network, container.args)
+        # An upgrade may have changed the files.
+        container.write_files(SCRATCH / "roots" / container.name)
         self.processes[container.name] = self._spawn(container.name, command)
 
     def stop(self, container: Container, how: signal.Signals) -> int:
@@ -174,8 +175,9 @@ def _create_root(container: Container, root: Path) -> None:
     container.write_files(root)
     for directory in ("dev", "etc", "proc", *container.volumes):
         (root / directory.lstrip("/")).mkdir(parents=True, exist_ok=True)
+    container.initialize(root)
     for volume in container.volumes:
-        os.chown(root / volume.lstrip("/"), USER, USER)
+        run("chown", "-R", f"{USER}:{USER}", root / volume.lstrip("/"))
     search = f"{NAMESPACE}.svc.cluster.local svc.cluster.local cluster.local"
     (root / "etc/resolv.conf").write_text(f"nameserver {GATEWAY}\nsearch {search}\noptions ndots:5\n")
     run("mount", "-t", "proc", "proc", root / "proc")

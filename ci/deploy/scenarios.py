@@ -9,8 +9,8 @@ from typing import Any
 from manifests import ADMIN, NODE_IP, SECURE, CommandError, Container, compose, of_kind, pods, render
 from node import OUTSIDE, Node, wait_until
 
-# These settings keep the stores small and tolerate a nearly full disk.
-TEST_SETTINGS = {"mappedFileSizeCommitLog": 16 << 20, "diskSpaceWarningLevelRatio": 0.99}
+# These settings keep the stores small, tolerate a nearly full disk and shorten restarts.
+TEST_SETTINGS = {"mappedFileSizeCommitLog": 16 << 20, "diskSpaceWarningLevelRatio": 0.99, "shutdownDrainTime": 1000}
 BATCH = 20
 
 
@@ -53,6 +53,13 @@ class Deployment:
         running = [it for it in self.brokers if it.name in self.node.processes]
         return [it for it in running if re.search(r"(?m)^hotfire_leader.* 1$", self.metrics(it))]
 
+    def stable_leader(self) -> Container:
+        """Returns the leader, after any transfer to the member that the chart prefers."""
+        if not self.shared_network:
+            wait_until("the preferred leader", lambda: self.leaders() == self.brokers[:1])
+        (leader,) = self.leaders()
+        return leader
+
     def send_and_verify(self) -> None:
         """Sends more messages, and checks that the topic contains exactly the sent messages."""
         wait_until("a leader", self.leaders)
@@ -66,7 +73,7 @@ class Deployment:
     def test_failover(self) -> None:
         self.retry("topic", "create", "Orders")
         self.send_and_verify()
-        (leader,) = self.leaders()
+        leader = self.stable_leader()
         self.node.stop(leader, signal.SIGKILL)
         self.send_and_verify()
         self.start(leader)
@@ -81,8 +88,14 @@ class Deployment:
         self.send_and_verify()
         print(f"  all {self.sent} messages survived a rolling restart with new IP addresses")
 
+    def test_upgrade(self, values: dict[str, Any]) -> None:
+        upgraded = pods(render(values | {"broker.config": TEST_SETTINGS}))
+        for container, new in zip(self.node.containers, upgraded, strict=True):
+            container.args, container.files = new.args, new.files
+        self.test_rolling_restart()
+
     def test_volume_replacement(self) -> None:
-        (leader,) = self.leaders()
+        leader = self.stable_leader()
         self.node.stop(leader, signal.SIGTERM)
         self.node.erase_volumes(leader)
         self.start(leader)
@@ -126,7 +139,7 @@ def chart_default() -> None:
 
 def chart_external() -> None:
     """Mutual TLS, ACL and node ports, with a client that cannot reach the pods or the cluster's DNS."""
-    deployment = install(SECURE | {"external.type": "NodePort"})
+    deployment = install(SECURE | {"external.type": "NodePort", "acl.writable": True})
     client, deployment.client_network = deployment.client, OUTSIDE
     anonymous = {"NAMESRV_ADDR": f"{NODE_IP}:30876;{NODE_IP}:30877"}
     client.env, client.files = anonymous | ADMIN, deployment.brokers[0].files
@@ -135,7 +148,28 @@ def chart_external() -> None:
     deployment.assert_refused(replace(client, env=anonymous), "ACL")
     deployment.assert_refused(replace(client, args=[]), "TLS|tls")
     print("  clients without an account or without TLS are refused")
+    deployment.stable_leader()
+    deployment.hotfire("account", "create", "the-shop")
+    assert "the-shop" in deployment.hotfire("account", "list")
+    print("  an account was created")
     deployment.test_console("/login", "<form")
+
+
+def chart_tls() -> None:
+    """A running cluster enables mutual TLS in three upgrades."""
+    values: dict[str, Any] = {"clusterSecret.existingSecret": "own-secret"}
+    deployment = install(values)
+    deployment.node.connect("client")
+    deployment.client.env = {"NAMESRV_ADDR": "mq-hotfire-namesrv:9876"}
+    plaintext, deployment.client_network = deployment.client, "client"
+    deployment.retry("topic", "create", "Orders")
+    values |= {"tls.existingSecret": "certificate", "tls.requireClientCertificate": True}
+    for stage in ("accept", "connect"):
+        deployment.test_upgrade(values | {"tls.stage": stage})
+    args = ["--tls-config=/etc/hotfire/config/client.conf"]
+    deployment.client = replace(plaintext, name="tls-client", args=args, files=deployment.brokers[0].files)
+    deployment.test_upgrade(values)
+    deployment.assert_refused(plaintext, "TLS|tls")
 
 
 def compose_group() -> None:
@@ -149,4 +183,4 @@ def compose_group() -> None:
 
 
 if __name__ == "__main__":
-    {"default": chart_default, "external": chart_external, "compose": compose_group}[sys.argv[1]]()
+    {"default": chart_default, "external": chart_external, "tls": chart_tls, "compose": compose_group}[sys.argv[1]]()

@@ -5,6 +5,8 @@ image:
   repository: ""
   # Default: the chart's appVersion.
   tag: ""
+  # A digest such as sha256:..., which takes precedence over the tag.
+  digest: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
@@ -14,14 +16,27 @@ clusterName: DefaultCluster
 clusterDomain: cluster.local
 # plain or json.
 logFormat: plain
+# The value of --log, such as warn or debug. Default: info.
+logLevel: ""
+
+upgrade:
+  # Restart no server. A pod receives the changes when you delete it.
+  manual: false
+  # Make the API server pause every rolling update while a replica is down. This needs Kubernetes 1.30
+  # and the permission to create a ValidatingAdmissionPolicy, which is a cluster-wide resource.
+  admissionPolicy: false
 
 broker:
   # One StatefulSet is created for each broker name. Add new names at the end, because the position
-  # determines the node ports.
+  # determines the node ports and the preferred leader.
   groups: [broker-a]
   # The number of replicas in each group: 1, 3 or 5. It cannot be changed after installation.
   replicas: 3
-  # Keys of broker.conf.
+  # The source of zoneName. `node` is the node's name. `label` is the pod's label
+  # topology.kubernetes.io/zone, which the PodTopologyLabels admission plugin copies from the node.
+  zoneFrom: node
+  # Keys of broker.conf. By default, shutdownDrainTime is 35000, and preferredLeaderId is n0 for the
+  # first group, n1 for the second, and so on.
   config:
     flushDiskType: SYNC_FLUSH
     duplicateSendWindow: 60000
@@ -40,6 +55,14 @@ broker:
   nodeSelector: {}
   tolerations: []
   podAnnotations: {}
+  podLabels: {}
+  priorityClassName: ""
+  # A podAntiAffinity here replaces the rules of `antiAffinity`.
+  affinity: {}
+  # A constraint without a labelSelector applies to the pods of each group.
+  topologySpreadConstraints: []
+  # Additional entries of the container's `env`.
+  extraEnv: []
 
 namesrv:
   replicas: 2
@@ -55,11 +78,26 @@ namesrv:
   nodeSelector: {}
   tolerations: []
   podAnnotations: {}
+  podLabels: {}
+  priorityClassName: ""
+  affinity: {}
+  topologySpreadConstraints: []
+  extraEnv: []
 
 console:
   enabled: true
-  # The host names under which browsers reach the console, such as the host of an Ingress.
+  # The host names under which browsers reach the console, in addition to `ingress.host`.
   hosts: []
+  ingress:
+    enabled: false
+    host: ""
+    className: ""
+    # For another path, add the annotations that strip the path and set X-Forwarded-Prefix.
+    path: /
+    pathType: Prefix
+    annotations: {}
+    # A Secret with the host's certificate.
+    tlsSecret: ""
   # A Secret with the keys HOTFIRE_ACCESS_KEY and HOTFIRE_SECRET_KEY. With ACL, the console uses this
   # account to collect chart data while no user is logged in.
   existingSecret: ""
@@ -68,6 +106,11 @@ console:
   nodeSelector: {}
   tolerations: []
   podAnnotations: {}
+  podLabels: {}
+  priorityClassName: ""
+  affinity: {}
+  topologySpreadConstraints: []
+  extraEnv: []
 
 clusterSecret:
   # A Secret with the key `cluster-secret`. Default: the chart generates a secret once. Set this value
@@ -77,11 +120,17 @@ clusterSecret:
 acl:
   # A Secret with the key `plain_acl.yml`. Setting this value enables ACL on all servers.
   existingSecret: ""
+  # Let the console and `hotfire account` change accounts. Each broker then copies the Secret to its
+  # volume once, and ignores later changes of the Secret. Name servers keep reading the Secret.
+  writable: false
 
 tls:
   # A Secret with the keys `tls.crt`, `tls.key` and `ca.crt`, as cert-manager creates. Setting this
   # value makes all servers require TLS.
   existingSecret: ""
+  # To enable TLS in a running cluster, complete one upgrade with each stage. `accept` installs the
+  # certificate, `connect` uses TLS between the servers, and `require` rejects plaintext clients.
+  stage: require
   # Whether clients must present a certificate from `ca.crt`.
   requireClientCertificate: false
 
@@ -107,6 +156,21 @@ external:
   # The client address ranges that a LoadBalancer admits. Default: all.
   sourceRanges: []
   annotations: {}
+
+serviceAccount:
+  create: false
+  # Default: the prefix of the release's resources with `create`, or else the namespace's default.
+  name: ""
+  annotations: {}
+
+networkPolicy:
+  # Restrict incoming connections. Only the release's pods can then reach the replication port.
+  enabled: false
+  # The peers that may reach each kind of port, as in a NetworkPolicy's `from`. An empty list admits
+  # all peers. With `external`, `clients` must include the nodes and the load balancers.
+  clients: []
+  console: []
+  metrics: []
 
 podMonitor:
   # Create a PodMonitor for the Prometheus Operator.

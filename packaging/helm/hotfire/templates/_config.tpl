@@ -12,6 +12,16 @@
 {{- end }}
 {{- end }}
 
+{{/* A broker's shutdownDrainTime. The default exceeds the clients' route refresh interval of 30 s. */}}
+{{- define "hotfire.drainTime" -}}
+{{ dig "shutdownDrainTime" 35000 (.Values.broker.config | default dict) | int64 }}
+{{- end }}
+
+{{/* The directory of a pod's writable account file, or an empty string. Takes `root` and `component`. */}}
+{{- define "hotfire.writableAccounts" -}}
+{{ if and .root.Values.acl.writable (eq .component "broker") }}/var/lib/hotfire/accounts{{ end }}
+{{- end }}
+
 {{/* The TLS keys for outgoing connections, as YAML. */}}
 {{- define "hotfire.clientKeys" -}}
 {{- if .Values.tls.existingSecret }}
@@ -24,18 +34,23 @@ tls.client.trustCertPath: /etc/hotfire/tls/ca.crt
 
 {{/*
 A server's configuration file. Takes `root`, `component`, and in `managed` the keys that must agree
-with the Kubernetes resources. The user's keys can override the defaults, but not the managed keys.
+with the Kubernetes resources. The user's keys can override the `defaults`, but not the managed keys.
 */}}
 {{- define "hotfire.config" -}}
 {{- $values := .root.Values }}
-{{- $keys := include "hotfire.clientKeys" .root | fromYaml }}
+{{- $keys := merge (include "hotfire.clientKeys" .root | fromYaml) (.defaults | default dict) }}
 {{- $_ := set $keys "metricsPromExporterHost" "0.0.0.0" }}
 {{- $managed := merge (dict "metricsExporterType" "PROM" "clusterSecretFile" "/etc/hotfire/secret/cluster-secret") .managed }}
 {{- if $values.acl.existingSecret }}
-{{- $_ = merge $managed (dict "aclEnable" true "aclFile" "/etc/hotfire/acl/plain_acl.yml") }}
+{{- $directory := include "hotfire.writableAccounts" . | default "/etc/hotfire/acl" }}
+{{- $_ = merge $managed (dict "aclEnable" true "aclFile" (printf "%s/plain_acl.yml" $directory)) }}
+{{- else if $values.acl.writable }}
+{{- fail "acl.writable requires acl.existingSecret" }}
 {{- end }}
 {{- if $values.tls.existingSecret }}
-{{- $_ = set $keys "tls.server.mode" "enforcing" }}
+{{- $stage := $values.tls.stage | default "require" }}
+{{- $_ = set $keys "tls.server.mode" (ternary "enforcing" "permissive" (eq $stage "require")) }}
+{{- if eq $stage "connect" }}{{ $_ = set $keys "tls.enable" true }}{{ end }}
 {{- $_ = merge $managed (dict "tls.server.certPath" "/etc/hotfire/tls/tls.crt" "tls.server.keyPath" "/etc/hotfire/tls/tls.key") }}
 {{- end }}
 {{- if $values.tls.requireClientCertificate }}

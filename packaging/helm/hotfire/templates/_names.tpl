@@ -50,3 +50,10 @@ app.kubernetes.io/managed-by: {{ .root.Release.Service }}
 {{- printf "%s.%s" .pod $external.domain }}
 {{- end }}
 {{- end }}
+
+{{/* The pods' service account, or an empty string for the namespace's default. */}}
+{{- define "hotfire.serviceAccountName" -}}
+{{- with .Values.serviceAccount }}
+{{- if .name }}{{ .name }}{{ else if .create }}{{ include "hotfire.name" $ }}{{ end }}
+{{- end }}
+{{- end }}

@@ -1,11 +1,20 @@
 {{/* The parts that all pods share. Each template takes `root` and `component`. */}}
 
+{{/* The chart's labels take precedence, because selectors depend on them. */}}
+{{- define "hotfire.podLabels" -}}
+{{ toYaml (merge (include "hotfire.labels" . | fromYaml) ((get .root.Values .component).podLabels | default dict)) }}
+{{- end }}
+
 {{- define "hotfire.podFields" -}}
 {{- $values := get .root.Values .component -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
-# Allow time to finish in-flight requests and close the store.
-terminationGracePeriodSeconds: 60
+{{- with include "hotfire.serviceAccountName" .root }}
+serviceAccountName: {{ . | quote }}
+{{- end }}
+{{- $drainTime := ternary (include "hotfire.drainTime" .root) 0 (eq .component "broker") }}
+# The drain time, plus a minute to finish in-flight requests and close the store.
+terminationGracePeriodSeconds: {{ add (div $drainTime 1000) 60 }}
 securityContext: {{- toYaml .root.Values.podSecurityContext | nindent 2 }}
 {{- with .root.Values.image.pullSecrets }}
 imagePullSecrets:
@@ -19,20 +28,53 @@ nodeSelector: {{- toYaml . | nindent 2 }}
 {{- with $values.tolerations }}
 tolerations: {{- toYaml . | nindent 2 }}
 {{- end }}
+{{- with $values.priorityClassName }}
+priorityClassName: {{ . | quote }}
+{{- end }}
+{{- $affinity := ternary dict (include "hotfire.antiAffinity" . | fromYaml) (eq .component "console") }}
+{{- range $kind, $rules := $values.affinity }}{{ $_ := set $affinity $kind $rules }}{{ end }}
+{{- with $affinity }}
+affinity: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with $values.topologySpreadConstraints }}
+topologySpreadConstraints:
+  {{- range . }}
+  {{- $selector := .labelSelector | default (dict "matchLabels" (include "hotfire.selector" $ | fromYaml)) }}
+  - {{ toJson (set (deepCopy .) "labelSelector" $selector) }}
+  {{- end }}
+{{- end }}
 {{- end }}
 
-{{- define "hotfire.containerFields" -}}
+{{- define "hotfire.antiAffinity" -}}
+{{- $peers := dict "matchLabels" (include "hotfire.selector" . | fromYaml) }}
+{{- $node := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $peers }}
+{{- $zone := dict "topologyKey" "topology.kubernetes.io/zone" "labelSelector" $peers -}}
+podAntiAffinity:
+  {{- if eq (get (get .root.Values .component) "antiAffinity") "required" }}
+  requiredDuringSchedulingIgnoredDuringExecution: [{{ toJson $node }}]
+  {{- end }}
+  preferredDuringSchedulingIgnoredDuringExecution:
+    - {weight: 100, podAffinityTerm: {{ toJson $node }}}
+    - {weight: 50, podAffinityTerm: {{ toJson $zone }}}
+{{- end }}
+
+{{/* The fields that an init container shares with the main container. */}}
+{{- define "hotfire.imageFields" -}}
 {{- $image := .root.Values.image -}}
-name: {{ .component }}
-image: "{{ required "set image.repository to the image that packaging/Containerfile builds" $image.repository }}:{{ $image.tag | default .root.Chart.AppVersion }}"
+image: "{{ required "set image.repository to the image that packaging/Containerfile builds" $image.repository }}:{{ $image.tag | default .root.Chart.AppVersion }}{{ with $image.digest }}@{{ . }}{{ end }}"
 imagePullPolicy: {{ $image.pullPolicy }}
-command: [hotfire]
 terminationMessagePolicy: FallbackToLogsOnError
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 resources: {{- toYaml (get .root.Values .component).resources | nindent 2 }}
+{{- end }}
+
+{{- define "hotfire.containerFields" -}}
+name: {{ .component }}
+command: [hotfire]
+{{ include "hotfire.imageFields" . }}
 env:
   - name: POD_NAME
     valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -41,6 +83,14 @@ env:
   # This variable also lets `kubectl exec` run the admin commands.
   - name: NAMESRV_ADDR
     value: {{ include "hotfire.namesrvAddr" .root | quote }}
+  {{- if eq .component "broker" }}
+  {{- $isLabel := eq (.root.Values.broker.zoneFrom | default "node") "label" }}
+  - name: ZONE_NAME
+    valueFrom: {fieldRef: {fieldPath: {{ ternary "metadata.labels['topology.kubernetes.io/zone']" "spec.nodeName" $isLabel | quote }}}}
+  {{- end }}
+  {{- range (get .root.Values .component).extraEnv }}
+  - {{ toJson . }}
+  {{- end }}
 {{- end }}
 
 {{/* The Secrets that a pod mounts, as YAML that maps each directory in /etc/hotfire to a Secret. */}}

@@ -41,6 +41,10 @@ metadata:
   labels: {{- include "hotfire.labels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
+  {{- if semverCompare ">=1.27.0-0" .root.Capabilities.KubeVersion.Version }}
+  # Otherwise a group without a quorum would block every node drain.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  {{- end }}
   selector:
     matchLabels: {{- include "hotfire.selector" . | nindent 6 }}
 ---
@@ -56,35 +60,46 @@ spec:
   # The first election needs all replicas, so the pods cannot become ready one after another.
   podManagementPolicy: Parallel
   minReadySeconds: {{ .minReadySeconds }}
+  updateStrategy: {{ include "hotfire.updateStrategy" . }}
   selector:
     matchLabels: {{- include "hotfire.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "hotfire.labels" . | nindent 8 }}
+      labels: {{- include "hotfire.podLabels" . | nindent 8 }}
       annotations:
         {{- $checksum := dict "checksum/config" (toJson .files | sha256sum) }}
         {{- toYaml (merge $checksum $values.podAnnotations) | nindent 8 }}
     spec:
       {{- include "hotfire.podFields" . | nindent 6 }}
-      affinity:
-        podAntiAffinity:
-          {{- $peers := dict "matchLabels" (include "hotfire.selector" . | fromYaml) }}
-          {{- $node := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $peers }}
-          {{- $zone := dict "topologyKey" "topology.kubernetes.io/zone" "labelSelector" $peers }}
-          {{- if eq $values.antiAffinity "required" }}
-          requiredDuringSchedulingIgnoredDuringExecution: {{- toYaml (list $node) | nindent 12 }}
-          {{- end }}
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm: {{- toYaml $node | nindent 16 }}
-            - weight: 50
-              podAffinityTerm: {{- toYaml $zone | nindent 16 }}
+      {{- with include "hotfire.writableAccounts" . }}
+      initContainers:
+        # Only a new volume receives the Secret, because a later copy would undo account changes.
+        - name: accounts
+          {{- include "hotfire.imageFields" $ | nindent 10 }}
+          command:
+            - sh
+            - -ec
+            - |
+              umask 077
+              mkdir -p {{ . }}
+              cd {{ . }}
+              if [ ! -s plain_acl.yml ]; then
+                cat /etc/hotfire/acl/plain_acl.yml >initial
+                mv initial plain_acl.yml
+              fi
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/hotfire}
+            - {name: acl, mountPath: /etc/hotfire/acl, readOnly: true}
+      {{- end }}
       containers:
         - {{ include "hotfire.containerFields" . | indent 10 | trim }}
           args:
             - {{ .component }}
             - --config=/etc/hotfire/config/$(POD_NAME).conf
             - --log-format={{ .root.Values.logFormat }}
+            {{- with .root.Values.logLevel }}
+            - {{ printf "--log=%s" . | quote }}
+            {{- end }}
             {{- range .args }}
             - {{ . | quote }}
             {{- end }}
@@ -102,8 +117,9 @@ spec:
             timeoutSeconds: 5
             periodSeconds: 10
             failureThreshold: 12
+          # This scope keeps the brokers in their Services while name servers are down or disks are full.
           readinessProbe:
-            httpGet: {path: /readyz, port: metrics}
+            httpGet: {path: "/readyz?scope=replica", port: metrics}
             timeoutSeconds: 3
             periodSeconds: 5
           volumeMounts:

@@ -22,6 +22,10 @@
 {{- $files := dict }}
 {{- $nodePorts := list }}
 {{- $args := list }}
+{{- $defaults := dict "shutdownDrainTime" (include "hotfire.drainTime" $) }}
+{{- if gt $replicas 1 }}
+{{- $_ := set $defaults "preferredLeaderId" (printf "n%d" (mod $position $replicas)) }}
+{{- end }}
 {{- range $index := until $replicas }}
 {{- $pod := printf "%s-%d" $name $index }}
 {{- $pods = append $pods $pod }}
@@ -43,7 +47,10 @@
 {{- $host := include "hotfire.externalHost" (dict "root" $ "pod" $pod) }}
 {{- $_ = set $keys "brokerIP1" (required (printf "set external.domain or external.addresses.%s" $pod) $host) }}
 {{- end }}
-{{- $_ = set $files (printf "%s.conf" $pod) (include "hotfire.config" (dict "root" $ "component" "broker" "managed" $keys)) }}
+{{- $_ = set $files (printf "%s.conf" $pod) (include "hotfire.config" (dict "root" $ "component" "broker" "managed" $keys "defaults" $defaults)) }}
+{{- end }}
+{{- if not ($.Values.broker.config).zoneName }}
+{{- $args = append $args "--set=zoneName=$(ZONE_NAME)" }}
 {{- end }}
 
 {{- $ports := dict "remoting" 10911 "vip" 10909 "grpc" 8081 "metrics" 5557 }}

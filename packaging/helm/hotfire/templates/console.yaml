@@ -27,7 +27,7 @@ spec:
     matchLabels: {{- include "hotfire.selector" $scope | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "hotfire.labels" $scope | nindent 8 }}
+      labels: {{- include "hotfire.podLabels" $scope | nindent 8 }}
       {{- with .Values.console.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -43,10 +43,13 @@ spec:
             - console
             - --listen=0.0.0.0:8082
             - --log-format={{ .Values.logFormat }}
-            {{- range concat (list $name (printf "%s.%s" $name (include "hotfire.domain" .))) .Values.console.hosts }}
+            {{- with .Values.logLevel }}
+            - {{ printf "--log=%s" . | quote }}
+            {{- end }}
+            {{- range concat (list $name (printf "%s.%s" $name (include "hotfire.domain" .)) (.Values.console.ingress).host) .Values.console.hosts | compact | uniq }}
             - {{ printf "--host=%s" . | quote }}
             {{- end }}
-            {{- if .Values.tls.existingSecret }}
+            {{- if and .Values.tls.existingSecret (ne (.Values.tls.stage | default "require") "accept") }}
             - --tls-config=/etc/hotfire/config/client.conf
             {{- end }}
           ports:

@@ -1,0 +1,24 @@
+# The scheduling and integration values, for check_manifests.py and api-server.
+image:
+  digest: sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef
+logLevel: debug
+serviceAccount: {create: true, annotations: {team: shop}}
+networkPolicy:
+  enabled: true
+  clients: [{podSelector: {matchLabels: {team: shop}}}]
+namesrv: &pod
+  podLabels: {team: shop, app.kubernetes.io/name: ignored}
+  priorityClassName: high
+  extraEnv: [{name: TZ, value: UTC}]
+  topologySpreadConstraints: [{maxSkew: 1, topologyKey: rack, whenUnsatisfiable: DoNotSchedule}]
+  affinity:
+    nodeAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        nodeSelectorTerms: [{matchExpressions: [{key: ssd, operator: Exists}]}]
+broker:
+  <<: *pod
+  groups: [a, b]
+  zoneFrom: label
+console:
+  <<: *pod
+  ingress: {enabled: true, host: mq.example.com, className: nginx, tlsSecret: web}
