@@ -59,6 +59,10 @@ impl StreamBackend for ProxiedStream {
         self.peer
     }
 
+    fn reset_on_crash(&mut self) {
+        self.inner.reset_on_crash();
+    }
+
     fn check_readable(&self, bytes: &[u8]) -> io::Result<()> {
         self.inner.check_readable(bytes)
     }
