@@ -98,7 +98,7 @@ impl AclFile {
             (&mut entry.group_perms, &change.group_perms),
         ] {
             if let Some(list) = list.as_ref().filter(|list| !list.is_empty()) {
-                *to = Some(list.split(',').map(|one| Text(one.trim().to_owned())).collect());
+                *to = Some(split_list(list).map(|one| Text(one.to_owned())).collect());
             }
         }
     }
@@ -116,14 +116,7 @@ impl AclFile {
 
     /// Sets the comma-separated addresses whose requests need no account.
     pub fn trust(&mut self, addresses: &str) {
-        // A pattern such as `10.0.0.{1,2}` contains commas too.
-        let mut is_in_braces = false;
-        let is_separator = |it| {
-            is_in_braces = it == '{' || is_in_braces && it != '}';
-            it == ',' && !is_in_braces
-        };
-        let each =
-            addresses.split(is_separator).map(str::trim).filter(|address| !address.is_empty());
+        let each = split_list(addresses).filter(|address| !address.is_empty());
         self.0.global_white_remote_addresses =
             Some(each.map(|address| Text(address.to_owned())).collect());
     }
@@ -255,6 +248,16 @@ impl AclFile {
         let wanted = self.entries().filter(|entry| entry.access_key.0.contains(user_of(user)));
         wanted.map(of).filter(|acl| !acl.policies[0].entries.is_empty()).collect()
     }
+}
+
+/// Splits a comma-separated list, except inside an address pattern such as `10.0.0.{1,2}`.
+fn split_list(list: &str) -> impl Iterator<Item = &str> {
+    let mut is_in_braces = false;
+    let is_separator = move |it| {
+        is_in_braces = it == '{' || is_in_braces && it != '}';
+        it == ',' && !is_in_braces
+    };
+    list.split(is_separator).map(str::trim)
 }
 
 fn is_true(text: &Option<Text>) -> bool {
