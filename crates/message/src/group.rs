@@ -6,6 +6,8 @@ pub const SYSTEM_PREFIX: &str = "CID_RMQ_SYS_";
 /// The system group whose offsets in the half and op topics record the progress of transaction
 /// checks.
 pub const TRANSACTION: &str = "CID_RMQ_SYS_TRANS";
+/// The system group whose offsets record which dead letters a decommission has copied.
+pub const DECOMMISSION: &str = "CID_RMQ_SYS_DECOMMISSION";
 
 /// The producer group that every client instance uses internally.
 pub const CLIENT_INNER_PRODUCER: &str = "CLIENT_INNER_PRODUCER";

@@ -101,7 +101,7 @@ async fn dispatch(
         RequestCode::DELETE_KV_CONFIG => kv::delete(state, request).await,
         RequestCode::GET_KVLIST_BY_NAMESPACE => kv::list(state, request),
         RequestCode::REGISTER_BROKER => broker::register(state, connection, request),
-        RequestCode::UNREGISTER_BROKER => broker::unregister(state, request),
+        RequestCode::UNREGISTER_BROKER => broker::unregister(state, request).await,
         RequestCode::QUERY_DATA_VERSION => broker::query_data_version(state, request),
         RequestCode::GET_ROUTEINFO_BY_TOPIC => route::route(state, request),
         RequestCode::GET_BROKER_CLUSTER_INFO => Ok(route::clusters(state, request)),

@@ -13,6 +13,8 @@ pub enum Cause {
     AccessDenied = 1,
     /// The type of the filter expression is unknown or disabled.
     UnsupportedFilter = 2,
+    /// The broker is being decommissioned, so no other replica accepts the request either.
+    Decommissioned = 3,
 }
 
 impl Cause {

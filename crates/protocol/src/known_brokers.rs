@@ -7,6 +7,9 @@ pub const NAMES: &str = "HOTFIRE_BROKERS";
 /// replica group has no entry, because its members know each other.
 pub const PAIRS: &str = "HOTFIRE_PAIRS";
 
+/// The field of `UNREGISTER_BROKER` with which a decommissioned broker removes its saved name.
+pub const DECOMMISSIONED_FIELD: &str = "decommissioned";
+
 /// Returns the addresses in `saved`, a value of [`PAIRS`], that are not among the `registered`
 /// addresses. Returns none if enough replicas are registered, because a replica can move.
 pub fn missing_replicas<'a>(saved: &'a str, registered: &[&str]) -> Vec<&'a str> {

@@ -194,6 +194,12 @@ request_codes! {
     CLUSTER_AUTH_PROOF = 330_021, "Broker to name server (hotfire only): proves the secret.";
     GET_POP_LAG = 330_030, "Admin to broker (hotfire only): explains the lag of POP groups.";
     GET_POP_HISTORY = 330_031, "Admin to broker (hotfire only): lists a message's POP deliveries.";
+    PREPARE_QUEUES = 330_060, "Admin to broker (hotfire only): sets the offsets of new queues.";
+    GET_DECOMMISSION_STATUS = 330_061, "Admin to broker (hotfire only): counts pending messages.";
+    SET_DECOMMISSION_STATE = 330_062, "Admin to broker (hotfire only): advances a decommission.";
+    EXPORT_MESSAGES = 330_063, "Admin to broker (hotfire only): reads the next messages to move.";
+    IMPORT_MESSAGES = 330_064, "Admin to broker (hotfire only): stores exported messages.";
+    CONFIRM_EXPORT = 330_065, "Admin to broker (hotfire only): marks exported messages as moved.";
 }
 
 impl fmt::Display for RequestCode {

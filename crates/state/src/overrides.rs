@@ -4,6 +4,7 @@
 //! changes to its own files.
 
 use acl::StoredAccount;
+use protocol::body::DecommissionState;
 use serde::{Deserialize, Serialize};
 
 use crate::table::Table;
@@ -82,6 +83,17 @@ pub struct Latest {
 pub struct Overrides(pub Table<String, Latest>);
 
 impl Overrides {
+    /// Returns the value of the setting `decommissionState`.
+    pub fn decommission_state(&self) -> DecommissionState {
+        match self.0.get("setting:decommissionState").map(|it| &it.value) {
+            // A state of a newer version must not reopen the broker.
+            Some(Override::Setting { value, .. }) => {
+                DecommissionState::from_name(value).unwrap_or(DecommissionState::Closed)
+            }
+            _ => DecommissionState::Off,
+        }
+    }
+
     /// Records the changes of the record at `offset`, which was stored at `now_ms`.
     pub(crate) fn set_all(&mut self, values: &[Override], via: &str, offset: u64, now_ms: u64) {
         for value in values.iter().cloned() {

@@ -8,7 +8,7 @@ use message::{PhysicalOffset, SysFlag, message_id, property, topic};
 use runtime::sync::yield_now;
 
 use crate::commit_log::{Append, Appender};
-use crate::delay::{DelayIndex, Entry, Hold, cause_field};
+use crate::delay::{DelayIndex, Entry, Hold, Route, cause_field};
 use crate::error::{AppendError, ReadError};
 use crate::index::QueryRequest;
 use crate::store::Store;
@@ -24,6 +24,13 @@ pub struct Waiting {
     /// The message's record as it is stored in the log.
     pub record: Bytes,
     entry: Entry,
+}
+
+/// The reason why this store does not deliver a delayed message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cancellation {
+    Recall,
+    Move,
 }
 
 impl Store {
@@ -80,6 +87,54 @@ impl Store {
         Ok(true)
     }
 
+    /// Counts the delayed messages that can still be delivered, including those that await a repair.
+    /// Only a count below 256 excludes all the messages of deleted topics.
+    ///
+    /// # Errors
+    /// Returns an error if the delay index or the log cannot be read.
+    pub async fn count_deliverable(&self) -> Result<u64, ReadError> {
+        let failed = |source| ReadError::Disk { offset: PhysicalOffset(0), source };
+        let index = self.delays().index();
+        let (mut scan, mut count, mut read) = (index.scan(), 0, 0_u64);
+        if index.is_corrupt() {
+            return Err(failed(std::io::Error::other(
+                "the delay index is corrupt; restart the broker to rebuild it",
+            )));
+        }
+        while let Some(entry) = scan.next().map_err(failed)? {
+            if !index.is_done(&entry)
+                && (count >= READ_AT_ONCE || self.is_deliverable(entry.physical).await?)
+            {
+                count += 1;
+            }
+            read += 1;
+            if read.is_multiple_of(READ_AT_ONCE) {
+                yield_now().await;
+            }
+        }
+        Ok(count)
+    }
+
+    async fn is_deliverable(&self, offset: u64) -> Result<bool, ReadError> {
+        let router = self.delays().index().router();
+        match self.known_message_at(PhysicalOffset(offset)).await {
+            Ok(Some(record)) => {
+                Ok(View::parse(&record)
+                    .is_ok_and(|view| matches!(router.route(&view), Route::To(..))))
+            }
+            Ok(None) => Ok(self.is_trimmed()),
+            Err(ReadError::Damaged { .. }) if self.awaits_repair(offset..offset + 1) => Ok(true),
+            Err(ReadError::Damaged { .. }) => {
+                tracing::error!(
+                    offset,
+                    "a delayed message is corrupt and cannot be delivered or moved"
+                );
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     /// Recalls a delayed message, so that it is never delivered. Returns the end offset of the
     /// recall record. The recall may be acknowledged once [`Store::acknowledgeable`] reaches that
     /// offset. Returns `None` if the message has been delivered or is being delivered.
@@ -87,6 +142,23 @@ impl Store {
     /// # Errors
     /// Returns an error if the store rejects the recall record. The message stays pending.
     pub async fn recall(&self, waiting: &Waiting) -> Result<Option<u64>, AppendError> {
+        self.cancel(waiting, Cancellation::Recall).await
+    }
+
+    /// Like [`Store::recall`] for a message that another broker will deliver. It bypasses flow
+    /// control, and [`Store::is_recalled`] remains false.
+    ///
+    /// # Errors
+    /// See [`Store::recall`].
+    pub async fn cancel_moved(&self, waiting: &Waiting) -> Result<Option<u64>, AppendError> {
+        self.cancel(waiting, Cancellation::Move).await
+    }
+
+    async fn cancel(
+        &self,
+        waiting: &Waiting,
+        kind: Cancellation,
+    ) -> Result<Option<u64>, AppendError> {
         let index = self.delays().index();
         if index.hold(&waiting.entry) != Hold::Held {
             return Ok(None);
@@ -94,8 +166,14 @@ impl Store {
         let mut held = Held { index, entry: waiting.entry, is_recalled: false };
         loop {
             let Waiting { entry, record, .. } = waiting;
-            let appended =
-                self.admit().and_then(|mut it| self.append_recall(&mut it, entry, record));
+            let appended = match kind {
+                Cancellation::Recall => {
+                    self.admit().and_then(|mut it| self.append_recall(&mut it, entry, record))
+                }
+                Cancellation::Move => {
+                    self.append_cancellation(&mut self.state_appender(), entry, record, kind)
+                }
+            };
             match appended {
                 Ok(end) => {
                     held.is_recalled = true;
@@ -159,13 +237,26 @@ impl Store {
         entry: &Entry,
         record: &[u8],
     ) -> Result<u64, AppendError> {
+        self.append_cancellation(appender, entry, record, Cancellation::Recall)
+    }
+
+    fn append_cancellation(
+        &self,
+        appender: &mut Appender<'_>,
+        entry: &Entry,
+        record: &[u8],
+        kind: Cancellation,
+    ) -> Result<u64, AppendError> {
         // This cannot fail, because the record was validated when it was read.
         let Ok(view) = View::parse(record) else { return Err(AppendError::ZeroByte) };
         let text = |name| view.property(name).unwrap_or_default();
         let due = entry.due_ms.to_string();
         let offset_id = message_id::encode(view.store_host, view.physical_offset);
         let id = view.property(property::UNIQ_KEY).unwrap_or(offset_id.as_bytes());
-        let key = recall_key(text(property::REAL_TOPIC), entry.due_ms, id);
+        let mut key = recall_key(text(property::REAL_TOPIC), entry.due_ms, id);
+        if kind == Cancellation::Move {
+            key.push_str("-moved");
+        }
         let pairs: [(&str, &[u8]); 5] = [
             (property::KEYS, key.as_bytes()),
             (property::TIMER_DEL_UNIQKEY, text(property::UNIQ_KEY)),

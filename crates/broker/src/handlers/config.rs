@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use protocol::RemotingCommand;
+use protocol::body::DecommissionState;
 use store::FlushMode;
 
 use crate::base::config::settings;
@@ -11,7 +12,8 @@ use crate::handlers::context::Context;
 
 /// Returns the settings as `name=value` lines.
 pub(crate) fn serve(cx: &Context, request: &RemotingCommand) -> HandlerResult {
-    let mut reply = success(request).with_body(text(&cx.config(), cx.role.id).into_bytes());
+    let state = format!("{}={}\n", DecommissionState::SETTING, cx.decommission_state().name());
+    let mut reply = success(request).with_body(text(&cx.config(), cx.role.id) + &state);
     let version = cx.state().topics.data_version().encode();
     reply.ext_fields.insert("version", String::from_utf8_lossy(&version));
     Ok(reply.into())

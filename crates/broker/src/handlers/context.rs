@@ -16,6 +16,7 @@ use crate::services::cluster::registration::Registrar;
 use crate::services::consume::Pulls;
 use crate::services::consume::new_groups::NewGroups;
 use crate::services::consume::queue_locks::QueueLocks;
+use crate::services::decommission::Decommission;
 use crate::services::metadata::Tables;
 use crate::services::overrides::reconcile::{Reconciler, WrittenOverrides};
 use crate::services::pop::service::Pops;
@@ -88,6 +89,7 @@ pub(crate) struct Leader {
     pub(crate) pops: Arc<Pops>,
     pub(crate) send_backs: SendBacks,
     pub(crate) queue_locks: Mutex<QueueLocks>,
+    pub(crate) decommission: Decommission,
 }
 
 deref_to_replica!(Leader.log);

@@ -2,7 +2,7 @@
 
 use message::record::View;
 use message::{message_id, property};
-use protocol::body::{DelayedList, DelayedMessage};
+use protocol::body::{DecommissionState, DelayedList, DelayedMessage};
 use protocol::header::{
     ListDelayedRequestHeader, RecallMessageRequestHeader, RecallMessageResponseHeader,
 };
@@ -38,6 +38,11 @@ pub(crate) async fn recall(cx: &Context, request: &RemotingCommand) -> HandlerRe
     if handle.broker_name != cx.name {
         return Err(illegal("the handle belongs to a different broker"));
     }
+    // Another broker may have a copy of the message once this broker is closed.
+    let is_closed = || cx.decommission_state() >= DecommissionState::Closed;
+    if is_closed() {
+        return Err(illegal("the broker is being decommissioned, which invalidates its handles"));
+    }
     let deadline = cx.clock.monotonic() + cx.ack_timeout();
     if !cancel(cx, &handle, deadline).await? {
         // Without a key index, follow RocketMQ, which accepts every recall before the due time.
@@ -51,6 +56,11 @@ pub(crate) async fn recall(cx: &Context, request: &RemotingCommand) -> HandlerRe
         if !is_repeated {
             return Err(illegal("the message is not pending; it may already have been delivered"));
         }
+    }
+    if is_closed() {
+        return Err(Refusal::system(
+            "the outcome is unknown: the message may have moved to another broker",
+        ));
     }
     let header = RecallMessageResponseHeader { msg_id: handle.message_id };
     let mut response = success(request).with_header(&header);

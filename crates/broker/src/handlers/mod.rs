@@ -29,6 +29,7 @@ pub(crate) mod relay;
 pub(crate) mod requests;
 pub(crate) mod reset_offset;
 pub(crate) mod runtime_info;
+pub(crate) mod scaling;
 pub(crate) mod send;
 pub(crate) mod topics;
 pub(crate) mod transactions;

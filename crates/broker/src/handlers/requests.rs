@@ -15,7 +15,7 @@ use crate::handlers::overrides::{change_accounts, change_settings};
 use crate::handlers::{
     accounts, acks, assignment, clean, config, connections, delayed, groups, ha_admin, heartbeat,
     loading, locks, offsets, pop, pop_progress, progress, pull, query, queue_offsets, relay,
-    reset_offset, runtime_info, send, topics, transactions,
+    reset_offset, runtime_info, scaling, send, topics, transactions,
 };
 use crate::services::cluster::forward;
 
@@ -225,6 +225,17 @@ request_table! {
     GET_BROKER_HA_STATUS => Any, Unaudited, Other, ha_admin::status(cx, request);
     PROMOTE_BROKER => Any, Audited, Other, ha_admin::promote(cx, request).await;
     CHANGE_MEMBERS => Any, Audited, Other, ha_admin::change_members(cx.ha.as_ref(), request).await;
+
+    // Adding and retiring brokers
+    PREPARE_QUEUES => Leader, Audited, Other, scaling::prepare_queues(cx.leader()?, request).await;
+    GET_DECOMMISSION_STATUS => Leader, Unaudited, Other,
+        scaling::status(cx.leader()?, request).await;
+    SET_DECOMMISSION_STATE => Leader, Audited, Other,
+        scaling::set_state(cx, cx.leader()?, request).await;
+    EXPORT_MESSAGES => Leader, Unaudited, Other, scaling::export(cx.leader()?, request).await;
+    IMPORT_MESSAGES => Leader, Audited, Other,
+        scaling::import(cx, cx.leader()?, connection, request).await;
+    CONFIRM_EXPORT => Leader, Audited, Other, scaling::confirm(cx.leader()?, request).await;
 
     // Accounts
     UPDATE_AND_CREATE_ACL_CONFIG | DELETE_ACL_CONFIG

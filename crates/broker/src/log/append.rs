@@ -82,6 +82,7 @@ pub(crate) async fn send(
     let once = writer.deduplicator.as_ref().zip(fingerprints);
     let mut earlier_queue = None;
     let attempt = |appender: &mut Appender<'_>| {
+        writer.check_unsealed()?;
         let Some((deduplicator, keys)) = &once else {
             return append_all(appender, messages, &mut then);
         };

@@ -173,6 +173,12 @@ impl Machine {
                 Effect::OffsetsDeleted(scope) => local.delete(scope),
             }
         }
+        if state.overrides.decommission_state() != self.state().overrides.decommission_state() {
+            // The state determines the permissions of all topics, in routes and in the fast path.
+            state.topics = state.topics.renewed(time_ms);
+            history.recent_topics.clear();
+            topic_changes += 1;
+        }
         let old = self.state.swap(Arc::new(state));
         drop(local);
         self.advance_versions(&mut history.versions, &old, topic_changes);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, Guard};
 use ha::Ha;
+use protocol::body::DecommissionState;
 use runtime::sync::{Either, Mutex, Stop, race};
 use runtime::{Clock, Disk, Rng};
 use state::State;
@@ -75,6 +76,10 @@ impl Replica {
     /// Returns the committed state.
     pub(crate) fn state(&self) -> Guard<Arc<State>> {
         self.machine.state()
+    }
+
+    pub(crate) fn decommission_state(&self) -> DecommissionState {
+        self.state().overrides.decommission_state()
     }
 
     pub(crate) fn is_leader(&self) -> bool {

@@ -1,6 +1,9 @@
 //! The state that appending and acknowledging a message needs.
 
-use protocol::ResponseCode;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use protocol::body::DecommissionState;
+use protocol::{Cause, ResponseCode};
 
 use crate::base::{Refusal, Role};
 use crate::log::deduplication::Deduplicator;
@@ -11,11 +14,37 @@ pub(crate) struct Writer {
     pub(crate) replica: Replica,
     /// The index of recent sends, if deduplication is enabled.
     pub(crate) deduplicator: Option<Deduplicator>,
+    /// Set while the last step of a decommission runs or has an unknown outcome. Appends read it
+    /// under the append lock.
+    pub(crate) is_sealed: AtomicBool,
 }
 
 deref_to_replica!(Writer.replica);
 
 impl Writer {
+    /// Returns an error if a decommission has closed the broker to producers.
+    pub(crate) fn check_open(&self) -> Result<(), Refusal> {
+        if self.decommission_state() >= DecommissionState::Closed {
+            return Err(self.decommissioned());
+        }
+        Ok(())
+    }
+
+    /// Returns an error if a decommission forbids all further messages.
+    pub(crate) fn check_unsealed(&self) -> Result<(), Refusal> {
+        if self.is_sealed.load(Ordering::Acquire)
+            || self.decommission_state() == DecommissionState::Done
+        {
+            return Err(self.decommissioned());
+        }
+        Ok(())
+    }
+
+    fn decommissioned(&self) -> Refusal {
+        let remark = format!("{} is being decommissioned; use another broker", self.name);
+        Refusal { cause: Some(Cause::Decommissioned), ..Refusal::unavailable(remark) }
+    }
+
     /// Returns the response code for a message that may be acknowledged: SUCCESS, or
     /// SLAVE_NOT_AVAILABLE if a synchronous master has no in-sync slave.
     pub(crate) fn ack_code(&self, end: u64) -> ResponseCode {

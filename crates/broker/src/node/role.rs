@@ -30,6 +30,7 @@ use crate::services::cluster::name_servers::NameServers;
 use crate::services::cluster::registration::Registrar;
 use crate::services::consume::Pulls;
 use crate::services::consume::queue_locks::QueueLocks;
+use crate::services::decommission::Decommission;
 use crate::services::metadata::Tables;
 use crate::services::overrides::reconcile::Reconciler;
 use crate::services::overrides::update::{self, Settings};
@@ -278,7 +279,8 @@ async fn new_leader(
         let loaded = Deduplicator::load(&log.store, log.clock.clone(), window).await;
         deduplicator = Some(loaded.map_err(StartError::disk("commitlog"))?);
     }
-    let writer = Arc::new(Writer { replica: tables.replica.clone(), deduplicator });
+    let writer =
+        Arc::new(Writer { replica: tables.replica.clone(), deduplicator, is_sealed: false.into() });
     let (tables, writer, clients) =
         (|| tables.clone(), || writer.clone(), || shared.clients.clone());
     let transactions =
@@ -300,7 +302,16 @@ async fn new_leader(
     let lease = Duration::from_millis(log.config().queue_lock_lease_ms);
     let promotions = log.ha.as_ref().map_or(0, Ha::promotions);
     let queue_locks = Mutex::new(QueueLocks::new(lease, log.clock.monotonic(), promotions));
-    Ok(Leader { log, sends: Arc::new(sends), transactions, pops, send_backs, queue_locks })
+    let decommission = Decommission::new(log.clone(), &sends, pops.clients.clone());
+    Ok(Leader {
+        log,
+        sends: Arc::new(sends),
+        transactions,
+        pops,
+        send_backs,
+        queue_locks,
+        decommission,
+    })
 }
 
 /// Checks that the state of a new leader describes a prefix of its log.

@@ -4,6 +4,7 @@ pub(crate) mod admission;
 pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod consume;
+pub(crate) mod decommission;
 pub(crate) mod delay;
 pub(crate) mod metadata;
 pub(crate) mod overrides;

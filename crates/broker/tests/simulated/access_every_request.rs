@@ -160,6 +160,9 @@ fn samples(fields: &Value) -> Vec<RemotingCommand> {
             Code::AUTH_LIST_USER,
             Code::AUTH_GET_ACL,
             Code::AUTH_LIST_ACL,
+            Code::EXPORT_MESSAGES,
+            Code::IMPORT_MESSAGES,
+            Code::CONFIRM_EXPORT,
         ]
         .map(plain),
     );
@@ -190,6 +193,9 @@ fn samples(fields: &Value) -> Vec<RemotingCommand> {
         assignment(Code::QUERY_ASSIGNMENT),
         assignment(Code::SET_MESSAGE_REQUEST_MODE),
         plain(Code::UPDATE_BROKER_CONFIG).with_body("brokerPermission=4"),
+        post(Code::PREPARE_QUEUES, json!({ "offsets": [["CG", "New", 0]] })),
+        post(Code::GET_DECOMMISSION_STATUS, json!({ "broker": "broker-a" })),
+        post(Code::SET_DECOMMISSION_STATE, json!({ "broker": "broker-a", "state": "draining" })),
         post(
             Code::UPDATE_AND_CREATE_TOPIC_LIST,
             json!({ "topicConfigList": [{ "topicName": "New" }] }),

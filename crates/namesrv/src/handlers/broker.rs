@@ -5,6 +5,7 @@ use protocol::header::{
     QueryDataVersionRequestHeader, QueryDataVersionResponseHeader, RegisterBrokerRequestHeader,
     RegisterBrokerResponseHeader, UnregisterBrokerRequestHeader,
 };
+use protocol::known_brokers::{DECOMMISSIONED_FIELD, NAMES, PAIRS};
 use protocol::route::WRITE_NAMES;
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::Connection;
@@ -117,12 +118,22 @@ fn topics_of(
 }
 
 /// Handles UNREGISTER_BROKER (104).
-pub(crate) fn unregister(
+pub(crate) async fn unregister(
     state: &State,
     request: &RemotingCommand,
 ) -> Result<RemotingCommand, RequestError> {
     let header: UnregisterBrokerRequestHeader = request.header()?;
     state.table().unregister(&header.broker_name, header.broker_id, &header.broker_addr);
+    if request.ext_fields.get(DECOMMISSIONED_FIELD) == Some("true") {
+        for namespace in [PAIRS, NAMES] {
+            if let Err(error) = state.known.delete(&state.kv, namespace, &header.broker_name).await
+            {
+                tracing::warn!(%error, "failed to forget a decommissioned broker");
+            }
+        }
+        // The name remains known until its last replica has unregistered.
+        state.record_known(&header.broker_name);
+    }
     Ok(RemotingCommand::response_to(request, ResponseCode::SUCCESS))
 }
 

@@ -26,6 +26,7 @@ mod register_broker_zlib;
 mod reset_offset;
 mod retry_policy;
 mod route;
+mod scaling;
 mod statistics;
 mod stats;
 mod subscription;
@@ -76,6 +77,9 @@ pub use retry_policy::{
     CustomizedRetryPolicy, ExponentialRetryPolicy, GroupRetryPolicy, GroupRetryPolicyType,
 };
 pub use route::{BrokerData, QueueData, TopicRouteData};
+pub use scaling::{
+    DecommissionRequestBody, DecommissionState, DecommissionStatus, MovedMessage, PrepareQueuesBody,
+};
 pub use statistics::{BrokerStatsData, BrokerStatsItem};
 pub use stats::{ConsumeStats, ConsumeStatsList, OffsetWrapper, TopicOffset, TopicStatsTable};
 pub use subscription::{QuerySubscriptionResponseBody, SubscriptionData};

@@ -518,7 +518,7 @@ impl DelayIndex {
     }
 
     /// Returns true if a corrupt page has been found.
-    pub(super) fn is_corrupt(&self) -> bool {
+    pub(crate) fn is_corrupt(&self) -> bool {
         self.state.lock().is_corrupt
     }
 

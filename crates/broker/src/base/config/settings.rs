@@ -114,6 +114,9 @@ pub(crate) fn change(
             "{name} cannot be changed at runtime, because it is in configBlackList"
         ));
     }
+    if name == protocol::body::DecommissionState::SETTING {
+        return Err(format!("{name} cannot be set directly; use `hotfire broker decommission`"));
+    }
     if name == "namesrvAddr" {
         return Ok(BrokerConfig { namesrv: namesrv_list::parse(value)?, ..config.clone() });
     }

@@ -8,6 +8,7 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use message::{property, topic};
 use protocol::body::TopicConfig;
@@ -254,6 +255,7 @@ impl FastSendPath {
         let config = self.service.tables.topic(name)?;
         if topic::is_retry(name)
             || !self.service.is_ready()
+            || self.service.writer.check_open().is_err()
             || admission::check_name(name).is_err()
             || admission::check_permission(&self.service.config(), &config).is_err()
         {
@@ -289,6 +291,9 @@ impl FastSendPath {
             // The ordinary path reports a store that has already failed.
             Err(_) => return Ok(()),
         };
+        if service.writer.is_sealed.load(Ordering::Acquire) {
+            return Ok(());
+        }
         let (mut must_wake, mut unwaited) = (false, Vec::new());
         for send in &*sends {
             let Some(queue) = send.queue(&self.targets, &self.half_messages) else { continue };

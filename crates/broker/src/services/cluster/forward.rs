@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use protocol::frame::Frame;
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use protocol::{Cause, RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, Connection, Outbox, Reply};
 use runtime::sync::{Either, race};
 use runtime::{Boxed, Monotonic};
@@ -290,9 +290,7 @@ async fn forward(
     let timeout = deadline.since(upstream.clock.monotonic());
     let response = leader.client.request(&leader.address, request.clone(), timeout);
     let cause = match race(response, leader_lost(&upstream)).await {
-        Either::Left(Ok(response))
-            if response.response_code() == ResponseCode::SERVICE_NOT_AVAILABLE =>
-        {
+        Either::Left(Ok(response)) if needs_another_leader(&response) => {
             return Outcome::Rejected(response.remark.unwrap_or_default());
         }
         Either::Left(Ok(response)) => {
@@ -308,6 +306,12 @@ async fn forward(
     let remark =
         format!("the send was forwarded to the leader and its outcome is unknown: {cause}");
     Outcome::Response(Refusal::system(remark).reply_to(&request))
+}
+
+/// Returns true if a request had no effect, and the next leader may accept it.
+fn needs_another_leader(response: &RemotingCommand) -> bool {
+    response.response_code() == ResponseCode::SERVICE_NOT_AVAILABLE
+        && !Cause::Decommissioned.is_in(response)
 }
 
 /// Returns when a different replica becomes the leader.
@@ -398,7 +402,7 @@ async fn forward_with_hold(
                 return unknown("the leader was replaced");
             };
             match response {
-                Ok(response) if response.response_code() != ResponseCode::SERVICE_NOT_AVAILABLE => {
+                Ok(response) if !needs_another_leader(&response) => {
                     runtime::sometimes!("broker: a follower passed a request on");
                     return Some(RemotingCommand { opaque, ..response }.into());
                 }

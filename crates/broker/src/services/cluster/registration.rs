@@ -11,7 +11,8 @@ use std::time::Duration;
 use cluster_auth::AuthFailure;
 use message::permission;
 use protocol::body::{
-    DataVersion, KvTable, RegisterBrokerBody, TopicConfig, TopicConfigSerializeWrapper,
+    DataVersion, DecommissionState, KvTable, RegisterBrokerBody, TopicConfig,
+    TopicConfigSerializeWrapper,
 };
 use protocol::header::{
     QueryDataVersionRequestHeader, QueryDataVersionResponseHeader, RegisterBrokerRequestHeader,
@@ -94,6 +95,7 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
             return;
         };
         let backoff = match registered {
+            _ if is_withdrawn(service) => continue,
             Ok(registered) => {
                 let (changes, connection) = (registered.changes, registered.connection.clone());
                 server.topics_version.raise_to(changes);
@@ -136,6 +138,9 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
 
 /// Returns true if this role must stay out of the routes from now on.
 fn is_withdrawn(service: &Registrar) -> bool {
+    if service.decommission_state() == DecommissionState::Done {
+        return true;
+    }
     service.leaving.is_stopped() && !service.is_leader()
 }
 
@@ -156,6 +161,7 @@ async fn withdraw(service: &Registrar, client: &Client, server: &NameServer) {
 fn route_permission(service: &Registrar) -> u32 {
     let config = service.config();
     let is_read_only = service.leaving.is_stopped() && config.peers.is_none();
+    let is_read_only = is_read_only || service.decommission_state() != DecommissionState::Off;
     if is_read_only { config.permission & !permission::WRITE } else { config.permission }
 }
 
@@ -232,6 +238,8 @@ async fn register(
     }
     let mut topics = service.state().topics.to_wrapper();
     let data_version = topics.data_version;
+    // The permission must be as new as the version, because a name server ignores a repeated version.
+    let permission = route_permission(service);
     if service.role.id != 0 {
         // A name server ignores a follower's topics but records their version. After a promotion,
         // RocketMQ's name server would therefore ignore the topics again if the version were equal.
@@ -498,7 +506,11 @@ fn unregister_request(service: &Registrar) -> RemotingCommand {
         cluster_name: service.cluster.clone(),
         broker_id: service.role.id,
     };
-    RemotingCommand::request(RequestCode::UNREGISTER_BROKER, &header)
+    let mut request = RemotingCommand::request(RequestCode::UNREGISTER_BROKER, &header);
+    if service.decommission_state() == DecommissionState::Done {
+        request.ext_fields.insert(protocol::known_brokers::DECOMMISSIONED_FIELD, "true");
+    }
+    request
 }
 
 async fn request_ok(

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use protocol::body::DecommissionState;
 use runtime::Monotonic;
 use runtime::sync::{Stop, race};
 use state::{Change, Latest, Override, Stamp, Table};
@@ -332,6 +333,11 @@ impl Reconciler {
         let saved = self.settings.changed.lock().await.clone();
         for (key, Latest { value, stamp, .. }) in latest.iter() {
             let Override::Setting { name, value } = value else { continue };
+            if name == DecommissionState::SETTING {
+                // The broker reads this setting directly from the state.
+                stamps.insert(key.clone(), *stamp);
+                continue;
+            }
             // Only a slave can have a value of its own, so a member's file is lost or outdated.
             let is_lost = self.config().peers.is_some() && saved.table.get(name) != Some(value);
             let is_due = |it: &Stamp| stamp.replaces(*it, applied) || is_lost && it == stamp;

@@ -3,8 +3,8 @@
 //! Only listed fields are included, because requests can contain secret keys and passwords.
 
 use protocol::body::{
-    CreateTopicListRequestBody, SetMessageRequestModeRequestBody, SubscriptionGroupConfig,
-    SubscriptionGroupList,
+    CreateTopicListRequestBody, DecommissionRequestBody, SetMessageRequestModeRequestBody,
+    SubscriptionGroupConfig, SubscriptionGroupList,
 };
 use protocol::{RemotingCommand, RequestCode};
 
@@ -58,6 +58,9 @@ fn summarize_body(request: &RemotingCommand) -> Option<String> {
         RequestCode::SET_MESSAGE_REQUEST_MODE => {
             let body = SetMessageRequestModeRequestBody::decode(body).ok()?;
             format!("topic={} group={} mode={}", body.topic, body.consumer_group, body.mode)
+        }
+        RequestCode::SET_DECOMMISSION_STATE => {
+            format!("state={}", DecommissionRequestBody::decode(body).ok()?.state.name())
         }
         RequestCode::UPDATE_BROKER_CONFIG => {
             let lines = std::str::from_utf8(body).ok()?.lines().filter(|line| line.contains('='));

@@ -55,6 +55,7 @@ pub(crate) async fn store(
     admission::check_name(&header.topic)?;
     // An earlier leader may have deleted the topic or revoked its write permission.
     sends.tables.wait_until_ready().await?;
+    sends.writer.check_open()?;
     let topic = destination(&sends.tables, &header).await?;
     admission::check_permission(&sends.config(), &topic)?;
     let requested_queue = admission::check_queue(&topic, header.queue_id)?;

@@ -1,0 +1,86 @@
+//! The leader's service for decommissions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use message::topic;
+use protocol::ResponseCode;
+use store::QueueHandle;
+
+use crate::base::Refusal;
+use crate::log::{StateLog, Writer, deref_to_replica};
+use crate::services::clients::registry::ClientRegistry;
+use crate::services::metadata::Tables;
+use crate::services::queues::first_offset;
+use crate::services::send::ordinary::Sends;
+use crate::services::transactions::service::Transactions;
+
+/// The groups that have an offset on any broker, by topic.
+pub(super) type Consumers = BTreeMap<String, BTreeSet<String>>;
+
+/// Retires this broker, or receives the messages of a retiring broker.
+pub(crate) struct Decommission {
+    pub(super) log: Arc<StateLog>,
+    pub(super) tables: Arc<Tables>,
+    pub(super) writer: Arc<Writer>,
+    pub(super) transactions: Arc<Transactions>,
+    pub(super) clients: Arc<ClientRegistry>,
+    /// Serializes the changes of the state.
+    pub(super) changing: tokio::sync::Mutex<()>,
+}
+
+deref_to_replica!(Decommission.log);
+
+impl Decommission {
+    pub(crate) fn new(log: Arc<StateLog>, sends: &Sends, clients: Arc<ClientRegistry>) -> Self {
+        let (tables, writer) = (sends.tables.clone(), sends.writer.clone());
+        let (transactions, changing) = (sends.transactions.clone(), Default::default());
+        Self { log, tables, writer, transactions, clients, changing }
+    }
+
+    /// Waits until the state, the queues and the delay index include everything written so far.
+    pub(super) async fn wait_until_current(&self) -> Result<(), Refusal> {
+        self.log.wait(self.log.last()).await?;
+        let end = self.store.appended().reached();
+        self.store.expedite(end);
+        match self.clock.timeout(self.ack_timeout(), self.store.dispatched().wait(end)).await {
+            Ok(Ok(())) if self.store.are_delays_loaded() => Ok(()),
+            _ => Err(busy("the broker has not indexed its latest messages")),
+        }
+    }
+
+    /// Returns the offsets of the stored messages after a group's committed offset.
+    pub(super) fn unconsumed(
+        &self,
+        queue: &QueueHandle,
+        group: &str,
+    ) -> Result<Range<u64>, Refusal> {
+        let committed = self.state().offsets.get(queue.topic(), group, queue.queue_id() as i32);
+        let mut start = committed.map_or(0, |offset| offset.max(0).unsigned_abs());
+        if start < queue.min_offset().0 {
+            start = first_offset(&self.store, queue)?;
+        }
+        Ok(start..queue.appended_end().0.max(start))
+    }
+
+    /// Returns the queues that belong to an existing topic.
+    pub(super) fn queues(&self) -> Vec<QueueHandle> {
+        let mut queues = self.store.queues();
+        queues.retain(|queue| {
+            let config = self.tables.topic(queue.topic());
+            config.is_some_and(|it| queue.queue_id() < it.read_queue_nums.max(it.write_queue_nums))
+        });
+        queues
+    }
+}
+
+/// Returns true if the topic's messages wait for an operator, so that they must be copied.
+pub(super) fn is_copied(topic: &str) -> bool {
+    topic::is_dead_letter(topic) || topic == topic::TRANS_CHECK_MAX_TIME
+}
+
+/// Returns an error after which the admin client retries.
+pub(super) fn busy(cause: &str) -> Refusal {
+    Refusal::new(ResponseCode::SYSTEM_BUSY, format!("{cause}; try again"))
+}

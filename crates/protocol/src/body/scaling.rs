@@ -1,0 +1,175 @@
+//! The bodies of the requests that add a broker to a cluster or decommission it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::{Buf, Bytes};
+use message::record::{RecordError, View};
+use message::{property, topic};
+use serde::{Deserialize, Serialize};
+
+use crate::body::assignment::SetMessageRequestModeRequestBody;
+use crate::body::json::json_body;
+
+/// The request body of `PREPARE_QUEUES`.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct PrepareQueuesBody {
+    /// The group, topic and queue ID of each offset that becomes 0 unless it exists.
+    pub offsets: Vec<(String, String, i32)>,
+    /// The consumption modes. Their topics need not exist yet.
+    pub modes: Vec<SetMessageRequestModeRequestBody>,
+}
+
+/// The progress of a broker's decommission.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub enum DecommissionState {
+    /// The broker runs normally.
+    #[default]
+    Off,
+    /// The broker registers its topics as read-only.
+    Draining,
+    /// The broker also rejects sends and recalls.
+    Closed,
+    /// The broker stores no further message, and stays unregistered.
+    Done,
+}
+
+impl DecommissionState {
+    /// The name of the replicated setting that contains the state.
+    pub const SETTING: &str = "decommissionState";
+
+    /// Returns the value of the setting.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::Draining => "draining",
+            Self::Closed => "closed",
+            Self::Done => "done",
+        }
+    }
+
+    /// Parses the value of the setting.
+    pub fn from_name(name: &str) -> Option<Self> {
+        [Self::Off, Self::Draining, Self::Closed, Self::Done]
+            .into_iter()
+            .find(|it| it.name() == name)
+    }
+}
+
+/// The request body of `GET_DECOMMISSION_STATUS` and `SET_DECOMMISSION_STATE`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct DecommissionRequestBody {
+    /// The name of the intended broker, because an address can be reused.
+    pub broker: String,
+    /// The requested state. A query ignores it.
+    pub state: DecommissionState,
+    /// The groups that have an offset on any broker, by topic.
+    pub consumers: BTreeMap<String, BTreeSet<String>>,
+}
+
+/// The messages that keep a broker from being retired.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct DecommissionStatus {
+    /// The broker's state.
+    pub state: DecommissionState,
+    /// The sum of `lagging`.
+    pub lag: u64,
+    /// The number of pending transactions.
+    pub transactions: u64,
+    /// The number of pending delayed messages and retries.
+    pub delayed: u64,
+    /// The number of dead letters and set-aside transactions that have not been copied.
+    pub dead_letters: u64,
+    /// The number of unconsumed messages, by group and topic.
+    pub lagging: BTreeMap<String, BTreeMap<String, u64>>,
+    /// The topics that have messages but no consumer group. Those messages are not moved.
+    pub unread_topics: BTreeSet<String>,
+}
+
+impl DecommissionStatus {
+    /// Returns true if no message remains to be consumed, resolved or moved.
+    pub fn is_drained(&self) -> bool {
+        [self.lag, self.transactions, self.delayed, self.dead_letters] == [0; 4]
+    }
+}
+
+json_body!(PrepareQueuesBody, DecommissionRequestBody, DecommissionStatus);
+
+/// A delayed message, a dead letter or a set-aside transaction that moves to another broker.
+///
+/// The body of a batch has, for each message, the due time in 8 big-endian bytes and the record.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MovedMessage {
+    due_ms: u64,
+    record: Bytes,
+}
+
+impl MovedMessage {
+    /// The response field of `IMPORT_MESSAGES` with the number of leading messages that are stored.
+    pub const STORED_FIELD: &str = "stored";
+
+    /// Wraps the first record in `records`. Only a delayed message uses `due_ms`.
+    ///
+    /// # Errors
+    /// Returns an error if the record is malformed.
+    pub fn new(due_ms: u64, records: &Bytes) -> Result<Self, RecordError> {
+        Ok(Self { due_ms, record: records.slice(..View::parse(records)?.store_size as usize) })
+    }
+
+    /// Returns the record as the original broker stores it.
+    pub fn record(&self) -> &Bytes {
+        &self.record
+    }
+
+    /// Returns the decoded record.
+    pub fn view(&self) -> View<'_> {
+        View::parse(&self.record).expect("the constructor has parsed the record")
+    }
+
+    /// Returns the due time of a delayed message, and `None` for any other message.
+    pub fn due_ms(&self) -> Option<u64> {
+        matches!(self.view().topic, topic::SCHEDULE | topic::TIMER).then_some(self.due_ms)
+    }
+
+    /// Returns the topic to which the producer sent the message, if that is recorded.
+    pub fn origin(&self) -> Option<&str> {
+        let view = self.view();
+        let text = |name| std::str::from_utf8(view.property(name)?).ok();
+        let direct = text(property::REAL_TOPIC).filter(|name| !topic::is_retry(name));
+        direct.or_else(|| text(property::RETRY_TOPIC))
+    }
+
+    /// Encodes a batch.
+    pub fn encode_all(batch: &[Self]) -> Bytes {
+        let mut body = Vec::new();
+        for message in batch {
+            body.extend_from_slice(&message.due_ms.to_be_bytes());
+            body.extend_from_slice(&message.record);
+        }
+        body.into()
+    }
+
+    /// Decodes a batch.
+    ///
+    /// # Errors
+    /// Returns an error if the body is truncated or has a malformed record.
+    pub fn decode_all(mut body: Bytes) -> Result<Vec<Self>, RecordError> {
+        let mut batch = Vec::new();
+        while !body.is_empty() {
+            if body.len() < size_of::<u64>() {
+                return Err(RecordError::Short { needed: size_of::<u64>(), have: body.len() });
+            }
+            let message = Self::new(body.get_u64(), &body)?;
+            body.advance(message.record.len());
+            batch.push(message);
+        }
+        Ok(batch)
+    }
+}
