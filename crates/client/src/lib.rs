@@ -63,6 +63,7 @@ mod registry;
 mod replies;
 mod reset_preview;
 mod route_cache;
+mod scaling;
 #[cfg(feature = "tls")]
 mod secure;
 mod subscription;
@@ -107,6 +108,10 @@ pub use protocol::decompress::{BodyPrefix, body_prefix};
 pub use protocol::route;
 pub use query::{KeyAnswer, KeyQuery};
 pub use rebalance::{Allocation, MachineRooms};
+pub use scaling::{
+    DecommissionOptions, DecommissionState, DecommissionStatus, JoinAction, JoinPlan, JoinStep,
+    ScalingError,
+};
 pub use subscription::{Subscription, TagFilter};
 pub use transaction::{TransactionProducer, TransactionResult};
 pub use transaction_check::{TransactionListener, TransactionState};

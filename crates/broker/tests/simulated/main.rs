@@ -47,6 +47,7 @@ mod replicated_accounts;
 mod replicated_state;
 mod reset;
 mod retry;
+mod scaling;
 mod scene;
 mod sdk;
 mod send;

@@ -1,0 +1,151 @@
+//! Copies accounts, with their secret keys, and the white list to a joining broker.
+
+use std::collections::BTreeMap;
+
+use protocol::body::{AclConfig, PlainAccessConfig};
+use protocol::header::{
+    AclRequestHeader, CreateAccessConfigRequestHeader, UpdateGlobalWhiteAddrsConfigRequestHeader,
+};
+use protocol::{RemotingCommand, RequestCode};
+
+use super::error::ScalingError;
+use super::inventory::Inventory;
+use super::steps::{JoinAction, JoinStep, common_entries};
+use crate::accounts::{Account, AccountChange};
+use crate::admin::Admin;
+use crate::error::ClientError;
+
+/// An account in the formats of RocketMQ 5 and 4.9, because each format lacks some fields.
+#[derive(Clone)]
+struct FullAccount {
+    summary: Account,
+    entry: PlainAccessConfig,
+}
+
+/// Ignores the spelling and the order of the rules.
+impl PartialEq for FullAccount {
+    fn eq(&self, other: &Self) -> bool {
+        self.summary == other.summary
+            && self.entry.secret_key == other.entry.secret_key
+            && self.entry.white_remote_address == other.entry.white_remote_address
+    }
+}
+
+#[derive(Clone, Default)]
+struct Access {
+    accounts: BTreeMap<String, FullAccount>,
+    white_list: BTreeMap<String, ()>,
+}
+
+/// The changes to a broker's access control.
+#[derive(Clone, Default)]
+pub(super) struct AccessPlan {
+    current: Access,
+    copied: Access,
+}
+
+impl AccessPlan {
+    pub(super) async fn new(
+        admin: &Admin,
+        target: &Inventory,
+        sources: &[&Inventory],
+        steps: &mut Vec<JoinStep>,
+    ) -> Result<Self, ScalingError> {
+        let mut others = Vec::new();
+        for source in sources {
+            others.extend(read(admin, source).await?);
+        }
+        if others.is_empty() {
+            return Ok(Self::default());
+        }
+        let current = read(admin, target).await?.ok_or(ScalingError::AclDisabled)?;
+        let all: Vec<_> = others.iter().map(|it| &it.accounts).collect();
+        let accounts =
+            common_entries(steps, "account", &current.accounts, &all, |_| true, |_| String::new());
+        let is_trusted = |it: &FullAccount| !it.entry.white_remote_address.is_empty();
+        for (name, account) in &accounts {
+            if !is_trusted(account) && current.accounts.get(name).is_some_and(is_trusted) {
+                let reason = "the account has a whiteRemoteAddress only here; edit the ACL file";
+                steps.push(JoinStep::new(JoinAction::Skip, "white-list", name, reason));
+            }
+        }
+        let all: Vec<_> = others.iter().map(|it| &it.white_list).collect();
+        let white_list = common_entries(
+            steps,
+            "white-list",
+            &current.white_list,
+            &all,
+            |_| true,
+            |()| String::new(),
+        );
+        Ok(Self { current, copied: Access { accounts, white_list } })
+    }
+
+    pub(super) async fn apply(&self, admin: &Admin, address: &str) -> Result<(), ClientError> {
+        for (name, FullAccount { summary, entry }) in &self.copied.accounts {
+            let user = AccountChange {
+                secret: Some(entry.secret_key.clone()),
+                admin: Some(summary.admin),
+                disabled: Some(summary.disabled),
+                ..AccountChange::default()
+            };
+            if self.current.accounts.contains_key(name) {
+                let all_rules = AclRequestHeader {
+                    subject: Some(format!("User:{name}")),
+                    ..Default::default()
+                };
+                admin.execute(address, RequestCode::AUTH_DELETE_ACL, &all_rules).await?;
+                admin.update_account_at(address, name, &user).await?;
+            } else {
+                admin.create_account_at(address, name, &user).await?;
+            }
+            let rules = CreateAccessConfigRequestHeader {
+                access_key: name.clone(),
+                white_remote_address: Some(entry.white_remote_address.clone()),
+                default_topic_perm: Some(entry.default_topic_perm.clone()),
+                default_group_perm: Some(entry.default_group_perm.clone()),
+                topic_perms: Some(entry.topic_perms.join(",")),
+                group_perms: Some(entry.group_perms.join(",")),
+                ..Default::default()
+            };
+            admin.execute(address, RequestCode::UPDATE_AND_CREATE_ACL_CONFIG, &rules).await?;
+        }
+        if !self.copied.white_list.is_empty() {
+            let all: Vec<_> = self
+                .current
+                .white_list
+                .keys()
+                .chain(self.copied.white_list.keys())
+                .cloned()
+                .collect();
+            let header =
+                UpdateGlobalWhiteAddrsConfigRequestHeader { global_white_addrs: all.join(",") };
+            admin.execute(address, RequestCode::UPDATE_GLOBAL_WHITE_ADDRS_CONFIG, &header).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns a broker's accounts and white list, or `None` if it has no access control.
+async fn read(admin: &Admin, broker: &Inventory) -> Result<Option<Access>, ClientError> {
+    let address = &broker.master.address;
+    let request =
+        RemotingCommand::request_without_header(RequestCode::GET_BROKER_CLUSTER_ACL_CONFIG);
+    let is_disabled = broker.settings.get("aclEnable").is_some_and(|it| it == "false");
+    let config = match admin.get(address, request).await {
+        Err(ClientError::Refused { remark, .. })
+            if is_disabled || remark.contains("aclEnable=true") =>
+        {
+            return Ok(None);
+        }
+        response => response?.body(AclConfig::decode)?,
+    };
+    let mut entries: BTreeMap<_, _> =
+        config.plain_access_configs.into_iter().map(|it| (it.access_key.clone(), it)).collect();
+    let accounts = admin.accounts_at(address).await?.into_iter().filter_map(|summary| {
+        let (name, entry) = entries.remove_entry(&summary.name)?;
+        Some((name, FullAccount { summary, entry }))
+    });
+    let white_list = config.global_white_addrs.into_iter().map(|it| (it, ())).collect();
+    Ok(Some(Access { accounts: accounts.collect(), white_list }))
+}

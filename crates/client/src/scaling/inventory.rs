@@ -1,0 +1,168 @@
+//! Reads the definitions of the brokers in one cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use message::{group, permission};
+use protocol::body::{
+    ConsumerOffsetSerializeWrapper, DecommissionState, MessageRequestModeTable,
+    SetMessageRequestModeRequestBody, SubscriptionGroupConfig, TopicConfig,
+};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+
+use super::error::ScalingError;
+use crate::admin::{Admin, Master};
+use crate::error::ClientError;
+use crate::health::is_user_topic;
+use crate::transport::check_success;
+
+/// The timeout of a request that scans or fsyncs. It exceeds the broker's own timeouts, because an
+/// unknown outcome can duplicate messages.
+const SLOW_REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The groups that have an offset, by topic.
+pub(super) type Consumers = BTreeMap<String, BTreeSet<String>>;
+
+/// The definitions of one broker.
+pub(super) struct Inventory {
+    pub(super) master: Master,
+    pub(super) settings: BTreeMap<String, String>,
+    pub(super) topics: BTreeMap<String, TopicConfig>,
+    pub(super) groups: BTreeMap<String, SubscriptionGroupConfig>,
+    pub(super) consumers: Consumers,
+    /// The consumption modes, by topic and group.
+    pub(super) modes: BTreeMap<String, BTreeMap<String, SetMessageRequestModeRequestBody>>,
+}
+
+/// The broker that joins or leaves, and the other brokers of its cluster.
+pub(super) struct Cluster {
+    pub(super) subject: Inventory,
+    /// The addresses of the subject's replicas.
+    pub(super) replicas: Vec<String>,
+    pub(super) others: Vec<Inventory>,
+}
+
+impl Inventory {
+    /// Returns true unless the broker is being decommissioned.
+    pub(super) fn is_in_service(&self) -> bool {
+        self.settings
+            .get(DecommissionState::SETTING)
+            .is_none_or(|it| it == DecommissionState::Off.name())
+    }
+
+    pub(super) fn user_topics(&self) -> impl Iterator<Item = &TopicConfig> {
+        self.topics
+            .values()
+            .filter(|it| is_user_topic(&it.topic_name, std::slice::from_ref(&self.master)))
+    }
+
+    /// Returns the permissions that clients have on the topic, or `None` if the broker lacks it.
+    pub(super) fn permission(&self, topic: &str) -> Option<u32> {
+        let config = self.topics.get(topic)?;
+        let of_broker = self.settings.get("brokerPermission").and_then(|it| it.parse().ok());
+        let readable = if config.read_queue_nums > 0 { permission::READ } else { 0 };
+        let writable = if config.write_queue_nums > 0 { permission::WRITE } else { 0 };
+        Some(config.perm & of_broker.unwrap_or(u32::MAX) & (readable | writable))
+    }
+}
+
+impl Cluster {
+    /// Returns the other brokers that are not being decommissioned.
+    pub(super) fn in_service(&self) -> impl Iterator<Item = &Inventory> {
+        self.others.iter().filter(|it| it.is_in_service())
+    }
+
+    /// Returns the brokers in service that grant at least the subject's permissions on the topic.
+    pub(super) fn successors(&self, topic: &str) -> Vec<&Inventory> {
+        let needed = self.subject.permission(topic).unwrap_or(0);
+        self.in_service()
+            .filter(|it| it.permission(topic).is_some_and(|bits| bits & needed == needed))
+            .collect()
+    }
+}
+
+/// Returns true if the order of a topic's messages depends on its list of queues.
+pub(super) fn is_fifo(topic: &TopicConfig) -> bool {
+    topic.order || topic.attributes.get("message.type").is_some_and(|kind| kind == "FIFO")
+}
+
+/// Returns the most frequent value, or the first of several such values.
+pub(super) fn most_common<'a, T: PartialEq>(values: impl Iterator<Item = &'a T>) -> Option<&'a T> {
+    let values: Vec<&T> = values.collect();
+    values.iter().rev().copied().max_by_key(|value| values.iter().filter(|it| *it == value).count())
+}
+
+impl Admin {
+    /// Reads the cluster of the broker called `name`. Fails if any of its brokers is unavailable.
+    pub(super) async fn cluster_of(&self, name: &str) -> Result<Cluster, ScalingError> {
+        let known = self.known_brokers().await?;
+        let own =
+            known.brokers.get(name).ok_or_else(|| ScalingError::UnknownBroker(name.to_owned()))?;
+        let masters = known.masters();
+        let master_of = |name: &str| {
+            masters.iter().find(|it| it.name == name).ok_or_else(|| ClientError::no_master(name))
+        };
+        let (subject, mut others) = (self.inventory(master_of(name)?).await?, Vec::new());
+        for broker in known.brokers.values() {
+            if broker.cluster == own.cluster && broker.name != name {
+                others.push(self.inventory(master_of(&broker.name)?).await?);
+            }
+        }
+        Ok(Cluster { subject, replicas: own.addresses.values().cloned().collect(), others })
+    }
+
+    pub(super) async fn inventory(&self, master: &Master) -> Result<Inventory, ClientError> {
+        let address = &master.address;
+        // A new leader responds to this request only after it has applied its log.
+        let topics = self.topics_at(address).await?;
+        let request =
+            RemotingCommand::request_without_header(RequestCode::GET_ALL_MESSAGE_REQUEST_MODE);
+        let modes = match self.get(address, request).await {
+            Err(ClientError::Refused {
+                code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, ..
+            }) => BTreeMap::new(),
+            response => response?.body(MessageRequestModeTable::decode)?.message_request_mode_map,
+        };
+        Ok(Inventory {
+            master: master.clone(),
+            settings: self.settings_at(address).await?,
+            groups: self.groups_at(address).await?,
+            consumers: self.consumers_at(address).await?,
+            topics,
+            modes,
+        })
+    }
+
+    pub(super) async fn consumers_at(&self, address: &str) -> Result<Consumers, ClientError> {
+        let request = RemotingCommand::request_without_header(RequestCode::GET_ALL_CONSUMER_OFFSET);
+        let offsets =
+            self.get(address, request).await?.body(ConsumerOffsetSerializeWrapper::decode)?;
+        let mut consumers = Consumers::new();
+        for (key, queues) in &offsets.offset_table {
+            if let Some((topic, group)) = key.split_once('@')
+                && !queues.is_empty()
+                && !group::is_system(group)
+            {
+                consumers.entry(topic.to_owned()).or_default().insert(group.to_owned());
+            }
+        }
+        Ok(consumers)
+    }
+
+    /// Sends a request that has only a body, and that may take several seconds.
+    pub(super) async fn post(
+        &self,
+        address: &str,
+        code: RequestCode,
+        body: Bytes,
+    ) -> Result<RemotingCommand, ClientError> {
+        let request =
+            RemotingCommand::request_without_header(code).with_body(body).with_parts_flag();
+        let transport = &self.0.0.transport;
+        check_success(
+            address,
+            transport.request_unchecked(address, request, SLOW_REQUEST_TIMEOUT).await?,
+        )
+    }
+}

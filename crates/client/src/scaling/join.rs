@@ -1,0 +1,154 @@
+//! Gives a new broker the settings, accounts, groups and topics of its cluster.
+
+use std::collections::BTreeSet;
+
+use protocol::body::TopicConfig;
+use protocol::settings::REPLICATED;
+
+use super::accounts::AccessPlan;
+use super::added_queues::{BATCH_MAX, Preparation};
+use super::error::ScalingError;
+use super::inventory::{Inventory, is_fifo, most_common};
+use super::steps::JoinAction::{Create, Skip};
+use super::steps::{JoinStep, PARTIAL, common_entries};
+use crate::admin::Admin;
+use crate::health::is_user_group;
+
+/// The changes that make a broker part of its cluster, from [`Admin::plan_join`].
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct JoinPlan {
+    /// The changes in the order of their execution, and the skipped definitions.
+    pub steps: Vec<JoinStep>,
+    /// The topics that the join creates.
+    pub topics: Vec<TopicConfig>,
+    /// The groups and topics whose missing offsets become 0.
+    pub offsets: Vec<(String, String)>,
+    address: String,
+    settings: Vec<(String, String)>,
+    access: AccessPlan,
+    preparation: Preparation,
+}
+
+impl Admin {
+    /// Compares the broker called `name` with the other brokers of its cluster, and changes nothing.
+    /// New queues move keys, so FIFO topics are skipped without `include_fifo`.
+    ///
+    /// # Errors
+    /// Returns an error if any broker of the cluster is unavailable, or if the broker cannot join.
+    pub async fn plan_join(
+        &self,
+        name: &str,
+        include_fifo: bool,
+    ) -> Result<JoinPlan, ScalingError> {
+        let cluster = self.cluster_of(name).await?;
+        let (target, mut steps) = (&cluster.subject, Vec::new());
+        if !target.is_in_service() {
+            return Err(ScalingError::Decommissioning);
+        }
+        // Another broker that has not joined yet would have nothing in common with the cluster.
+        let mut sources: Vec<&Inventory> = cluster.others.iter().collect();
+        let has_joined = |it: &&Inventory| it.user_topics().next().is_some();
+        if sources.iter().any(has_joined) {
+            sources.retain(has_joined);
+        }
+        if sources.is_empty() {
+            return Err(ScalingError::NoOtherBroker);
+        }
+
+        let all: Vec<_> = sources.iter().map(|it| &it.settings).collect();
+        let is_copied = |name: &str| REPLICATED.contains(&name) && name != "brokerPermission";
+        let settings =
+            common_entries(&mut steps, "setting", &target.settings, &all, is_copied, String::clone);
+        let access = AccessPlan::new(self, target, &sources, &mut steps).await?;
+
+        let (mut preparation, mut topic_steps) = (Preparation::default(), Vec::new());
+        let mut topics = shared_topics(target, &sources, include_fifo, &mut topic_steps);
+        topics.iter().for_each(|topic| preparation.add(target, &sources, topic));
+        topics.retain(|it| !target.topics.contains_key(&it.topic_name));
+        add_groups(&mut preparation, target, &sources, &mut steps);
+        steps.extend(topic_steps);
+        Ok(JoinPlan {
+            steps,
+            topics,
+            offsets: preparation.offsets.keys().cloned().collect(),
+            address: target.master.address.clone(),
+            settings: settings.into_iter().collect(),
+            access,
+            preparation,
+        })
+    }
+
+    /// Applies a plan. The topics come last, so clients reach only a broker that is ready for them.
+    ///
+    /// # Errors
+    /// Returns an error if a request fails. Make a new plan to continue.
+    pub async fn join(&self, plan: &JoinPlan) -> Result<(), ScalingError> {
+        if !plan.settings.is_empty() {
+            self.change_settings_at(&plan.address, &plan.settings).await?;
+        }
+        plan.access.apply(self, &plan.address).await?;
+        plan.preparation.apply(self, &plan.address).await?;
+        for batch in plan.topics.chunks(BATCH_MAX) {
+            self.put_topics_at(&plan.address, batch).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the user topics that `target` shares with any of `sources` after the join.
+fn shared_topics(
+    target: &Inventory,
+    sources: &[&Inventory],
+    include_fifo: bool,
+    steps: &mut Vec<JoinStep>,
+) -> Vec<TopicConfig> {
+    let names: BTreeSet<_> =
+        sources.iter().flat_map(|it| it.user_topics()).map(|it| &it.topic_name).collect();
+    let mut topics = Vec::new();
+    for name in names {
+        let configs = || sources.iter().filter_map(|it| it.topics.get(name));
+        let Some(common) = most_common(configs()) else { continue };
+        let mut add_step =
+            |action, detail: &str| steps.push(JoinStep::new(action, "topic", name, detail));
+        if let Some(own) = target.topics.get(name) {
+            if own != common {
+                add_step(Skip, "already exists with other settings");
+            }
+            topics.push(own.clone());
+        } else if configs().count() < sources.len() {
+            add_step(Skip, PARTIAL);
+        } else if !include_fifo && configs().any(is_fifo) {
+            add_step(Skip, "is a FIFO topic, whose keys would move");
+        } else {
+            add_step(Create, &format!("queues: {}", common.write_queue_nums));
+            topics.push(common.clone());
+        }
+    }
+    topics
+}
+
+/// Adds the common groups to those that the topics need, and lists the whole preparation in `steps`.
+fn add_groups(
+    preparation: &mut Preparation,
+    target: &Inventory,
+    sources: &[&Inventory],
+    steps: &mut Vec<JoinStep>,
+) {
+    steps.extend(preparation.groups.keys().map(|name| JoinStep::new(Create, "group", name, "")));
+    let all: Vec<_> = sources.iter().map(|it| &it.groups).collect();
+    let is_other = |name: &str| is_user_group(name) && !preparation.groups.contains_key(name);
+    let common = common_entries(steps, "group", &target.groups, &all, is_other, |_| String::new());
+    preparation.groups.extend(common);
+    for it in &preparation.modes {
+        steps.push(JoinStep::new(
+            Create,
+            "mode",
+            &format!("{} on {}", it.consumer_group, it.topic),
+            &it.mode,
+        ));
+    }
+    for (group, topic) in preparation.offsets.keys() {
+        steps.push(JoinStep::new(Create, "offset", &format!("{group} on {topic}"), "0"));
+    }
+}

@@ -1,0 +1,16 @@
+//! Adds brokers to a cluster and retires them. Every operation can be repeated after a failure.
+
+mod accounts;
+mod added_queues;
+mod decommission;
+mod error;
+mod inventory;
+mod join;
+mod steps;
+mod transfer;
+
+pub use decommission::DecommissionOptions;
+pub use error::ScalingError;
+pub use join::JoinPlan;
+pub use protocol::body::{DecommissionState, DecommissionStatus};
+pub use steps::{JoinAction, JoinStep};
