@@ -25,6 +25,8 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("standalone", "Start a replica group of three brokers", "hotfire standalone --cluster 3 --data ./cluster"),
     ("namesrv", "Start a name server on the default port", "hotfire namesrv --data ./namesrv"),
     ("broker", "Start a broker from RocketMQ's configuration file", "hotfire broker -c broker.conf -n '10.0.0.1:9876;10.0.0.2:9876'"),
+    ("broker join", "Preview the changes to a new broker", "hotfire broker join broker-c --dry-run"),
+    ("broker decommission", "Retire a broker, and wait up to an hour for its consumers", "hotfire broker decommission broker-b --timeout 1h"),
     ("broker config", "Make a running broker read-only", "hotfire broker config --broker broker-a brokerPermission=4"),
     ("broker config", "Show the configuration of all brokers", "hotfire broker config"),
     ("console", "Serve the console at http://127.0.0.1:8082/", "hotfire console -n 10.0.0.1:9876"),

@@ -9,6 +9,7 @@ use protocol::body::TopicConfig;
 use serde_json::json;
 use text::{grouped, utc};
 
+use super::common::added_queues;
 use super::common::admin::AdminSession;
 use super::common::args::NameServers;
 use super::common::diagnosis::topic_not_found;
@@ -338,6 +339,9 @@ async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Resul
         let removed = config.read_queue_nums..here.map_or(0, |before| before.read_queue_nums);
         let warning = removed_queues::warning(&session.admin, &master, name, removed).await;
         let Some(warning) = session.or_miss(warning.map_err(failed)) else { continue };
+        if here.is_none() && (args.broker.is_some() || !known.is_empty()) {
+            added_queues::prepare(&session.admin, &master, std::slice::from_ref(&config)).await;
+        }
         let saved = session.admin.put_topic_at(&master.address, &config).await;
         let Some(()) = session.or_miss(saved.map_err(failed)) else { continue };
         let verb = if exists { "updated" } else { "created" };

@@ -1,7 +1,10 @@
 //! `hotfire broker`: runs a broker, or administers running brokers.
 
 mod config;
+mod decommission;
 mod forget;
+mod join;
+mod scaling_failure;
 
 use std::path::PathBuf;
 
@@ -45,6 +48,10 @@ pub(crate) struct BrokerArgs {
 pub(crate) enum BrokerCommand {
     /// Show or change the configuration of running brokers
     Config(BrokerSettingsArgs),
+    /// Copy the cluster's settings, accounts, groups and topics to a new broker
+    Join(join::JoinArgs),
+    /// Retire a broker after its pending messages have been consumed or moved
+    Decommission(decommission::DecommissionArgs),
     /// Remove a retired broker from the name servers, so that it is no longer reported as missing
     Forget(forget::BrokerForgetArgs),
 }
@@ -53,6 +60,8 @@ pub(crate) enum BrokerCommand {
 pub(crate) async fn administer(command: BrokerCommand) -> Result<(), Failure> {
     match command {
         BrokerCommand::Config(args) => config::run(args).await,
+        BrokerCommand::Join(args) => join::run(args).await,
+        BrokerCommand::Decommission(args) => decommission::run(args).await,
         BrokerCommand::Forget(args) => forget::run(args).await,
     }
 }

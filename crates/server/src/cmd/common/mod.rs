@@ -1,5 +1,6 @@
 //! Code that several subcommands share.
 
+pub(crate) mod added_queues;
 pub(crate) mod admin;
 pub(crate) mod args;
 pub(crate) mod banner;

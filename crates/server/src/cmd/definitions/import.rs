@@ -10,6 +10,7 @@ use text::grouped;
 
 use super::file::{self, Definitions};
 use super::plan::{self, Difference};
+use crate::cmd::common::added_queues;
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
 use crate::cmd::common::system_names::{is_user_group, is_user_topic};
@@ -238,12 +239,13 @@ async fn apply(admin: &Admin, master: &Master, plan: &BrokerPlan) -> Result<(), 
             output::status(&format!("{}: applied {done} of {total} changes", master.name));
         }
     };
-    for batch in plan.topics.chunks(BATCH_MAX) {
-        admin.put_topics_at(&master.address, batch).await?;
-        advance(batch.len());
-    }
     for batch in plan.groups.chunks(BATCH_MAX) {
         admin.put_groups_at(&master.address, batch).await?;
+        advance(batch.len());
+    }
+    added_queues::prepare(admin, master, &plan.topics).await;
+    for batch in plan.topics.chunks(BATCH_MAX) {
+        admin.put_topics_at(&master.address, batch).await?;
         advance(batch.len());
     }
     for (group, topic, mode) in &plan.modes {
