@@ -1,11 +1,15 @@
 //! Read-only queries to one broker, for tools that inspect stored messages and connected clients.
 
 use message::{MessageExt, MessageQueue, PhysicalOffset, record};
-use protocol::body::{BodyError, ConsumerRunningInfo, PopHistory, PopLagList};
+use protocol::body::{
+    BodyError, ConsumerRunningInfo, PopHistory, PopLagList, QueryConsumeQueueResponseBody,
+    TopicStatsTable,
+};
 use protocol::header::{
     GetConsumerRunningInfoRequestHeader, GetPopHistoryRequestHeader, GetPopLagRequestHeader,
-    PullMessageRequestHeader, PullMessageResponseHeader, QueryMessageRequestHeader,
-    SearchOffsetRequestHeader, SearchOffsetResponseHeader, ViewMessageRequestHeader,
+    PullMessageRequestHeader, PullMessageResponseHeader, QueryConsumeQueueRequestHeader,
+    QueryMessageRequestHeader, SearchOffsetRequestHeader, SearchOffsetResponseHeader,
+    ViewMessageRequestHeader,
 };
 use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode};
 
@@ -16,6 +20,10 @@ use crate::transport::{invalid_response, is_redirect};
 
 /// The bit of a pull's `sysFlag` that marks a request with its own subscription.
 const HAS_SUBSCRIPTION: i32 = 4;
+/// The maximum number of positions at which the record sizes of a topic are sampled.
+const SIZE_SAMPLES: i64 = 16;
+/// The maximum number of consecutive records in each sample.
+const SIZE_SAMPLE_LEN: i64 = 64;
 
 /// Read-only queries to the broker at one address.
 ///
@@ -100,6 +108,45 @@ impl Inspector {
         let header = response.header::<SearchOffsetResponseHeader>();
         let header = header.map_err(|error| invalid_response(&self.address, error))?;
         Ok(header.offset.max(0).unsigned_abs())
+    }
+
+    /// Estimates the bytes that the messages in `queues` occupy in this broker's CommitLog, from
+    /// evenly spaced queue entries. Returns `None` if all sampled messages have expired.
+    ///
+    /// # Errors
+    /// See [`Inspector::read`].
+    pub async fn estimate_bytes(
+        &self,
+        queues: &TopicStatsTable,
+    ) -> Result<Option<u64>, ClientError> {
+        let lengths = queues.offset_table.values().map(|it| (it.max_offset - it.min_offset).max(0));
+        let total: i64 = lengths.sum();
+        if total == 0 {
+            return Ok(Some(0));
+        }
+        let stride = (total - 1) / SIZE_SAMPLES + 1;
+        let (mut skipped, mut sizes) = (0, Vec::new());
+        for (queue, range) in &queues.offset_table {
+            let mut index = range.min_offset + skipped;
+            while index < range.max_offset {
+                let header = QueryConsumeQueueRequestHeader {
+                    topic: queue.topic.clone(),
+                    queue_id: queue.queue_id as i32,
+                    index,
+                    count: stride.min(SIZE_SAMPLE_LEN) as i32,
+                    ..Default::default()
+                };
+                let response = self.request(RequestCode::QUERY_CONSUME_QUEUE, &header).await?;
+                let body = QueryConsumeQueueResponseBody::decode(&response.body);
+                let entries =
+                    body.map_err(|error| invalid_response(&self.address, error))?.queue_data;
+                sizes.extend(entries.iter().flatten().map(|it| f64::from(it.physic_size)));
+                index += stride;
+            }
+            skipped = index - range.max_offset;
+        }
+        let mean = (!sizes.is_empty()).then(|| sizes.iter().sum::<f64>() / sizes.len() as f64);
+        Ok(mean.map(|mean| (mean * total as f64).round() as u64))
     }
 
     /// Returns the newest messages that match `query`, oldest first.

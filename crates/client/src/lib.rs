@@ -53,6 +53,7 @@ mod lag;
 mod leadership;
 mod locate;
 mod members;
+mod owned_topics;
 mod paging;
 pub mod pipeline;
 mod producer;
@@ -62,6 +63,7 @@ pub mod rebalance;
 mod registry;
 mod replies;
 mod reset_preview;
+pub mod retry_policy;
 mod route_cache;
 mod scaling;
 #[cfg(feature = "tls")]
@@ -98,6 +100,7 @@ pub use inspector::Inspector;
 pub use lag::{Lag, PopLags};
 pub use leadership::choose_successor;
 pub use members::{Member, MemberChange};
+pub use owned_topics::owned_topics;
 pub use producer::{Producer, SendAllError, SendResult, SendStatus};
 pub use protocol::body::{
     ConsumerLeases, GroupRetryPolicy, PopEvent, PopEventKind, PopHistory, PopLag, PopLagList,

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use hotfire_client::owned_topics;
 use serde_json::json;
 
-use super::owned_topics::owned_topics;
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
 use crate::cmd::common::diagnosis::group_not_found;

@@ -2,10 +2,8 @@
 
 mod delete;
 mod list;
-mod owned_topics;
 mod put;
 mod reset;
-mod retry_policy;
 mod settings;
 mod show;
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use hotfire_client::retry_policy;
 use hotfire_client::{ClientError, ConsumeMode, GroupChange, GroupRetryPolicy, Master};
 use protocol::ResponseCode;
 use protocol::body::SubscriptionGroupConfig;
 use serde_json::json;
 
-use super::{retry_policy, settings};
+use super::settings;
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
 use crate::cmd::common::diagnosis::{group_not_found, topic_not_found};

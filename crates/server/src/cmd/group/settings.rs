@@ -1,9 +1,8 @@
 //! Formats a consumer group's settings for the output of the `group` commands.
 
+use hotfire_client::retry_policy;
 use protocol::body::SubscriptionGroupConfig;
 use serde_json::{Value, json};
-
-use super::retry_policy;
 
 /// Returns the settings as a JSON object.
 pub(super) fn as_json(config: &SubscriptionGroupConfig) -> Value {

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use hotfire_client::ClientError;
+use hotfire_client::retry_policy;
 use protocol::body::{ConsumeStats, OffsetWrapper, SubscriptionGroupConfig};
 use serde_json::{Value, json};
 
-use super::{retry_policy, settings};
+use super::settings;
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
 use crate::cmd::common::diagnosis::group_not_found;

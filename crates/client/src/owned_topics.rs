@@ -1,4 +1,4 @@
-//! Finds the retry and dead-letter topics that `hotfire group delete` removes with a group.
+//! Finds the retry and dead-letter topics that are deleted with a consumer group.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use message::topic;
 ///
 /// The POP retry topic of group `a` for topic `b` has the same name as the retry topic of group
 /// `a_b`. A topic that another group could own is not returned.
-pub(super) fn owned_topics<'a>(
+pub fn owned_topics<'a>(
     group: &str,
     groups: &BTreeSet<String>,
     topics: &'a BTreeSet<String>,

@@ -1,8 +1,8 @@
-//! The command-line syntax of a consumer group's retry policy.
+//! The syntax of a consumer group's retry policy in the CLI and the console.
 
 use std::time::Duration;
 
-use hotfire_client::GroupRetryPolicy;
+use protocol::body::GroupRetryPolicy;
 use text::{duration, format_duration};
 
 /// The prefix of an exponential policy.
@@ -14,7 +14,10 @@ const EXPECTED: &str = "expected default, a list of delays such as 10s,1m,1h, or
                         exponential:FIRST,MAX[,MULTIPLIER] such as exponential:1s,10m";
 
 /// Parses `default`, a list of delays, or `exponential:FIRST,MAX[,MULTIPLIER]`.
-pub(super) fn parse(text: &str) -> Result<GroupRetryPolicy, String> {
+///
+/// # Errors
+/// Returns a description of the expected syntax.
+pub fn parse(text: &str) -> Result<GroupRetryPolicy, String> {
     let text = text.trim().to_ascii_lowercase();
     let delay = |text: &str| duration(text.trim()).map_err(|_| EXPECTED.to_owned());
     if text == "default" {
@@ -39,7 +42,7 @@ pub(super) fn parse(text: &str) -> Result<GroupRetryPolicy, String> {
 }
 
 /// Formats a policy in the syntax that [`parse`] accepts.
-pub(super) fn format(policy: &GroupRetryPolicy) -> String {
+pub fn format(policy: &GroupRetryPolicy) -> String {
     if let Some(backoff) = policy.backoff() {
         let [first, max] = [backoff.initial, backoff.max]
             .map(|ms| format_duration(Duration::from_millis(u64::try_from(ms).unwrap_or(0))));
