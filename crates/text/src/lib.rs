@@ -71,6 +71,11 @@ pub fn format_duration(duration: Duration) -> String {
     if text.is_empty() { "0s".to_owned() } else { text }
 }
 
+/// Returns true if `char` embeds, overrides or isolates the direction of the characters after it.
+pub fn is_bidi_control(char: char) -> bool {
+    matches!(char, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Renders arbitrary bytes as a single line of at most `max` characters.
 pub fn preview(bytes: &[u8], max: usize) -> String {
     // A UTF-8 character has at most four bytes.
@@ -78,7 +83,13 @@ pub fn preview(bytes: &[u8], max: usize) -> String {
     let mut shown: String = text
         .chars()
         .take(max)
-        .map(|char| if char.is_control() || char == '\u{fffd}' { '·' } else { char })
+        .map(|char| {
+            if char.is_control() || is_bidi_control(char) || char == '\u{fffd}' {
+                '·'
+            } else {
+                char
+            }
+        })
         .collect();
     if text.chars().nth(max).is_some() {
         shown.pop();
