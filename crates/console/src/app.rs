@@ -18,14 +18,14 @@ use crate::context::{Context, FlashMessages, read_only_notice};
 use crate::error::{Error, Result};
 use crate::fields::{Fields, link};
 use crate::form::FormReader;
-use crate::guard::{AllowedHosts, check_origin, constant_time_eq};
+use crate::guard::{AllowedHosts, constant_time_eq};
 use crate::history::{History, LAG_INTERVAL_FACTOR, LAG_INTERVAL_MAX, SAMPLE_INTERVAL};
 use crate::locale::Locale;
 use crate::preferences::{self, LANGUAGE_COOKIE, UTC_COOKIE, cookie};
 use crate::response::{HttpResponse, file, html, json_error, redirect};
 use crate::session::{Session, Sessions, random_secret};
 use crate::view::layout;
-use crate::{pages, routes};
+use crate::{pages, proxy, routes};
 
 /// The path prefix of the JSON API.
 const API_PREFIX: &str = "/api/v1";
@@ -77,7 +77,7 @@ impl App {
     pub(crate) async fn shutdown(&self) {
         self.sessions.shutdown().await;
         for cluster in [&self.anonymous].into_iter().chain(&self.configured) {
-            cluster.client.shutdown().await;
+            cluster.shutdown().await;
         }
     }
 
@@ -99,7 +99,12 @@ impl App {
                 groups_at = self.run_and_schedule(record).await;
             }
             if self.clock.monotonic() >= caches_at {
-                caches_at = self.run_and_schedule(cluster.warm_caches()).await;
+                let record = async {
+                    for (name, activity) in cluster.warm_caches().await {
+                        self.history.record_topic(self.clock.now_ms(), &name, activity);
+                    }
+                };
+                caches_at = self.run_and_schedule(record).await;
             }
             self.clock.sleep(SAMPLE_INTERVAL).await;
         }
@@ -146,13 +151,17 @@ impl App {
     pub(crate) async fn handle(self: Arc<Self>, request: Request<Incoming>) -> HttpResponse {
         let (head, body) = request.into_parts();
         let mut context = self.context(&head);
-        let is_local = match self.hosts.check(&head.headers) {
+        let checked = proxy::prefix(&head.headers).and_then(|prefix| {
+            context.prefix = prefix;
+            self.hosts.check(&head.headers)
+        });
+        let is_local = match checked {
             Ok(is_local) => is_local,
             Err(error) if context.is_api => return json_error(&error),
             // The full layout would reveal the name servers to another website.
             Err(error) => {
                 let page = || layout::bare(&pages::error::page(&error), None);
-                return html(error.status, context.locale.scope(page));
+                return html(&context.prefix, error.status, context.locale.scope(page));
             }
         };
         match self.respond(&mut context, &head, body, is_local).await {
@@ -165,7 +174,7 @@ impl App {
                     true => layout::bare(&pages::error::page(&error), Some(&context)),
                     false => layout::frame(&context, &pages::error::page(&error), None),
                 };
-                html(error.status, context.locale.scope(page))
+                html(&context.prefix, error.status, context.locale.scope(page))
             }
         }
     }
@@ -179,6 +188,7 @@ impl App {
             history: self.history.clone(),
             flash: self.flash.clone(),
             path: api_path.unwrap_or(head.uri.path()).to_owned(),
+            prefix: String::new(),
             fields: Fields::parse(head.uri.query().unwrap_or_default().as_bytes()),
             is_post: head.method == Method::POST,
             is_api,
@@ -213,7 +223,8 @@ impl App {
                     include_str!("assets/script.js"),
                 ));
             }
-            "/preferences" => return save_preferences(&context.fields),
+            "/api/v1/openapi.json" => return Ok(file("application/json", routes::OPENAPI)),
+            "/preferences" => return save_preferences(context),
             _ => {}
         }
         let session = self.authenticate(headers, context.is_api).await?;
@@ -226,12 +237,12 @@ impl App {
         }
         let is_logged_in = context.account.is_some();
         match (context.is_post, head.uri.path()) {
-            (true, "/login") => return Ok(self.log_in(context).await),
-            (false, "/login") if is_logged_in => return Ok(redirect("/")),
+            (true, "/login") => return Ok(self.log_in(context, headers).await),
+            (false, "/login") if is_logged_in => return Ok(redirect(&context.prefix, "/")),
             (false, "/login") => return Ok(login_page(context, None)),
             (true, "/logout") => {
                 self.sessions.log_out(cookie(headers, &self.cookie_name()).unwrap_or_default());
-                return Ok(redirect("/"));
+                return Ok(redirect(&context.prefix, "/"));
             }
             _ => {}
         }
@@ -240,7 +251,10 @@ impl App {
                 return Err(unauthorized());
             }
             let then = head.uri.path_and_query().filter(|_| !context.is_post);
-            return Ok(redirect(&link("/login", &[("then", then.map_or("/", |it| it.as_str()))])));
+            return Ok(redirect(
+                &context.prefix,
+                &link("/login", &[("then", then.map_or("/", |it| it.as_str()))]),
+            ));
         }
         if context.is_post && !context.can_change {
             return Err(Error::forbidden(read_only_notice()).hint(t!(
@@ -284,7 +298,7 @@ impl App {
         headers: &HeaderMap,
         body: Incoming,
     ) -> Result<Fields> {
-        check_origin(headers)?;
+        self.hosts.check_origin(headers)?;
         if context.is_api {
             let content_type = headers.get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok());
             let media_type = content_type.and_then(|it| it.split(';').next()).unwrap_or_default();
@@ -308,7 +322,7 @@ impl App {
     }
 
     /// Handles the login form, and displays it again if the login fails.
-    async fn log_in(&self, context: &Context) -> HttpResponse {
+    async fn log_in(&self, context: &Context, headers: &HeaderMap) -> HttpResponse {
         let fields = &context.fields;
         let attempt = async {
             let credentials = Credentials {
@@ -316,12 +330,14 @@ impl App {
                 secret_key: fields.required("secret")?.to_owned(),
             };
             if !self.requires_login().await {
-                return Ok(redirect("/"));
+                return Ok(redirect(&context.prefix, "/"));
             }
             let key = self.sessions.log_in(credentials, &self.anonymous, false).await?;
-            let mut response = redirect_within_console(fields);
-            let name = self.cookie_name();
-            set_cookie(&mut response, &format!("{name}={key}; Path=/; HttpOnly; SameSite=Strict"));
+            let mut response = redirect_within_console(context);
+            let (name, prefix) = (self.cookie_name(), &context.prefix);
+            let secure = if proxy::is_https(headers) { "; Secure" } else { "" };
+            let cookie = format!("{name}={key}; Path={prefix}/; HttpOnly; SameSite=Strict{secure}");
+            set_cookie(&mut response, &cookie);
             Ok(response)
         };
         attempt.await.unwrap_or_else(|error: Error| login_page(context, Some(&error)))
@@ -330,7 +346,11 @@ impl App {
 
 fn login_page(context: &Context, error: Option<&Error>) -> HttpResponse {
     let page = || layout::bare(&pages::login::page(context, error), Some(context));
-    html(error.map_or(StatusCode::OK, |error| error.status), context.locale.scope(page))
+    html(
+        &context.prefix,
+        error.map_or(StatusCode::OK, |error| error.status),
+        context.locale.scope(page),
+    )
 }
 
 fn unauthorized() -> Error {
@@ -350,8 +370,9 @@ fn basic_credentials(headers: &HeaderMap) -> Option<Credentials> {
 }
 
 /// Stores the selected language or time zone in cookies, and returns to the previous page.
-fn save_preferences(fields: &Fields) -> Result<HttpResponse> {
-    let mut response = redirect_within_console(fields);
+fn save_preferences(context: &Context) -> Result<HttpResponse> {
+    let fields = &context.fields;
+    let mut response = redirect_within_console(context);
     if let Some(language) = fields.choice("language", &[("en", "en"), ("zh", "zh")])? {
         set_cookie(
             &mut response,
@@ -365,13 +386,16 @@ fn save_preferences(fields: &Fields) -> Result<HttpResponse> {
 }
 
 /// Redirects to the path in the field `then`, or to the overview if that path could leave the
-/// console. `//host` refers to another site, and browsers treat `\` as `/` and ignore tabs.
-fn redirect_within_console(fields: &Fields) -> HttpResponse {
-    let then = fields.verbatim("then");
-    let is_local_path = then.starts_with('/')
-        && !then[1..].starts_with(['/', '\\'])
+/// console. `//host` refers to another site, `..` and `%2e%2e` leave the prefix, and browsers treat
+/// `\` as `/` and ignore tabs.
+fn redirect_within_console(context: &Context) -> HttpResponse {
+    let then = context.fields.verbatim("then");
+    let path = then.split('?').next().unwrap_or_default();
+    let is_local_path = path.starts_with('/')
+        && !path.starts_with("//")
+        && !path.contains(['\\', '.', '%'])
         && then.bytes().all(|byte| byte.is_ascii_graphic());
-    redirect(if is_local_path { then } else { "/" })
+    redirect(&context.prefix, if is_local_path { then } else { "/" })
 }
 
 fn set_cookie(response: &mut HttpResponse, cookie: &str) {

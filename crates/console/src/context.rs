@@ -25,6 +25,8 @@ pub(crate) struct Context {
     pub(crate) flash: Arc<FlashMessages>,
     /// The request path, without the prefix of the JSON API.
     pub(crate) path: String,
+    /// The path at which a reverse proxy publishes the console, or an empty string.
+    pub(crate) prefix: String,
     pub(crate) fields: Fields,
     pub(crate) is_post: bool,
     pub(crate) is_api: bool,

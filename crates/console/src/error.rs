@@ -1,5 +1,6 @@
 //! The error of a failed request, which becomes an error page or a JSON error.
 
+use hotfire_client::health::Missed;
 use hotfire_client::{ClientError, SendError};
 use hyper::StatusCode;
 use protocol::ResponseCode;
@@ -17,11 +18,13 @@ pub(crate) struct Error {
     pub(crate) hint: Option<Box<Text>>,
     /// The names that resemble a name that was not found, each with its URL.
     pub(crate) suggestions: Vec<(String, String)>,
+    /// The brokers that a change missed.
+    pub(crate) missed: Box<[String]>,
 }
 
 impl Error {
     pub(crate) fn new(status: StatusCode, message: Text) -> Self {
-        Self { status, message, hint: None, suggestions: Vec::new() }
+        Self { status, message, hint: None, suggestions: Vec::new(), missed: Box::default() }
     }
 
     /// Creates a 400 Bad Request error.
@@ -54,6 +57,16 @@ impl Error {
         Self::bad_gateway(t!("request timed out", "请求超时"))
     }
 
+    /// Creates the error for a known broker that has no master.
+    pub(crate) fn no_master() -> Self {
+        Self::bad_gateway(t!("no master is registered", "没有已注册的主节点"))
+    }
+
+    /// Creates the error for a cluster without any registered broker.
+    pub(crate) fn no_brokers() -> Self {
+        Self::bad_gateway(t!("no brokers are registered", "没有已注册的 Broker"))
+    }
+
     /// Creates the error for a request that a broker's ACL rejected.
     pub(crate) fn denied(remark: &str) -> Self {
         Self::forbidden(t!("permission denied: {remark}", "权限不足：{remark}")).hint(t!(
@@ -81,7 +94,23 @@ impl Error {
 
 impl From<ClientError> for Error {
     fn from(error: ClientError) -> Self {
-        match &error {
+        Self::from(&error)
+    }
+}
+
+impl From<&Missed> for Error {
+    fn from(missed: &Missed) -> Self {
+        match (&missed.replica, &*missed.error) {
+            (None, ClientError::BrokerUnknown { .. }) => Self::no_master(),
+            (None, error) => error.into(),
+            (Some(replica), error) => Self::from(error).context(replica),
+        }
+    }
+}
+
+impl From<&ClientError> for Error {
+    fn from(error: &ClientError) -> Self {
+        match error {
             ClientError::Refused { remark, .. } if error.is_denied() => Self::denied(remark),
             ClientError::Refused { code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. } => {
                 Self::bad_gateway(t!(

@@ -12,6 +12,7 @@ use hyper::StatusCode;
 use hyper::header::{self, HeaderMap, HeaderName};
 
 use crate::error::Error;
+use crate::proxy;
 
 /// The header in which browsers report whether a request is same-origin or cross-site.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -26,9 +27,15 @@ pub(crate) struct AllowedHosts {
 
 impl AllowedHosts {
     /// Validates the `Host` header. Returns true if the request is local, which means that both the
-    /// `Host` header and the listen address refer to the loopback interface.
+    /// `Host` header and the listen address refer to the loopback interface, and that no proxy has
+    /// marked the request as forwarded.
     pub(crate) fn check(&self, headers: &HeaderMap) -> Result<bool, Error> {
-        let host = text(headers, &header::HOST).unwrap_or_default();
+        let is_loopback = self.check_host(text(headers, &header::HOST).unwrap_or_default())?;
+        Ok(is_loopback && !proxy::is_forwarded(headers))
+    }
+
+    /// Validates `HOST[:PORT]`. Returns true if the host and the listen address are both loopback.
+    fn check_host(&self, host: &str) -> Result<bool, Error> {
         let name = without_port(host);
         let address = name.parse::<IpAddr>().ok();
         let is_localhost = name == "localhost" || name.ends_with(".localhost");
@@ -44,30 +51,46 @@ impl AllowedHosts {
         let is_local = is_localhost || address.is_some_and(|address| address.is_loopback());
         Ok(is_local && self.local.ip().is_loopback())
     }
-}
 
-/// Rejects a request if its `Origin` or `Sec-Fetch-Site` header shows that it came from another
-/// origin.
-pub(crate) fn check_origin(headers: &HeaderMap) -> Result<(), Error> {
-    let host = text(headers, &header::HOST).unwrap_or_default();
-    let is_same_origin = |origin: &str| {
-        let origin = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://"));
-        origin.is_some_and(|origin| origin.eq_ignore_ascii_case(host))
-    };
-    let is_cross_origin = text(headers, &header::ORIGIN)
-        .is_some_and(|origin| !is_same_origin(origin))
-        || text(headers, &FETCH_SITE).is_some_and(|site| !["same-origin", "none"].contains(&site));
-    if is_cross_origin {
-        return Err(Error::new(
+    /// Rejects a request if its `Origin` or `Sec-Fetch-Site` header shows that it came from another
+    /// origin.
+    ///
+    /// Many proxies omit the public port, so a remote request's host without a port matches any port.
+    /// A page on another port still lacks the session's CSRF token, which every remote change needs.
+    pub(crate) fn check_origin(&self, headers: &HeaderMap) -> Result<(), Error> {
+        let is_local = self.check(headers)?;
+        let forwarded = proxy::host(headers).filter(|host| self.check_host(host).is_ok());
+        let is_same_origin = |origin: &str| {
+            let (origin, default_port) = match origin.split_once("://") {
+                Some(("http", origin)) => (origin, ":80"),
+                Some(("https", origin)) => (origin, ":443"),
+                _ => return false,
+            };
+            let name =
+                origin.rsplit_once(':').filter(|_| !is_local).map_or(origin, |(name, _)| name);
+            let mut hosts = text(headers, &header::HOST).into_iter().chain(forwarded);
+            hosts.any(|host| {
+                host.trim_end_matches(default_port).eq_ignore_ascii_case(origin)
+                    || host.eq_ignore_ascii_case(name)
+            })
+        };
+        let is_cross_origin = text(headers, &header::ORIGIN)
+            .is_some_and(|origin| !is_same_origin(origin))
+            || text(headers, &FETCH_SITE)
+                .is_some_and(|site| !["same-origin", "none"].contains(&site));
+        if is_cross_origin {
+            return Err(Error::new(
             StatusCode::FORBIDDEN,
             t!("cross-site request rejected; no changes were made", "已拒绝跨站请求，未做任何更改"),
         )
         .hint(t!(
-            "Submit the form from a page of this console.",
-            "请在本控制台的页面中提交表单。"
+            "Submit the form from a page of this console. A proxy must pass a name from --host \
+                 in Host or X-Forwarded-Host.",
+            "请在本控制台的页面中提交表单。代理必须在 Host 或 X-Forwarded-Host 中传递 --host 允许的主机名。"
         )));
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 /// Compares two secrets in constant time, so that timing does not reveal the length of a matching
@@ -101,12 +124,36 @@ mod tests {
             .collect()
     }
 
-    #[test]
-    fn only_ip_addresses_and_allowed_hosts_are_accepted() {
-        let hosts = |local: &str| AllowedHosts {
+    fn hosts(local: &str) -> AllowedHosts {
+        AllowedHosts {
             local: local.parse().expect("a valid address"),
             configured: vec!["console.example".to_owned()],
-        };
+        }
+    }
+
+    #[test]
+    fn origins_are_compared_with_the_host_that_a_proxy_reports() {
+        for (host, forwarded, origin, is_accepted) in [
+            ("console.example", None, "https://console.example:8443", true),
+            ("console.example:443", None, "https://console.example", true),
+            ("[fd00::1]", None, "http://[fd00::1]:8080", true),
+            ("127.0.0.1:8082", Some("console.example, inner"), "https://console.example", true),
+            ("console.example:443", None, "https://console.example:8443", false),
+            ("console.example", None, "https://console.example.other:8443", false),
+            ("127.0.0.1:8082", Some("other.example"), "https://other.example", false),
+            ("localhost", None, "http://localhost:3000", false),
+        ] {
+            let mut pairs = vec![(header::HOST, host), (header::ORIGIN, origin)];
+            pairs.extend(forwarded.map(|it| (HeaderName::from_static("x-forwarded-host"), it)));
+            let hosts = hosts("127.0.0.1:8082");
+            assert_eq!(hosts.check_origin(&headers(&pairs)).is_ok(), is_accepted, "{pairs:?}");
+            pairs.push((FETCH_SITE, "same-site"));
+            assert!(hosts.check_origin(&headers(&pairs)).is_err(), "{pairs:?}");
+        }
+    }
+
+    #[test]
+    fn only_ip_addresses_and_allowed_hosts_are_accepted() {
         let check = |local, host| hosts(local).check(&headers(&[(header::HOST, host)])).ok();
         for (host, is_local) in [
             ("127.0.0.1:8082", Some(true)),
@@ -130,7 +177,9 @@ mod tests {
     #[test]
     fn cross_origin_requests_are_rejected() {
         let check = |name: HeaderName, value| {
-            check_origin(&headers(&[(header::HOST, "localhost:8082"), (name, value)])).is_ok()
+            hosts("127.0.0.1:8082")
+                .check_origin(&headers(&[(header::HOST, "localhost:8082"), (name, value)]))
+                .is_ok()
         };
         assert!(check(header::ORIGIN, "http://localhost:8082"));
         assert!(check(FETCH_SITE, "same-origin"));

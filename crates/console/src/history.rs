@@ -1,4 +1,4 @@
-//! In-memory history of throughput and consumer lag, for the charts.
+//! In-memory history of throughput, topic sizes and consumer lag, for the charts.
 //!
 //! *Invariant:* an unknown value is recorded as a gap, never as zero.
 
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use runtime::sync::Mutex;
 
-use crate::cluster::{Broker, Brokers, Groups};
+use crate::cluster::{Broker, Brokers, Groups, TopicActivity};
 
 /// The interval between throughput samples.
 pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
@@ -22,6 +22,8 @@ pub(crate) const RETENTION_MS: u64 = 6 * 3_600_000;
 /// The maximum number of groups with their own lag history. Groups with the highest lag are
 /// admitted first.
 const GROUPS_MAX: usize = 1_000;
+/// The maximum number of topics with a history. A new topic replaces the least recently sampled.
+const TOPICS_MAX: usize = 300;
 
 /// A time series of Unix timestamps in ms and values. `None` marks an unknown value.
 pub(crate) type Series = VecDeque<(u64, Option<f64>)>;
@@ -36,6 +38,8 @@ struct Samples {
     consumed: Series,
     total_lag: Series,
     groups: BTreeMap<String, Series>,
+    /// The stored messages and the write rate of each topic.
+    topics: BTreeMap<String, (Series, Series)>,
 }
 
 impl History {
@@ -81,6 +85,30 @@ impl History {
         samples.groups.retain(|_, series| series.back().is_some_and(|(at, _)| *at > oldest));
     }
 
+    /// Records a topic's message count and write rate, unless the topic has a recent sample.
+    pub(crate) fn record_topic(&self, now_ms: u64, name: &str, activity: Option<TopicActivity>) {
+        let topics = &mut self.samples().topics;
+        let last_ms = |series: &Series| series.back().map(|(at, _)| *at);
+        if topics.len() >= TOPICS_MAX && !topics.contains_key(name) {
+            let stalest = topics.iter().min_by_key(|(_, (messages, _))| last_ms(messages));
+            if let Some(stalest) = stalest.map(|(name, _)| name.clone()) {
+                topics.remove(&stalest);
+            }
+        }
+        let (messages, rates) = topics.entry(name.to_owned()).or_default();
+        if last_ms(messages)
+            .is_none_or(|at| Duration::from_millis(at.abs_diff(now_ms)) >= SAMPLE_INTERVAL)
+        {
+            push(messages, now_ms, activity.map(|it| it.messages as f64));
+            push(rates, now_ms, activity.and_then(|it| it.rate));
+        }
+    }
+
+    /// Returns the histories of a topic's message count and write rate.
+    pub(crate) fn topic(&self, name: &str) -> (Series, Series) {
+        self.samples().topics.get(name).cloned().unwrap_or_default()
+    }
+
     /// Returns the history of messages stored per second.
     pub(crate) fn produced(&self) -> Series {
         self.samples().produced.clone()
@@ -122,7 +150,6 @@ mod tests {
             id: 0,
             address: "a:1".into(),
             stats: stats.map(table).map_err(|_| crate::error::Error::timeout()),
-            replication: None,
         }
     }
 
@@ -130,9 +157,9 @@ mod tests {
     fn total_rate_is_unknown_if_any_broker_is_unknown() {
         let history = History::default();
         let mut list = vec![broker("a", Ok("5.5 1.0 1.0")), broker("b", Ok("2.0 "))];
-        history.record_throughput(1, &Brokers { warning: None, list: list.clone() });
+        history.record_throughput(1, &Brokers { list: list.clone(), ..Brokers::default() });
         list[1] = broker("b", Err("gone"));
-        history.record_throughput(2, &Brokers { warning: None, list: list.clone() });
+        history.record_throughput(2, &Brokers { list: list.clone(), ..Brokers::default() });
         history.record_throughput(3, &Brokers::default());
         assert_eq!(history.produced(), [(1, Some(7.5)), (2, None), (3, None)]);
         assert_eq!(history.consumed(), [(1, None), (2, None), (3, None)]);

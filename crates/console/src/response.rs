@@ -8,6 +8,7 @@ use maud::Markup;
 use serde::Serialize;
 
 use crate::error::Error;
+use crate::rewrite::{prefix_urls, reveal_bidi_controls};
 
 /// The Content Security Policy. It allows only the console's own style sheet and script, and
 /// forbids embedding pages in frames.
@@ -26,10 +27,11 @@ const HEADERS: [(HeaderName, &str); 4] = [
 /// An HTTP response with a fully buffered body.
 pub(crate) type HttpResponse = Response<Full<Bytes>>;
 
-/// Builds an HTML response. Caching is disabled because pages become stale quickly and may be
-/// specific to one user.
-pub(crate) fn html(status: StatusCode, page: Markup) -> HttpResponse {
-    uncached(status, "text/html; charset=utf-8", page.into_string())
+/// Builds an HTML response whose links are below `prefix`. Caching is disabled because pages become
+/// stale quickly and may be specific to one user.
+pub(crate) fn html(prefix: &str, status: StatusCode, page: Markup) -> HttpResponse {
+    let page = reveal_bidi_controls(prefix_urls(page.into_string(), prefix));
+    uncached(status, "text/html; charset=utf-8", page)
 }
 
 /// Builds a JSON response.
@@ -42,7 +44,9 @@ pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> HttpResponse {
 /// Builds the JSON response for a failed request.
 pub(crate) fn json_error(error: &Error) -> HttpResponse {
     let suggestions: Vec<&String> = error.suggestions.iter().map(|(name, _)| name).collect();
-    let body = serde_json::json!({ "error": error.message, "hint": error.hint, "suggestions": suggestions });
+    let body = serde_json::json!({
+        "error": error.message, "hint": error.hint, "suggestions": suggestions, "missed": error.missed,
+    });
     let mut response = json(error.status, &body);
     if error.status == StatusCode::UNAUTHORIZED {
         let challenge = HeaderValue::from_static("Basic realm=\"hotfire\", charset=\"UTF-8\"");
@@ -85,12 +89,12 @@ pub(crate) fn file(content_type: &'static str, text: impl Into<Bytes>) -> HttpRe
     response
 }
 
-/// Builds a 303 redirect to `to`, or to `/` if `to` is not a valid header value.
-pub(crate) fn redirect(to: &str) -> HttpResponse {
-    let mut response = html(StatusCode::SEE_OTHER, Markup::default());
-    match HeaderValue::from_str(to) {
-        Ok(to) => response.headers_mut().insert(header::LOCATION, to),
-        Err(_) => response.headers_mut().insert(header::LOCATION, HeaderValue::from_static("/")),
-    };
+/// Builds a 303 redirect to the path `to` below `prefix`, or to the overview if `to` is not a valid
+/// header value.
+pub(crate) fn redirect(prefix: &str, to: &str) -> HttpResponse {
+    let mut response = html(prefix, StatusCode::SEE_OTHER, Markup::default());
+    let location = |to| HeaderValue::from_str(&format!("{prefix}{to}"));
+    let location = location(to).or_else(|_| location("/")).expect("the prefix is validated");
+    response.headers_mut().insert(header::LOCATION, location);
     response
 }

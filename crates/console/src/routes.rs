@@ -17,6 +17,9 @@ use crate::pages;
 use crate::response::{HttpResponse, download, html, json, redirect};
 use crate::view::layout::{self, Page};
 
+/// The reference of the JSON API. Tests compare it with the routes and with actual responses.
+pub(crate) const OPENAPI: &str = include_str!("assets/openapi.json");
+
 /// Defines the dispatch functions. Each row lists the parameters that the JSON API accepts.
 macro_rules! routes {
     (
@@ -59,9 +62,9 @@ routes! {
     queries {
         "/overview" "range" => overview::show, pages::overview::show;
         "/brokers" "" => brokers::list, pages::brokers::list;
-        "/broker" "name id" => brokers::show, pages::brokers::show;
+        "/broker" "name id member" => brokers::show, pages::brokers::show;
         "/topics" "q kind sort page limit" => topics::list, pages::topics::list;
-        "/topic" "name" => topics::show, pages::topics::show;
+        "/topic" "name range" => topics::show, pages::topics::show;
         "/groups" "q all sort page limit" => groups::list, pages::groups::list;
         "/group" "name range" => groups::show, pages::groups::show;
         "/group/reset" "group topic to" => reset::preview, pages::reset::preview;
@@ -80,6 +83,7 @@ routes! {
     forms {
         "/topic/create" => brokers::list, pages::topic_forms::create;
         "/topic/update" => topics::show, pages::topic_forms::update;
+        "/topic/purge" => topics::show, pages::topic_forms::purge;
         "/topic/delete" => topics::show, pages::topic_forms::delete;
         "/topic/send" => send::prepare, pages::topic_forms::send;
         "/group/create" => brokers::list, pages::group_forms::create;
@@ -90,20 +94,25 @@ routes! {
         "/account/delete" => accounts::show, pages::accounts::delete;
     }
     actions {
+        "/broker/transfer" "name member" => brokers::transfer;
         "/topic/create" "name brokers queues writeQueues permission messageType"
             => topic_changes::create;
         "/topic/update" "name brokers queues writeQueues permission messageType force"
             => topic_changes::update;
+        "/topic/purge" "name confirm" => topic_changes::purge;
         "/topic/delete" "name confirm" => topic_changes::delete;
         "/topic/send" "topic body tag keys properties delay" => send::send;
-        "/group/create" "name maxRetries retryQueues consumeEnabled broadcastEnabled ordered"
+        "/group/create"
+            "name maxRetries retryQueues retryPolicy popTopics consumeEnabled broadcastEnabled ordered"
             => group_changes::create;
-        "/group/update" "name maxRetries retryQueues consumeEnabled broadcastEnabled ordered"
+        "/group/update"
+            "name maxRetries retryQueues retryPolicy popTopics consumeEnabled broadcastEnabled ordered"
             => group_changes::update;
         "/group/delete" "name confirm" => group_changes::delete;
         "/group/reset" "group topic to" => reset::reset;
         "/dead-letters/retry" "group id" => dead_letters::retry;
         "/dead-letters/resend" "group id" => dead_letters::resend;
+        "/dead-letters/delete" "group id" => dead_letters::delete;
         "/delayed/cancel" "handle" => delayed::cancel;
         "/transactions/decide" "broker id state" => transactions::resolve;
         "/transactions/resume" "id" => transactions::resume;
@@ -121,8 +130,9 @@ pub(crate) async fn dispatch(cx: &Context) -> Result<HttpResponse> {
     }
     let response = match (cx.is_post, path, cx.fields.get("topic"), cx.fields.get("id")) {
         (true, ..) => submit(cx).await?,
-        (false, "/messages", Some(topic), Some(id)) => {
-            Some(redirect(&link("/message", &[("topic", topic), ("id", id)])))
+        (false, "/messages", topic, Some(id)) => {
+            let topic = topic.unwrap_or_default();
+            Some(redirect(&cx.prefix, &link("/message", &[("topic", topic), ("id", id)])))
         }
         (false, "/message/body", ..) => {
             let (name, bytes) = lookup::download(cx).await?;
@@ -161,7 +171,9 @@ async fn submit(cx: &Context) -> Result<Option<HttpResponse>> {
     Ok(match act(cx).await {
         None => None,
         Some(Ok(outcome)) if cx.is_api => Some(json(StatusCode::OK, &outcome)),
-        Some(Ok(outcome)) => Some(redirect(&cx.flash.attach(&outcome.next_page, outcome.message))),
+        Some(Ok(outcome)) => {
+            Some(redirect(&cx.prefix, &cx.flash.attach(&outcome.next_page, outcome.message)))
+        }
         Some(Err(error)) if cx.is_api => return Err(error),
         Some(Err(error)) => match query(cx, &cx.path, Some(&error)).await {
             Ok(Some(form)) => Some(form),
@@ -181,24 +193,30 @@ fn present<T: Serialize>(
         return json(StatusCode::OK, result);
     }
     let page = cx.locale.scope(|| layout::frame(cx, &render(cx, result), failure));
-    html(failure.map_or(StatusCode::OK, |error| error.status), page)
+    html(&cx.prefix, failure.map_or(StatusCode::OK, |error| error.status), page)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
     fn every_route_and_parameter_is_documented() {
-        let manual = include_str!("../../../docs/console.md");
-        for (method, table) in [("GET", QUERIES), ("POST", ACTIONS)] {
+        let document: serde_json::Value = serde_json::from_str(OPENAPI).expect("valid JSON");
+        for (method, table) in [("get", QUERIES), ("post", ACTIONS)] {
             for (path, parameters) in table {
-                let start = format!("| `{method} {path}` |");
-                let row = manual.lines().find(|line| line.starts_with(&start));
-                let row = row.unwrap_or_else(|| panic!("docs/console.md lacks {start}"));
-                for name in parameters.split_whitespace() {
-                    assert!(row.contains(&format!("`{name}`")), "{start} lacks {name}");
-                }
+                let operation = &document["paths"][path][method];
+                assert!(operation.is_object(), "openapi.json lacks {method} {path}");
+                let in_url = operation["parameters"].as_array().into_iter().flatten();
+                let body = &operation["requestBody"]["content"]["application/json"]["schema"];
+                let in_body = body["properties"].as_object().into_iter().flatten();
+                let documented: BTreeSet<&str> = in_url
+                    .filter_map(|it| it["name"].as_str())
+                    .chain(in_body.map(|(name, _)| name.as_str()))
+                    .collect();
+                assert_eq!(documented, parameters.split_whitespace().collect(), "{method} {path}");
             }
         }
     }

@@ -131,7 +131,7 @@ impl Sessions {
             .iter()
             .any(|broker| broker.stats.is_ok() && enforces_acl(&broker.address));
         if !is_verified {
-            cluster.client.shutdown().await;
+            cluster.shutdown().await;
             if !authenticated.list.iter().any(|broker| broker.is_denied()) {
                 return Err(Error::bad_gateway(t!(
                     "failed to verify the credentials: no broker responded",
@@ -187,7 +187,7 @@ impl Sessions {
     }
 
     fn shut_down_client(&self, session: Session) {
-        let shutdown = async move { session.cluster.client.shutdown().await };
+        let shutdown = async move { session.cluster.shutdown().await };
         self.runtime.tasks.detach("console.logout", shutdown);
     }
 
@@ -195,7 +195,7 @@ impl Sessions {
     pub(crate) async fn shutdown(&self) {
         let all = std::mem::take(&mut *self.all());
         for session in all.into_values() {
-            session.cluster.client.shutdown().await;
+            session.cluster.shutdown().await;
         }
     }
 }

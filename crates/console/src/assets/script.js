@@ -5,6 +5,8 @@
 const REFRESH_MS = 10000;
 const TAIL_MS = 1000;
 const TAIL_ROWS_MAX = 500;
+// A reverse proxy can publish the console below a path.
+const API = new URL('api/v1', document.currentScript.src);
 
 // Report the browser's time zone, and reload the page if it was rendered in another zone. The reload
 // requires that the cookie was stored, so it cannot loop. It skips forms, whose reload would resubmit them.
@@ -53,7 +55,7 @@ document.addEventListener('change', ({ target }) => {
 async function suggestTopics(input) {
   const typed = input.value;
   const kind = typed.startsWith('%') ? 'all' : 'normal';
-  const response = await fetch(`/api/v1/topics?${new URLSearchParams({ q: typed, kind, limit: 30 })}`).catch(() => null);
+  const response = await fetch(`${API}/topics?${new URLSearchParams({ q: typed, kind, limit: 30 })}`).catch(() => null);
   if (!response?.ok) return;
   const { items } = await response.json();
   if (input.value === typed) input.list.replaceChildren(...items.map(({ name }) => new Option('', name)));
@@ -86,6 +88,7 @@ async function fetchPage(url) {
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(8000) });
     const page = new DOMParser().parseFromString(await response.text(), 'text/html');
+    if (response.status >= 500 && !page.querySelector('.framed, .bare')) throw new Error('the proxy cannot reach the console');
     main.querySelector('.stale')?.remove();
     return page;
   } catch {

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hotfire_client::health::{Report, Survey};
 use hotfire_client::{Client, ClientConfig, ClientError, Master};
 use runtime::sync::{Either, race};
 use runtime::{Clock, Runtime, Tasks};
 use tokio::sync::mpsc;
 
 use super::cache::Cache;
-use super::inventory::{Activity, Backlog, Broker, Brokers, Groups, Topics};
+use super::inventory::{Activity, Backlog, Brokers, Groups, Topics};
 use crate::error::{Error, Result};
 use crate::locale::Text;
 
@@ -25,9 +26,12 @@ pub(crate) const PAGE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// A client for one account, with the cluster metadata cached for that account.
 pub(crate) struct Cluster {
     pub(crate) client: Client,
+    /// The client for surveys. Its short timeout detects an unresponsive replica quickly.
+    monitor: Client,
     pub(crate) clock: Clock,
     tasks: Tasks,
     brokers: Arc<Cache<Brokers>>,
+    differences: Arc<Cache<Report>>,
     pub(super) topics: Arc<Cache<Topics>>,
     pub(super) groups: Arc<Cache<Groups>>,
     pub(super) activity: Arc<Cache<Activity>>,
@@ -66,7 +70,7 @@ impl<T> Gathered<T> {
 }
 
 /// Prefixes a broker's error with the broker's name.
-pub(super) fn named((broker, error): &(String, Error)) -> Error {
+pub(crate) fn named((broker, error): &(String, Error)) -> Error {
     if broker.is_empty() { error.clone() } else { error.clone().context(broker) }
 }
 
@@ -77,6 +81,11 @@ impl Cluster {
             ClientConfig { request_timeout: LONG_TIMEOUT, decompress_bodies: false, ..config };
         let Runtime { clock, tasks, .. } = runtime;
         Arc::new(Self {
+            monitor: Client::start(
+                runtime,
+                ClientConfig { request_timeout: REQUEST_TIMEOUT, ..config.clone() },
+            ),
+            differences: Cache::new(clock, tasks),
             client: Client::start(runtime, config),
             brokers: Cache::new(clock, tasks),
             topics: Cache::new(clock, tasks),
@@ -86,6 +95,17 @@ impl Cluster {
             clock: clock.clone(),
             tasks: tasks.clone(),
         })
+    }
+
+    pub(crate) async fn shutdown(&self) {
+        self.monitor.shutdown().await;
+        self.client.shutdown().await;
+    }
+
+    /// Marks the cached brokers and their differences as stale.
+    pub(crate) fn invalidate_brokers(&self) {
+        self.brokers.invalidate();
+        self.differences.invalidate();
     }
 
     /// Marks the cached topics as stale, so that the next page waits for fresh data.
@@ -105,46 +125,39 @@ impl Cluster {
     pub(crate) async fn brokers(self: &Arc<Self>) -> Arc<Brokers> {
         let cluster = self.clone();
         let snapshot = self.brokers.get(|last| async move { cluster.fetch_brokers(last).await });
-        let unknown = || Brokers { warning: Some(Error::timeout().message), list: Vec::new() };
+        let unknown = || Brokers { warning: Some(Error::timeout().message), ..Brokers::default() };
         snapshot.await.map_or_else(|| Arc::new(unknown()), |snapshot| snapshot.value)
     }
 
     async fn fetch_brokers(self: Arc<Self>, last: Option<Arc<Brokers>>) -> Brokers {
-        let clusters = match self.request(self.client.admin().clusters()).await {
-            Ok(clusters) => clusters,
-            Err(error) => {
-                let error = error.context(t!(
-                    "failed to fetch the broker list from the name servers",
-                    "从 NameServer 获取 Broker 列表失败"
-                ));
-                let list = last.map(|last| last.list.clone()).unwrap_or_default();
-                return Brokers { warning: Some(error.message), list };
-            }
-        };
-        let mut registered = Vec::new();
-        for broker in clusters.broker_addr_table.into_values() {
-            registered.extend(broker.broker_addrs.into_iter().map(|(id, address)| Broker {
-                cluster: broker.cluster.clone(),
-                name: broker.broker_name.clone(),
-                id,
-                address,
-                stats: Err(Error::timeout()),
-                replication: None,
-            }));
+        match self.survey().await {
+            Ok(survey) => Brokers::new(survey),
+            Err(error) => Brokers {
+                warning: Some(error.message),
+                ..last.as_deref().cloned().unwrap_or_default()
+            },
         }
-        let request = self.query_all(registered, REQUEST_TIMEOUT, |client, broker| async move {
-            let stats = client.admin().figures_at(&broker.address).await?;
-            let replication = client.copies(&broker.address).await.ok();
-            let replication =
-                replication.and_then(|body| protocol::replication::FullStatus::read(&body).ok());
-            Ok(Broker { stats: Ok(stats), replication, ..broker })
-        });
-        let list = request.await.into_iter().map(|(broker, result)| {
-            result.unwrap_or_else(|error| Broker { stats: Err(error), ..broker })
-        });
-        let mut list: Vec<Broker> = list.collect();
-        list.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
-        Brokers { warning: None, list }
+    }
+
+    /// Queries the name servers and every replica, without using the cache.
+    pub(crate) async fn survey(&self) -> Result<Survey> {
+        self.monitor.admin().survey().await.map_err(|error| {
+            Error::from(error).context(t!(
+                "failed to fetch the broker list from the name servers",
+                "从 NameServer 获取 Broker 列表失败"
+            ))
+        })
+    }
+
+    /// Returns the differences between the brokers, or `None` until the first comparison completes.
+    pub(crate) async fn differences(self: &Arc<Self>) -> Option<Arc<Report>> {
+        let (admin, brokers) = (self.client.admin(), self.brokers().await);
+        if brokers.list.len() < 2 {
+            return Some(Arc::default());
+        }
+        let snapshot =
+            self.differences.get(|_| async move { admin.compare(&brokers.survey).await });
+        snapshot.await.map(|snapshot| snapshot.value)
     }
 
     /// Queries all masters concurrently while a page is waiting.
@@ -171,23 +184,6 @@ impl Cluster {
         self.gather(true, PAGE_TIMEOUT, query).await
     }
 
-    /// Reads the current state of all masters before a change. Fails unless all masters respond.
-    pub(crate) async fn read_before_change<T, F>(
-        self: &Arc<Self>,
-        query: impl Fn(Client, Master) -> F,
-    ) -> Result<Vec<(Master, T)>>
-    where
-        T: Send + 'static,
-        F: Future<Output = Result<T, ClientError>> + Send + 'static,
-    {
-        self.brokers.invalidate();
-        let unchanged = || t!("no changes were made", "未做任何更改");
-        self.gather(false, LONG_TIMEOUT, query)
-            .await
-            .complete()
-            .map_err(|it| it.context(unchanged()))
-    }
-
     /// Queries one replica of each broker name. A broker that failed the last statistics request is
     /// reported as failed without being queried, unless that failure was an ACL denial.
     pub(super) async fn gather<T, F>(
@@ -203,12 +199,11 @@ impl Cluster {
         let brokers = self.brokers().await;
         let (mut targets, mut found, mut failed) = (Vec::new(), Vec::new(), Vec::new());
         if brokers.list.is_empty() {
-            let cause = t!("no brokers are registered", "没有已注册的 Broker");
-            failed.push((
-                String::new(),
-                Error::bad_gateway(brokers.warning.clone().unwrap_or(cause)),
-            ));
+            let error = brokers.warning.clone().map_or_else(Error::no_brokers, Error::bad_gateway);
+            failed.push((String::new(), error));
         }
+        let missing = brokers.survey.known.brokers.values().filter(|it| it.addresses.is_empty());
+        failed.extend(missing.map(|it| (it.name.clone(), Error::no_master())));
         for replicas in brokers.replica_sets() {
             let mut eligible = replicas.iter().filter(|it| accepts_slaves || it.is_master());
             let first = &replicas[0];
@@ -217,10 +212,7 @@ impl Cluster {
                 (None, Err(error)) if first.is_master() => {
                     failed.push((first.name.clone(), error.clone()));
                 }
-                (None, _) => {
-                    let cause = t!("no master is registered", "没有已注册的主节点");
-                    failed.push((first.name.clone(), Error::bad_gateway(cause)));
-                }
+                (None, _) => failed.push((first.name.clone(), Error::no_master())),
             }
         }
         for (target, result) in self.query_all(targets, timeout, query).await {

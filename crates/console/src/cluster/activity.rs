@@ -38,13 +38,19 @@ impl Cluster {
         activity.filter(|it| it.sampled_at.is_some_and(is_recent)).unwrap_or_default()
     }
 
-    /// Refreshes the caches, so that the first page after an idle period loads quickly.
-    pub(crate) async fn warm_caches(self: &Arc<Self>) {
-        let topic_count = self.topics().await.list.len();
-        if topic_count <= SMALL_CLUSTER_TOPICS_MAX {
-            self.activity(topic_count).await;
-        }
+    /// Refreshes the caches, so that the first page after an idle period loads quickly. In a small
+    /// cluster, returns the activity of each normal topic.
+    pub(crate) async fn warm_caches(self: &Arc<Self>) -> Vec<(String, Option<TopicActivity>)> {
         self.backlog().await;
+        let topics = self.topics().await;
+        if topics.list.len() > SMALL_CLUSTER_TOPICS_MAX {
+            return Vec::new();
+        }
+        let activity = self.activity(topics.list.len()).await;
+        let normal = topics.list.iter().filter(|topic| topic.kind == TopicKind::Normal);
+        let known =
+            |name| activity.topics.get(name).copied().filter(|_| topics.warnings.is_empty());
+        normal.map(|it| (it.name.clone(), known(&it.name))).collect()
     }
 
     async fn fetch_activity(self: Arc<Self>, last: Option<Arc<Activity>>) -> Activity {
@@ -87,10 +93,10 @@ impl Cluster {
     /// Runs `query` for each pair of a broker name and an item, with limited concurrency. Returns
     /// the responses by item, and a warning for each broker that failed. Skips brokers that are
     /// known to be down, because the topic and group lists already report them.
-    async fn sweep<T, F>(
+    pub(crate) async fn sweep<T, F>(
         self: &Arc<Self>,
         pairs: Vec<(String, String)>,
-        query: impl Fn(Client, String, String) -> F + Copy + Send + Sync + 'static,
+        query: impl Fn(Client, String, String) -> F + Clone + Send + Sync + 'static,
     ) -> (BTreeMap<String, Vec<T>>, Vec<Text>)
     where
         T: Send + 'static,
@@ -103,8 +109,9 @@ impl Cluster {
             let chunks = items.chunks(items.len().div_ceil(CONCURRENCY).max(1));
             batches.extend(chunks.map(|chunk| (master.target(), chunk.into())));
         }
-        let results =
-            self.query_all(batches, SWEEP_TIMEOUT, |client, (master, items)| async move {
+        let results = self.query_all(batches, SWEEP_TIMEOUT, |client, (master, items)| {
+            let query = query.clone();
+            async move {
                 let mut responses = Vec::new();
                 for item in items.iter() {
                     match query(client.clone(), master.address.clone(), item.clone()).await {
@@ -115,7 +122,8 @@ impl Cluster {
                     }
                 }
                 Ok(responses)
-            });
+            }
+        });
         let (mut all, mut warnings) = (BTreeMap::<String, Vec<T>>::new(), Vec::new());
         for ((master, _), result) in results.await {
             match result {

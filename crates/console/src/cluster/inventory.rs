@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hotfire_client::health::Survey;
 use hotfire_client::{Lag, Master};
 use protocol::body::{SubscriptionGroupConfig, TopicConfig, TopicStatsTable};
 use runtime::Monotonic;
@@ -14,11 +15,14 @@ use crate::locale::Text;
 /// The broker ID of a master.
 const MASTER_ID: i64 = 0;
 
-/// All registered brokers, sorted by name and ID.
+/// The expected and the registered brokers.
 #[derive(Clone, Default)]
 pub(crate) struct Brokers {
     /// The error that prevented a refresh. If set, the list may be stale.
     pub(crate) warning: Option<Text>,
+    /// The known brokers and their replicas, including unregistered replicas.
+    pub(crate) survey: Survey,
+    /// The registered replicas, sorted by name and ID.
     pub(crate) list: Vec<Broker>,
 }
 
@@ -31,9 +35,6 @@ pub(crate) struct Broker {
     pub(crate) address: String,
     /// The broker's runtime statistics by name, or the error that prevented fetching them.
     pub(crate) stats: Result<BTreeMap<String, String>, Error>,
-    /// The replication status. `None` if the request failed or the broker is a RocketMQ broker,
-    /// whose response has a different format.
-    pub(crate) replication: Option<protocol::replication::FullStatus>,
 }
 
 impl Broker {
@@ -76,6 +77,19 @@ impl Broker {
 }
 
 impl Brokers {
+    pub(super) fn new(survey: Survey) -> Self {
+        let list = survey.replicas.iter().filter_map(|it| {
+            Some(Broker {
+                cluster: it.cluster.clone(),
+                name: it.broker.clone(),
+                id: it.id?,
+                address: it.address.clone(),
+                stats: it.stats.clone().map_err(|error| Error::from(&*error)),
+            })
+        });
+        Self { warning: None, list: list.collect(), survey }
+    }
+
     /// Returns the brokers whose ID is that of a master.
     pub(crate) fn masters(&self) -> impl Iterator<Item = &Broker> {
         self.list.iter().filter(|broker| broker.is_master())

@@ -9,7 +9,7 @@ mod cache;
 mod inventory;
 mod refresh;
 
-pub(crate) use access::{CONSOLE_GROUP, Cluster, PAGE_TIMEOUT};
+pub(crate) use access::{CONSOLE_GROUP, Cluster, PAGE_TIMEOUT, named};
 pub(crate) use inventory::{
     Backlog, Broker, Brokers, Group, Groups, Topic, TopicActivity, TopicKind,
 };

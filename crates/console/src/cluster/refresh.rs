@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hotfire_client::health::is_user_group;
 use hotfire_client::{Client, ClientError, Lag, Master};
-use message::{group, topic};
+use message::topic;
 use protocol::body::TopicConfig;
 
 use super::access::{CONSOLE_GROUP, Cluster, LONG_TIMEOUT, named};
@@ -118,7 +119,9 @@ impl TopicKind {
     /// Returns the category of the topic `name`.
     pub(crate) fn of(name: &str, brokers: &Brokers) -> Self {
         // Each broker has two system topics, named after the broker and after its cluster.
-        let is_own = || brokers.list.iter().any(|it| it.name == name || it.cluster == name);
+        let is_own = || {
+            brokers.survey.known.brokers.values().any(|it| it.name == name || it.cluster == name)
+        };
         match name {
             _ if topic::is_retry(name) => Self::Retry,
             _ if topic::is_dead_letter(name) => Self::Dead,
@@ -133,9 +136,7 @@ impl TopicKind {
 impl Group {
     /// Returns true if the brokers or the admin tools use the group `name`.
     pub(crate) fn is_system_name(name: &str) -> bool {
-        group::is_system(name)
-            || group::BUILT_IN.contains(&name)
-            || [CONSOLE_GROUP, DEAD_LETTER_GROUP].contains(&name)
+        !is_user_group(name) || [CONSOLE_GROUP, DEAD_LETTER_GROUP].contains(&name)
     }
 }
 

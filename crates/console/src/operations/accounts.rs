@@ -1,5 +1,5 @@
-//! Lists, creates, updates and deletes accounts. Brokers do not replicate accounts, so each query
-//! and change goes to every registered broker, including slaves.
+//! Lists, creates, updates and deletes accounts. A replica can have local accounts, so each query and
+//! change goes to every replica.
 //!
 //! *Invariant:* no result contains a secret key.
 
@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use hotfire_client::{AccessRule, Account, AccountChange, Master};
 use serde::Serialize;
 
-use super::common::{Outcome, change_each, confirmed_name, suggest};
+use super::change::{Change, survey};
+use super::common::{Outcome, confirmed_name, suggest};
 use crate::cluster::PAGE_TIMEOUT;
 use crate::context::Context;
 use crate::error::{Error, Result};
@@ -48,8 +49,7 @@ pub(crate) struct AccountInfo {
 async fn fetch(cx: &Context) -> Result<Vec<(Master, Result<Vec<Account>>)>> {
     let brokers = cx.cluster.brokers().await;
     if brokers.list.is_empty() {
-        let cause = t!("no brokers are registered", "没有已注册的 Broker");
-        return Err(Error::bad_gateway(brokers.warning.clone().unwrap_or(cause)));
+        return Err(brokers.warning.clone().map_or_else(Error::no_brokers, Error::bad_gateway));
     }
     let targets = brokers.list.iter().map(|broker| broker.target()).collect();
     let results =
@@ -79,6 +79,8 @@ pub(crate) async fn list(cx: &Context) -> Result<AccountList> {
         let disabled = AccountList { warnings: Vec::new(), acl_enabled: false, items: Vec::new() };
         return if is_open && !error.is_denied() { Ok(disabled) } else { Err(error.clone()) };
     }
+    let missing = cx.cluster.brokers().await.survey.known.missing();
+    errors.extend(missing.iter().map(|it| Error::from(it).context(&it.broker)));
     let mut distinct: BTreeMap<&str, &Account> = BTreeMap::new();
     for account in lists.iter().flat_map(|(_, accounts)| accounts) {
         distinct.entry(&account.name).or_insert(account);
@@ -114,15 +116,20 @@ pub(crate) async fn show(cx: &Context) -> Result<AccountInfo> {
     }
 }
 
-/// Returns each broker with its current state of the account. Fails unless all brokers respond.
-async fn current(cx: &Context, name: &str) -> Result<Vec<(Master, Option<Account>)>> {
-    let states = fetch(cx).await?.into_iter().map(|(broker, accounts)| {
-        let unchanged = t!("no changes were made", "未做任何更改");
-        let accounts =
-            accounts.map_err(|error| error.context(&broker.address).context(unchanged))?;
-        Ok((broker, accounts.into_iter().find(|account| account.name == name)))
+/// Returns each reachable replica with its current state of the account.
+async fn current(cx: &Context, name: &str) -> Result<(Change, Vec<(Master, Option<Account>)>)> {
+    let survey = survey(cx).await?;
+    let (mut accounts, missed) = cx.cluster.client.admin().accounts(&survey).await;
+    let progress = Change::new(&missed);
+    if accounts.is_empty() {
+        progress.finish()?;
+    }
+    let states = survey.replicas.into_iter().filter_map(|it| {
+        let account =
+            accounts.remove(&it.address)?.into_iter().find(|account| account.name == name);
+        Some((Master { cluster: it.cluster, name: it.broker, address: it.address }, account))
     });
-    states.collect()
+    Ok((progress, states.collect()))
 }
 
 /// Returns the change that gives the account `before` the request's settings. A list of rules in
@@ -171,19 +178,25 @@ fn change(cx: &Context, before: Option<&Account>) -> Result<AccountChange> {
 }
 
 /// Creates or updates the account on each broker, according to whether that broker has it.
-async fn store(cx: &Context, name: &str, states: Vec<(Master, Option<Account>)>) -> Result<()> {
+async fn store(
+    cx: &Context,
+    name: &str,
+    mut progress: Change,
+    states: Vec<(Master, Option<Account>)>,
+) -> Result<()> {
     let mut changes = Vec::new();
     for (broker, before) in states {
         changes.push((broker, (before.is_some(), change(cx, before.as_ref())?)));
     }
     let admin = &cx.cluster.client.admin();
-    let apply = |address: String, (exists, change)| async move {
+    let apply = |Master { address, .. }, (exists, change)| async move {
         match exists {
             true => admin.update_account_at(&address, name, &change).await,
             false => admin.create_account_at(&address, name, &change).await,
         }
     };
-    change_each(changes, apply).await
+    progress.apply(cx, changes, apply).await;
+    progress.finish()
 }
 
 pub(crate) async fn create(cx: &Context) -> Result<Outcome> {
@@ -192,11 +205,11 @@ pub(crate) async fn create(cx: &Context) -> Result<Outcome> {
         let expected = t!("at least {KEY_LEN_MIN} characters", "至少 {KEY_LEN_MIN} 个字符");
         return Err(invalid("name", name, expected));
     }
-    let states = current(cx, name).await?;
+    let (progress, states) = current(cx, name).await?;
     if states.iter().any(|(_, account)| account.is_some()) {
         return Err(Error::conflict(t!("account {name} already exists", "账号 {name} 已存在")));
     }
-    store(cx, name, states).await?;
+    store(cx, name, progress, states).await?;
     Ok(Outcome::new(t!("Account {name} created.", "已创建账号 {name}。"), "/accounts"))
 }
 
@@ -211,8 +224,9 @@ fn lockout() -> Error {
 
 pub(crate) async fn update(cx: &Context) -> Result<Outcome> {
     let name = cx.fields.required("name")?;
-    let states = current(cx, name).await?;
+    let (progress, states) = current(cx, name).await?;
     if states.iter().all(|(_, account)| account.is_none()) {
+        progress.finish()?;
         return Err(not_found(name));
     }
     let loses_access =
@@ -220,22 +234,25 @@ pub(crate) async fn update(cx: &Context) -> Result<Outcome> {
     if loses_access && cx.account.as_deref() == Some(name) {
         return Err(lockout());
     }
-    store(cx, name, states).await?;
+    store(cx, name, progress, states).await?;
     Ok(Outcome::new(t!("Account {name} updated.", "已更新账号 {name}。"), "/accounts"))
 }
 
 pub(crate) async fn delete(cx: &Context) -> Result<Outcome> {
     let name = confirmed_name(cx)?;
-    let mut states = current(cx, name).await?;
+    let (mut progress, mut states) = current(cx, name).await?;
     states.retain(|(_, account)| account.is_some());
     if states.is_empty() {
+        progress.finish()?;
         return Err(not_found(name));
     }
     if cx.account.as_deref() == Some(name) {
         return Err(lockout());
     }
     let admin = &cx.cluster.client.admin();
-    let delete = |address: String, _| async move { admin.delete_account_at(&address, name).await };
-    change_each(states, delete).await?;
+    let delete =
+        |Master { address, .. }, _| async move { admin.delete_account_at(&address, name).await };
+    progress.apply(cx, states, delete).await;
+    progress.finish()?;
     Ok(Outcome::new(t!("Account {name} deleted.", "已删除账号 {name}。"), "/accounts"))
 }

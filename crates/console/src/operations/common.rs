@@ -1,6 +1,5 @@
 //! The parts that several operations share: outcomes, paging, sorting and confirmation.
 
-use hotfire_client::{ClientError, Master};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -194,31 +193,4 @@ pub(super) fn suggest<'a>(
     let links = scored.into_iter().map(|(_, it)| (it.to_owned(), link(path, &[(parameter, it)])));
     error.suggestions = links.take(SUGGESTIONS_MAX).collect();
     error
-}
-
-/// Applies a change to each broker in turn, and stops at the first failure. The error lists the
-/// brokers that were already changed.
-pub(super) async fn change_each<T, F>(
-    targets: Vec<(Master, T)>,
-    change: impl Fn(String, T) -> F,
-) -> Result<()>
-where
-    F: Future<Output = Result<(), ClientError>>,
-{
-    let mut changed = Vec::new();
-    for (Master { name, address, .. }, value) in targets {
-        let broker = format!("{name} ({address})");
-        if let Err(error) = change(address, value).await {
-            let context = match changed.join(", ") {
-                none if none.is_empty() => t!("failed to update {broker}", "更新 {broker} 失败"),
-                changed => t!(
-                    "updated {changed}, but failed to update {broker}",
-                    "已更新 {changed}，但更新 {broker} 失败"
-                ),
-            };
-            return Err(Error::from(error).context(context));
-        }
-        changed.push(broker);
-    }
-    Ok(())
 }

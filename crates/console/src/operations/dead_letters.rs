@@ -1,12 +1,13 @@
-//! Lists dead letters, and retries or resends selected dead letters.
+//! Lists dead letters, and retries, resends or deletes selected dead letters.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use hotfire_client::DeadLetter;
+use hotfire_client::{DeadLetter, Master};
 use message::{MessageQueue, topic};
 use serde::Serialize;
 
+use super::change::Change;
 use super::common::{Outcome, Paged, name_filter, timestamp};
 use super::groups;
 use super::lookup::find_record;
@@ -29,7 +30,7 @@ pub(crate) enum DeadLetters {
         list: Paged<DeadLetterQueue>,
     },
     /// The newest dead letters of one group, newest first.
-    Messages { group: String, items: Vec<MessageInfo> },
+    Messages { warnings: Vec<Text>, group: String, items: Vec<MessageInfo> },
 }
 
 #[derive(Serialize)]
@@ -47,12 +48,16 @@ pub(crate) async fn list(cx: &Context) -> Result<DeadLetters> {
     let letters = letters.map_err(|error| {
         error.context(t!("failed to read the dead letters of {group}", "读取 {group} 的死信失败"))
     })?;
-    if letters.is_empty() && !cx.cluster.request(client.admin().group_exists(group)).await? {
+    let warnings = cx.cluster.query_readers(|_, _| async { Ok(()) }).await.warnings();
+    if letters.is_empty()
+        && warnings.is_empty()
+        && !cx.cluster.request(client.admin().group_exists(group)).await?
+    {
         return Err(groups::not_found(cx, group).await);
     }
     let items =
         letters.iter().rev().map(|it| MessageInfo::new(&it.queue.broker_name, &it.message, false));
-    Ok(DeadLetters::Messages { group: group.to_owned(), items: items.collect() })
+    Ok(DeadLetters::Messages { warnings, group: group.to_owned(), items: items.collect() })
 }
 
 async fn list_groups(cx: &Context) -> Result<DeadLetters> {
@@ -70,18 +75,18 @@ async fn list_groups(cx: &Context) -> Result<DeadLetters> {
     Ok(DeadLetters::Groups { warnings, list })
 }
 
-/// Returns the dead letters that the parameter `id` selects. Fails unless all of them exist.
-async fn selected(cx: &Context, group: &str) -> Result<Vec<DeadLetter>> {
+/// Returns each master's dead letters that the parameter `id` selects. Fails unless all of them exist.
+async fn find_selected(cx: &Context, group: &str) -> Result<Vec<(Master, Vec<DeadLetter>)>> {
     let ids = cx.fields.lines("id").unwrap_or_default();
     let ids: BTreeSet<String> = ids.into_iter().map(str::to_owned).collect();
     if ids.is_empty() || ids.len() > SHOWN_MAX {
         let message = t!("select 1 to {SHOWN_MAX} messages", "请选择 1 到 {SHOWN_MAX} 条消息");
         return Err(Error::bad_request(message));
     }
-    let found = cx.cluster.read_before_change(|client, master| {
+    let found = Change::begin(cx, |master| {
         let (ids, topic) = (ids.clone(), topic::dead_letter(group));
         async move {
-            let (broker, mut letters) = (client.inspect(&master.address), Vec::new());
+            let (broker, mut letters) = (cx.cluster.client.inspect(&master.address), Vec::new());
             for id in ids {
                 let found = find_record(&broker, &topic, &id).await?;
                 letters.extend(found.filter(|it| it.message.topic == topic).map(|message| {
@@ -98,14 +103,24 @@ async fn selected(cx: &Context, group: &str) -> Result<Vec<DeadLetter>> {
             Ok(letters)
         }
     });
-    let mut letters: Vec<DeadLetter> = found.await?.into_iter().flat_map(|(_, it)| it).collect();
-    if let Some(id) = ids.iter().find(|id| !letters.iter().any(|letter| letter.is(id))) {
+    let (change, mut found) = found.await?;
+    found.retain(|(_, letters)| !letters.is_empty());
+    if let Some(id) = ids.iter().find(|id| !found.iter().flat_map(|(_, it)| it).any(|it| it.is(id)))
+    {
+        change.finish()?;
         return Err(Error::conflict(t!(
-            "{id} is not a dead letter of {group}; no messages were sent",
-            "{id} 不是 {group} 的死信；未发送任何消息"
+            "{id} is not a dead letter of {group}; no changes were made",
+            "{id} 不是 {group} 的死信；未做任何更改"
         ))
         .hint(t!("Reload the list and select the messages again.", "请刷新列表后重新选择。")));
     }
+    Ok(found)
+}
+
+/// Returns the selected dead letters, oldest first.
+async fn selected(cx: &Context, group: &str) -> Result<Vec<DeadLetter>> {
+    let found = find_selected(cx, group).await?;
+    let mut letters: Vec<DeadLetter> = found.into_iter().flat_map(|(_, it)| it).collect();
     letters.sort_by_key(|it| (it.message.store_timestamp, it.message.physical_offset));
     letters.dedup();
     Ok(letters)
@@ -116,13 +131,40 @@ pub(crate) async fn retry(cx: &Context) -> Result<Outcome> {
     let group = cx.fields.required("group")?;
     let letters = selected(cx, group).await?;
     let result = cx.cluster.client.admin().retry_dead_letters(&letters).await?;
-    let count = result.retried;
-    let message = t!(
+    let (count, repeated) = (result.retried, result.repeated);
+    let mut message = t!(
         "Messages retried: {count}. Only {group} receives them.",
         "已重试 {count} 条消息，只有 {group} 会收到。"
     );
+    if repeated > 0 {
+        message = t!(
+            "{message} Already retried within the last minute: {repeated}.",
+            "{message}另有 {repeated} 条在一分钟内已重试过。"
+        );
+    }
     let failed = result.failed.map(|(id, error)| (id, error.into()));
-    finish(cx, group, (count, message), result.without_origin, failed)
+    Ok(finish(cx, group, (count, message), result.without_origin, failed)?
+        .with("repeated", repeated))
+}
+
+/// Deletes the selected dead letters, and the older dead letters of their queues.
+pub(crate) async fn delete(cx: &Context) -> Result<Outcome> {
+    let group = cx.fields.required("group")?;
+    let (mut change, found) = (Change::new(&[]), find_selected(cx, group).await?);
+    let deleting = change.apply(cx, found, |master, letters| async move {
+        cx.cluster
+            .client
+            .admin()
+            .limited_to(vec![master])
+            .delete_dead_letters_through(&letters)
+            .await
+    });
+    deleting.await;
+    change.finish()?;
+    Ok(Outcome::new(
+        t!("Dead letters deleted.", "已删除死信。"),
+        link("/dead-letters", &[("group", group)]),
+    ))
 }
 
 /// Resends the selected dead letters to their original topics.

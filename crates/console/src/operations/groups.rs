@@ -1,9 +1,9 @@
 //! The consumer group list, and the offsets, consumers and queue assignment of one group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hotfire_client::{PopLag, PopLags};
+use hotfire_client::{PopLag, PopLags, retry_policy};
 use message::{MessageQueue, topic};
 use protocol::body::{MessageModel, SubscriptionGroupConfig};
 use serde::Serialize;
@@ -58,6 +58,8 @@ pub(crate) struct GroupDetails {
     /// True if the connected consumers use broadcast consumption.
     pub(crate) broadcasting: bool,
     pub(crate) brokers: Vec<GroupSettings>,
+    /// The topics that are in POP mode on any broker, or `None` if no broker reports the modes.
+    pub(crate) pop_topics: Option<BTreeSet<String>>,
     pub(crate) queues: Vec<QueueProgress>,
     pub(crate) consumers: Vec<Consumer>,
     /// The filter expression of each subscribed topic.
@@ -73,6 +75,7 @@ pub(crate) struct GroupSettings {
     pub(crate) broker: String,
     pub(crate) max_retries: i32,
     pub(crate) retry_queues: i32,
+    pub(crate) retry_policy: String,
     pub(crate) consume_enabled: bool,
     pub(crate) broadcast_enabled: bool,
     pub(crate) ordered: bool,
@@ -87,6 +90,7 @@ impl GroupSettings {
                 .filter(|it| *it >= 0)
                 .unwrap_or(default_retries),
             retry_queues: config.retry_queue_nums,
+            retry_policy: retry_policy::format(&config.retry_policy()),
             consume_enabled: config.consume_enable,
             broadcast_enabled: config.consume_broadcast_enable,
             ordered: config.consume_message_orderly,
@@ -166,8 +170,8 @@ pub(crate) async fn show(cx: &Context) -> Result<GroupDetails> {
             Ok((progress, admin.members_at(address, &name).await?, dead))
         }
     });
-    let (gathered, pop, mut groups) =
-        tokio::join!(gathered, pop_lags(cx, name), cx.cluster.groups());
+    let (gathered, pop, pop_topics, mut groups) =
+        tokio::join!(gathered, pop_lags(cx, name), pop_topics(cx, name), cx.cluster.groups());
     let gathered = gathered.permitted()?;
     let warnings = gathered.warnings();
     let is_complete = warnings.is_empty();
@@ -232,6 +236,7 @@ pub(crate) async fn show(cx: &Context) -> Result<GroupDetails> {
         rate: is_complete.then_some(rate),
         dead_letters: dead_letters.filter(|_| is_complete),
         broadcasting,
+        pop_topics,
         brokers: configs.map(|(broker, config)| GroupSettings::new(broker, config)).collect(),
         queues,
         consumers: consumers.collect(),
@@ -239,6 +244,16 @@ pub(crate) async fn show(cx: &Context) -> Result<GroupDetails> {
         range,
         lag_history: range.clip(cx.history.group_lag(name)),
     })
+}
+
+/// Queries every master for the topics that the group is configured to pop.
+async fn pop_topics(cx: &Context, group: &str) -> Option<BTreeSet<String>> {
+    let gathered = cx.cluster.query_masters(|client, master| async move {
+        client.admin().pop_subscriptions_at(&master.address).await
+    });
+    let tables: Vec<_> = gathered.await.found.into_iter().filter_map(|(_, table)| table).collect();
+    let own = tables.iter().flatten().filter(|(name, _)| name == group);
+    (!tables.is_empty()).then(|| own.map(|(_, topic)| topic.clone()).collect())
 }
 
 /// Queries every master for the group's lag by delivery state.

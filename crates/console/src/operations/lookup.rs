@@ -5,7 +5,8 @@ use hotfire_client::{ClientError, Inspector, KeyQuery, Master, body_prefix};
 use hyper::StatusCode;
 use message::{MessageExt, message_id};
 
-use super::message_info::{STAGING_TOPICS, destination, printable};
+use super::message_info::{STAGING_TOPICS, destination, original_topic, printable};
+use crate::cluster::TopicKind;
 use crate::context::Context;
 use crate::error::{Error, Result};
 use crate::format;
@@ -81,9 +82,65 @@ async fn find_at(
     Ok(staged.into_iter().max_by_key(|it| it.physical_offset))
 }
 
-/// Returns the message that the parameters `topic` and `id` identify, and the broker that has it.
+/// Returns the topic of the message with the offset ID or the unique ID `id`. The key index is
+/// organized by topic, so a unique ID takes one request for each topic.
+async fn find_topic(cx: &Context, id: &str) -> Result<String> {
+    let mut warnings = Vec::new();
+    if let Ok((host, offset)) = message_id::decode(id) {
+        let gathered = cx.cluster.query_readers(|client, broker| async move {
+            client.inspect(&broker.address).message(offset).await
+        });
+        let mut gathered = gathered.await;
+        if let Some(found) =
+            gathered.found.iter().flat_map(|(_, it)| it).find(|it| it.store_host == host)
+        {
+            return Ok(destination(found).to_owned());
+        }
+        gathered.failed.retain(|(_, error)| !error.is_denied());
+        warnings = gathered.warnings();
+    }
+    // The message's topic may be newer than the cached list.
+    cx.cluster.invalidate_topics();
+    let (topics, brokers) = tokio::join!(cx.cluster.topics(), cx.cluster.brokers());
+    let mut pairs = Vec::new();
+    for topic in topics.list.iter().filter(|topic| topic.kind != TopicKind::System) {
+        pairs.extend(topic.configs.iter().map(|(broker, _)| (broker.clone(), topic.name.clone())));
+    }
+    for master in brokers.masters() {
+        pairs.extend(STAGING_TOPICS.map(|topic| (master.name.clone(), topic.to_owned())));
+    }
+    let wanted = id.to_owned();
+    let swept = cx.cluster.sweep(pairs, move |client, address, topic| {
+        let id = wanted.clone();
+        async move {
+            let found = find_by_id(&client.inspect(&address), &topic, &id).await?.pop();
+            // The original sorts before its retries and dead letters.
+            Ok(found
+                .map(|it| (destination(&it) != original_topic(&it), destination(&it).to_owned())))
+        }
+    });
+    let (found, failures) = swept.await;
+    if let Some((_, topic)) = found.into_values().flatten().flatten().min() {
+        return Ok(topic);
+    }
+    if let Some(cause) = topics.warnings.iter().chain(&warnings).chain(&failures).next() {
+        return Err(Error::bad_gateway(cause.clone())
+            .context(t!("failed to search all brokers", "未能搜索所有 Broker")));
+    }
+    Err(Error::not_found(t!("message {id} not found", "消息 {id} 不存在")).hint(t!(
+        "The message may have expired. With ACL, only the topics that you may read are searched.",
+        "消息可能已过期。启用 ACL 时，只会搜索你有权读取的主题。"
+    )))
+}
+
+/// Returns the message that the parameter `id` and the optional parameter `topic` identify, and the
+/// broker that has it.
 pub(super) async fn find(cx: &Context) -> Result<(Master, MessageExt)> {
-    let (topic, id) = (cx.fields.required("topic")?, cx.fields.required("id")?);
+    let id = cx.fields.required("id")?;
+    let topic = match cx.fields.get("topic") {
+        Some(topic) => topic,
+        None => &find_topic(cx, id).await?,
+    };
     let gathered = cx.cluster.query_readers(|client, broker| {
         find_at(client.inspect(&broker.address), topic.to_owned(), id.to_owned())
     });

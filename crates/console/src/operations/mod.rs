@@ -2,7 +2,9 @@
 //! from the request context and returns a serializable result. No function renders HTML.
 
 pub(crate) mod accounts;
+pub(crate) mod alerts;
 pub(crate) mod brokers;
+mod change;
 mod common;
 pub(crate) mod consumption;
 pub(crate) mod dead_letters;

@@ -5,27 +5,23 @@ use std::cmp::Reverse;
 use message::topic;
 use serde::Serialize;
 
+use super::alerts::{Alert, Severity, alert, cluster_alerts, difference_alerts, summarize};
 use super::brokers::{self, BrokerSummary};
 use super::common::ChartRange;
 use super::groups::{self, GroupSummary};
-use crate::cluster::{Backlog, Broker, Brokers, Group, TopicKind};
+use crate::cluster::{Backlog, Group, TopicKind};
 use crate::context::Context;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::fields::link;
 use crate::format;
 use crate::history::Series;
-use crate::locale::Text;
 
 /// The maximum number of lagging groups that are listed.
 const GROUPS_SHOWN: usize = 8;
-/// The maximum number of alerts of one kind about consumer groups.
-const GROUP_ALERTS_MAX: usize = 5;
 /// The age at which a pending transaction is reported, in ms. This is one default check interval.
 const STUCK_TRANSACTION_MS: u64 = 60_000;
 /// The time for which a new dead letter or abandoned transaction is a warning, in ms.
 const RECENT_MS: u64 = 24 * 3_600_000;
-/// The used fraction of a disk from which it is reported. Brokers reject sends at 0.9 by default.
-const DISK_USAGE_WARNING: f64 = 0.85;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -46,40 +42,39 @@ pub(crate) struct Overview {
     pub(crate) lag_history: Series,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Severity {
-    Critical,
-    Warning,
-    Info,
-}
-
-#[derive(Serialize)]
-pub(crate) struct Alert {
-    pub(crate) severity: Severity,
-    /// A stable identifier for the type of the problem.
-    kind: &'static str,
-    pub(crate) message: Text,
-    /// The console page with the details.
-    pub(crate) link: String,
-}
-
-fn alert(severity: Severity, kind: &'static str, message: Text, link: impl Into<String>) -> Alert {
-    Alert { severity, kind, message, link: link.into() }
-}
-
 pub(crate) async fn show(cx: &Context) -> Result<Overview> {
     let (range, cluster) = (ChartRange::parse(cx)?, &cx.cluster);
-    let (brokers, topics, groups, backlog) =
-        tokio::join!(cluster.brokers(), cluster.topics(), cluster.groups(), cluster.backlog());
+    let (brokers, topics, groups, backlog, differences) = tokio::join!(
+        cluster.brokers(),
+        cluster.topics(),
+        cluster.groups(),
+        cluster.backlog(),
+        cluster.differences()
+    );
     let own_groups = || groups.list.iter().filter(|group| !group.is_system);
     let mut lagging: Vec<&Group> = own_groups().filter(|it| it.lag() > Some(0)).collect();
     lagging.sort_by_cached_key(|group| Reverse(group.lag()));
 
-    let mut alerts = cluster_alerts(&brokers);
+    let mut alerts = cluster_alerts(&brokers, None);
+    let failures = match &differences {
+        Some(report) => {
+            alerts.extend(difference_alerts(&report.findings));
+            // Only an administrator may compare the accounts.
+            let missed = report.missed.iter().filter(|it| !it.error.is_denied());
+            missed.map(|it| Error::from(it).context(&it.broker)).collect()
+        }
+        None => vec![Error::timeout()],
+    };
+    for error in failures {
+        let error = error.context(t!("failed to compare the brokers", "比较各 Broker 失败"));
+        alerts.push(alert(Severity::Warning, "incomplete", error.message, "/brokers"));
+    }
     let warnings = || topics.warnings.iter().chain(&groups.warnings).chain(&backlog.warnings);
     // An unavailable broker already explains these warnings.
-    if alerts.iter().all(|alert| alert.kind != "unavailable") {
+    if alerts
+        .iter()
+        .all(|alert| alert.kind != "unavailable" || alert.severity != Severity::Critical)
+    {
         for warning in warnings() {
             if alerts.iter().all(|alert| alert.message != *warning) {
                 alerts.push(alert(Severity::Warning, "incomplete", warning.clone(), "/brokers"));
@@ -106,103 +101,6 @@ pub(crate) async fn show(cx: &Context) -> Result<Overview> {
         consumed_history: range.clip(cx.history.consumed()),
         lag_history: range.clip(cx.history.total_lag()),
     })
-}
-
-fn cluster_alerts(brokers: &Brokers) -> Vec<Alert> {
-    let unavailable = |message| alert(Severity::Critical, "unavailable", message, "/brokers");
-    let mut alerts: Vec<Alert> = brokers.warning.iter().cloned().map(unavailable).collect();
-    if alerts.is_empty() && brokers.list.is_empty() {
-        alerts.push(unavailable(t!(
-            "no brokers are registered; start a broker with `hotfire broker`",
-            "没有已注册的 Broker；请用 `hotfire broker` 启动"
-        )));
-    }
-    for replicas in brokers.replica_sets().filter(|replicas| !replicas[0].is_master()) {
-        let name = &replicas[0].name;
-        alerts.push(unavailable(t!(
-            "{name} has no master, so it accepts no messages.",
-            "{name} 没有主节点，无法接收消息。"
-        )));
-    }
-    alerts.extend(brokers.list.iter().flat_map(broker_alerts));
-    alerts
-}
-
-fn broker_alerts(broker: &Broker) -> Vec<Alert> {
-    let name = format!("{} ({})", broker.name, broker.address);
-    let page = link("/broker", &[("name", &broker.name), ("id", &broker.id.to_string())]);
-    let mut alerts = Vec::new();
-    let mut add = |severity, kind, message| alerts.push(alert(severity, kind, message, &page));
-    if let Err(error) = &broker.stats {
-        add(Severity::Critical, "unavailable", error.clone().context(&name).message);
-    }
-    if let Some(cause) = broker.stat("storePoisoned") {
-        let message = t!(
-            "{name} no longer accepts messages because its store failed: {cause}",
-            "{name} 的存储发生故障，已停止接收消息：{cause}"
-        );
-        add(Severity::Critical, "storeFailed", message);
-    }
-    let usage = broker.number::<f64>("commitLogDiskRatio").filter(|it| *it >= DISK_USAGE_WARNING);
-    if let Some(cause) = broker.stat("diskFull") {
-        let message = t!(
-            "{name} is rejecting messages because its disk is full: {cause}",
-            "{name} 的磁盘已满，正在拒绝消息：{cause}"
-        );
-        add(Severity::Critical, "disk", message);
-    } else if let Some(percent) = usage.map(|usage| usage * 100.0) {
-        let message =
-            t!("The disk of {name} is {percent:.0}% full.", "{name} 的磁盘已使用 {percent:.0}%。");
-        add(Severity::Warning, "disk", message);
-    }
-    if let Some(count) = broker.number::<i64>("delayedSetAside").filter(|count| *count > 0) {
-        let message = t!(
-            "{name} failed to deliver {count} delayed messages. See the broker log.",
-            "{name} 有 {count} 条延时消息投递失败，请查看 Broker 日志。"
-        );
-        add(Severity::Warning, "undeliverable", message);
-    }
-    if let Some(status) = &broker.replication {
-        if let Some(cause) = &status.trouble {
-            let message = t!(
-                "{name} is not replicating from its master: {cause}",
-                "{name} 已停止从主节点复制：{cause}"
-            );
-            add(Severity::Critical, "replication", message);
-        }
-        if let Some(cause) = &status.defect {
-            let message =
-                t!("{name} cannot become the leader: {cause}", "{name} 无法成为主节点：{cause}");
-            add(Severity::Warning, "replication", message);
-        }
-        for protocol::replication::Replica { address, .. } in
-            status.replicas.iter().filter(|it| status.sync && !it.in_sync)
-        {
-            let message = t!(
-                "Replica {address} of {name} is out of sync.",
-                "{name} 的副本 {address} 未同步。"
-            );
-            add(Severity::Warning, "replication", message);
-        }
-        let (connected, peers) = (status.replicas.len(), status.members.len().saturating_sub(1));
-        if status.leads && connected < peers {
-            let message = t!(
-                "Only {connected} of the {peers} followers of {name} are connected.",
-                "{name} 的 {peers} 个跟随者中只有 {connected} 个已连接。"
-            );
-            add(Severity::Warning, "replication", message);
-        }
-    }
-    alerts
-}
-
-/// Keeps the first alerts of one kind, and replaces the others with one alert that links to `page`.
-fn summarize(mut alerts: Vec<Alert>, page: &str, describe: impl Fn(usize) -> Text) -> Vec<Alert> {
-    if alerts.len() > GROUP_ALERTS_MAX + 1 {
-        let omitted = alerts.split_off(GROUP_ALERTS_MAX);
-        alerts.push(alert(omitted[0].severity, omitted[0].kind, describe(omitted.len()), page));
-    }
-    alerts
 }
 
 fn idle_group_alerts(lagging: &[&Group], backlog: &Backlog) -> Vec<Alert> {

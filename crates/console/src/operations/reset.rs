@@ -1,17 +1,21 @@
 //! Previews and resets a consumer group's offsets for a topic.
 
-use hotfire_client::{Move, ResetTo};
+use hotfire_client::{Master, Move, ResetTo};
 use serde::Serialize;
 use text::Position;
 
+use super::change::Change;
 use super::common::Outcome;
 use super::{groups, topics};
+use crate::cluster::named;
 use crate::context::Context;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::fields::link;
+use crate::locale::Text;
 
 #[derive(Default, Serialize)]
 pub(crate) struct ResetPreview {
+    pub(crate) warnings: Vec<Text>,
     pub(crate) group: String,
     pub(crate) topic: String,
     /// The target, with a relative time such as `1h` replaced by an absolute time. A reset with
@@ -40,22 +44,36 @@ fn target(cx: &Context) -> Result<Option<ResetTo>> {
     }))
 }
 
-async fn plan(cx: &Context, group: &str, topic: &str, to: ResetTo) -> Result<Vec<Move>> {
-    let admin = cx.cluster.client.admin();
-    let failed = |error: Error| {
-        error.context(t!(
-            "failed to compute the new offsets, so no offsets were changed",
-            "计算新位点失败，未修改任何位点"
-        ))
-    };
-    if !cx.cluster.request(admin.group_exists(group)).await.map_err(failed)? {
+/// Returns the offset changes on each reachable master that hosts the topic.
+async fn plan(
+    cx: &Context,
+    group: &str,
+    topic: &str,
+    to: ResetTo,
+) -> Result<(Change, Vec<(Master, Vec<Move>)>)> {
+    let planning = Change::begin(cx, |master| async move {
+        let admin = cx.cluster.client.admin().limited_to(vec![master]);
+        admin.group_exists(group).await
+    });
+    let (mut change, masters) = planning.await?;
+    if !masters.iter().any(|(_, has_group)| *has_group) {
+        change.finish()?;
         return Err(groups::not_found(cx, group).await);
     }
-    let moves = cx.cluster.request(admin.plan_reset(group, topic, to)).await.map_err(failed)?;
-    if moves.is_empty() {
+    let mut plans = Vec::new();
+    for (master, _) in masters {
+        let admin = cx.cluster.client.admin().limited_to(vec![master.clone()]);
+        match cx.cluster.request(admin.plan_reset(group, topic, to)).await {
+            Ok(moves) if moves.is_empty() => {}
+            Ok(moves) => plans.push((master, moves)),
+            Err(error) => change.missed.push((master.name, error)),
+        }
+    }
+    if plans.is_empty() {
+        change.finish()?;
         return Err(topics::not_found(cx, topic, ("/topic", "name")).await);
     }
-    Ok(moves)
+    Ok((change, plans))
 }
 
 /// Returns the effect of a reset. The result has no queues if the request has no target.
@@ -64,9 +82,16 @@ pub(crate) async fn preview(cx: &Context) -> Result<ResetPreview> {
     let mut preview =
         ResetPreview { group: group.to_owned(), topic: topic.to_owned(), ..Default::default() };
     let Some(to) = target(cx)? else { return Ok(preview) };
-    let moves = plan(cx, group, topic, to).await?;
-    let ranges = cx.cluster.request(cx.cluster.client.admin().topic_stats(topic)).await?;
-    for it in moves {
+    let (change, plans) = plan(cx, group, topic, to).await?;
+    for cause in change.missed.iter().map(|it| named(it).message) {
+        preview
+            .warnings
+            .push(t!("{cause}; its offsets will not be reset", "{cause}；其位点不会被重置"));
+    }
+    let (masters, moves): (Vec<_>, Vec<_>) = plans.into_iter().unzip();
+    let admin = cx.cluster.client.admin().limited_to(masters);
+    let ranges = cx.cluster.request(admin.topic_stats(topic)).await?;
+    for it in moves.into_iter().flatten() {
         let distance = it.distance(&ranges);
         preview.skipped += distance.max(0);
         preview.redelivered -= distance.min(0);
@@ -85,15 +110,12 @@ pub(crate) async fn reset(cx: &Context) -> Result<Outcome> {
     let (group, topic) = (cx.fields.required("group")?, cx.fields.required("topic")?);
     cx.fields.required("to")?;
     let to = target(cx)?.expect("the parameter is present");
-    let moves = plan(cx, group, topic, to).await?;
-    let result = cx.cluster.client.admin().reset(group, topic, to, &moves).await;
-    cx.cluster.invalidate_groups();
-    let has_consumers = result.map_err(|error| {
-        Error::from(error).context(t!("failed to reset the offsets", "重置位点失败")).hint(t!(
-            "Some queues may already have been reset. The reset is safe to repeat.",
-            "部分队列可能已被重置，可以安全地重试。"
-        ))
-    })?;
+    let (mut change, plans) = plan(cx, group, topic, to).await?;
+    let resetting = change.apply(cx, plans, |master, moves| async move {
+        cx.cluster.client.admin().limited_to(vec![master]).reset(group, topic, to, &moves).await
+    });
+    let has_consumers = resetting.await.contains(&true);
+    change.finish()?;
     let message = match has_consumers {
         true => t!(
             "Offsets reset. The connected consumers were notified and resume from the new offsets \

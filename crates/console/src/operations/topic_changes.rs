@@ -1,10 +1,11 @@
-//! Creates, updates and deletes topics.
+//! Creates, updates, purges and deletes topics.
 
 use hotfire_client::Master;
 use message::{permission, topic};
 use protocol::body::TopicConfig;
 
-use super::common::{Outcome, change_each, confirmed_name};
+use super::change::Change;
+use super::common::{Outcome, confirmed_name};
 use super::topics::{MESSAGE_TYPE, not_found};
 use crate::cluster::TopicKind;
 use crate::context::Context;
@@ -28,8 +29,8 @@ const PERMISSIONS: [(&str, u32); 4] = [
     ("-", 0),
 ];
 
-/// Returns each master with its current configuration of the topic.
-async fn current(cx: &Context, name: &str) -> Result<Vec<(Master, Option<TopicConfig>)>> {
+/// Returns each reachable master with its current configuration of the topic.
+async fn current(cx: &Context, name: &str) -> Result<(Change, Vec<(Master, Option<TopicConfig>)>)> {
     let brokers = cx.cluster.brokers().await;
     if TopicKind::of(name, &brokers) == TopicKind::System {
         return Err(Error::bad_request(t!(
@@ -37,21 +38,25 @@ async fn current(cx: &Context, name: &str) -> Result<Vec<(Master, Option<TopicCo
             "{name} 是系统主题，不能修改"
         )));
     }
-    let request = cx.cluster.read_before_change(|client, master| {
-        let name = name.to_owned();
-        async move { Ok(client.admin().topics_at(&master.address).await?.remove(&name)) }
-    });
-    request.await
+    let admin = &cx.cluster.client.admin();
+    Change::begin(cx, |it| async move { Ok(admin.topics_at(&it.address).await?.remove(name)) })
+        .await
 }
 
 /// Keeps the masters that the parameter `brokers` names. Returns false if the parameter is absent.
-fn select_brokers<T>(cx: &Context, masters: &mut Vec<(Master, T)>) -> Result<bool> {
+fn select_brokers<T>(
+    cx: &Context,
+    change: &mut Change,
+    masters: &mut Vec<(Master, T)>,
+) -> Result<bool> {
     let Some(names) = cx.fields.lines("brokers") else { return Ok(false) };
-    let known: Vec<&str> = masters.iter().map(|(master, _)| master.name.as_str()).collect();
+    let mut known: Vec<&str> = masters.iter().map(|(master, _)| master.name.as_str()).collect();
+    known.extend(change.missed.iter().map(|(name, _)| name.as_str()));
     if names.is_empty() || names.iter().any(|name| !known.contains(name)) {
         return Err(invalid("brokers", &names.join(", "), Text::verbatim(known.join(", "))));
     }
     masters.retain(|(master, _)| names.contains(&master.name.as_str()));
+    change.missed.retain(|(name, _)| names.contains(&name.as_str()));
     Ok(true)
 }
 
@@ -72,12 +77,15 @@ fn apply_settings(cx: &Context, mut config: TopicConfig) -> Result<TopicConfig> 
     Ok(config)
 }
 
-async fn store(cx: &Context, configs: Vec<(Master, TopicConfig)>) -> Result<()> {
+async fn store(
+    cx: &Context,
+    mut change: Change,
+    configs: Vec<(Master, TopicConfig)>,
+) -> Result<()> {
     let admin = &cx.cluster.client.admin();
-    let put = |address: String, config| async move { admin.put_topic_at(&address, &config).await };
-    let result = change_each(configs, put).await;
-    cx.cluster.invalidate_topics();
-    result
+    let put = |at: Master, config| async move { admin.put_topic_at(&at.address, &config).await };
+    change.apply(cx, configs, put).await;
+    change.finish()
 }
 
 pub(crate) async fn create(cx: &Context) -> Result<Outcome> {
@@ -97,15 +105,16 @@ pub(crate) async fn create(cx: &Context) -> Result<Outcome> {
         ..TopicConfig::default()
     };
     let config = apply_settings(cx, config)?;
-    let mut masters = current(cx, name).await?;
-    select_brokers(cx, &mut masters)?;
+    let (mut change, mut masters) = current(cx, name).await?;
+    select_brokers(cx, &mut change, &mut masters)?;
     if let Some((Master { name: broker, .. }, _)) = masters.iter().find(|(_, it)| it.is_some()) {
         return Err(Error::conflict(t!(
             "topic {name} already exists on {broker}",
             "主题 {name} 已存在于 {broker}"
         )));
     }
-    store(cx, masters.into_iter().map(|(master, _)| (master, config.clone())).collect()).await?;
+    store(cx, change, masters.into_iter().map(|(master, _)| (master, config.clone())).collect())
+        .await?;
     let message = t!("Topic {name} created.", "已创建主题 {name}。");
     Ok(Outcome::new(message, link("/topic", &[("name", name)])))
 }
@@ -115,11 +124,12 @@ pub(crate) async fn create(cx: &Context) -> Result<Outcome> {
 pub(crate) async fn update(cx: &Context) -> Result<Outcome> {
     let name = cx.fields.required("name")?;
     let is_forced = cx.fields.flag("force")?.unwrap_or(false);
-    let mut masters = current(cx, name).await?;
+    let (mut change, mut masters) = current(cx, name).await?;
     let Some(template) = masters.iter().find_map(|(_, config)| config.clone()) else {
+        change.finish()?;
         return Err(not_found(cx, name, ("/topic", "name")).await);
     };
-    if !select_brokers(cx, &mut masters)? {
+    if !select_brokers(cx, &mut change, &mut masters)? {
         masters.retain(|(_, config)| config.is_some());
     }
     let mut configs = Vec::new();
@@ -130,7 +140,7 @@ pub(crate) async fn update(cx: &Context) -> Result<Outcome> {
         }
         configs.push((master, after));
     }
-    store(cx, configs).await?;
+    store(cx, change, configs).await?;
     let message = t!("Topic {name} updated.", "已更新主题 {name}。");
     Ok(Outcome::new(message, link("/topic", &[("name", name)])))
 }
@@ -157,17 +167,35 @@ async fn check_removed_queues(cx: &Context, master: &Master, config: &TopicConfi
     )))
 }
 
-pub(crate) async fn delete(cx: &Context) -> Result<Outcome> {
-    let name = confirmed_name(cx)?;
-    let hosts = current(cx, name).await?.into_iter().filter(|(_, config)| config.is_some());
-    let hosts: Vec<Master> = hosts.map(|(master, _)| master).collect();
-    if hosts.is_empty() {
+/// Returns the reachable masters that host the topic. Fails if there is no such master.
+async fn hosts(cx: &Context, name: &str) -> Result<(Change, Vec<(Master, Option<TopicConfig>)>)> {
+    let (change, mut masters) = current(cx, name).await?;
+    masters.retain(|(_, config)| config.is_some());
+    if masters.is_empty() {
+        change.finish()?;
         return Err(not_found(cx, name, ("/topic", "name")).await);
     }
-    let result = cx.cluster.client.admin().delete_topic(name, &hosts).await;
-    cx.cluster.invalidate_topics();
-    cx.cluster.invalidate_groups();
-    let failed = || t!("failed to delete the topic from all servers", "未能从所有服务器删除该主题");
-    result.map_err(|error| Error::from(error).context(failed()))?;
+    Ok((change, masters))
+}
+
+pub(crate) async fn purge(cx: &Context) -> Result<Outcome> {
+    let (name, admin) = (confirmed_name(cx)?, &cx.cluster.client.admin());
+    let (mut change, hosts) = hosts(cx, name).await?;
+    change
+        .apply(cx, hosts, |at, _| async move { admin.purge_topic_at(&at.address, name).await })
+        .await;
+    change.finish()?;
+    let message = t!("Topic {name} purged.", "已清空主题 {name}。");
+    Ok(Outcome::new(message, link("/topic", &[("name", name)])))
+}
+
+pub(crate) async fn delete(cx: &Context) -> Result<Outcome> {
+    let (name, admin) = (confirmed_name(cx)?, &cx.cluster.client.admin());
+    let (mut change, hosts) = hosts(cx, name).await?;
+    change
+        .apply(cx, hosts, |at, _| async move { admin.delete_topic_at(&at.address, name).await })
+        .await;
+    change.delete_route(admin, name).await;
+    change.finish()?;
     Ok(Outcome::new(t!("Topic {name} deleted.", "已删除主题 {name}。"), "/topics"))
 }

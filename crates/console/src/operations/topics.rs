@@ -6,10 +6,11 @@ use message::permission::{is_readable, is_writable};
 use protocol::body::TopicConfig;
 use serde::Serialize;
 
-use super::common::{Paged, Sort, name_filter, rate_key, suggest, timestamp};
-use crate::cluster::{Topic, TopicActivity, TopicKind};
+use super::common::{ChartRange, Paged, Sort, name_filter, rate_key, suggest, timestamp};
+use crate::cluster::{PAGE_TIMEOUT, Topic, TopicActivity, TopicKind};
 use crate::context::Context;
 use crate::error::{Error, Result};
+use crate::history::Series;
 use crate::locale::Text;
 
 /// The values of the parameter `kind`.
@@ -65,6 +66,11 @@ pub(crate) struct TopicDetails {
     pub(crate) groups: Vec<Subscriber>,
     /// The names of the brokers that do not host the topic.
     pub(crate) other_brokers: Vec<String>,
+    /// The size of the stored messages, without their replicas.
+    pub(crate) estimated_bytes: Option<u64>,
+    pub(crate) range: ChartRange,
+    pub(crate) messages_history: Series,
+    pub(crate) rate_history: Series,
 }
 
 #[derive(Serialize)]
@@ -145,7 +151,7 @@ pub(super) async fn not_found(cx: &Context, name: &str, page: (&str, &str)) -> E
 }
 
 pub(crate) async fn show(cx: &Context) -> Result<TopicDetails> {
-    let name = cx.fields.required("name")?;
+    let (name, range) = (cx.fields.required("name")?, ChartRange::parse(cx)?);
     let gathered = cx.cluster.query_masters(|client, master| {
         let name = name.to_owned();
         async move {
@@ -156,6 +162,13 @@ pub(crate) async fn show(cx: &Context) -> Result<TopicDetails> {
     });
     let gathered = gathered.await.permitted()?;
     let mut warnings = gathered.warnings();
+    let tables = gathered.found.iter().map(|(it, (stats, _))| (it.address.clone(), stats.clone()));
+    let tables: Vec<_> = tables.collect();
+    let sizes = cx.cluster.query_all(tables, PAGE_TIMEOUT, |client, (address, stats)| async move {
+        client.inspect(&address).estimate_bytes(&stats).await
+    });
+    let bytes: Option<u64> = sizes.await.into_iter().map(|(_, bytes)| bytes.ok().flatten()).sum();
+    let estimated_bytes = bytes.filter(|_| warnings.is_empty());
     let (mut queues, mut lags) = (Vec::new(), BTreeMap::new());
     for (_, (stats, groups)) in gathered.found {
         queues.extend(stats.offset_table.into_iter().map(|(queue, at)| Queue {
@@ -203,5 +216,20 @@ pub(crate) async fn show(cx: &Context) -> Result<TopicDetails> {
     let others =
         brokers.masters().filter(|it| summary.brokers.iter().all(|at| at.broker != it.name));
     let other_brokers = others.map(|broker| broker.name.clone()).collect();
-    Ok(TopicDetails { warnings, summary, queues, groups: groups.collect(), other_brokers })
+    // The sampling loop omits system topics, and all topics of a large cluster.
+    if let Some(activity) = activity.topics.get(name).filter(|_| warnings.is_empty()) {
+        cx.history.record_topic(range.to_ms, name, Some(*activity));
+    }
+    let (messages, rates) = cx.history.topic(name);
+    Ok(TopicDetails {
+        warnings,
+        summary,
+        queues,
+        groups: groups.collect(),
+        other_brokers,
+        estimated_bytes,
+        range,
+        messages_history: range.clip(messages),
+        rate_history: range.clip(rates),
+    })
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
+use protocol::replication::format_epoch;
 
 use crate::context::Context;
 use crate::fields::link;
@@ -10,12 +11,13 @@ use crate::format::{self, NONE};
 use crate::locale::Text;
 use crate::operations::brokers::{BrokerDetails, BrokerList, BrokerSummary, Replication, Role};
 use crate::view::components::{
-    Tone, badge, card, empty, pairs, table, tile, time, warnings, yes_or_no,
+    Tone, alerts, badge, card, card_with, empty, pairs, table, tile, time, warnings, yes_or_no,
 };
+use crate::view::forms::{confirm, hidden, post};
 use crate::view::layout::Page;
 
 pub(crate) fn list(_: &Context, list: &BrokerList) -> Page {
-    let body = html! { (warnings(&list.warnings)) div .card { (broker_table(&list.items)) } };
+    let body = html! { (alerts(&list.alerts)) div .card { (broker_table(&list.items)) } };
     Page::new(t!("Brokers", "Broker 节点"), body).with_auto_refresh()
 }
 
@@ -32,16 +34,27 @@ pub(super) fn broker_table(brokers: &[BrokerSummary]) -> Markup {
     };
     table(
         head,
-        html! { @for broker in brokers { tr {
+        html! { @for broker in brokers { tr .down[broker.error.is_some()] {
             td {
-                a .name href=(link("/broker",
-                    &[("name", &broker.name), ("id", &broker.id.to_string())])) { (broker.name) }
+                a .name href=(link("/broker", &[("name", &broker.name), ("member", broker.label())])) {
+                    (title(broker))
+                }
                 " " small .name { (broker.cluster) }
             }
-            td { (role(broker.role)) }
-            td { code .nowrap { (broker.address) } }
-            @if broker.error.is_some() { td colspan="4" { (badge(Tone::Bad, t!("Unavailable", "不可用"))) } } @else {
-                td .nowrap { (format::short(broker.version.as_deref())) }
+            td { (role(broker)) }
+            td {
+                code .nowrap { @if broker.address.is_empty() { (NONE) } @else { (broker.address) } }
+                @if let Some(zone) = &broker.zone { " " small .name { (zone) } }
+            }
+            @if let Some(cause) = &broker.error { td colspan="4" {
+                @if broker.is_stale { (badge(Tone::Warning, t!("Unknown", "未知"))) " " }
+                @else if broker.role != Role::Down { (badge(Tone::Bad, t!("Unavailable", "不可用"))) " " }
+                small .name { (cause) }
+            } } @else {
+                td .build .nowrap {
+                    (format::short(broker.version.as_deref()))
+                    @if let Some(commit) = &broker.commit { small { code { (commit) } } }
+                }
                 td .number { (format::rate(broker.produce_rate)) }
                 td .number { (format::rate(broker.consume_rate)) }
                 td .number { (disk(broker.disk_usage)) }
@@ -51,13 +64,37 @@ pub(super) fn broker_table(brokers: &[BrokerSummary]) -> Markup {
     )
 }
 
-fn role(role: Role) -> Markup {
-    match role {
-        Role::Master => badge(Tone::Good, t!("Master", "主节点")),
-        Role::Leader => badge(Tone::Good, t!("Leader", "领导者")),
-        Role::Slave => badge(Tone::Neutral, t!("Slave", "从节点")),
-        Role::Follower => badge(Tone::Neutral, t!("Follower", "跟随者")),
+/// Returns the broker name, followed by the member name in a replica group.
+fn title(BrokerSummary { name, member, .. }: &BrokerSummary) -> String {
+    member.as_ref().map_or_else(|| name.clone(), |member| format!("{name} {member}"))
+}
+
+fn role(broker: &BrokerSummary) -> Markup {
+    let leading = if broker.error.is_none() { Tone::Good } else { Tone::Neutral };
+    match (broker.role, broker.membership) {
+        (Role::Master, _) => badge(leading, t!("Master", "主节点")),
+        (Role::Leader, _) => badge(leading, t!("Leader", "领导者")),
+        (Role::Slave, _) => badge(Tone::Neutral, t!("Slave", "从节点")),
+        (Role::Follower, Some("learner")) => badge(Tone::Neutral, t!("Learner", "学习者")),
+        (Role::Follower, Some("joining")) => badge(Tone::Warning, t!("Joining", "加入中")),
+        (Role::Follower, _) => badge(Tone::Neutral, t!("Follower", "跟随者")),
+        (Role::Down, _) => badge(Tone::Bad, t!("Down", "离线")),
     }
+}
+
+/// Renders the dialog that selects a new leader, if any follower can lead.
+fn transfer_form(cx: &Context, broker: &BrokerDetails) -> Markup {
+    let can_lead = |it: &&BrokerSummary| {
+        it.role == Role::Follower && it.error.is_none() && it.membership == Some("voter")
+    };
+    let (name, followers) =
+        (&broker.summary.name, Vec::from_iter(broker.members.iter().filter(can_lead)));
+    html! { @if !followers.is_empty() { (post(cx, "/broker/transfer", html! {
+        (hidden("name", name))
+        (confirm("transfer", t!("Transfer leadership…", "转移领导权…"),
+            t!("Select the new leader of {name}.", "请选择 {name} 的新领导者。"),
+            html! { @for it in &followers { button .primary name="member" value=(it.label()) { (it.label()) } } }))
+    })) } }
 }
 
 fn disk(usage: Option<f64>) -> Markup {
@@ -87,8 +124,7 @@ pub(crate) fn show(cx: &Context, broker: &BrokerDetails) -> Page {
     let flush_mode = settings.get("flushDiskType").map_or(NONE, String::as_str);
     let uptime = broker.started_ms.map(|ms| format::duration(cx.now_ms().saturating_sub(ms)));
     let retention = settings.get("fileReservedTime").and_then(|hours| hours.parse::<u32>().ok());
-    let body = html! {
-        (warnings(&broker.warnings))
+    let details = html! {
         div .tiles {
             (tile(t!("Produced/s", "生产速率/秒"), format::rate(summary.produce_rate), None))
             (tile(t!("Consumed/s", "消费速率/秒"), format::rate(summary.consume_rate), None))
@@ -99,11 +135,12 @@ pub(crate) fn show(cx: &Context, broker: &BrokerDetails) -> Page {
         }
         div .columns {
             (card(t!("Identity", "基本信息"), html! { dl {
-                dt { (t!("Role", "角色")) } dd { (role(summary.role)) }
-                dt { (t!("Broker ID", "节点 ID")) } dd { (summary.id) }
+                dt { (t!("Role", "角色")) } dd { (role(summary)) }
+                dt { (t!("Broker ID", "节点 ID")) } dd { (format::count(summary.id)) }
                 dt { (t!("Cluster", "集群")) } dd .name { (summary.cluster) }
                 dt { (t!("Address", "地址")) } dd { code { (summary.address) } }
                 dt { (t!("Version", "版本")) } dd { (format::short(summary.version.as_deref())) }
+                dt { (t!("Commit", "提交")) } dd { code { (format::short(summary.commit.as_deref())) } }
                 dt { (t!("Started", "启动时间")) } dd { (time(broker.started_ms)) }
                 dt { (t!("Flush mode", "刷盘方式")) } dd { code { (flush_mode) } }
             } }))
@@ -118,14 +155,22 @@ pub(crate) fn show(cx: &Context, broker: &BrokerDetails) -> Page {
                 dd { @match retention { Some(hours) => (t!("{hours} h", "{hours} 小时")), None => (NONE) } }
             } }))
         }
-        @if let Some(status) = &broker.replication { (card(t!("Replication", "复制"), replication(status))) }
+        @if let Some(status) = &broker.replication { (card(t!("Replication", "复制"), replication(status, &broker.members))) }
         (key_list(t!("Configuration", "配置"), settings))
         (key_list(t!("Runtime statistics", "运行时统计"), statistics))
     };
-    Page::new(&summary.name, body).below(t!("Brokers", "Broker 节点"), "/brokers")
+    let body = html! {
+        (warnings(&broker.warnings))
+        (alerts(&broker.alerts))
+        @if broker.members.len() > 1 || summary.error.is_some() {
+            (card_with(t!("Replicas", "副本"), transfer_form(cx, broker), broker_table(&broker.members)))
+        }
+        @if summary.error.is_none() { (details) }
+    };
+    Page::new(title(summary), body).below(t!("Brokers", "Broker 节点"), "/brokers")
 }
 
-fn replication(status: &Replication) -> Markup {
+fn replication(status: &Replication, members: &[BrokerSummary]) -> Markup {
     let head = html! {
         th { (t!("Replica", "副本")) } th .number { (t!("Lag (bytes)", "落后字节数")) }
         th .number { (t!("Lag (time)", "落后时长")) } th .number { (t!("Silent for", "距上次通信")) }
@@ -134,7 +179,7 @@ fn replication(status: &Replication) -> Markup {
     html! {
         dl {
             dt { (t!("Log end offset", "日志末尾位点")) } dd { (format::count(Some(status.end_offset))) }
-            dt { (t!("Epoch", "任期")) } dd { (status.epoch) }
+            dt { (t!("Epoch", "任期")) } dd { code { (format_epoch(status.epoch)) } }
             @if let Some(source) = &status.source {
                 dt { (t!("Replicating from", "复制来源")) }
                 dd {
@@ -147,7 +192,8 @@ fn replication(status: &Replication) -> Markup {
         }
         @if !status.replicas.is_empty() {
             (table(head, html! { @for it in &status.replicas { tr {
-                td { "#" (it.id) " " code { (it.address) } }
+                @let member = members.iter().find(|member| member.address == it.address);
+                td { code { (member.map_or(it.address.as_str(), BrokerSummary::label)) } }
                 td .number { (format::size(it.lag_bytes)) }
                 td .number { (format::duration(it.lag_ms)) }
                 td .number { (format::duration(it.silent_ms)) }

@@ -20,7 +20,7 @@ use crate::view::layout::Page;
 pub(crate) fn list(cx: &Context, result: &DeadLetters) -> Page {
     match result {
         DeadLetters::Groups { warnings, list } => groups(cx, warnings, list),
-        DeadLetters::Messages { group, items } => letters(cx, group, items),
+        DeadLetters::Messages { warnings, group, items } => letters(cx, warnings, group, items),
     }
 }
 
@@ -50,17 +50,21 @@ fn groups(cx: &Context, problems: &[Text], list: &Paged<DeadLetterQueue>) -> Pag
     Page::new(t!("Dead letters", "死信"), body).with_auto_refresh()
 }
 
-fn letters(cx: &Context, group: &str, letters: &[MessageInfo]) -> Page {
+fn letters(cx: &Context, problems: &[Text], group: &str, letters: &[MessageInfo]) -> Page {
     let buttons = html! { div .toolbar {
         button .primary { (t!("Retry for this group", "仅为本组重试")) }
         (confirm("resend", t!("Resend to all groups…", "重发给所有组…"), t!(
             "Publish the selected messages to their original topics? Every subscribed group receives them again.",
             "要把所选消息重新发送到原主题吗？所有订阅的消费者组都会再次收到。"
         ), html! { button .danger formaction="/dead-letters/resend" { (t!("Resend", "重发")) } }))
-        small { (t!("Dead letters remain here until they expire.", "死信在过期前会一直保留在这里。")) }
+        (confirm("delete", t!("Delete…", "删除…"), t!(
+            "Delete the selected dead letters and ALL OLDER dead letters of this group on the same brokers? This cannot be undone.",
+            "要删除所选死信，以及该组在相同 Broker 上所有更早的死信吗？此操作无法撤销。"
+        ), html! { button .danger formaction="/dead-letters/delete" { (t!("Delete", "删除")) } }))
+        small { (t!("Retried dead letters remain until they are deleted or expire.", "重试后的死信会保留到被删除或过期。")) }
     } };
-    let body = html! { div .card {
-        @if letters.is_empty() { (empty(t!("This group has no dead letters.", "该消费者组没有死信。"), true)) }
+    let body = html! { (warnings(problems)) div .card {
+        @if letters.is_empty() { (empty(t!("This group has no dead letters.", "该消费者组没有死信。"), problems.is_empty())) }
         @else if cx.can_change {
             (post(cx, "/dead-letters/retry", html! {
                 (hidden("group", group)) (buttons) (letter_table(letters, true))

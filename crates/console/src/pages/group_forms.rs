@@ -10,12 +10,19 @@ use crate::operations::brokers::BrokerList;
 use crate::operations::groups::{GroupDetails, GroupSettings};
 use crate::operations::topic_changes::QUEUES_MAX;
 use crate::view::components::warnings;
-use crate::view::forms::{checkbox, delete_form, field, hidden, number, page_form, value};
+use crate::view::forms::{
+    checkbox, delete_form, field, hidden, number, page_form, textarea, value,
+};
 use crate::view::layout::Page;
 
-fn settings(cx: &Context, current: Option<&GroupSettings>) -> Markup {
+fn settings(cx: &Context, group: Option<&GroupDetails>) -> Markup {
     let defaults = GroupSettings::new("", &SubscriptionGroupConfig::default());
-    let current = current.unwrap_or(&defaults);
+    let current = group.and_then(|it| it.brokers.first()).unwrap_or(&defaults);
+    // Unknown modes get no field, because an empty field would switch all topics to pull mode.
+    let pop_topics: Option<String> = match group {
+        Some(group) => group.pop_topics.clone().map(|it| Vec::from_iter(it).join("\n")),
+        None => Some(String::new()),
+    };
     html! {
         div .row {
             (field(t!("Max retries", "最大重试次数"),
@@ -26,6 +33,20 @@ fn settings(cx: &Context, current: Option<&GroupSettings>) -> Markup {
                 ))))
             (field(t!("Retry queues", "重试队列数"), number(cx, "retryQueues", current.retry_queues, (0, QUEUES_MAX)),
                 Some(t!("With 0, failed messages are dropped.", "设为 0 时，消费失败的消息会被丢弃。"))))
+        }
+        label {
+            span { (t!("Retry policy", "重试策略")) }
+            input name="retryPolicy" value=(value(cx, "retryPolicy", &current.retry_policy)) required spellcheck="false";
+            small {
+                (t!("The delays between retries. Examples:", "两次重试之间的间隔。示例：")) " "
+                code { "default" } " · " code { "1s,10s,5m" } " · " code { "exponential:1s,10m" }
+            }
+        }
+        @if let Some(topics) = &pop_topics {
+            (field(t!("Topics in POP mode", "POP 模式的主题"), textarea(cx, "popTopics", topics, 2, ""), Some(t!(
+                "One topic per line. Applies to consumers that let the broker assign their queues. gRPC consumers always pop.",
+                "每行一个主题。适用于由 Broker 分配队列的消费者。gRPC 消费者始终使用 POP。"
+            ))))
         }
         (checkbox(cx, "consumeEnabled", t!("Allow consumption", "允许消费"), current.consume_enabled))
         (checkbox(cx, "broadcastEnabled", t!("Allow broadcast consumption", "允许广播消费"), current.broadcast_enabled))
@@ -55,7 +76,7 @@ pub(crate) fn create(cx: &Context, brokers: &BrokerList) -> Page {
 
 pub(crate) fn update(cx: &Context, group: &GroupDetails) -> Page {
     let page = link("/group", &[("name", &group.name)]);
-    let inside = html! { (hidden("name", &group.name)) (settings(cx, group.brokers.first())) };
+    let inside = html! { (hidden("name", &group.name)) (settings(cx, Some(group))) };
     let form = page_form(cx, inside, html! { button .primary { (t!("Save", "保存")) } }, &page);
     Page::new(
         t!("Edit consumer group", "编辑消费者组"),

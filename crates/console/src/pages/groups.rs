@@ -6,9 +6,7 @@ use maud::{Markup, html};
 use crate::context::Context;
 use crate::fields::link;
 use crate::format::{self, NONE};
-use crate::operations::groups::{
-    GroupDetails, GroupList, GroupSettings, GroupSummary, QueueProgress,
-};
+use crate::operations::groups::{GroupDetails, GroupList, GroupSummary, QueueProgress};
 use crate::view::chart::{chart, range_links};
 use crate::view::components::{
     Tone, badge, card, card_with, empty, filter_form, group_link, pager, sort_heading, table, tile,
@@ -107,7 +105,7 @@ pub(crate) fn show(cx: &Context, group: &GroupDetails) -> Page {
         }
         @for queues in topics { (progress(group, queues)) }
         (card(t!("Consumers", "消费者"), consumers(group)))
-        @if !group.brokers.is_empty() { (card(t!("Settings", "设置"), settings(&group.brokers))) }
+        @if !group.brokers.is_empty() { (card(t!("Settings", "设置"), settings(group))) }
     };
     Page::new(name, body)
         .below(t!("Consumer groups", "消费者组"), "/groups")
@@ -210,18 +208,23 @@ fn consumers(group: &GroupDetails) -> Markup {
     }
 }
 
-fn settings(brokers: &[GroupSettings]) -> Markup {
+fn settings(group: &GroupDetails) -> Markup {
     let head = html! {
         th { (t!("Broker", "所在 Broker")) } th .number { (t!("Max retries", "最大重试次数")) }
         th .number { (t!("Retry queues", "重试队列数")) } th { (t!("May consume", "允许消费")) }
         th { (t!("May broadcast", "允许广播")) } th { (t!("Ordered", "顺序消费")) }
+        th { (t!("Retry policy", "重试策略")) }
     };
-    table(
-        head,
-        html! { @for it in brokers { tr {
+    html! {
+        (table(head, html! { @for it in &group.brokers { tr {
             td .name { (it.broker) } td .number { (it.max_retries) } td .number { (it.retry_queues) }
             td { (yes_or_no(it.consume_enabled)) }
             td { (yes_or_no(it.broadcast_enabled)) } td { (yes_or_no(it.ordered)) }
-        } } },
-    )
+            td { code .name { (it.retry_policy) } }
+        } } }))
+        @if let Some(topics) = group.pop_topics.as_ref().filter(|it| !it.is_empty()) { dl {
+            dt { (t!("Topics in POP mode", "POP 模式的主题")) }
+            dd { @for topic in topics { (topic_link(topic)) " " } }
+        } }
+    }
 }

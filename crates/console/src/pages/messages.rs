@@ -21,7 +21,10 @@ const SEARCH_ONLY: [(&str, &str); 6] =
 pub(crate) fn search(cx: &Context, result: &SearchResult) -> Page {
     let page = |body| Page::new(t!("Messages", "消息"), html! { (form(cx, result)) (body) });
     if cx.fields.get("topic").is_none() {
-        return page(html! { @if !result.topics.is_empty() {
+        let is_submitted = cx.fields.all("topic").next().is_some();
+        let notice =
+            is_submitted.then(|| t!("Enter a topic or a message ID.", "请输入主题或消息 ID。"));
+        return page(html! { (warnings(notice.as_slice())) @if !result.topics.is_empty() {
             (card(t!("Recently written topics", "最近写入的主题"), html! { div .chips {
                 @for topic in &result.topics {
                     a .button .name href=(link("/messages", &[("topic", topic)])) { (topic) }
@@ -122,10 +125,10 @@ fn form(cx: &Context, result: &SearchResult) -> Markup {
         form .card .form .wide action="/messages" role="search" {
             div .row {
                 (field(t!("Topic", "主题"), html! {
-                    input name="topic" value=(cx.fields.verbatim("topic")) list="topics" required autocomplete="off" spellcheck="false";
+                    input name="topic" value=(cx.fields.verbatim("topic")) list="topics" autocomplete="off" spellcheck="false";
                     datalist #topics { @for topic in &result.topics { option value=(topic) {} } }
                 }, None))
-                (field(t!("Message ID", "消息 ID"), input("id", ""), None))
+                (field(t!("Message ID", "消息 ID"), input("id", t!("Needs no topic", "无需填写主题").as_str()), None))
                 (field(t!("Key", "键（Key）"), input("key", ""), None))
                 (field(t!("Tag", "标签（Tag）"), input("tag", "A || B"), None))
                 (field(t!("Body contains", "消息体包含"), input("body", ""), None))

@@ -5,9 +5,9 @@ use maud::{Markup, html};
 use super::{brokers, groups};
 use crate::context::Context;
 use crate::format;
-use crate::operations::overview::{Alert, Overview, Severity};
+use crate::operations::overview::Overview;
 use crate::view::chart::{chart, range_links};
-use crate::view::components::{Tone, badge, card, card_with, empty, table, tile};
+use crate::view::components::{alerts, card, card_with, empty, table, tile};
 use crate::view::layout::Page;
 
 pub(crate) fn show(cx: &Context, overview: &Overview) -> Page {
@@ -18,11 +18,18 @@ pub(crate) fn show(cx: &Context, overview: &Overview) -> Page {
     ];
     let lag = [(t!("All groups", "全部消费者组"), &overview.lag_history)];
     let available = overview.brokers.iter().filter(|broker| broker.error.is_none()).count();
+    let available =
+        format::count(overview.brokers.iter().all(|it| !it.is_stale).then_some(available));
+    // The number of replicas is unknown for a broker that is missing entirely.
+    let more = if overview.brokers.iter().any(|it| it.address.is_empty()) { "+" } else { "" };
     let body = html! {
+        @if overview.alerts.is_empty() {
+            p .notice .good { (t!("Nothing needs attention.", "一切正常，没有需要关注的问题。")) }
+        }
         (alerts(&overview.alerts))
         div .tiles {
             (tile(t!("Brokers online", "在线 Broker"),
-                format!("{available} / {}", overview.brokers.len()), Some("/brokers")))
+                format!("{available} / {}{more}", overview.brokers.len()), Some("/brokers")))
             (tile(t!("Topics", "主题"), total(overview.topics as i64), Some("/topics")))
             (tile(t!("Consumer groups", "消费者组"), total(overview.groups as i64), Some("/groups")))
             (tile(t!("Total lag", "总堆积"), total(overview.lag), Some("/groups")))
@@ -40,25 +47,6 @@ pub(crate) fn show(cx: &Context, overview: &Overview) -> Page {
     Page::new(t!("Overview", "概览"), body)
         .with_actions(range_links(cx, overview.range))
         .with_auto_refresh()
-}
-
-fn alerts(alerts: &[Alert]) -> Markup {
-    if alerts.is_empty() {
-        return html! { p .notice .good { (t!("Nothing needs attention.", "一切正常，没有需要关注的问题。")) } };
-    }
-    card(
-        t!("Needs attention", "需要关注"),
-        html! { ul .alerts { @for alert in alerts { li {
-            a href=(alert.link) {
-                (match alert.severity {
-                    Severity::Critical => badge(Tone::Bad, t!("Critical", "严重")),
-                    Severity::Warning => badge(Tone::Warning, t!("Warning", "警告")),
-                    Severity::Info => badge(Tone::Neutral, t!("Note", "提示")),
-                })
-                span { (alert.message) }
-            }
-        } } } },
-    )
 }
 
 fn lagging_groups(overview: &Overview) -> Markup {

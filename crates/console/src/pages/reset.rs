@@ -6,7 +6,7 @@ use crate::context::Context;
 use crate::fields::link;
 use crate::format;
 use crate::operations::reset::ResetPreview;
-use crate::view::components::{card_with, table, tile};
+use crate::view::components::{card_with, table, tile, warnings};
 use crate::view::forms::{hidden, post};
 use crate::view::layout::Page;
 
@@ -14,6 +14,7 @@ pub(crate) fn preview(cx: &Context, preview: &ResetPreview) -> Page {
     let ResetPreview { group, topic, .. } = preview;
     let target = |to: &str| link("/group/reset", &[("group", group), ("topic", topic), ("to", to)]);
     let body = html! {
+        (warnings(&preview.warnings))
         form .card .form action="/group/reset" {
             p { (t!(
                 "Move the offsets of group {group} in topic {topic} to:",

@@ -1,4 +1,4 @@
-//! The forms that create, edit and delete a topic, and the form that sends a message.
+//! The forms that create, edit, purge and delete a topic, and the form that sends a message.
 
 use maud::{Markup, html};
 
@@ -113,6 +113,17 @@ pub(crate) fn delete(cx: &Context, topic: &TopicDetails) -> Page {
     };
     let body = html! { (warnings(&topic.warnings)) (delete_form(cx, name, consequences, &page)) };
     Page::new(t!("Delete topic", "删除主题"), body).below(name, page)
+}
+
+pub(crate) fn purge(cx: &Context, topic: &TopicDetails) -> Page {
+    let (name, count) = (&topic.summary.name, format::count(topic.summary.messages));
+    let page = link("/topic", &[("name", name)]);
+    let consequences = html! { p { (t!(
+        "This deletes the stored messages of {name} ({count}), its delayed messages and its pending transactions. The topic, its groups and their retry topics remain.",
+        "将删除 {name} 中已存储的消息（{count} 条）、延时消息和未决事务。主题、消费者组及其重试主题会保留。"
+    )) } };
+    let body = html! { (warnings(&topic.warnings)) (delete_form(cx, name, consequences, &page)) };
+    Page::new(t!("Purge topic", "清空主题"), body).below(name, page)
 }
 
 pub(crate) fn send(cx: &Context, Destination { topic }: &Destination) -> Page {

@@ -9,6 +9,7 @@ use crate::fields::link;
 use crate::format;
 use crate::locale::Text;
 use crate::operations::topics::{TopicDetails, TopicList, TopicSettings, TopicSummary};
+use crate::view::chart::{chart, range_links};
 use crate::view::components::{
     card, empty, filter_form, group_link, pager, sort_heading, table, tile, time, topic_link,
     warnings,
@@ -84,6 +85,7 @@ pub(crate) fn show(cx: &Context, topic: &TopicDetails) -> Page {
     let can_send = !topic::is_closed_to_producers(name)
         && brokers.iter().any(|it| it.permission.contains('w'));
     let actions = html! {
+        (range_links(cx, topic.range))
         a .button .primary href=(messages) { (t!("Browse messages", "浏览消息")) }
         @if cx.can_change {
             @if can_send {
@@ -91,6 +93,7 @@ pub(crate) fn show(cx: &Context, topic: &TopicDetails) -> Page {
             }
             @if *kind != TopicKind::System {
                 a .button href=(link("/topic/update", &[("name", name)])) { (t!("Edit", "编辑")) }
+                a .button .destructive href=(link("/topic/purge", &[("name", name)])) { (t!("Purge", "清空")) }
                 a .button .destructive href=(link("/topic/delete", &[("name", name)])) { (t!("Delete", "删除")) }
             }
         }
@@ -100,9 +103,15 @@ pub(crate) fn show(cx: &Context, topic: &TopicDetails) -> Page {
         (warnings(&topic.warnings))
         div .tiles {
             (tile(t!("Stored messages", "已存消息数"), format::count(topic.summary.messages), Some(&messages)))
+            (tile(t!("Estimated size", "估算大小"),
+                topic.estimated_bytes.map_or(format::NONE.to_owned(), format::size), None))
             (tile(t!("Produced/s", "生产速率/秒"), format::rate(topic.summary.rate), None))
             (tile(t!("Queues", "队列数"), count(topic.queues.len()), None))
             (tile(t!("Consumer groups", "消费者组"), count(topic.groups.len()), None))
+        }
+        div .columns {
+            (chart(t!("Messages per second", "每秒消息数"), topic.range, &[(t!("Produced", "生产"), &topic.rate_history)]))
+            (chart(t!("Topic size", "主题大小"), topic.range, &[(t!("Messages", "消息数"), &topic.messages_history)]))
         }
         (card(t!("Consumer groups", "消费者组"), subscribers(topic)))
         (card(t!("Queues", "队列"), queues(topic)))

@@ -6,6 +6,7 @@ use crate::context::Context;
 use crate::fields::link;
 use crate::format::{self, LocalTime, NONE};
 use crate::locale::Text;
+use crate::operations::alerts::{Alert, Severity};
 use crate::operations::{Paged, Sort};
 
 /// The colour of a badge or a marker.
@@ -108,6 +109,27 @@ pub(crate) fn filter_form(cx: &Context, placeholder: Text, controls: Markup) -> 
             button { (t!("Search", "搜索")) }
         }
     }
+}
+
+/// Renders a list of alerts, or nothing if the list is empty.
+pub(crate) fn alerts(alerts: &[Alert]) -> Markup {
+    let list = html! { ul .alerts { @for alert in alerts { li { a href=(alert.link) {
+        (match alert.severity {
+            Severity::Critical => badge(Tone::Bad, t!("Critical", "严重")),
+            Severity::Warning => badge(Tone::Warning, t!("Warning", "警告")),
+            Severity::Info => badge(Tone::Neutral, t!("Note", "提示")),
+        })
+        span {
+            (alert.message)
+            @if let Some(finding) = &alert.finding { small lang="en" {
+                (finding.detail) "; "
+                @for (number, part) in finding.fix.split('`').enumerate() {
+                    @if number % 2 == 1 { code { (part) } } @else { (part) }
+                }
+            } }
+        }
+    } } } } };
+    html! { @if !alerts.is_empty() { (card(t!("Needs attention", "需要关注"), list)) } }
 }
 
 /// Renders each warning as an alert.

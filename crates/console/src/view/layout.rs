@@ -130,6 +130,8 @@ pub(crate) fn frame(cx: &Context, page: &Page, failure: Option<&Error>) -> Marku
             footer {
                 span { (t!("Name servers", "NameServer 地址")) " " code { (cx.namesrv) } }
                 span { (t!("Time zone", "时区")) " " code { (zone_name()) } }
+                span { (t!("Console version", "控制台版本")) " " code { (protocol::build::describe()) } }
+                a href="/api/v1/openapi.json" { "OpenAPI" }
                 @if let Some(account) = &cx.account { span { (t!("Account", "账号")) " " code { (account) } } }
                 @if !cx.can_change { span { (read_only_notice()) } }
             }

@@ -124,6 +124,12 @@ fn the_api_applies_the_permissions_of_the_account() {
                 "{path}: {denied:?}"
             );
         }
+        for id in [id, sent["id"].as_str().expect("the message has a unique ID")] {
+            assert_eq!(
+                fixture.get_with(&format!("/api/v1/message?id={id}"), &shop).await.status,
+                404
+            );
+        }
         let body =
             fixture.get_with(&format!("/api/v1/message/body?topic=Secrets&id={id}"), &root).await;
         assert_eq!(body.body, "classified");

@@ -92,3 +92,47 @@ fn times_are_read_in_the_zone_of_the_visitor_and_errors_are_translated() {
         );
     });
 }
+
+#[test]
+fn a_topic_has_a_size_and_a_history_until_it_is_purged() {
+    run(54, LOOPBACK, None, async |fixture| {
+        for _ in 0..20 {
+            fixture.send(Message::new(TOPIC, "x".repeat(2_000))).await;
+        }
+        fixture.control.sleep(25 * SECOND).await;
+        let page = format!("/topic?name={TOPIC}");
+        let topic = fixture.query(&page).await;
+        assert!(
+            topic["estimatedBytes"].as_u64().is_some_and(|it| (40_000..48_000).contains(&it)),
+            "{topic}"
+        );
+        let latest = topic["messagesHistory"].as_array().and_then(|it| it.last());
+        assert_eq!(latest.expect("a sample")[1], 20.0);
+        assert_eq!(
+            fixture.try_action("/topic/purge", json!({ "name": TOPIC }), "").await.status,
+            400
+        );
+        fixture.action("/topic/purge", json!({ "name": TOPIC, "confirm": TOPIC })).await;
+        let topic = fixture.query(&page).await;
+        assert_eq!([&topic["messages"], &topic["estimatedBytes"]], [0, 0]);
+    });
+}
+
+#[test]
+fn retry_policy_and_pop_topics_are_validated_and_kept() {
+    run(55, LOOPBACK, None, async |fixture| {
+        fixture.action("/topic/create", json!({ "name": TOPIC })).await;
+        for field in ["retryPolicy", "popTopics"] {
+            let body = json!({ "name": "CG", field: "nonsense" });
+            assert_eq!(fixture.try_action("/group/create", body, "").await.status, 400);
+        }
+        let group = json!({ "name": "CG", "retryPolicy": "1s,5m", "popTopics": [TOPIC] });
+        fixture.action("/group/create", group).await;
+        for (topics, expected) in [(json!(null), json!([TOPIC])), (json!([]), json!([]))] {
+            fixture.action("/group/update", json!({ "name": "CG", "popTopics": topics })).await;
+            let group = fixture.query("/group?name=CG").await;
+            assert_eq!(group["brokers"][0]["retryPolicy"], "1s,5m");
+            assert_eq!(group["popTopics"], expected);
+        }
+    });
+}

@@ -13,6 +13,8 @@ use sim::{Control, Node, World};
 use store::{FlushMode, StoreConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use crate::openapi::assert_documented;
+
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const TOPIC: &str = "TopicTest";
 /// A cross-site scripting payload.
@@ -24,6 +26,8 @@ pub(crate) const ACL_FILE: &str = "accounts.yml";
 pub(crate) struct Fixture {
     pub(crate) control: Control,
     pub(crate) broker: Node,
+    /// The node for [`Fixture::start_second_broker`].
+    pub(crate) second: Node,
     /// The node that runs the console and the HTTP client.
     pub(crate) console_node: Node,
     pub(crate) runtime: Runtime,
@@ -58,6 +62,22 @@ impl Response {
     }
 }
 
+fn broker_config(name: &str, host: &str) -> BrokerConfig {
+    let store = StoreConfig {
+        index_slots: 16,
+        index_entries: 200,
+        segment_size: 64 << 10,
+        queue_segment_entries: 64,
+        flush: FlushMode::Async,
+        ..StoreConfig::default()
+    };
+    BrokerConfig {
+        listen: format!("{host}:10911"),
+        namesrv: vec!["namesrv:9876".to_owned()],
+        ..BrokerConfig::new(name, store)
+    }
+}
+
 /// Runs `scenario` against a console that listens on `listen`. If `accounts` is given, it becomes
 /// the broker's ACL file.
 pub(crate) fn run<F: Future<Output = ()>>(
@@ -68,7 +88,7 @@ pub(crate) fn run<F: Future<Output = ()>>(
 ) {
     let world = World::new(seed);
     let (namesrv, broker) = (world.node("namesrv"), world.node("broker"));
-    let console_node = world.node("console");
+    let (console_node, second) = (world.node("console"), world.node("second"));
     let control = world.control();
     if let Some(accounts) = accounts {
         control.lay_file(&broker, ACL_FILE, accounts.as_bytes()).expect("a valid path");
@@ -83,19 +103,9 @@ pub(crate) fn run<F: Future<Output = ()>>(
                 .map(drop)
         });
         started.await.expect("the node is running").expect("the name server starts");
-        let store = StoreConfig {
-            index_slots: 16,
-            index_entries: 200,
-            segment_size: 64 << 10,
-            queue_segment_entries: 64,
-            flush: FlushMode::Async,
-            ..StoreConfig::default()
-        };
         let config = BrokerConfig {
-            listen: "broker:10911".to_owned(),
-            namesrv: vec!["namesrv:9876".to_owned()],
             acl_file: accounts.map(|_| ACL_FILE.to_owned()),
-            ..BrokerConfig::new("broker-a", store)
+            ..broker_config("broker-a", "broker")
         };
         let started = control.on(&broker, async move { Broker::start(&clocks, config).await });
         let _broker = started.await.expect("the node is running").expect("the broker starts");
@@ -110,12 +120,23 @@ pub(crate) fn run<F: Future<Output = ()>>(
         let (client, console) = started.await.expect("the node is running");
         let console = console.expect("the console starts");
         let listen = listen.to_owned();
-        scenario(Fixture { control, broker, console_node, runtime, client, listen }).await;
+        scenario(Fixture { control, broker, second, console_node, runtime, client, listen }).await;
         drop(console);
     });
 }
 
 impl Fixture {
+    /// Starts `broker-b`, and waits until the console's caches have expired.
+    pub(crate) async fn start_second_broker(&self) -> Broker {
+        let (runtime, config) =
+            (self.control.runtime(&self.second), broker_config("broker-b", "second"));
+        let started =
+            self.control.on(&self.second, async move { Broker::start(&runtime, config).await });
+        let broker = started.await.expect("the node is running").expect("the broker starts");
+        self.control.sleep(5 * SECOND).await;
+        broker
+    }
+
     /// Changes the address that the HTTP client connects to and sends in the `Host` header.
     pub(crate) fn listening_at(self, listen: &str) -> Self {
         Self { listen: listen.to_owned(), ..self }
@@ -171,6 +192,7 @@ impl Fixture {
     pub(crate) async fn query(&self, path: &str) -> Value {
         let response = self.get(&format!("/api/v1{path}")).await;
         assert_eq!(response.status, 200, "{path}: {}", response.body);
+        assert_documented("get", path, &response.json());
         response.json()
     }
 
@@ -184,6 +206,7 @@ impl Fixture {
     pub(crate) async fn action(&self, path: &str, body: Value) -> Value {
         let response = self.try_action(path, body, "").await;
         assert_eq!(response.status, 200, "{path}: {}", response.body);
+        assert_documented("post", path, &response.json());
         response.json()
     }
 

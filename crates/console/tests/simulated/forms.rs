@@ -76,7 +76,7 @@ fn offset_reset_matches_its_preview() {
 }
 
 #[test]
-fn selected_dead_letters_are_retried_or_resent() {
+fn selected_dead_letters_are_retried_resent_or_deleted() {
     run(22, LOOPBACK, None, async |fixture| {
         fixture.send(Message::new(TOPIC, "poison").with_keys("k")).await;
         // Pull the message to learn its CommitLog offset, which the send-back request needs.
@@ -135,6 +135,12 @@ fn selected_dead_letters_are_retried_or_resent() {
         assert!(shown.body.contains("Messages resent: 1."), "{}", shown.body);
         let found = fixture.get(&format!("/messages?topic={TOPIC}")).await;
         assert_eq!(found.body.matches("poison").count(), 2, "{}", found.body);
+        assert_eq!(fixture.query("/overview").await["deadLetters"], 1);
+        fixture
+            .action("/dead-letters/delete", serde_json::json!({ "group": "CG", "id": id }))
+            .await;
+        assert_eq!(fixture.query("/overview").await["deadLetters"], 0);
+        assert_eq!(fixture.query(page).await["items"], serde_json::json!([]));
     });
 }
 

@@ -9,5 +9,7 @@ mod forms;
 mod guards;
 mod lifecycle;
 mod limits;
+mod openapi;
 mod outage;
+mod proxy;
 mod search;

@@ -1,6 +1,7 @@
 //! Tests that an unreachable broker does not block pages and is not treated as empty.
 
 use message::Message;
+use serde_json::json;
 
 use crate::fixture::{SECOND, TOPIC, run};
 
@@ -57,5 +58,41 @@ fn pages_do_not_report_an_empty_result_without_a_broker() {
             let page = fixture.get(path).await.body;
             assert!(page.contains("no broker") && !page.contains(empty_result), "{path}: {page}");
         }
+    });
+}
+
+#[test]
+fn a_missing_broker_stays_visible_and_changes_name_it() {
+    run(32, "127.0.0.1:8082", None, async |fixture| {
+        let _second = fixture.start_second_broker().await;
+        fixture.action("/topic/create", json!({ "name": TOPIC, "brokers": ["broker-a"] })).await;
+        let alerts = &fixture.query("/overview").await["alerts"];
+        assert_eq!(alerts[0]["finding"]["kind"], "broker-not-joined", "{alerts}");
+        fixture.control.kill(&fixture.second);
+        fixture.control.sleep(15 * SECOND).await;
+        let overview = fixture.query("/overview").await;
+        assert_eq!(overview["alerts"][0]["finding"]["kind"], "broker-missing", "{overview}");
+        assert_eq!(overview["complete"], false);
+        assert_eq!(fixture.query("/brokers").await["items"][1]["role"], "down");
+        assert_eq!(fixture.query("/broker?name=broker-b").await["role"], "down");
+        assert_eq!(fixture.query("/broker?name=broker-a").await["alerts"], json!([]));
+
+        fixture.action("/topic/update", json!({ "name": TOPIC, "brokers": ["broker-a"] })).await;
+        for (path, body) in [
+            ("/topic/create", json!({ "name": "Other" })),
+            ("/topic/update", json!({ "name": TOPIC, "queues": 9 })),
+            ("/group/create", json!({ "name": "CG" })),
+            ("/group/update", json!({ "name": "CG", "maxRetries": 1 })),
+            ("/group/reset", json!({ "group": "CG", "topic": TOPIC, "to": "last" })),
+            ("/group/delete", json!({ "name": "CG", "confirm": "CG" })),
+            ("/topic/purge", json!({ "name": TOPIC, "confirm": TOPIC })),
+            ("/topic/delete", json!({ "name": TOPIC, "confirm": TOPIC })),
+        ] {
+            let response = fixture.try_action(path, body, "").await;
+            assert!(response.body.contains("updated broker-a, but"), "{path}: {}", response.body);
+            assert_eq!((response.status, &response.json()["missed"]), (502, &json!(["broker-b"])));
+        }
+        let topics = fixture.query("/topics").await;
+        assert_eq!((&topics["total"], &topics["items"][0]["name"]), (&json!(1), &json!("Other")));
     });
 }

@@ -137,3 +137,18 @@ fn the_tail_returns_new_messages_and_counts_skipped_messages() {
         }
     });
 }
+
+#[test]
+fn a_message_is_found_by_either_id_without_its_topic() {
+    run(69, "127.0.0.1:8082", None, async |fixture| {
+        for message in [Message::new("a", "now"), Message::new("b", "later").with_delay_level(18)] {
+            let (topic, sent) = (message.topic.clone(), fixture.send(message).await);
+            fixture.control.sleep(SECOND).await;
+            for id in [sent.message_id, sent.offset_message_id] {
+                let found = fixture.query(&format!("/message?id={id}")).await;
+                assert_eq!(found["message"]["originalTopic"], topic);
+            }
+        }
+        assert_eq!(fixture.get("/message?id=unknown").await.status, 404);
+    });
+}
