@@ -1,5 +1,7 @@
 // Runs the tour of the console once for each combination of language, screen size and theme.
 import { chromium } from 'playwright-core';
+import { outageSteps } from './outage.js';
+import { proxySteps } from './proxy.js';
 import { seed } from './seed.js';
 import { accountSteps, clusterSteps } from './tour.js';
 import { Visitor } from './visitor.js';
@@ -22,6 +24,8 @@ for (const name of process.env.TOURS?.split(' ') ?? ['en-wide', 'zh-narrow']) {
   try {
     await clusterSteps(visitor, data);
     await accountSteps(visitor, data);
+    await proxySteps(visitor, data);
+    await outageSteps(visitor, data);
     console.log(`console: ${name}: ${visitor.checked} pages checked`);
   } catch (error) {
     failed = true;

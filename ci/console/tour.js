@@ -49,11 +49,11 @@ async function topics(v, { tour, topic }) {
   assert.equal(await v.count('a[href*="queue="]'), 3, 'the form keeps its values after an error');
 
   await v.click('a[href^="/topic/send"]');
-  await v.fill({ body: `hello ${MARKUP}`, tag: 'greeting', keys: 'k1 k2', properties: 'colour=blue' });
+  await v.fill({ body: `hello ${MARKUP}`, tag: 'greeting', keys: 'k1 k2', properties: 'colour=\u202eblue' });
   await v.check('topic-send');
   await v.click(SUBMIT);
   await v.sees('pre.body', `hello ${MARKUP}`);
-  await v.sees('.pairs', 'blue');
+  await v.sees('.pairs', '[U+202E]blue');
   await v.click('dd a[href^="/topic?"]');
   await v.click('a[href^="/topic/update"]');
   await v.fill({ queues: '5' });
@@ -70,6 +70,11 @@ async function topics(v, { tour, topic }) {
   await v.sees(`${ROWS}:first-child`, topic);
   await v.check('topics');
   await v.click(`a[href="/topic?name=${name}"]`);
+  await v.click('a[href^="/topic/purge"]');
+  await v.fill({ confirm: name });
+  await v.check('topic-purge');
+  await v.click('button.danger');
+  await v.sees('.tiles', '0 B');
   await v.click('a[href^="/topic/delete"]');
   await v.fill({ confirm: 'something-else' });
   assert.equal(await v.follow('button.danger'), 400);
@@ -78,6 +83,8 @@ async function topics(v, { tour, topic }) {
   await v.click('button.danger');
   assert.equal(await v.count(`a[href="/topic?name=${name}"]`), 0);
   await v.click(`a[href="/topic?name=${topic}"]`);
+  await v.sees('.tiles', 'KiB');
+  assert.equal(await v.count('.chart'), 2);
   await v.check('topic');
 }
 
@@ -89,6 +96,10 @@ async function download(v, selector) {
 async function messages(v, { topic, idle, failing, send }) {
   await v.navigate('/messages');
   await v.check('messages-start');
+  await v.fill({ id: failing.id });
+  await v.click(SUBMIT);
+  await v.sees('pre.json', '1042');
+  await v.navigate('/messages');
   await v.fill({ topic: topic.slice(0, -1) });
   await v.page.waitForFunction(() => document.getElementById('topics').children.length === 1);
   assert.equal(await v.follow(SUBMIT), 404);
@@ -149,15 +160,15 @@ async function groups(v, { tour, topic, live, idle, producer }) {
   const name = `new-${tour}`;
   await v.click('a.parent');
   await v.click('a[href="/group/create"]');
-  await v.fill({ name, maxRetries: '3' });
+  await v.fill({ name, maxRetries: '3', retryPolicy: '1s,5m', popTopics: topic });
   await v.check('group-create');
   await v.click(SUBMIT);
   await v.click('a[href^="/group/update"]');
   await v.page.uncheck('[name=consumeEnabled][type=checkbox]');
   await v.check('group-update');
   await v.click(SUBMIT);
-  const [settings] = (await api(`/group?name=${name}`)).brokers;
-  assert.deepEqual([settings.maxRetries, settings.consumeEnabled], [3, false]);
+  const { brokers: [settings], popTopics } = await api(`/group?name=${name}`);
+  assert.deepEqual([settings.maxRetries, settings.consumeEnabled, settings.retryPolicy, popTopics], [3, false, '1s,5m', [topic]]);
   await v.click('a[href^="/group/delete"]');
   await v.fill({ confirm: name });
   await v.check('group-delete');
@@ -206,6 +217,13 @@ async function deadLetters(v, { idle }) {
   await v.page.click('[popovertarget=resend]');
   await v.click('#resend button.danger');
   await v.sees(DONE, 'Messages resent: 1', '已重发 1 条消息');
+  await v.page.check('[name=id]');
+  await v.page.click('[popovertarget=delete]');
+  await v.check('dead-letters-delete');
+  await v.click('#delete button.danger');
+  await v.sees('.empty', 'no dead letters', '没有死信');
+  await v.navigate('/');
+  assert.equal(await v.count(`.alerts a[href="/dead-letters?group=${idle}"]`), 0);
 }
 
 async function delayedAndTransactions(v, { tour, topic }) {

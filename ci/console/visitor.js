@@ -18,7 +18,7 @@ function inspect(allowed) {
     .flatMap((element) => [element.getAttribute('placeholder'), element.getAttribute('aria-label')]);
   const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
   while (walker.nextNode()) {
-    const isData = walker.currentNode.parentElement.closest('code, pre, textarea, noscript, .name, .clipped, .notice.bad');
+    const isData = walker.currentNode.parentElement.closest('code, pre, textarea, noscript, .name, .clipped, .notice.bad, small[lang=en]');
     if (!isData) strings.push(walker.currentNode.data);
   }
   // Test data contains hyphens, and identifiers contain several capital letters.
@@ -38,7 +38,7 @@ export class Visitor {
     page.on('pageerror', (error) => visitor.errors.push(error.message));
     page.on('console', (message) => {
       // The tour provokes error responses on purpose.
-      if (message.type() === 'error' && !message.text().includes('status of 4')) visitor.errors.push(message.text());
+      if (message.type() === 'error' && !/status of (4|502)/.test(message.text())) visitor.errors.push(message.text());
     });
     return visitor;
   }
