@@ -105,7 +105,7 @@ async fn connected(session: &AdminSession, args: &ClientsArgs) -> Result<String,
 }
 
 /// Returns the release number of a client's version, such as `5.1.2`.
-fn release(version: i32) -> Option<String> {
+pub(super) fn release(version: i32) -> Option<String> {
     protocol::version::release(version)
         .map(|(major, minor, patch)| format!("{major}.{minor}.{patch}"))
 }

@@ -208,7 +208,7 @@ async fn delete(tool: &Tool, args: &DlqDeleteArgs) -> Result<String, Failure> {
 
 fn not_oldest(older: usize) -> Failure {
     let cause =
-        format!("a queue is deleted from its start, and the selection omits {}", letters(older));
+        format!("the oldest must be deleted first, and the selection omits {}", letters(older));
     Failure::new("nothing was changed").because(cause)
 }
 

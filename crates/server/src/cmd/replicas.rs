@@ -135,7 +135,20 @@ pub(super) fn rows(found: &[ReplicaStatus]) -> BTreeMap<u64, Row> {
 
 /// Formats the status of every replica of the selected broker names.
 pub(super) async fn status(tool: &Tool, args: &ReplicasArgs) -> Result<String, Failure> {
-    let replicas = describe_all(&fetch_statuses(tool, args.name.as_deref()).await?);
+    let mut replicas = describe_all(&fetch_statuses(tool, args.name.as_deref()).await?);
+    let known = tool.client.admin().known_brokers().await;
+    let known = known.map_err(|error| tool.failed("failed to list the brokers", &error))?;
+    for broker in
+        known.brokers.values().filter(|it| args.name.as_ref().is_none_or(|name| *name == it.name))
+    {
+        let slaves = broker.missing_slaves.iter().map(Some);
+        for address in broker.addresses.is_empty().then_some(None).into_iter().chain(slaves) {
+            let mut object = describe(&broker.name, &[], None);
+            object["clientAddress"] = json!(address);
+            replicas.push(object);
+        }
+    }
+    replicas.sort_by(|left, right| left["broker"].as_str().cmp(&right["broker"].as_str()));
     Ok(match args.json {
         true => replicas.iter().map(|replica| format!("{replica}\n")).collect(),
         false => as_table(&replicas),
@@ -146,9 +159,9 @@ pub(super) async fn status(tool: &Tool, args: &ReplicasArgs) -> Result<String, F
 fn describe_all(found: &[ReplicaStatus]) -> Vec<Value> {
     let mut all = Vec::new();
     for own in found.chunk_by(|(left, _), (right, _)| left.name == right.name) {
-        let members = rows(own);
+        let (broker, members) = (&own[0].0.name, rows(own));
         for (registered, status) in own.iter().filter(|_| members.is_empty()) {
-            let mut object = describe(own, status.as_ref().ok());
+            let mut object = describe(broker, own, status.as_ref().ok());
             object["clientAddress"] = json!(registered.address);
             if let Err(cause) = status {
                 (object["role"], object["problem"]) = ("unknown".into(), json!(cause));
@@ -157,7 +170,7 @@ fn describe_all(found: &[ReplicaStatus]) -> Vec<Value> {
         }
         for (number, row) in members {
             let (mut object, (membership, standing)) =
-                (describe(own, row.status.as_ref()), standing(&row));
+                (describe(broker, own, row.status.as_ref()), standing(&row));
             (object["member"], object["address"]) = (name(number).into(), row.address.into());
             (object["membership"], object["standing"]) = (membership.into(), standing.into());
             (object["lastSeenMs"], object["silentMs"]) =
@@ -168,9 +181,9 @@ fn describe_all(found: &[ReplicaStatus]) -> Vec<Value> {
     all
 }
 
-/// Describes one of the replicas in `own`, which share a broker name. `behindBytes`, `silentMs`,
+/// Describes a replica of `broker`, whose registered replicas are `own`. `behindBytes`, `silentMs`,
 /// `standing` and `trouble` are older names that scripts still read.
-fn describe(own: &[ReplicaStatus], status: Option<&FullStatus>) -> Value {
+fn describe(broker: &str, own: &[ReplicaStatus], status: Option<&FullStatus>) -> Value {
     let leaders = own.iter().filter_map(|(_, it)| it.as_ref().ok().filter(|it| it.leads));
     let mut followers = leaders.flat_map(|leader| &leader.replicas);
     let progress = status.and_then(|status| followers.find(|it| it.address == status.address));
@@ -184,7 +197,7 @@ fn describe(own: &[ReplicaStatus], status: Option<&FullStatus>) -> Value {
     let master = status.filter(|it| role == "master" && (it.sync || !it.replicas.is_empty()));
     let trouble = status.and_then(|it| it.trouble.as_ref());
     json!({
-        "broker": own[0].0.name,
+        "broker": broker,
         "member": null,
         "address": null,
         "clientAddress": status.map(|it| &it.address),

@@ -118,37 +118,34 @@ type Rates = BTreeMap<String, VecDeque<Option<f64>>>;
 
 async fn frame(session: &AdminSession, rates: &mut Rates) -> Result<String, Failure> {
     let Colours { dim, off, .. } = Colours::of_stdout();
-    let clusters = session.admin.clusters().await;
-    let clusters =
-        clusters.map_err(|error| session.tool.failed("failed to list the brokers", &error))?;
+    let survey = session.survey(None).await?;
+    session.record_missed(&survey.missed());
     let mut rows = Vec::new();
-    for broker in clusters.broker_addr_table.values() {
-        for (id, address) in &broker.broker_addrs {
-            let stats = session.admin.figures_at(address).await;
-            let stats = session.or_skip(&broker.broker_name, stats)?;
-            let stat = |name: &str| stats.as_ref().and_then(|known| known.get(name)).cloned();
-            let number = |name: &str| stat(name).and_then(|text| text.parse::<u64>().ok());
-            let or_dash = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), grouped);
-            let taken = stat("putTps").and_then(|text| text.split(' ').next()?.parse().ok());
-            let line = rates.entry(address.clone()).or_default();
-            line.push_back(taken);
-            line.drain(..line.len().saturating_sub(RATES_MAX));
-            rows.push(vec![
-                broker.broker_name.clone(),
-                id.to_string(),
-                if stats.is_some() { address.clone() } else { format!("{address}: unreachable") },
-                rate(stat("putTps")),
-                rate(stat("getTransferedTps")),
-                or_dash(number("connections")),
-                or_dash(number("transactionsUndecided")),
-                percent(stat("commitLogDiskRatio")),
-                sparkline(line),
-            ]);
-        }
+    for replica in &survey.replicas {
+        let stat = |name: &str| replica.stat(name).map(str::to_owned);
+        let number = |name: &str| stat(name).and_then(|text| text.parse::<u64>().ok());
+        let or_dash = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), grouped);
+        let taken = stat("putTps").and_then(|text| text.split(' ').next()?.parse().ok());
+        let line = rates.entry(replica.address.clone()).or_default();
+        line.push_back(taken);
+        line.drain(..line.len().saturating_sub(RATES_MAX));
+        rows.push(vec![
+            replica.broker.clone(),
+            replica.member.as_deref().unwrap_or("-").to_owned(),
+            replica.role().to_owned(),
+            replica.address.clone(),
+            rate(stat("putTps")),
+            rate(stat("getTransferedTps")),
+            or_dash(number("connections")),
+            or_dash(number("transactionsUndecided")),
+            percent(stat("commitLogDiskRatio")),
+            sparkline(line),
+        ]);
     }
     let headings = [
         "BROKER",
-        "ID",
+        "MEMBER",
+        "ROLE",
         "ADDRESS",
         "IN/S",
         "OUT/S",

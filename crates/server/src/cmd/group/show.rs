@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use hotfire_client::ClientError;
-use hotfire_client::retry_policy;
+use hotfire_client::{Admin, ClientError, retry_policy};
 use protocol::body::{ConsumeStats, OffsetWrapper, SubscriptionGroupConfig};
 use serde_json::{Value, json};
 
 use super::settings;
+use crate::cmd::clients::release;
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
 use crate::cmd::common::diagnosis::group_not_found;
@@ -43,10 +43,11 @@ pub(super) async fn run(session: &AdminSession, args: &GroupShowArgs) -> Result<
     let name = &args.group;
     let failed =
         |error| session.tool.failed(format!("failed to query consumer group {name}"), &error);
-    let stats = session.admin.progress(name, None).await.map_err(failed)?;
-    let members = session.admin.members(name).await.map_err(failed)?;
+    let admin = session.reachable_admin().await?;
+    let stats = admin.progress(name, None).await.map_err(failed)?;
+    let members = admin.members(name).await.map_err(failed)?;
     let members = members.map(|members| members.connection_set).unwrap_or_default();
-    let settings = fetch_settings(session, name).await.map_err(failed)?;
+    let settings = fetch_settings(&admin, name).await.map_err(failed)?;
     if settings.is_empty() && stats.offset_table.is_empty() && members.is_empty() {
         return Err(group_not_found(name));
     }
@@ -73,6 +74,7 @@ pub(super) async fn run(session: &AdminSession, args: &GroupShowArgs) -> Result<
                     "client": member.client_id,
                     "address": member.client_addr,
                     "language": member.language,
+                    "release": release(member.version),
                 })
             })
             .collect();
@@ -100,24 +102,26 @@ pub(super) async fn run(session: &AdminSession, args: &GroupShowArgs) -> Result<
     );
     text += &pop_lag::tables(&pop, true);
     text += "\n";
-    let members = members.into_iter().map(|it| vec![it.client_id, it.client_addr, it.language]);
-    text += &table(&["CONSUMER", "ADDRESS", "LANGUAGE"], members);
+    let members = members.into_iter().map(|it| {
+        vec![it.client_id, it.client_addr, it.language, release(it.version).unwrap_or("-".into())]
+    });
+    text += &table(&["CONSUMER", "ADDRESS", "LANGUAGE", "VERSION"], members);
     Ok(text)
 }
 
 /// Returns the group's settings, keyed by the names of the brokers that have the group.
 async fn fetch_settings(
-    session: &AdminSession,
+    admin: &Admin,
     group: &str,
 ) -> Result<BTreeMap<String, BrokerSettings>, ClientError> {
-    let masters = session.admin.all_masters().await?;
+    let masters = admin.all_masters().await?;
     let mut all = BTreeMap::new();
     for master in &masters {
-        let Some(config) = session.admin.group_at(&master.address, group).await? else { continue };
-        let topics = session.admin.topics_at(&master.address).await?.into_keys();
+        let Some(config) = admin.group_at(&master.address, group).await? else { continue };
+        let topics = admin.topics_at(&master.address).await?.into_keys();
         let topics = topics.filter(|topic| is_user_topic(topic, &masters)).collect();
         let groups = BTreeSet::from([group.to_owned()]);
-        let found = pop_modes::find(&session.admin, master, &groups, &topics).await;
+        let found = pop_modes::find(admin, master, &groups, &topics).await;
         let pop_topics = match found {
             // An account without administrator permissions can still see the other settings.
             Err(error) if error.is_denied() => None,
