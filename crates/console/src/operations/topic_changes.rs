@@ -83,7 +83,16 @@ async fn store(
     configs: Vec<(Master, TopicConfig)>,
 ) -> Result<()> {
     let admin = &cx.cluster.client.admin();
-    let put = |at: Master, config| async move { admin.put_topic_at(&at.address, &config).await };
+    let may_spread = cx.fields.lines("brokers").is_some();
+    let put = |at: Master, config: TopicConfig| async move {
+        if may_spread
+            && let Err(error) =
+                admin.prepare_added_queues(&at.address, std::slice::from_ref(&config)).await
+        {
+            tracing::warn!(%error, "failed to prepare the topic's groups; they may skip its first messages");
+        }
+        admin.put_topic_at(&at.address, &config).await
+    };
     change.apply(cx, configs, put).await;
     change.finish()
 }
