@@ -20,6 +20,8 @@ use crate::replica_state::{AssignedRole, ReplicaStateError};
 const BACKOFF_FOR_LEADER: Duration = Duration::from_millis(10);
 /// The limit of that backoff, which grows until the follower connects or the election decides again.
 const BACKOFF_FOR_LEADER_MAX: Duration = Duration::from_millis(200);
+/// The time after a decision in which that backoff does not grow, because sends wait for the new leader.
+const ROLE_CHANGE_TIME: Duration = Duration::from_secs(1);
 /// The backoff after a record was rejected twice. It is long enough for a leader that has no other
 /// follower to step down.
 const BACKOFF_AFTER_REJECTION: Duration = Duration::from_secs(5);
@@ -136,6 +138,9 @@ impl Ha {
             Mode::Group(_) => (BACKOFF_FOR_LEADER, BACKOFF_FOR_LEADER_MAX),
         };
         let (mut backoff, mut rejected_at) = (least, None);
+        // Except after a restart, a decision has started this role.
+        let now = || handles.clock.monotonic();
+        let mut decided_at = mode.election().filter(|it| !it.is_unverified()).map(|_| now());
         loop {
             let decision = mode.next_decision();
             tokio::select! {
@@ -151,12 +156,14 @@ impl Ha {
             if ended.is_stopped() || changed.is_stopped() {
                 return;
             }
-            backoff = tokio::select! {
+            tokio::select! {
                 biased;
                 () = ended.stopped() => return,
-                () = decision => least,
-                () = handles.clock.sleep(backoff) => most.min(backoff + backoff / 2),
-            };
+                () = decision => decided_at = Some(now()),
+                () = handles.clock.sleep(backoff) => {}
+            }
+            let is_recent = decided_at.is_some_and(|at| now().since(at) < ROLE_CHANGE_TIME);
+            backoff = if is_recent { least } else { most.min(backoff * 2) };
         }
     }
 
