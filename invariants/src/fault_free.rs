@@ -14,6 +14,10 @@ pub enum Faults<'a> {
     All,
     /// Every fault and role change on this node.
     OnNode(&'a str),
+    /// Every fault on this node or on a name server. A role change without a restart is excluded.
+    OnRegistration(&'a str),
+    /// Every fault, except graceful restarts and role changes.
+    Unplanned,
     /// Every fault and role change on a replica of this broker name.
     OnBroker(&'a str),
     /// Every fault, except those on the followers of this broker name.
@@ -68,9 +72,18 @@ impl World<'_> {
         let broker_with_node = |name| {
             self.cluster.get(name).filter(|it| it.copies.iter().any(|copy| copy.node == node))
         };
+        let is_role_change =
+            matches!(fault, Fault::RoleChanged | Fault::Leads { .. } | Fault::SteppedDown { .. });
         match faults {
             Faults::All => true,
             Faults::OnNode(name) => node == name,
+            Faults::OnRegistration(name) => {
+                !is_role_change && (node == name || node.starts_with("namesrv"))
+            }
+            Faults::Unplanned => match fault {
+                Fault::Network { what, .. } => what != "Transfer",
+                _ => !is_role_change && !matches!(fault, Fault::Started | Fault::Stopped),
+            },
             Faults::OnBroker(name) => broker_with_node(name).is_some(),
             Faults::ExceptOnFollowers(name) => broker_with_node(name).is_none_or(|broker| {
                 let led = broker.served_by(entry.at_ms.saturating_sub(1), self.ledger).node == node;

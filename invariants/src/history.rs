@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use message::{Message, MessageExt, MessageQueue, PhysicalOffset, QueueOffset, property};
 
 pub use crate::administered::{Administered, Basis, Mismatch};
+pub use crate::cluster_event::ClusterOp;
 use crate::digest::Digest;
 pub use crate::due::Delay;
 use crate::identity::Identity;
@@ -456,6 +457,13 @@ pub enum What {
     Queried(Queried),
     /// An operator ran a procedure of administrative requests.
     Administered(Administered),
+    /// An operation on the whole cluster ended.
+    Cluster {
+        /// The start of the operation in ms of true time.
+        started_ms: u64,
+        /// The operation and its result.
+        op: ClusterOp,
+    },
     /// A client changed or read a topic, an offset, a lock or a POP acknowledgement.
     State(StateEvent),
     /// A broker acknowledged the creation of a topic or consumer group.
@@ -668,6 +676,7 @@ impl Sent {
 pub struct History {
     events: Vec<Event>,
     sent: BTreeMap<Identity, Sent>,
+    decommissioned: Vec<String>,
 }
 
 impl History {
@@ -707,6 +716,9 @@ impl History {
                 let sent = self.sent.get_mut(id).expect("an attempt must start before it ends");
                 assert!(sent.ended.is_none(), "attempt {id} ended twice");
                 sent.ended = Some(Ended { index, at_ms, outcome: outcome.clone() });
+            }
+            What::Cluster { op: ClusterOp::Decommissioned(name), .. } => {
+                self.decommissioned.push(name.clone())
             }
             _ => {}
         }
@@ -762,6 +774,19 @@ impl History {
             }
             _ => false,
         })
+    }
+
+    /// Returns each operation on the cluster, with its event and its period in true time.
+    pub(crate) fn cluster_ops(&self) -> impl Iterator<Item = (&Event, &ClusterOp, (u64, u64))> {
+        self.events.iter().filter_map(|event| match &event.what {
+            What::Cluster { started_ms, op } => Some((event, op, (*started_ms, event.at_ms))),
+            _ => None,
+        })
+    }
+
+    /// Returns true if an operator has decommissioned the broker name.
+    pub fn is_decommissioned(&self, broker_name: &str) -> bool {
+        self.decommissioned.iter().any(|name| name == broker_name)
     }
 
     /// Returns all send attempts, ordered by identity.

@@ -16,6 +16,7 @@
 mod admin;
 mod administered;
 mod cluster;
+mod cluster_event;
 mod consumer;
 mod delay;
 pub mod derivation;

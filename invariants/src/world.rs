@@ -39,10 +39,11 @@ impl World<'_> {
         Some(self.cluster.get(&queue.broker_name)?.served_by(at_ms, self.ledger))
     }
 
-    /// Returns true if the current master or leader of `queue` is running.
+    /// Returns true if the current master or leader of `queue` is running and part of the cluster.
     pub fn is_served(&self, queue: &MessageQueue) -> bool {
         let server = self.served_by(queue, u64::MAX);
         server.is_some_and(|copy| self.ledger.down(&copy.node).is_none())
+            && !self.history.is_decommissioned(&queue.broker_name)
     }
 
     /// Returns all replicas of the broker that `node` belongs to.

@@ -7,6 +7,7 @@
 pub mod admin;
 mod attempts;
 mod body;
+pub mod cluster;
 pub mod consume;
 pub mod create;
 pub mod delay;

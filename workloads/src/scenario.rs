@@ -306,6 +306,11 @@ pub enum Run {
         /// The number of rounds of changes and reads.
         rounds: Span,
     },
+    /// An operator of a cluster with several broker names.
+    Cluster {
+        /// The operator's activity.
+        task: crate::cluster::Task,
+    },
     /// Operators that poll the name servers for the broker list.
     Watch {
         /// The number of operators.

@@ -10,8 +10,8 @@ use crate::scenario::{Run, Scenario, Span};
 use crate::smaller::{Number, Planned};
 use crate::stage::Workload;
 use crate::{
-    admin, consume, create, delay, delete, grpc, lookup, pop, produce, resend, state, transact,
-    watch,
+    admin, cluster, consume, create, delay, delete, grpc, lookup, pop, produce, resend, state,
+    transact, watch,
 };
 
 /// The number of topics if the scenario does not specify it.
@@ -75,6 +75,8 @@ traffic! {
     Watch(watch::Plan),
     /// Producers and consumers that use gRPC.
     Grpc(grpc::Plan),
+    /// An operator of a cluster with several broker names.
+    Cluster(cluster::Plan),
 }
 
 impl Traffic {
@@ -196,6 +198,9 @@ pub fn plan(scenario: &Scenario, rng: &Rng) -> Vec<Traffic> {
             }
             Run::State { rounds } => {
                 Traffic::State(state::plan(&rng, number(at), rounds, lasts_ms))
+            }
+            Run::Cluster { task } => {
+                Traffic::Cluster(cluster::plan(&rng, number(at), task, topics))
             }
             Run::Watch { watchers } => Traffic::Watch(watch::plan(&rng, number(at), watchers)),
             Run::Pop { groups, members } => {

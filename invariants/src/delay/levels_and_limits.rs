@@ -52,15 +52,15 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
     model.logs.iter().for_each(|log| check(model, &log.complete, found));
 }
 
-fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
+fn check(model: &Model<'_>, disk: &NodeDisk, found: &mut Found) {
     for waiting in Delayed::of(&disk.log).waiting.values() {
         let record = waiting.record;
-        // Skip retries and rewritten records, because their due time does not come from the
+        // Skip retries and rewritten or moved records, because their due time does not come from the
         // producer's request.
-        if record.failures > 0 || record.made_of.is_some() {
+        if record.failures > 0 || record.made_of.is_some() || model.is_moved(&disk.node, record) {
             continue;
         }
-        let Some(sent) = record.id.and_then(|id| world.history.sent(id)) else { continue };
+        let Some(sent) = record.id.and_then(|id| model.history.sent(id)) else { continue };
         let Kind::Delayed(delay) = sent.kind else { continue };
         let stored_ms = record.store_timestamp;
         let holds = match delay {

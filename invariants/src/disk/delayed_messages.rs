@@ -43,6 +43,21 @@ impl<'a> Waiting<'a> {
     }
 }
 
+impl Record {
+    /// Returns true if this record has the content, destination, retry count and due time of
+    /// `original`. A message that is overdue when it is copied may become due immediately.
+    pub(crate) fn is_copy_of(&self, original: &Record) -> bool {
+        let [(content, due_ms), (original_content, original_ms)] = [self, original].map(|it| {
+            let (topic, due_ms) =
+                Waiting::of(it).map_or((&*it.topic, 0), |it| (it.topic, it.due_ms));
+            let content = (it.id, it.property("UNIQ_KEY"), it.digest, it.failures, topic);
+            (content, due_ms.max(self.store_timestamp))
+        });
+        // A due time that is computed from a delay is rounded down.
+        content == original_content && (original_ms..=original_ms + 1).contains(&due_ms)
+    }
+}
+
 /// The delayed messages of a log, with their deliveries and recalls.
 #[derive(Debug, Default)]
 pub struct Delayed<'a> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::log::Log;
 use super::tree::LogTree;
 use crate::disk::NodeDisk;
+use crate::disk::Record;
 use crate::history::{Seen, Sent, What};
 use crate::outcome::Class;
 use crate::world::World;
@@ -70,6 +71,18 @@ impl<'a> Model<'a> {
         let Some(placed) = sent.placed() else { return false };
         let log = self.log(&placed.queue.broker_name);
         log.sent(sent).is_some_and(|it| log.is_kept(it) && !log.is_trimmed(it, at_ms))
+    }
+
+    /// Returns true if a decommission copied `record` to the log of `broker_name`.
+    pub(crate) fn is_moved(&self, broker_name: &str, record: &Record) -> bool {
+        let mut sources = self
+            .logs
+            .iter()
+            .filter(|log| log.name != broker_name && self.history.is_decommissioned(log.name));
+        sources.any(|log| {
+            let mut originals = record.id.into_iter().flat_map(|id| log.records_of(id));
+            originals.any(|original| record.is_copy_of(&original.record))
+        })
     }
 
     /// Returns true if a client read a record that was later truncated. D6 checks that this is legal.

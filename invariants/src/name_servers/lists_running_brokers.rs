@@ -16,7 +16,8 @@ const CLAIM: Claim = Claim {
     sentence: "A name server lists every running replica of a broker after both have run for a \
                minute.",
     source: "internals.md §12: registration every 30 s",
-    limits: "Covers name servers that respond, after a minute without a fault on any node.",
+    limits: "Covers name servers that respond, after a minute without a fault on any node. A \
+        decommissioned broker must not be listed.",
 };
 
 fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
@@ -27,6 +28,12 @@ fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
     for (name, broker) in world.cluster {
         let running = broker.copies.iter().filter(|it| world.ledger.down(&it.node).is_none());
         let (running, listed) = (running.count(), brokers.get(name).map_or(0, BTreeMap::len));
+        if world.history.is_decommissioned(name) {
+            found.check(listed == 0, [event.index], || {
+                format!("{namesrv} lists {name}, which was decommissioned")
+            });
+            continue;
+        }
         found.check(listed >= running, [event.index], || {
             format!("{namesrv} lists {listed} replicas of {name}, but {running} are running")
         });

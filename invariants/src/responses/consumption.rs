@@ -21,7 +21,7 @@ type Subscription<'a> = (usize, &'a Option<Vec<String>>);
 
 /// The subscriptions of all groups, and the messages that the groups have finished so far.
 #[derive(Default)]
-struct Groups<'a> {
+pub(super) struct Groups<'a> {
     /// The first subscription, by group and topic.
     subscriptions: BTreeMap<(&'a str, &'a str), Subscription<'a>>,
     processed: BTreeSet<(&'a str, Identity)>,
@@ -30,7 +30,7 @@ struct Groups<'a> {
 }
 
 impl<'a> Groups<'a> {
-    fn apply(&mut self, event: &'a Event) {
+    pub(super) fn apply(&mut self, event: &'a Event) {
         match &event.what {
             What::Subscribed { group, topic, tags } => {
                 self.subscriptions.entry((group, topic)).or_insert((event.index, tags));
@@ -41,6 +41,23 @@ impl<'a> Groups<'a> {
                 self.sent_back.insert((group, *id, &queue.topic, offset.0));
             }
             _ => {}
+        }
+    }
+
+    /// Checks that every group for which a record is meant had finished the record at `at_ms`.
+    pub(super) fn check_finished(
+        &self,
+        (model, log): (&'a Model<'_>, &Log<'_>),
+        written: &Written,
+        at_ms: u64,
+        found: &mut Found,
+    ) {
+        for group in BTreeSet::from_iter(self.subscriptions.keys().map(|(group, _)| *group)) {
+            let Some(sent) = self.send_for(model, group, &written.record) else { continue };
+            let is_finished = self.is_finished((model, log), (group, sent.id), written, at_ms);
+            found.check(is_finished, sent.indices(), || {
+                format!("{group} never processed {} in {}", sent.id, written.record.topic)
+            });
         }
     }
 
@@ -84,19 +101,11 @@ const AT_LEAST_ONCE: Claim = Claim {
 fn every_message_is_processed(model: &Model<'_>, found: &mut Found) {
     let mut groups = Groups::default();
     model.history.events().iter().for_each(|event| groups.apply(event));
-    let names: BTreeSet<&str> = groups.subscriptions.keys().map(|(group, _)| *group).collect();
     for log in model.logs.iter().filter(|log| log.is_available()) {
         for written in
             log.queues.values().flatten().filter(|it| it.at_ms() + SETTLE_MS < model.drained_ms)
         {
-            for group in &names {
-                let Some(sent) = groups.send_for(model, group, &written.record) else { continue };
-                let is_finished =
-                    groups.is_finished((model, log), (group, sent.id), written, model.drained_ms);
-                found.check(is_finished, sent.indices(), || {
-                    format!("{group} never processed {} in {}", sent.id, written.record.topic)
-                });
-            }
+            groups.check_finished((model, log), written, model.drained_ms, found);
         }
     }
 }

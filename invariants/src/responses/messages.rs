@@ -77,7 +77,8 @@ fn final_read_is_complete(model: &Model<'_>, found: &mut Found) {
             reads.insert(queue, (event, seen));
         }
     }
-    for log in model.logs.iter().filter(|log| log.is_available()) {
+    let remaining = model.logs.iter().filter(|log| !model.history.is_decommissioned(log.name));
+    for log in remaining.filter(|log| log.is_available()) {
         for written @ Written { record, .. } in log.queues.values().flatten() {
             let sent = record.id.and_then(|id| model.history.sent(id));
             let Some(sent) = sent.filter(|sent| sent.topic == record.topic) else { continue };

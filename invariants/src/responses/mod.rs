@@ -4,8 +4,10 @@ mod consumption;
 mod deferred;
 mod durable;
 mod messages;
+mod operations;
 mod queues;
 mod releases;
+mod scaling;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -21,6 +23,8 @@ fn rules() -> Vec<Rule> {
         tables::RULES,
         deferred::RULES,
         releases::RULES,
+        operations::RULES,
+        scaling::RULES,
     ]
     .concat()
 }

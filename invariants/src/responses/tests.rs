@@ -5,7 +5,7 @@ use message::QueueOffset;
 use crate::delayed_log::{DelayedLog, Put};
 use crate::disk::{NodeDisk, Room};
 use crate::half_log::HalfLog;
-use crate::history::{Asked, Boundary, Outcome, Pull, PullStatus, Question, What};
+use crate::history::{Asked, Boundary, ClusterOp, Outcome, Pull, PullStatus, Question, What};
 use crate::identity::Identity;
 use crate::invariant::Rule;
 use crate::ledger::Fault;
@@ -279,4 +279,81 @@ fn a_commit_stores_its_message() {
         run.event(What::Decided { id, commits: true, is_first: true });
         run.quiet(&[log.disk()]);
     });
+}
+
+fn operate(run: &mut Run, op: ClusterOp) {
+    run.event(What::Cluster { started_ms: run.now_ms(), op });
+}
+
+#[test]
+fn a_group_keeps_its_writable_queues_while_one_member_is_down() {
+    for changed in [Some(8), None] {
+        detects("K1", Run::elected, |run, has_bug| {
+            run.fault(Fault::ProcessKill);
+            for count in [Some(12), if has_bug { changed } else { Some(12) }] {
+                let writable = count.into_iter().map(|count| ("b".into(), count)).collect();
+                operate(run, ClusterOp::Routed { namesrv: "a".into(), writable });
+            }
+        });
+    }
+}
+
+#[test]
+fn a_crash_may_fail_a_send_but_a_graceful_restart_may_not() {
+    detects("K2", Run::elected, |run, has_bug| {
+        run.fault(if has_bug { Fault::Stopped } else { Fault::ProcessKill });
+        operate(run, ClusterOp::Sent(Some("connection refused".into())));
+    });
+}
+
+#[test]
+fn a_decommission_leaves_no_unconsumed_or_delayed_message() {
+    detects("K3", sync, |run, has_bug| {
+        run.event(What::Subscribed { group: "g".into(), topic: "t".into(), tags: None });
+        let id = run.send(0, 0);
+        if !has_bug {
+            run.event(What::Processed { group: "g".into(), consumer: "c".into(), id });
+        }
+        operate(run, ClusterOp::Decommissioned("b".into()));
+    });
+    detects("K3", sync, |run, has_bug| {
+        let mut log = DelayedLog::default();
+        let made_of = Some(log.put(Put::timer(0, 9, 7))).filter(|_| !has_bug);
+        log.put(Put { made_of, ..Put::plain(0, 9) });
+        operate(run, ClusterOp::Decommissioned("b".into()));
+        run.quiet(&[log.disk()]);
+    });
+}
+
+#[test]
+fn only_a_new_group_may_skip_the_messages_of_a_joined_broker() {
+    detects("K4", sync, |run, has_bug| {
+        commit(run, 0);
+        run.pass(10);
+        operate(run, ClusterOp::Joined("b".into()));
+        run.send(0, 0);
+        let (group, to) = (if has_bug { "g" } else { "new" }.into(), QueueOffset(1));
+        run.event(What::Rewound { group, consumer: "c".into(), queue: queue(), to });
+    });
+}
+
+#[test]
+fn a_successful_change_is_in_the_log() {
+    detects("K5", sync, |run, has_bug| {
+        let disk = state_disk(&[COMMIT]);
+        run.write("n", &disk.image);
+        operate(run, ClusterOp::Changed(if has_bug { "other" } else { "g" }.into()));
+        run.quiet(&[disk]);
+    });
+}
+
+#[test]
+fn a_cluster_check_reports_exactly_the_brokers_with_dead_replicas() {
+    for is_dead in [false, true] {
+        detects("K6", Run::elected, |run, has_bug| {
+            run.fault(if is_dead { Fault::PowerLoss } else { Fault::Started });
+            let reported = (is_dead != has_bug).then(|| "b".to_owned());
+            operate(run, ClusterOp::Checked(reported.into_iter().collect()));
+        });
+    }
 }

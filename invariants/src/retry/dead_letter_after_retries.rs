@@ -43,17 +43,20 @@ impl Invariant for DeadLetterAfterRetries {
 }
 
 impl DeadLetterAfterRetries {
-    fn check(&self, world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
+    fn check(&self, model: &Model<'_>, disk: &NodeDisk, found: &mut Found) {
         let mut dead: BTreeMap<(String, Identity), Vec<&Record>> = BTreeMap::new();
         for record in disk.log.records.iter().filter(|record| record.is_sound()) {
             let Some(group) = record.topic.strip_prefix(DEAD) else { continue };
-            let Some(id) = record.id else { continue };
+            // An interrupted decommission can copy a dead letter twice.
+            let Some(id) = record.id.filter(|_| !model.is_moved(&disk.node, record)) else {
+                continue;
+            };
             dead.entry((group.to_owned(), id)).or_default().push(record);
         }
         let tables = std::cell::LazyCell::new(|| Tables::of(disk).unwrap_or_default());
         for ((group, id), letters) in dead {
             let (times, last) = self.given_up.get(&(group.clone(), id)).copied().unwrap_or((0, 0));
-            let sent = world.history.sent(id);
+            let sent = model.history.sent(id);
             let is_same = letters.iter().all(|letter| {
                 letter.digest.is_none() || letter.digest == sent.map(|sent| sent.digest)
             });

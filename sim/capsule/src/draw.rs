@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use runtime::Rng;
-use workloads::generator::DENSE;
+use workloads::generator::{DENSE, OPERATIONS};
 use workloads::scenario::{self, Group, Scenario};
 
 use crate::faults::strikes;
@@ -20,7 +20,7 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         fault_ms: scenario.phases.fault * 1_000,
         settle_ms: scenario.phases.settle * 1_000,
     };
-    let is_dense = scenario.name == DENSE;
+    let is_dense = [DENSE, OPERATIONS].contains(&scenario.name.as_str());
     let mut plan = Plan {
         scenario: scenario.name.clone(),
         title: scenario.title.clone(),
@@ -51,11 +51,12 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
     }
     plan.clocks_off = clocks_off(&plan.clients(), &rng.stream("clocks off"));
     let rng = rng.stream("strikes");
-    plan.strikes = if is_dense {
-        crate::dense::strikes(&plan, &rng)
-    } else {
-        strikes(scenario, &plan.nodes(), &rng)
-    };
+    plan.strikes = strikes(scenario, &plan.nodes(), &rng);
+    if is_dense {
+        plan.strikes.extend(crate::dense::strikes(&plan, &rng));
+        plan.strikes.sort_by_key(|strike| strike.at);
+    }
+    crate::operations::adapt(&mut plan, &rng.stream("operations"));
     // The recovery checks cannot distinguish a lost file from a file that the store failed to write.
     plan.starts_directly |=
         plan.strikes.iter().any(|it| it.kind == scenario::NemesisKind::LoseFiles);

@@ -10,6 +10,7 @@ mod capsule;
 mod dense;
 pub mod draw;
 mod faults;
+mod operations;
 mod plan;
 pub mod shrink;
 mod strike;

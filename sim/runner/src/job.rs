@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use sim_capsule::{Plan, draw};
-use workloads::generator::{self, DENSE, GENERATED, GENERATED_ALL};
+use workloads::generator::{self, DENSE, GENERATED, GENERATED_ALL, OPERATIONS};
 use workloads::scenario;
 
 use crate::error::RunnerError;
@@ -68,7 +68,12 @@ pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
     let named_weight: u32 = entries.iter().map(|entry| entry.weight).sum();
     let generated = [
         (GENERATED, "a random topology, workloads, faults and settings", named_weight * 2 / 3),
-        (DENSE, "a dozen leader faults, many kinds of client, and retention", named_weight * 4 / 3),
+        (DENSE, "a dozen leader faults, many kinds of client, and retention", named_weight * 7 / 6),
+        (
+            OPERATIONS,
+            "rolling restarts, cluster-wide changes, join and decommission",
+            named_weight / 6,
+        ),
         (GENERATED_ALL, "like `generated`, including combinations without a guarantee", 0),
     ];
     entries.extend(generated.map(|(name, title, weight)| ScenarioEntry {

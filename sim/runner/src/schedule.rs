@@ -118,7 +118,8 @@ mod tests {
         let (mut generated, mut replicated) = (0, 0);
         for job in mix(1, 2_000).expect("the default mix exists") {
             let plan = entry::plan_of(&job).expect("the scenario exists");
-            generated += u32::from(["generated", "dense"].contains(&plan.scenario.as_str()));
+            generated +=
+                u32::from(["generated", "dense", "operations"].contains(&plan.scenario.as_str()));
             replicated += u32::from(plan.brokers.iter().any(|at| !at.replication.is_alone()));
         }
         assert!(generated >= 1_000, "{generated} of 2000 are generated");

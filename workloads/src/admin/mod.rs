@@ -18,6 +18,7 @@ mod monitoring;
 mod pending;
 mod plan;
 mod pop;
+mod queues;
 mod recreation;
 pub(crate) mod session;
 mod settings;
@@ -201,6 +202,8 @@ impl Operator {
             Procedure::PopSequence => cx.run(pop::walk::walk(cx)),
             Procedure::LargeBacklog => cx.run(pop::large::pop_backlog(cx)),
             Procedure::Recreation => cx.run(recreation::recreate_topic(cx)),
+            Procedure::AddedQueue => cx.run(queues::add_queue(cx)),
+            Procedure::Purge => cx.run(queues::purge_topic(cx)),
             Procedure::LongPolls => cx.run(pop::long_poll::wake_consumer(cx)),
             Procedure::Redrive => cx.run(pop::redrive::redrive(cx)),
             Procedure::GrpcRoutes => cx.run(grpc::routes::query_routes(cx)),

@@ -62,11 +62,15 @@ pub enum Procedure {
     Priorities,
     /// Like `Priorities`, but sends over gRPC.
     GrpcPriorities,
+    /// Adds a queue to a topic that a group consumes.
+    AddedQueue,
+    /// Deletes a dead letter, and purges a topic.
+    Purge,
 }
 
 impl Procedure {
     /// The procedures that can run during faults. A repeated entry is drawn more often.
-    const ALL: [Self; 21] = [
+    const ALL: &[Self] = &[
         Self::Topics,
         Self::Groups,
         Self::Offsets,
@@ -87,17 +91,21 @@ impl Procedure {
         Self::PopSequence,
         Self::LargeBacklog,
         Self::Recreation,
+        Self::AddedQueue,
+        Self::Purge,
         Self::Priorities,
     ];
 
     /// The procedures that can run after the faults, concurrently with each other.
-    const FINAL: [Self; 13] = [
+    const FINAL: &[Self] = &[
         Self::Offsets,
         Self::DeadLetters,
         Self::PopSequence,
         Self::PopSequence,
         Self::LargeBacklog,
         Self::Recreation,
+        Self::AddedQueue,
+        Self::Purge,
         Self::LongPolls,
         Self::Redrive,
         Self::GrpcRoutes,
@@ -166,8 +174,8 @@ pub fn plan(rng: &Rng, number: u32, procedures: Span, lasts_ms: u64) -> Plan {
         broker: rng.below(60),
         seed: rng.next_u64() as u32,
     };
-    let ops = (0..count).map(|_| op(&Procedure::ALL, 3 * lasts_ms / (2 * count))).collect();
-    let final_ops = (0..count.div_ceil(3)).map(|_| op(&Procedure::FINAL, 1_000)).collect();
+    let ops = (0..count).map(|_| op(Procedure::ALL, 3 * lasts_ms / (2 * count))).collect();
+    let final_ops = (0..count.div_ceil(3)).map(|_| op(Procedure::FINAL, 1_000)).collect();
     Plan { number, ops, final_ops }
 }
 

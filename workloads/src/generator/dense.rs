@@ -4,6 +4,7 @@
 
 use super::feature::Feature::{self, *};
 use super::tables::{OptionRow, RAFT, WorkloadRow, consume, exactly, span};
+use crate::cluster::Task;
 use crate::scenario::Run;
 
 /// The duration of the traffic before the first fault, and of the faults, in seconds.
@@ -57,4 +58,5 @@ pub(super) const WORKLOADS: &[WorkloadRow] = &[
     (Admin, 40, &[], Run::Admin { procedures: span(6, 14) }),
     (Delete, 15, &[], Run::Delete { operators: exactly(1), deletions: span(3, 6) }),
     (Lookup, 20, &[], Run::Lookup { users: exactly(1), operations: span(15, 40) }),
+    (Routes, 10, RAFT, Run::Cluster { task: Task::Routes }),
 ];

@@ -43,6 +43,7 @@ pub(super) enum Feature {
     Retry,
     Pop,
     Grpc,
+    Routes,
     /// A fault that can hit a broker.
     Fault(NemesisKind),
     /// A fault that hits only clients or name servers.

@@ -7,6 +7,7 @@
 mod dense;
 mod exclusions;
 mod feature;
+mod operations;
 mod tables;
 
 use runtime::Rng;
@@ -23,6 +24,8 @@ pub const GENERATED_ALL: &str = "generated_all";
 
 /// The name of the generated scenario with a dozen leader faults within the fault budget.
 pub const DENSE: &str = "dense";
+/// The name of the generated scenario in which an operator works on several broker names.
+pub const OPERATIONS: &str = "operations";
 
 /// The features that a seed has selected so far.
 struct Selection {
@@ -50,11 +53,19 @@ impl Selection {
     }
 }
 
-/// Returns the scenario that `rng` draws for [`GENERATED`], [`GENERATED_ALL`] or [`DENSE`], or `None`
-/// for any other name. The first two differ only if the seed draws an excluded combination.
+/// Returns the scenario that `rng` draws for [`GENERATED`], [`GENERATED_ALL`], [`DENSE`] or
+/// [`OPERATIONS`], or `None` for any other name. The first two differ only if the seed draws an
+/// excluded combination.
 pub fn generate(name: &str, rng: &Rng) -> Option<Scenario> {
     let exclusions = match name {
-        DENSE => return Some(generate_dense(rng)),
+        DENSE => {
+            return Some(generate_dense(
+                (dense::TOPOLOGIES, dense::OPTIONS),
+                dense::WORKLOADS,
+                rng,
+            ));
+        }
+        OPERATIONS => return Some(operations::generate(rng)),
         GENERATED => EXCLUSIONS,
         GENERATED_ALL => &[],
         _ => return None,
@@ -72,9 +83,13 @@ pub fn generate(name: &str, rng: &Rng) -> Option<Scenario> {
     })
 }
 
-fn generate_dense(rng: &Rng) -> Scenario {
-    let mut selection = select_cluster((dense::TOPOLOGIES, dense::OPTIONS), EXCLUSIONS, rng);
-    let runs = select_rows(dense::WORKLOADS, &mut selection, rng);
+fn generate_dense(
+    choices: (&[(Feature, u64)], &[tables::OptionRow]),
+    workloads: &[tables::WorkloadRow],
+    rng: &Rng,
+) -> Scenario {
+    let mut selection = select_cluster(choices, EXCLUSIONS, rng);
+    let runs = select_rows(workloads, &mut selection, rng);
     let mut cluster = cluster(&selection, &rng.stream("cluster"));
     // With small segments and a short retention time, many queues are quiet for longer than that time.
     cluster.kept_s = cluster.kept_s.and(Some(span(8, 40)));

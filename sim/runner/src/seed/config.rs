@@ -4,9 +4,10 @@ use broker::{AuthMode, BrokerConfig, ClusterSecret, Peers};
 use hotfire_client::Credentials;
 use runtime::Rng;
 use sim::Node;
-use sim_capsule::{BrokerPlan, Flush, Replication};
+use sim_capsule::{BrokerPlan, Flush, Plan, Replication};
 use store::{FlushMode, Hours, PoolConfig, ReplicationMode, Retention, StoreConfig};
 use workloads::admin::{METRICS_PORT, POP_LEASES_MIN};
+use workloads::cluster::{DRAIN_MS, Task};
 
 /// The port of every name server.
 pub(crate) const NAMESRV_PORT: u16 = 9876;
@@ -147,6 +148,17 @@ pub(crate) fn enable_optional_features(config: &mut BrokerConfig, node: &Node, r
     config.store.warm = rng.chance(0.3);
     config.store_replies = rng.chance(0.7);
     config.trace_topic = rng.chance(0.3);
+}
+
+/// Sets a drain time in half of the seeds, and keeps a broker empty until an operator joins it.
+pub(crate) fn prepare_operations(config: &mut BrokerConfig, plan: &Plan, rng: &Rng) {
+    let drain_ms = match plan.operator(Task::Restart) {
+        Some(_) => DRAIN_MS,
+        None => rng.below(6_000).saturating_sub(3_000),
+    };
+    config.properties.push(("shutdownDrainTime".to_owned(), drain_ms.to_string()));
+    let joining = plan.operator(Task::Scale).and_then(|operator| operator.joining_broker());
+    config.auto_create_topic = joining != Some(&config.name);
 }
 
 /// Lowers a random subset of the size limits in some seeds, so that ordinary traffic reaches them.

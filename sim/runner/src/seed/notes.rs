@@ -80,6 +80,7 @@ fn kind(what: &What) -> &'static str {
         What::ReadBack { .. } => "read-back",
         What::Queried(_) => "queried",
         What::Administered(_) => "administered",
+        What::Cluster { .. } => "cluster",
         What::State(_) => "state",
         What::Created { .. } => "created",
         What::Listed { .. } => "listed",

@@ -15,6 +15,7 @@ use runtime::sync::{Either, race};
 use sim::{Control, Node, World};
 use sim_capsule::Plan;
 use store::{FlushMode, Retention};
+use workloads::cluster::{SCALER, Task};
 use workloads::scenario::NemesisKind;
 use workloads::traffic::Traffic;
 use workloads::{Recorder, Workload, probe, settle};
@@ -140,6 +141,7 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
             config.grpc_listen = Some(format!("{}:{}", node.ip(), workloads::grpc::PORT));
         }
         super::config::lower_limits(&mut config, &control.stream("limits"));
+        super::config::prepare_operations(&mut config, plan, &control.stream("drain"));
         if plan
             .strikes
             .iter()
@@ -181,6 +183,7 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
     director.namesrv = addresses;
     director.starts_directly = plan.starts_directly;
     director.keeps_budget = plan.keeps_budget;
+    director.is_rolling = plan.operator(Task::Restart).is_some();
     director.downtime_max =
         plan.downtime_ms_max.map_or(director.downtime_max, Duration::from_millis);
     director.has_accounts = plan.brokers.iter().any(|broker| broker.accounts);
@@ -234,10 +237,11 @@ async fn settle(
     }
     notes::phase(&director.control, "settle");
     director.quiet.stop();
-    let sent =
-        |director: &Director| !director.busy().iter().any(|name| name.starts_with("producer"));
+    let sent = |director: &Director| {
+        !director.busy().iter().any(|name| name.starts_with("producer") || name.starts_with(SCALER))
+    };
     if !director.run_for(limit, sent).await {
-        stalls.push(verdict::stall("producers did not finish", director));
+        stalls.push(verdict::stall("producers or operators did not finish", director));
     }
     delayed::wait(director, limit, plan.skips).await;
     if plan.probes {

@@ -36,6 +36,10 @@ impl Wholeness {
         readiness: Readiness,
     ) {
         self.last.insert(node.to_owned(), readiness.clone());
+        // A decommissioned member stays unregistered, but it must still repair its log.
+        if watch.history().is_decommissioned(broker) {
+            self.last.remove(node);
+        }
         let Ok(log) = readiness else { return };
         let lost_ms = watch
             .ledger()

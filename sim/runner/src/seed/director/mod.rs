@@ -81,6 +81,8 @@ pub(crate) struct Director {
     pub(crate) starts_directly: bool,
     /// Whether a fault is skipped if it would exceed the fault budget.
     pub(crate) keeps_budget: bool,
+    /// Whether a graceful shutdown is skipped unless all servers are up, as in a rolling restart.
+    pub(crate) is_rolling: bool,
     /// The maximum time between a node's death and its restart.
     pub(crate) downtime_max: Duration,
     /// The number of faults that hit a leader or master.
@@ -150,6 +152,7 @@ impl Director {
             has_accounts: false,
             starts_directly: false,
             keeps_budget: false,
+            is_rolling: false,
             downtime_max: DOWN.1,
             leader_faults: 0,
             quiet: Stop::new(),
@@ -219,7 +222,12 @@ impl Director {
     /// Returns true if every remaining server is up and no replica is removed from its group.
     pub(crate) fn all_up(&self) -> bool {
         self.removed_replicas.load(Ordering::Relaxed) == 0
-            && self.servers.keys().all(|node| self.up.contains(node))
+            && self.servers.keys().all(|node| self.up.contains(node) && !self.is_draining(node))
+    }
+
+    /// Returns true if the current broker process on `node` was requested to shut down.
+    fn is_draining(&self, node: &Node) -> bool {
+        self.stops.get(node).is_some_and(Stop::is_stopped) && self.broker_of(node).is_some()
     }
 
     /// Returns the names of the running clients that have not finished their workload.
@@ -452,12 +460,20 @@ impl Director {
         }
     }
 
-    /// Requests a graceful shutdown. Returns false if no server has been started on `node`.
+    /// Requests a graceful shutdown. Returns false if the request is skipped.
     fn request_shutdown(&mut self, node: &Node) -> bool {
+        if self.is_rolling && !self.all_up() {
+            return false;
+        }
         let Some(stop) = self.stops.get(node) else { return false };
         stop.stop();
         if self.lives(node) {
             self.observer.shutdown_requested(node.name());
+            // A member gives up its leadership and its registration before it stops.
+            if self.broker_of(node).is_some() && !self.has_static_role(node) {
+                self.observer
+                    .fault(node.name(), Fault::Network { what: "Transfer".to_owned(), for_ms: 0 });
+            }
         }
         true
     }

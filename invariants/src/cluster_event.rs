@@ -1,0 +1,26 @@
+//! The commands and observations that concern several broker names, as the history records them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The result of an operation on the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ClusterOp {
+    /// A name server's route of one topic changed. The operation started with the previous query.
+    Routed {
+        /// The name server's address.
+        namesrv: String,
+        /// The number of writable queues of each broker name, including its write names.
+        writable: BTreeMap<String, usize>,
+    },
+    /// A keyed send without retries ended, with this error if it failed.
+    Sent(Option<String>),
+    /// `broker join` succeeded for this broker name. The operation started with its first attempt.
+    Joined(String),
+    /// `broker decommission` succeeded for this broker name.
+    Decommissioned(String),
+    /// A command that changes all brokers succeeded. The change contains this unique name or value.
+    Changed(String),
+    /// `cluster check` reported these broker names as missing or out of sync.
+    Checked(BTreeSet<String>),
+}

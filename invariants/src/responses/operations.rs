@@ -1,0 +1,116 @@
+//! Restarts leave routes and sends unaffected, and cluster-wide commands report the truth.
+
+use std::collections::BTreeMap;
+
+use crate::fault_free::Faults;
+use crate::history::ClusterOp;
+use crate::invariant::{Claim, Found, Rule};
+use crate::model::Model;
+use crate::promise::{Replica, Replication};
+
+pub(super) const RULES: &[Rule] = &[
+    Rule(&ROUTES, keys_keep_their_queues),
+    Rule(&DRAIN, drained_restart_fails_no_send),
+    Rule(&CHANGE, change_reaches_every_broker),
+    Rule(&HEALTH, check_reports_dead_replicas),
+];
+
+/// The time in which a replica registers and catches up after a fault, in ms.
+const RECOVERY_MS: u64 = 45_000;
+
+const ROUTES: Claim = Claim {
+    id: "K1",
+    sentence: "Faults and membership changes do not change the writable queues of a replica group, \
+        so they move no key.",
+    source: "clients select the queue of a key by its position among the writable queues",
+    limits: "A group may leave the route if all its members, or a name server, had a recent fault.",
+};
+
+fn keys_keep_their_queues(model: &Model<'_>, found: &mut Found) {
+    for log in model.logs.iter().filter(|log| log.broker.replication == Replication::Raft) {
+        let (mut first, mut previous) = (None, BTreeMap::new());
+        for (event, op, (from_ms, to_ms)) in model.history.cluster_ops() {
+            let ClusterOp::Routed { namesrv, writable } = op else { continue };
+            let count = writable.get(log.name);
+            let was_listed = previous.insert(namesrv, count).flatten().is_some();
+            let period = (from_ms.saturating_sub(RECOVERY_MS), to_ms);
+            let is_registered =
+                |it: &Replica| model.is_fault_free(Faults::OnRegistration(&it.node), period);
+            first = first.or(count);
+            if count.is_some() || was_listed && log.broker.copies.iter().any(is_registered) {
+                found.check(count == first, [event.index], || {
+                    format!(
+                        "the writable queues of {} changed from {first:?} to {count:?}",
+                        log.name
+                    )
+                });
+            }
+        }
+    }
+}
+
+const DRAIN: Claim = Claim {
+    id: "K2",
+    sentence: "A rolling restart with a drain time fails no send, even without retries.",
+    source: "shutdownDrainTime; Kafka's controlled shutdown",
+    limits: "Requires a run without other faults, and a route refresh within the drain time.",
+};
+
+fn drained_restart_fails_no_send(model: &Model<'_>, found: &mut Found) {
+    for (event, op, _) in model.history.cluster_ops() {
+        let ClusterOp::Sent(error) = op else { continue };
+        let is_valid = error.is_none() || !model.is_fault_free(Faults::Unplanned, (0, event.at_ms));
+        found.check(is_valid, [event.index], || format!("a keyed send failed with {error:?}"));
+    }
+}
+
+const CHANGE: Claim = Claim {
+    id: "K5",
+    sentence: "A cluster-wide change that reports success is in the log of every broker name.",
+    source: "a deleted account remains valid on a broker that was down",
+    limits: "Every broker has registered before the first change. H7 compares the replicas.",
+};
+
+fn change_reaches_every_broker(model: &Model<'_>, found: &mut Found) {
+    for (event, op, period) in model.history.cluster_ops() {
+        let ClusterOp::Changed(name) = op else { continue };
+        let quoted = format!("{name:?}");
+        for log in model.logs.iter().filter(|log| model.keeps_changes(log.name, period)) {
+            let mut written =
+                log.kept.iter().filter(|it| (period.0..=period.1).contains(&it.at_ms()));
+            let is_stored = written.any(|it| {
+                it.record.is_state() && String::from_utf8_lossy(it.record.body()).contains(&quoted)
+            });
+            found.check(is_stored, [event.index], || {
+                format!("the change of {name} succeeded, but did not reach {}", log.name)
+            });
+        }
+    }
+}
+
+const HEALTH: Claim = Claim {
+    id: "K6",
+    sentence: "A cluster check reports every broker with a dead replica, and no healthy broker.",
+    source: "a dead broker disappears from the name servers, so the remaining cluster looks healthy",
+    limits: "A broker is healthy after 45 s without faults, unless a disk has ever had a fault.",
+};
+
+fn check_reports_dead_replicas(model: &Model<'_>, found: &mut Found) {
+    for (event, op, (from_ms, to_ms)) in model.history.cluster_ops() {
+        let ClusterOp::Checked(unhealthy) = op else { continue };
+        let is_dead = |it: &&Replica| {
+            let times = model.ledger.of(&it.node).map(|entry| entry.at_ms.clamp(from_ms, to_ms));
+            times.chain([to_ms]).all(|at_ms| model.was_down(it, at_ms))
+        };
+        let is_healthy = model.is_fault_free(Faults::Disks, (0, to_ms))
+            && model.is_fault_free(Faults::All, (from_ms.saturating_sub(RECOVERY_MS), to_ms));
+        for (name, broker) in model.cluster {
+            let dead = broker.copies.iter().filter(is_dead).count();
+            if dead > 0 || is_healthy {
+                found.check(unhealthy.contains(name) == (dead > 0), [event.index], || {
+                    format!("{name} has {dead} dead replicas, but the check reported {unhealthy:?}")
+                });
+            }
+        }
+    }
+}

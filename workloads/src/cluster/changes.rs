@@ -1,0 +1,95 @@
+//! Changes topics, groups and a setting on all brokers, and runs `cluster check` in between.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
+
+use hotfire_client::health::Kind;
+use hotfire_client::{Client, GroupChange, Master};
+use invariants::history::ClusterOp;
+use runtime::sometimes;
+
+use super::{Attempt, Operator, topic_config};
+
+/// The time from the end of the faults to the last check, which must find a healthy cluster, in ms.
+const RECOVERY_MS: u64 = 58_000;
+
+#[derive(Clone, Copy)]
+enum Change {
+    CreateTopic,
+    DeleteTopic,
+    CreateGroup,
+    DeleteGroup,
+    Setting,
+}
+
+/// The sequences of changes that share a name. A failure ends a sequence.
+const SEQUENCES: [&[Change]; 3] = [
+    &[Change::CreateTopic, Change::DeleteTopic],
+    &[Change::CreateGroup, Change::DeleteGroup],
+    &[Change::Setting],
+];
+
+impl Operator {
+    pub(super) async fn change_brokers(&self) {
+        self.repeat(|client| self.create_topics(client)).await;
+        while !self.stage.quiet.is_stopped() {
+            // The name is also a valid value of the setting, which has no effect with long polling.
+            let name = (7_654_000 + self.progress.step.fetch_add(1, Ordering::Relaxed)).to_string();
+            for change in SEQUENCES[self.rng.below(3) as usize] {
+                self.sleep(self.rng.below(4_000)).await;
+                let started_ms = self.now_ms();
+                if self.run(|client| apply(client, *change, &name)).await.is_none() {
+                    break;
+                }
+                self.record(started_ms, ClusterOp::Changed(name.clone()));
+            }
+            self.run(|client| self.check(client)).await;
+        }
+        self.sleep(RECOVERY_MS).await;
+        self.run(|client| self.check(client)).await;
+    }
+
+    async fn check(&self, client: Client) -> Attempt {
+        let started_ms = self.now_ms();
+        let mut unhealthy = BTreeSet::new();
+        for finding in client.admin().check_cluster().await?.findings {
+            let kind = finding.kind;
+            sometimes!("cluster: a check found a missing broker", kind == Kind::BrokerMissing);
+            sometimes!(
+                "cluster: a check found a replica out of sync",
+                kind == Kind::ReplicaOutOfSync
+            );
+            if matches!(kind, Kind::BrokerMissing | Kind::ReplicaOutOfSync) {
+                unhealthy.insert(finding.broker);
+            }
+        }
+        self.record(started_ms, ClusterOp::Checked(unhealthy));
+        Ok(())
+    }
+}
+
+async fn apply(client: Client, change: Change, name: &str) -> Attempt {
+    let admin = &client.admin();
+    let on_master = |master: Master| async move {
+        let address = &master.address;
+        match change {
+            Change::CreateTopic => admin.put_topic_at(address, &topic_config(name)).await,
+            Change::CreateGroup => {
+                admin.change_group_at(address, name, &GroupChange::default()).await.map(drop)
+            }
+            _ => admin.delete_group_at(address, name).await,
+        }
+    };
+    let missed = match change {
+        Change::DeleteTopic => {
+            return Ok(admin.delete_topic(name, &admin.all_masters().await?).await?);
+        }
+        Change::Setting => {
+            let setting = ("shortPollingTimeMills".to_owned(), name.to_owned());
+            admin.change_settings(&admin.survey().await?, &[setting]).await.missed
+        }
+        _ => admin.known_brokers().await?.on_masters(on_master).await.missed,
+    };
+    sometimes!("cluster: a change reported a missed broker", !missed.is_empty());
+    missed.first().map_or(Ok(()), |missed| Err(missed.to_string().into()))
+}
