@@ -121,7 +121,11 @@ impl QueueLocks {
         now: Monotonic,
         record: Record<'_>,
     ) -> Vec<(MessageQueue, Ticket)> {
-        let (lease, may_grant) = (self.lease, self.may_grant(now));
+        // A renewal is unsafe too, because the replaced master may have granted the queue again.
+        if !self.may_grant(now) {
+            return Vec::new();
+        }
+        let lease = self.lease;
         let held = self.held.entry(group.to_owned()).or_default();
         let owner = Arc::<str>::from(client);
         let mut acquired = Vec::new();
@@ -130,7 +134,6 @@ impl QueueLocks {
                 Some(held) if held.client == owner => held.granted,
                 Some(held) if now.since(held.renewed) < lease => continue,
                 None if self.vacancies == 0 => continue,
-                _ if !may_grant => continue,
                 _ => {
                     let (group, client) = (group.to_owned(), client.to_owned());
                     match record(Change::Lock { group, client, queues: vec![locked(&queue)] }) {
@@ -237,13 +240,14 @@ mod tests {
     }
 
     #[test]
-    fn a_promoted_slave_renews_known_locks_but_delays_new_grants() {
+    fn a_promoted_slave_neither_grants_nor_renews_for_half_a_lease() {
         let (mut locks, machine) = (locks(), Machine::default());
         let queues = vec![locked(&queue(0))];
         machine.apply_one(Change::Lock { group: "g".into(), client: "a".into(), queues });
         locks.load(&machine.state().locks);
-        assert_eq!(locks.take("g", "a", vec![queue(0), queue(1)], at(29)), [queue(0)]);
+        assert_eq!(locks.take("g", "a", vec![queue(0), queue(1)], at(29)), []);
         assert_eq!(locks.take("g", "b", vec![queue(0), queue(1)], at(30)), [queue(1)]);
+        assert_eq!(locks.take("g", "a", vec![queue(0), queue(1)], at(30)), [queue(0)]);
     }
 
     fn locks() -> QueueLocks {
