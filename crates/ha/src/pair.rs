@@ -62,6 +62,11 @@ impl Ha {
         }
     }
 
+    /// Ends the current role, so that the broker starts it again; see [`Ha::changed`].
+    pub fn restart_role(&self) {
+        self.0.changed.stop();
+    }
+
     /// Persists a new role and requests a restart in that role.
     pub(crate) async fn assign_role(&self, role: AssignedRole) -> Result<(), ReplicaStateError> {
         let saved = self.update_state(|state| {

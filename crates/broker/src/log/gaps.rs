@@ -4,14 +4,14 @@
 //! |---|---|
 //! | Without other replicas | Adopts its state, which it has rebuilt from the log as far as possible |
 //! | An elected leader | If the election allows it, fetches another member's state or adopts its own |
-//! | A master with slaves | Fetches the state of a slave at startup |
+//! | A master with slaves | Fetches the state of a slave, and adopts its own only if no slave's is better |
 
 use std::time::Duration;
 
-use ha::Ha;
+use ha::{Election, Ha};
 
 use crate::base::StartError;
-use crate::log::chunks;
+use crate::log::chunks::{self, Received};
 use crate::log::lineage::Gap;
 use crate::log::snapshot::Snapshots;
 
@@ -19,16 +19,19 @@ use crate::log::snapshot::Snapshots;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How long a master that has lost files waits for its slaves.
 const SLAVE_WAIT_MAX: Duration = Duration::from_secs(10);
+/// The interval at which a serving master with a gap requests the states of its slaves.
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of checks without a leader after which a majority dismisses its digest mismatches.
 const DISMISSED_AFTER: u32 = 5;
 
-/// Resolves the gap of a leader that has not started to serve yet.
+/// Resolves the gap of a leader that has not started to serve yet. `accepts_loss` is true if the
+/// operator has promoted this replica despite its gap.
 ///
 /// # Errors
 /// Returns an error if a master has lost files, and would overwrite the state of a slave.
 pub(crate) async fn resolve_at_start(
     snapshots: &Snapshots,
-    is_promoted: bool,
+    accepts_loss: bool,
 ) -> Result<(), StartError> {
     let gap = snapshots.machine.lineage.lock().gap;
     let Some(gap) = gap.filter(|_| snapshots.is_leader()) else { return Ok(()) };
@@ -41,22 +44,22 @@ pub(crate) async fn resolve_at_start(
             if let Err(cause) = recover_from_peers(snapshots, ha, gap).await {
                 tracing::warn!(cause, "failed to recover the metadata from another member");
             }
-        } else if let Err(cause) = recover_from_slaves(snapshots, ha, gap).await {
+        } else if let Err(cause) = recover_from_slaves(snapshots, ha, gap).await
+            && !accepts_loss
+        {
             if gap != Gap::LostFiles {
-                // The base is unchanged, so the slaves keep their state for the next startup.
-                tracing::error!(cause, "failed to recover the missing metadata changes");
+                // The base is unchanged, so the slaves keep their state for `watch_slaves`.
+                tracing::error!(cause, "failed to recover the missing metadata changes; retrying");
                 return Ok(());
             }
-            if !is_promoted {
-                let cause = format!(
-                    "failed to recover the lost metadata files from a slave: {cause}; start the \
-                     slave and then this broker, or run `hotfire promote {}`. If no slave has \
-                     survived, delete replication.json to continue with the metadata in the log",
-                    snapshots.name
-                );
-                let path = snapshots.config().table_dir();
-                return Err(StartError::Disk { path, source: std::io::Error::other(cause) });
-            }
+            let cause = format!(
+                "failed to recover the lost metadata files from a slave: {cause}; start the slave \
+                 and then this broker, or run `hotfire promote {}`. If no slave has survived, \
+                 delete replication.json to continue with the metadata in the log",
+                snapshots.name
+            );
+            let path = snapshots.config().table_dir();
+            return Err(StartError::Disk { path, source: std::io::Error::other(cause) });
         }
     }
     snapshots.accept_gap();
@@ -80,47 +83,96 @@ async fn recover_from_slaves(snapshots: &Snapshots, ha: &Ha, gap: Gap) -> Result
 
 /// Installs the state of another replica. Also succeeds if no replica has a better state.
 async fn recover_from_peers(snapshots: &Snapshots, ha: &Ha, gap: Gap) -> Result<(), String> {
-    let mut result = Ok(());
+    let end = snapshots.store.replicated_to();
+    if let Some(received) = find_better_state(snapshots, ha, gap, end).await? {
+        snapshots.install(received).await?;
+        snapshots.store.continue_queues(&snapshots.state().topics.all_queue_starts());
+        tracing::warn!("recovered the metadata from another replica");
+    }
+    Ok(())
+}
+
+/// Returns the first state of another replica that closes the gap, or `None` if no replica has one.
+/// This leader's own records begin at `role_start`.
+///
+/// # Errors
+/// Returns the cause if a replica may have such a state, but cannot supply it now.
+async fn find_better_state(
+    snapshots: &Snapshots,
+    ha: &Ha,
+    gap: Gap,
+    role_start: u64,
+) -> Result<Option<Received>, String> {
+    let mut result = Ok(None);
     for peer in ha.other_replicas() {
-        match recover_from(snapshots, ha, &peer, gap).await {
-            Ok(true) => return Ok(()),
-            Ok(false) => {}
+        match fetch_state(snapshots, ha, &peer, gap, role_start).await {
+            Ok(Some(received)) => return Ok(Some(received)),
+            Ok(None) => {}
             Err(cause) => result = Err(format!("{peer}: {cause}")),
         }
     }
     result
 }
 
-/// Returns true if the state of `peer` was installed, and false if it is no better than this state.
-async fn recover_from(
+/// Returns the state of `peer`, or `None` if it is no better than this state.
+async fn fetch_state(
     snapshots: &Snapshots,
     ha: &Ha,
     peer: &str,
     gap: Gap,
-) -> Result<bool, String> {
+    role_start: u64,
+) -> Result<Option<Received>, String> {
     let response = ha.request_state(peer).await.map_err(|error| error.to_string())?;
-    let Some((mut reader, common)) = response else { return Ok(false) };
+    let Some((mut reader, common)) = response else { return Ok(None) };
     let received = chunks::receive(&mut reader).await?;
     let (store, at) = (&snapshots.store, received.positions());
-    let is_continued = store.min_offset().0 <= at.min() && at.max() <= common;
+    // A peer that already follows this leader can apply more records during the request.
+    let is_prefix = at.max() <= common || common > role_start;
+    let is_continued = store.min_offset().0 <= at.min() && is_prefix;
     if gap != Gap::LostFiles {
         let has_same_base = received.decoded.manifest.base == snapshots.machine.lineage.lock().base;
-        let is_readable = store.quarantined().iter().all(|range| range.to <= at.min());
-        if !(is_continued && has_same_base && is_readable) {
-            return Ok(false);
+        if !(is_continued && has_same_base) {
+            return Ok(None);
+        }
+        if store.quarantined().iter().any(|range| range.to > at.min()) {
+            return Err("the replica has not applied the range that is corrupt in this log".into());
         }
     } else if !is_continued {
         return Err("this log does not continue the slave's metadata".into());
     }
-    snapshots.install(received).await?;
-    store.continue_queues(&snapshots.state().topics.all_queue_starts());
-    tracing::warn!(peer, "recovered the metadata from another replica");
-    Ok(true)
+    Ok(Some(received))
 }
 
-/// Dismisses a digest mismatch that keeps a group from electing a leader. Never returns. Cancel safe.
-pub(crate) async fn watch_mismatch(snapshots: &Snapshots, ha: &Ha) {
-    let Some(election) = ha.election() else { return std::future::pending().await };
+/// Resolves the gaps that remain after startup. Never returns. Cancel safe.
+pub(crate) async fn watch(snapshots: &Snapshots, ha: &Ha) {
+    match ha.election() {
+        Some(election) => watch_mismatch(snapshots, ha, election).await,
+        None if snapshots.is_leader() => watch_slaves(snapshots, ha).await,
+        None => {}
+    }
+    std::future::pending().await
+}
+
+/// Restarts a master's role once a slave can close its gap, because a serving leader cannot install
+/// a snapshot.
+async fn watch_slaves(snapshots: &Snapshots, ha: &Ha) {
+    loop {
+        snapshots.clock.sleep(RECOVERY_INTERVAL).await;
+        let Some(gap) = snapshots.machine.lineage.lock().gap else { continue };
+        match Box::pin(find_better_state(snapshots, ha, gap, snapshots.role_start)).await {
+            Ok(Some(_)) => return ha.restart_role(),
+            Ok(None) => snapshots.accept_gap(),
+            Err(cause) => tracing::error!(
+                cause,
+                "failed to recover the missing metadata changes; start that slave. If it is lost, \
+                 stop this broker and remove the address from \"peers\" in replication.json"
+            ),
+        }
+    }
+}
+
+/// Dismisses a digest mismatch that keeps a group from electing a leader. Never returns.
+async fn watch_mismatch(snapshots: &Snapshots, ha: &Ha, election: &Election) {
     let mut leaderless_checks = 0;
     loop {
         snapshots.clock.sleep(INTERVAL).await;

@@ -52,8 +52,9 @@ impl Snapshots {
         if base == machine.lineage.lock().base {
             return Ok(false);
         }
-        if self.config().peers.is_none() {
-            // A master has no successor, and this slave's state is not better.
+        let is_only_slave = self.ha.as_ref().is_none_or(|ha| ha.other_replicas().len() <= 1);
+        if self.config().peers.is_none() && is_only_slave {
+            // A master has no successor, and no other replica can have a better state.
             self.accept_gap();
         }
         match machine.defect() {

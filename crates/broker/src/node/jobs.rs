@@ -43,7 +43,7 @@ pub(crate) async fn write_changes(leader: Arc<Leader>) {
     tokio::join!(merging, leader.log.keep_writing());
 }
 
-/// Appends digests on a leader, and watches for mismatches, until the role ends.
+/// Appends digests on a leader, and resolves gaps in the state, until the role ends.
 pub(crate) async fn verify_state(cx: Arc<Context>) {
     let Some(ha) = &cx.ha else { return };
     let appending = async {
@@ -58,7 +58,7 @@ pub(crate) async fn verify_state(cx: Arc<Context>) {
         biased;
         () = cx.draining.stopped() => {}
         () = appending => {}
-        () = gaps::watch_mismatch(&cx.snapshots, ha) => {}
+        () = gaps::watch(&cx.snapshots, ha) => {}
     }
 }
 

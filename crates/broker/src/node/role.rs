@@ -112,9 +112,10 @@ impl RunningRole {
             pause: Pause::new(),
             ..Replica::clone(&shared.latest.load())
         };
+        let had_gap = replica.machine.lineage.lock().gap.is_some();
         prepare_state(&snapshots(shared, &replica), runtime).await?;
         let tables = Arc::new(ReplicatedTables::default());
-        let is_promoted = role.replica_state.as_ref().is_some_and(|it| it.promoting);
+        let accepts_loss = had_gap && role.replica_state.as_ref().is_some_and(|it| it.promoting);
         if let Some(persisted) = role.replica_state {
             let started =
                 replication::start(runtime, &replica, persisted, tables.clone(), election);
@@ -123,7 +124,7 @@ impl RunningRole {
         }
         let ha = replica.ha.clone();
         let cx = async {
-            Box::pin(gaps::resolve_at_start(&snapshots(shared, &replica), is_promoted)).await?;
+            Box::pin(gaps::resolve_at_start(&snapshots(shared, &replica), accepts_loss)).await?;
             new_context(runtime, shared, replica, role.changed_settings).await
         };
         let cx = match (cx.await, &ha) {

@@ -5,7 +5,7 @@ use sim::fault::{bit_rot, lost_files};
 
 use crate::failover::{Cluster, run};
 use crate::pop;
-use crate::scene::{SECOND, pull_header};
+use crate::scene::{SECOND, commit_header, pull_header};
 
 const LOG: &str = "store/commitlog/00000000000000000000";
 
@@ -168,4 +168,53 @@ fn member_with_an_outdated_segment_does_not_elect_a_lagging_member() {
         cluster.lead(2).await;
         assert_eq!(cluster.read(2, 0).await, ["<acknowledged>"]);
     });
+}
+
+#[test]
+fn master_with_a_gap_adopts_its_state_only_if_no_slave_has_a_better_one() {
+    for has_intact_slave in [true, false] {
+        run(6, async |cluster| {
+            let control = &cluster.control;
+            (0..3).for_each(|at| cluster.start(at, cluster.replica(at)));
+            control.sleep(5 * SECOND).await;
+            cluster.send(0, "<first>").await;
+            control.sleep(6 * SECOND).await;
+            let earlier = cluster.files(0);
+            let header = commit_header("Affected", 1);
+            let commit = RemotingCommand::request(RequestCode::UPDATE_CONSUMER_OFFSET, &header);
+            assert_eq!(cluster.code(0, commit).await, Some(ResponseCode::SUCCESS));
+            cluster.send(0, "<second>").await;
+            control.sleep(20 * SECOND).await;
+            (0..3).for_each(|at| control.kill(&cluster.node(at)));
+
+            // The master must replay the commit, whose record is corrupt.
+            for (path, bytes) in earlier.iter().filter(|(path, _)| path.contains("config/")) {
+                control.lay_file(&cluster.node(0), path, bytes).unwrap();
+            }
+            let log = &cluster.files(0)[LOG];
+            let offset = log.windows(8).rposition(|it| it == b"Affected").unwrap() as u64;
+            assert!(bit_rot::flip(control, &cluster.node(0), LOG, (offset, 3)));
+            let has_commit = async |at| {
+                let request =
+                    RemotingCommand::request_without_header(RequestCode::GET_ALL_CONSUMER_OFFSET);
+                let offsets = cluster.request(at, request).await.expect("a response").body;
+                String::from_utf8_lossy(&offsets).contains("@Affected")
+            };
+            cluster.restart(0);
+            assert!(cluster.status(0).await.leads && !has_commit(0).await);
+
+            for (at, is_intact) in [(2, false), (1, has_intact_slave)] {
+                let is_lost = |path: &str| !is_intact && path.contains("config/");
+                lost_files::remove(control, &cluster.node(at), is_lost);
+                cluster.restart(at);
+                control.sleep(25 * SECOND).await;
+                cluster.send(0, "<later>").await;
+            }
+            for at in 0..3 {
+                assert_eq!(has_commit(at).await, has_intact_slave, "{at}");
+                let manifest = &cluster.files(at)["store/config/snapshot.json"];
+                assert!(String::from_utf8_lossy(manifest).contains(r#""hasGap":false"#), "{at}");
+            }
+        });
+    }
 }
