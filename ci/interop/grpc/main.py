@@ -109,8 +109,7 @@ def main() -> None:
         for names in others, failover:
             results += threads.map(lambda name: passes(name, tests[name]), names)
     for sdk in sdks:
-        sdk.process.kill()
-        sdk.process.wait()
+        sdk.kill()
     print(f"gRPC SDKs: {results.count(True)} passed, {results.count(False)} failed")
     sys.exit(not all(results))
 

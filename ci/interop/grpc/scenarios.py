@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from proxy import proxy
 from sdk import HOUR, TIMEOUT, Client, Json, Sdk, SdkError, wait_for
@@ -248,7 +248,9 @@ def connection_per_call(c: Context) -> None:
     c.create("--ordered", "--max-retries", "1", "--retry-policy", "40s")
     # The other group's retries are due after the first renewal.
     c.cli("group", "create", f"{c.name}-unordered", "--retry-policy", "17s")
-    with proxy(c.endpoints.split(";")) as endpoint:
+    # The adapter ends before the proxy. The Node.js SDK crashes if a closed client's Telemetry stream fails.
+    with proxy(c.endpoints.split(";")) as endpoint, c.sdk.separate_process(c.name) as sdk:
+        c = replace(c, sdk=sdk)
         options = {"endpoints": endpoint, "tls": False}
         older, producer, newer = (c.start("producer", **options) for _ in range(3))
         fifo = c.start("push", tags="kept", **options)

@@ -16,8 +16,9 @@ import subprocess
 import threading
 import time
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -44,7 +45,7 @@ class Sdk:
     """A running adapter."""
 
     def __init__(self, name: str, command: list[str], log: Path) -> None:
-        self.name = name
+        self.name, self._command, self._log = name, command, log
         self.callbacks: dict[int, list[Json]] = defaultdict(list)
         self._ids = itertools.count(1)
         self._pending: dict[int, Future[Json]] = {}
@@ -52,6 +53,20 @@ class Sdk:
         with log.open("w") as errors:
             self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors)
         threading.Thread(target=self._read, daemon=True).start()
+
+    def kill(self) -> None:
+        """Ends the adapter and all its clients."""
+        self.process.kill()
+        self.process.wait()
+
+    @contextmanager
+    def separate_process(self, purpose: str) -> Iterator["Sdk"]:
+        """Runs another adapter of this SDK until the block ends."""
+        sdk = Sdk(self.name, self._command, self._log.with_name(f"{purpose}.log"))
+        try:
+            yield sdk
+        finally:
+            sdk.kill()
 
     def _read(self) -> None:
         assert self.process.stdout
