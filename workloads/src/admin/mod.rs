@@ -7,6 +7,7 @@
 
 mod accounts;
 mod clients;
+mod closing;
 mod consumption;
 mod context;
 mod grpc;
@@ -204,6 +205,7 @@ impl Operator {
             Procedure::Recreation => cx.run(recreation::recreate_topic(cx)),
             Procedure::AddedQueue => cx.run(queues::add_queue(cx)),
             Procedure::Purge => cx.run(queues::purge_topic(cx)),
+            Procedure::Closing => cx.run(closing::close_after_requests(cx)),
             Procedure::LongPolls => cx.run(pop::long_poll::wake_consumer(cx)),
             Procedure::Redrive => cx.run(pop::redrive::redrive(cx)),
             Procedure::GrpcRoutes => cx.run(grpc::routes::query_routes(cx)),

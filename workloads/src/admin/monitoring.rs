@@ -8,15 +8,17 @@ use runtime::sometimes;
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::grpc::health::check_health;
 use super::messages::{BODIES, log_offset};
 use super::session::{Failure, Session, Step, TIMEOUT, request};
 
 /// The port on which the operator expects each broker's HTTP endpoints.
 pub const METRICS_PORT: u16 = 5557;
 
-/// Reads the runtime statistics, the replication status and the HTTP endpoints of any replica.
+/// Reads the health, runtime statistics, replication status and HTTP endpoints of any replica.
 pub(super) async fn monitor(session: &Session) -> Step {
     let name = &session.name;
+    check_health(session).await?;
     if session.is_leader {
         session.fill_topic().await?;
         session.ok(session.heartbeat(name, ("TAG", "*"))).await?;
@@ -62,7 +64,8 @@ pub(super) async fn monitor(session: &Session) -> Step {
     Ok(())
 }
 
-fn malformed(details: String) -> Failure {
+/// Returns a mismatch that no fault excuses.
+pub(super) fn malformed(details: String) -> Failure {
     Failure::Mismatch(Mismatch { basis: Basis::Request, details })
 }
 

@@ -36,7 +36,7 @@ pub enum Procedure {
     Settings,
     /// Creates, restricts and deletes accounts.
     Accounts,
-    /// Reads the statistics, the replication status and the HTTP endpoints.
+    /// Reads the statistics, the replication status, the HTTP endpoints and the gRPC health status.
     Monitoring,
     /// Sends invalid requests.
     Invalid,
@@ -66,6 +66,8 @@ pub enum Procedure {
     AddedQueue,
     /// Deletes a dead letter, and purges a topic.
     Purge,
+    /// Closes a connection directly after its requests.
+    Closing,
 }
 
 impl Procedure {
@@ -113,6 +115,7 @@ impl Procedure {
         Self::GrpcPending,
         Self::GrpcPush,
         Self::GrpcPriorities,
+        Self::Closing,
     ];
 
     /// Returns true if the procedure reads its own replicated changes, which a follower may not

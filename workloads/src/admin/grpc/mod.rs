@@ -1,6 +1,7 @@
 //! The procedures that verify the parts of docs/grpc.md that have no remoting equivalent.
 
 pub(super) mod endpoint;
+pub(super) mod health;
 pub(super) mod pending;
 pub(super) mod push;
 pub(super) mod routes;
