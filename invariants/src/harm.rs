@@ -107,6 +107,7 @@ fn without_owner_ms(world: &World<'_>) -> u64 {
         let first_ms = stored.entry(&placed.queue).or_insert(u64::MAX);
         *first_ms = ended.at_ms.min(*first_ms);
     }
+    stored.retain(|queue, _| !world.history.is_decommissioned(&queue.broker_name));
     let mut sum_ms = 0;
     for (group, mut turns) in turns {
         let members: BTreeSet<&str> = turns.iter().map(|turn| turn.node).collect();

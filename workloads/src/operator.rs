@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use hotfire_client::{Client, ClientConfig, MemberChange};
+use hotfire_client::{Client, MemberChange};
 use runtime::sync::Stop;
 use serde::Deserialize;
 
@@ -40,8 +40,7 @@ struct Member {
 
 fn start(stage: &Stage) -> Client {
     let instance_name = format!("operator.{}", stage.runtime.clock.monotonic().0.as_nanos());
-    let config = ClientConfig { instance_name, ..ClientConfig::new(stage.namesrv.clone()) };
-    Client::start(&stage.runtime, config)
+    stage.client(instance_name)
 }
 
 /// Returns the replication status of each member that responds.

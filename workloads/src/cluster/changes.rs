@@ -1,4 +1,4 @@
-//! Changes topics, groups and a setting on all brokers, and runs `cluster check` in between.
+//! Changes topics, groups, accounts and a setting on all brokers, and runs `cluster check` in between.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -8,7 +8,7 @@ use hotfire_client::{Client, GroupChange, Master};
 use invariants::history::ClusterOp;
 use runtime::sometimes;
 
-use super::{Attempt, Operator, topic_config};
+use super::{Attempt, Operator, UNUSED_SETTING, new_account, topic_config};
 
 /// The time from the end of the faults to the last check, which must find a healthy cluster, in ms.
 const RECOVERY_MS: u64 = 58_000;
@@ -20,6 +20,8 @@ enum Change {
     CreateGroup,
     DeleteGroup,
     Setting,
+    CreateAccount,
+    DeleteAccount,
 }
 
 /// The sequences of changes that share a name. A failure ends a sequence.
@@ -28,14 +30,20 @@ const SEQUENCES: [&[Change]; 3] = [
     &[Change::CreateGroup, Change::DeleteGroup],
     &[Change::Setting],
 ];
+/// The sequence that half of the rounds use if the brokers have access control.
+const ACCOUNT_SEQUENCE: &[Change] = &[Change::CreateAccount, Change::DeleteAccount];
 
 impl Operator {
     pub(super) async fn change_brokers(&self) {
         self.repeat(|client| self.create_topics(client)).await;
         while !self.stage.quiet.is_stopped() {
-            // The name is also a valid value of the setting, which has no effect with long polling.
+            // The name is also a valid value of the setting.
             let name = (7_654_000 + self.progress.step.fetch_add(1, Ordering::Relaxed)).to_string();
-            for change in SEQUENCES[self.rng.below(3) as usize] {
+            let sequence = match self.stage.credentials {
+                Some(_) if self.rng.chance(0.5) => ACCOUNT_SEQUENCE,
+                _ => SEQUENCES[self.rng.below(3) as usize],
+            };
+            for change in sequence {
                 self.sleep(self.rng.below(4_000)).await;
                 let started_ms = self.now_ms();
                 if self.run(|client| apply(client, *change, &name)).await.is_none() {
@@ -85,8 +93,21 @@ async fn apply(client: Client, change: Change, name: &str) -> Attempt {
             return Ok(admin.delete_topic(name, &admin.all_masters().await?).await?);
         }
         Change::Setting => {
-            let setting = ("shortPollingTimeMills".to_owned(), name.to_owned());
+            let setting = (UNUSED_SETTING.to_owned(), name.to_owned());
             admin.change_settings(&admin.survey().await?, &[setting]).await.missed
+        }
+        Change::CreateAccount | Change::DeleteAccount => {
+            let (accounts, missed) = admin.accounts(&admin.survey().await?).await;
+            for (address, accounts) in &accounts {
+                match (change, accounts.iter().any(|it| it.name == name)) {
+                    (Change::CreateAccount, false) => {
+                        admin.create_account_at(address, name, &new_account()).await?
+                    }
+                    (Change::DeleteAccount, true) => admin.delete_account_at(address, name).await?,
+                    _ => {}
+                }
+            }
+            missed
         }
         _ => admin.known_brokers().await?.on_masters(on_master).await.missed,
     };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 use std::time::Duration;
 
-use hotfire_client::Client;
+use hotfire_client::{AccountChange, Client};
 use invariants::history::{ClusterOp, What};
 use protocol::body::TopicConfig;
 use runtime::sync::{Mutex, race};
@@ -23,6 +23,9 @@ use crate::stage::{Stage, Workload};
 
 /// The start of the name of the client that runs [`Task::Scale`]. It must finish before groups drain.
 pub const SCALER: &str = "admin-scaler";
+
+/// A replicated setting that has no effect with long polling.
+const UNUSED_SETTING: &str = "shortPollingTimeMills";
 
 /// The result of a command, with the description of its error.
 type Attempt<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -223,4 +226,9 @@ fn topic_config(name: &str) -> TopicConfig {
         write_queue_nums: 4,
         ..TopicConfig::default()
     }
+}
+
+/// Returns the definition of an account without permissions.
+fn new_account() -> AccountChange {
+    AccountChange { secret: Some("12345678".to_owned()), ..AccountChange::default() }
 }

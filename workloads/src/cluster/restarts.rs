@@ -45,7 +45,8 @@ impl Operator {
         while !self.stage.quiet.is_stopped() {
             let (started_ms, number) =
                 (self.now_ms(), self.progress.step.fetch_add(1, Ordering::Relaxed));
-            let message = Identity::new(self.plan.number, number, 0)
+            // Simultaneous sends with consecutive numbers would identify a batch.
+            let message = Identity::new(self.plan.number, 2 * number, 0)
                 .stamp(Message::new(&self.plan.topics[0], "keyed"));
             let error = match producer.send_by_key(message, &self.rng.next_u64().to_string()).await
             {

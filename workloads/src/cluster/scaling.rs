@@ -10,11 +10,15 @@ use invariants::history::ClusterOp;
 use runtime::sometimes;
 use serde_json::json;
 
-use super::{Attempt, Operator};
+use super::{Attempt, Operator, UNUSED_SETTING, new_account};
 use crate::admin::session::{Session, with};
 
 /// The group that has a dead letter on the decommissioned broker.
 const GROUP: &str = "Retiring";
+/// The group, the account and the value of a setting that the join must copy.
+const COPIED_GROUP: &str = "CopiedGroup";
+const COPIED_ACCOUNT: &str = "copiedAccount";
+const COPIED_VALUE: &str = "7654321";
 
 impl Operator {
     /// Repeats each command until it succeeds, and resumes after a restart of the operator.
@@ -25,6 +29,7 @@ impl Operator {
             match self.progress.step.load(Ordering::Relaxed) {
                 0 => {
                     self.repeat(|client| self.create_topics(client)).await;
+                    self.repeat(|client| self.create_definitions(client, new)).await;
                     self.sleep(10_000 + self.rng.below(25_000)).await;
                     self.repeat(|client| self.find_offsets(client)).await;
                 }
@@ -35,6 +40,10 @@ impl Operator {
                         !self.stage.quiet.is_stopped()
                     );
                     self.record(started_ms, ClusterOp::Joined(new.clone()));
+                    let account = self.stage.credentials.as_ref().map(|_| COPIED_ACCOUNT);
+                    for name in [COPIED_GROUP, COPIED_VALUE].into_iter().chain(account) {
+                        self.record(0, ClusterOp::Changed(name.to_owned()));
+                    }
                 }
                 2 => {
                     self.sleep(self.rng.below(25_000)).await;
@@ -51,6 +60,29 @@ impl Operator {
             }
             self.progress.step.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    /// Creates the definitions that the join must copy, on all brokers but `joining`.
+    async fn create_definitions(&self, client: Client, joining: &str) -> Attempt {
+        let admin = client.admin();
+        let settings = [(UNUSED_SETTING.to_owned(), COPIED_VALUE.to_owned())];
+        for master in admin.all_masters().await? {
+            if master.name == joining {
+                continue;
+            }
+            admin.change_group_at(&master.address, COPIED_GROUP, &GroupChange::default()).await?;
+            admin.change_settings_at(&master.address, &settings).await?;
+            if self.stage.credentials.is_some()
+                && admin
+                    .accounts_at(&master.address)
+                    .await?
+                    .iter()
+                    .all(|it| it.name != COPIED_ACCOUNT)
+            {
+                admin.create_account_at(&master.address, COPIED_ACCOUNT, &new_account()).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Fails until every group has an offset for every topic. The commands cannot know other groups.

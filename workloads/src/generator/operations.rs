@@ -31,7 +31,7 @@ const WORKLOADS: &[WorkloadRow] = &[
 
 const SCALE_WORKLOADS: &[WorkloadRow] = &[
     (Produce, 100, &[], PRODUCE),
-    (Retry, 12, &[], Run::Retry { groups: exactly(1), members: exactly(1) }),
+    (Retry, 8, &[], Run::Retry { groups: exactly(1), members: exactly(1) }),
     (Delay, 45, &[], Run::Delay { producers: exactly(1), messages: span(20, 40), far: false }),
     (
         Transact,
@@ -55,6 +55,11 @@ pub(super) fn generate(rng: &Rng) -> Scenario {
     cluster.brokers = Some(exactly(cluster.alone().low + pick(&[1, 1, 1, 2], &choices)));
     // With ASYNC_FLUSH, a power failure may undo a step that a single broker has acknowledged.
     cluster.flush = Flush::Sync;
+    cluster.accounts = task != Task::Restart && choices.chance(0.25);
+    if cluster.accounts {
+        // The first producer has a wrong secret key.
+        scenario.runs.push(PRODUCE);
+    }
     scenario.runs.push(Run::Cluster { task });
     let fault =
         |kind, target, times| Nemesis { kind, target, times, together: false, in_turn: false };

@@ -60,7 +60,7 @@ pub(crate) const ACCOUNTS: &str = "accounts:
 /// messages may be stored.
 pub(crate) fn credentials(client: &str) -> Credentials {
     let secret_key = if client == "producer-0" { "87654321" } else { "12345678" };
-    let is_operator = client.starts_with("admin-") || client.starts_with("auditor-");
+    let is_operator = ["admin-", "auditor-", "stagehand"].iter().any(|it| client.starts_with(it));
     let access_key = if is_operator { "operator" } else { "everybody" };
     Credentials { access_key: access_key.to_owned(), secret_key: secret_key.to_owned() }
 }

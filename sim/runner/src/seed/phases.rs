@@ -155,10 +155,6 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
         if broker.copy_on_write {
             sim::fault::full_disk::copy_on_write(control, &node);
         }
-        if broker.accounts {
-            let text = super::config::ACCOUNTS.as_bytes();
-            control.lay_file(&node, super::config::ACL_FILE, text).expect("a path below the root");
-        }
         let replication = replication(broker.replication);
         let known = cluster.entry(broker.name().to_owned());
         let kept_ms = config.store.retention.reserved_ms;

@@ -3,7 +3,7 @@
 use sim::Node;
 use sim::fault::lost_files;
 
-use super::super::config::ACL_FILE;
+use super::super::config::{ACCOUNTS, ACL_FILE};
 use super::super::servers::Server;
 use super::Director;
 
@@ -12,6 +12,16 @@ const PREFIX: &str = "edited";
 const LIST: &str = "accounts:\n";
 
 impl Director {
+    /// Writes the initial ACL file to a broker's empty disk.
+    pub(super) fn install_acl_file(&self, node: &Node) {
+        if self.has_accounts
+            && self.broker_of(node).is_some()
+            && self.control.disk_image(node).cache.is_empty()
+        {
+            self.control.lay_file(node, ACL_FILE, ACCOUNTS.as_bytes()).expect("the path is valid");
+        }
+    }
+
     /// Adds an account to the file of the elected leader of `member`'s group. Returns `None` if there
     /// is no such leader, or if the leader cannot distinguish an edit from its initial file yet.
     pub(super) fn edit_accounts(&self, member: &Node) -> Option<()> {

@@ -620,6 +620,7 @@ impl Director {
         // waits for registration. A failed startup is recorded as a kill.
         self.observer.fault(node.name(), Fault::Started);
         if let Some(server) = self.servers.get(node).cloned() {
+            self.install_acl_file(node);
             if servers::is_master(&self.control, &server) {
                 self.starting_masters.insert(node.clone(), self.control.now_true_ms());
             }
