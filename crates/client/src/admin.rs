@@ -17,12 +17,11 @@ use protocol::header::{
     CreateTopicRequestHeader, DeleteSubscriptionGroupRequestHeader,
     DeleteTopicInNamesrvRequestHeader, DeleteTopicRequestHeader,
     GetConsumeStatsInBrokerRequestHeader, GetConsumeStatsRequestHeader,
-    GetConsumerConnectionListRequestHeader, GetKvListByNamespaceRequestHeader,
-    GetMaxOffsetRequestHeader, GetMaxOffsetResponseHeader, ResetOffsetRequestHeader,
-    SearchOffsetRequestHeader, SearchOffsetResponseHeader, TopicRequestHeader,
-    UpdateConsumerOffsetRequestHeader,
+    GetConsumerConnectionListRequestHeader, GetMaxOffsetRequestHeader, GetMaxOffsetResponseHeader,
+    ResetOffsetRequestHeader, SearchOffsetRequestHeader, SearchOffsetResponseHeader,
+    TopicRequestHeader, UpdateConsumerOffsetRequestHeader,
 };
-use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode, known_brokers, paging};
+use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode, paging};
 
 use crate::client::Client;
 use crate::error::ClientError;
@@ -116,7 +115,8 @@ impl Admin {
         }
     }
 
-    /// Returns the master of every known broker, sorted by cluster and broker name.
+    /// Returns the master of every registered broker, sorted by cluster and broker name.
+    /// [`Admin::known_brokers`] also lists the brokers that have stopped.
     ///
     /// # Errors
     /// Returns [`ClientError::BrokerUnknown`] if no broker is registered or a broker has no master.
@@ -126,14 +126,9 @@ impl Admin {
             return Ok(selected.clone());
         }
         let clusters = self.clusters().await?;
-        let request = namespace_request(known_brokers::NAMES);
-        let saved = namespace_entries(self.0.0.transport.request_namesrv(&request).await)?;
-        let registered = &clusters.broker_addr_table;
-        let has_master = |name: &str| {
-            registered.get(name).is_some_and(|it| it.broker_addrs.contains_key(&MASTER_ID))
-        };
-        match registered.keys().chain(saved.keys()).find(|name| !has_master(name)) {
-            Some(name) => Err(ClientError::no_master(name)),
+        let mut brokers = clusters.broker_addr_table.values();
+        match brokers.find(|broker| !broker.broker_addrs.contains_key(&MASTER_ID)) {
+            Some(broker) => Err(ClientError::no_master(&broker.broker_name)),
             None if clusters.broker_addr_table.is_empty() => Err(ClientError::no_master("")),
             None => Ok(masters_of(clusters)),
         }
@@ -754,27 +749,6 @@ impl Admin {
     ) -> Result<BrokerResponse, ClientError> {
         let response = self.0.0.transport.request(address, command).await?;
         Ok(BrokerResponse { address: address.to_owned(), response })
-    }
-}
-
-/// Builds the request for a key-value namespace of a name server.
-pub(crate) fn namespace_request(namespace: &str) -> RemotingCommand {
-    let header = GetKvListByNamespaceRequestHeader { namespace: namespace.to_owned() };
-    RemotingCommand::request(RequestCode::GET_KVLIST_BY_NAMESPACE, &header)
-}
-
-/// Decodes the response to a [`namespace_request`]. A namespace that does not exist is empty.
-pub(crate) fn namespace_entries(
-    response: Result<RemotingCommand, ClientError>,
-) -> Result<BTreeMap<String, String>, ClientError> {
-    match response {
-        Err(ClientError::Refused {
-            code: ResponseCode::QUERY_NOT_FOUND | ResponseCode::REQUEST_CODE_NOT_SUPPORTED,
-            ..
-        }) => Ok(BTreeMap::new()),
-        response => KvTable::decode(&response?.body)
-            .map(|it| it.table)
-            .map_err(|error| invalid_response("the name server", error)),
     }
 }
 

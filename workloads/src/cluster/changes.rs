@@ -90,7 +90,9 @@ async fn apply(client: Client, change: Change, name: &str) -> Attempt {
     };
     let missed = match change {
         Change::DeleteTopic => {
-            return Ok(admin.delete_topic(name, &admin.all_masters().await?).await?);
+            let known = admin.known_brokers().await?;
+            admin.delete_topic(name, &known.masters()).await?;
+            known.missing()
         }
         Change::Setting => {
             let setting = (UNUSED_SETTING.to_owned(), name.to_owned());

@@ -104,7 +104,7 @@ fn a_stopped_broker_is_missed_until_it_is_forgotten() {
         kill(&on, 2).await;
         assert_findings(&admin, &[(Kind::BrokerMissing, "b2")]).await;
         assert_eq!(change(&admin, "transactionCheckMax", "7").await, ["b2"]);
-        assert!(admin.topic_stats("T").await.is_err());
+        assert_eq!(admin.all_masters().await.unwrap().len(), 2);
 
         on.start(2, single(2));
         on.sleep(3).await;

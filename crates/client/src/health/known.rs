@@ -6,15 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join3};
-use protocol::body::ClusterInfo;
-use protocol::header::DeleteKvConfigRequestHeader;
+use protocol::body::{ClusterInfo, KvTable};
+use protocol::header::{DeleteKvConfigRequestHeader, GetKvListByNamespaceRequestHeader};
 use protocol::known_brokers::{NAMES, PAIRS, missing_replicas};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use runtime::sync::{Either, Stop, race};
 
-use crate::admin::{Admin, Master, namespace_entries, namespace_request};
+use crate::admin::{Admin, Master};
 use crate::error::ClientError;
 use crate::route::MASTER_ID;
+use crate::transport::invalid_response;
 
 /// The maximum wait for the other name servers after one has responded.
 const OTHER_NAMESRVS_WAIT: Duration = Duration::from_secs(1);
@@ -162,6 +163,27 @@ impl KnownBrokers {
             name: name.to_owned(),
             ..KnownBroker::default()
         })
+    }
+}
+
+/// Builds the request for a key-value namespace of a name server.
+fn namespace_request(namespace: &str) -> RemotingCommand {
+    let header = GetKvListByNamespaceRequestHeader { namespace: namespace.to_owned() };
+    RemotingCommand::request(RequestCode::GET_KVLIST_BY_NAMESPACE, &header)
+}
+
+/// Decodes the response to a [`namespace_request`]. A namespace that does not exist is empty.
+fn namespace_entries(
+    response: Result<RemotingCommand, ClientError>,
+) -> Result<BTreeMap<String, String>, ClientError> {
+    match response {
+        Err(ClientError::Refused {
+            code: ResponseCode::QUERY_NOT_FOUND | ResponseCode::REQUEST_CODE_NOT_SUPPORTED,
+            ..
+        }) => Ok(BTreeMap::new()),
+        response => KvTable::decode(&response?.body)
+            .map(|it| it.table)
+            .map_err(|error| invalid_response("the name server", error)),
     }
 }
 

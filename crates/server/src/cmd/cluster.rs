@@ -45,7 +45,8 @@ struct ClusterCheckArgs {
     json: bool,
 }
 
-/// Runs `cluster` or `cluster check`. Both fail after printing if a broker or replica is down.
+/// Runs `cluster` or `cluster check`. Both fail after printing if a broker is missing, but only the
+/// check fails for a stopped follower.
 pub(crate) async fn run(args: ClusterArgs) -> Result<(), Failure> {
     let check_args = args.command.map(|ClusterCommand::Check(args)| args);
     let session = AdminSession::start(check_args.as_ref().map_or(&args.servers, |it| &it.servers))?;
@@ -58,13 +59,17 @@ pub(crate) async fn run(args: ClusterArgs) -> Result<(), Failure> {
 
 async fn list(session: &AdminSession, is_json: bool) -> Result<String, Failure> {
     let survey = session.survey(None).await?;
-    session.record_missed(&survey.missed());
+    let mut registered = survey.clone();
+    for it in registered.replicas.extract_if(.., |it| it.id.is_none()) {
+        output::warn(&format!("{}: replica {} is down", it.broker, it.label()));
+    }
+    session.record_missed(&registered.missed());
     if survey.replicas.iter().any(|it| it.stats.is_err() && !it.is_down()) {
         // The request was denied.
         session.check_complete()?;
     }
     if is_json {
-        return Ok(survey.replicas.iter().filter(|it| it.id.is_some()).map(json_line).collect());
+        return Ok(registered.replicas.iter().map(json_line).collect());
     }
     let headings = [
         "CLUSTER", "BROKER", "MEMBER", "ROLE", "ADDRESS", "VERSION", "COMMIT", "IN/S", "OUT/S",

@@ -49,7 +49,10 @@ pub(crate) struct QueryArgs {
 /// the exit code.
 pub(crate) async fn run(args: QueryArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.selection.servers.namesrv.clone())?;
-    let found = async { with_brokers(&tool, find(&tool, &args).await?).await }.await;
+    let found = match find(&tool, &args).await {
+        Ok(found) => Ok(with_brokers(&tool, found).await),
+        Err(failure) => Err(failure),
+    };
     tool.client.shutdown().await;
     let found = found?;
     if found.is_empty() {
@@ -101,18 +104,14 @@ fn time(bound: Option<Position>, otherwise: u64) -> u64 {
     }
 }
 
-/// Pairs each message with the name of its broker.
-async fn with_brokers(
-    tool: &Tool,
-    found: Vec<MessageExt>,
-) -> Result<Vec<(String, MessageExt)>, Failure> {
+/// Pairs each message with the name of its broker, or with `unknown` if that lookup fails.
+async fn with_brokers(tool: &Tool, found: Vec<MessageExt>) -> Vec<(String, MessageExt)> {
     let mut pairs = Vec::new();
     for message in found {
-        let broker = tool.client.broker_of(&message).await;
-        let broker = broker.map_err(|error| tool.failed("failed to locate a message", &error))?;
+        let broker = tool.client.broker_of(&message).await.ok().flatten();
         pairs.push((broker.unwrap_or_else(|| "unknown".to_owned()), message));
     }
-    Ok(pairs)
+    pairs
 }
 
 fn json_line(broker: &str, message: &MessageExt) -> String {

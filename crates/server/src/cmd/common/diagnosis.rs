@@ -1,5 +1,7 @@
 //! Determines the likely cause of a failed request, so that commands suggest the right fix.
 
+use std::sync::Arc;
+
 use hotfire_client::route::Route;
 use hotfire_client::{Client, ClientError};
 use message::topic;
@@ -23,15 +25,21 @@ const FORBIDDEN: &str = "check the topic's permission with `hotfire topic list -
 pub(crate) async fn explain_unwritable(client: &Client, name: &str, what: &str) -> Option<Failure> {
     let route = match client.route_to_read(name).await {
         Ok(route) => route,
-        Err(_) => match client.admin().all_masters().await {
-            Err(error @ ClientError::BrokerUnknown { .. }) => {
-                return Some(Failure::from_error(what, &error).remedy(NO_MASTER));
+        Err(_) => match check_masters(client).await {
+            Err(error) if matches!(*error, ClientError::BrokerUnknown { .. }) => {
+                return Some(Failure::from_error(what, &*error).remedy(NO_MASTER));
             }
             // The brokers that could create the topic may be read-only.
             _ => client.route_to_read(topic::AUTO_CREATE).await.ok()?,
         },
     };
     route.publish.is_empty().then(|| unwritable(&route, name, what))
+}
+
+/// Returns an error if no broker is registered, or if a known broker has no master.
+async fn check_masters(client: &Client) -> Result<(), Arc<ClientError>> {
+    client.admin().all_masters().await?;
+    client.admin().known_brokers().await?.missing().pop().map_or(Ok(()), |it| Err(it.error))
 }
 
 fn unwritable(route: &Route, name: &str, what: &str) -> Failure {
