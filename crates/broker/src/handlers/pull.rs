@@ -44,6 +44,9 @@ pub(crate) async fn serve(
         wait_for_heartbeat(&cx.pulls, connection, &header, &permit, cx.shared.startup.at).await;
     }
     let pull = admit(&cx.pulls, connection, &header).await?;
+    if let Some(leader) = cx.as_leader() {
+        leader.decommission.record_pull(connection.id(), &header);
+    }
     if let Some(redirection) = redirect_after_reset(cx, &header, &pull.queue, request) {
         return Ok(redirection);
     }

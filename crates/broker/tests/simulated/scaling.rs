@@ -10,6 +10,7 @@ use message::{MessageExt, MessageQueue};
 use protocol::body::{DecommissionRequestBody, TopicConfig};
 use protocol::header::{ConsumerSendMsgBackRequestHeader, SendMessageRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use serde_json::json;
 use store::FlushMode;
 
 use crate::access_scene::{ACCOUNTS, FILE, credentials};
@@ -193,6 +194,36 @@ fn decommission_moves_pending_messages_once_and_waits_for_the_rest() {
             let queue = MessageQueue::new(TOPIC, "broker-b", 0);
             let (delivered, _) = client.inspect(B).read("CG", &queue, 0, 9).await.unwrap();
             assert_eq!(Vec::from_iter(delivered.iter().map(MessageExt::message_id)), ["SOON"]);
+        })
+        .await;
+    });
+}
+
+#[test]
+fn decommission_waits_for_the_slowest_broadcast_consumer() {
+    run(5, config(FlushMode::Async), async |scene| {
+        with_second_broker(&scene, async |scene, client| {
+            create(&client, A, TOPIC, "NORMAL", 2).await;
+            create(&client, B, TOPIC, "NORMAL", 2).await;
+            let consumers = [scene.another_client(), scene.another_client()];
+            for (id, consumer) in ["slow", "fast"].into_iter().zip(&consumers) {
+                let group = json!({
+                    "groupName": "CG", "messageModel": "BROADCASTING",
+                    "subscriptionDataSet": [{ "topic": TOPIC, "subString": "*" }],
+                });
+                let body = json!({ "clientID": id, "consumerDataSet": [group] }).to_string();
+                let heartbeat = RemotingCommand::request_without_header(RequestCode::HEART_BEAT);
+                consumer.ask(heartbeat.with_body(body)).await;
+                scene.send(id).await;
+            }
+            for (offset, expected) in [(0, (Closed, 2)), (1, (Closed, 1)), (2, (Done, 0))] {
+                consumers[0].pull(offset).await;
+                consumers[1].pull(2).await;
+                let status =
+                    client.admin().decommission("broker-a", &options(1), |_| ()).await.unwrap();
+                assert_eq!((status.state, status.lag), expected);
+                assert!(status.unread_topics.is_empty());
+            }
         })
         .await;
     });

@@ -228,6 +228,19 @@ impl Consumers {
         wanting.map(|(name, _)| name.clone()).collect()
     }
 
+    /// Returns the group and the client ID of each broadcast consumer that subscribes to this topic.
+    pub(crate) fn broadcast_consumers_of(&self, topic: &str) -> Vec<(String, String)> {
+        let mut found = Vec::new();
+        for (name, group) in &self.groups {
+            if group.consume_mode.message_model == MessageModel::Broadcasting {
+                let members =
+                    group.members.all().values().filter(|it| it.wants.contains_key(topic));
+                found.extend(members.map(|it| (name.clone(), it.client.clone())));
+            }
+        }
+        found
+    }
+
     /// Returns true if the group is online and subscribes only to other topics. Its committed
     /// offsets in this topic then no longer reflect its progress.
     pub(crate) fn has_unsubscribed(&self, group: &str, topic: &str) -> bool {

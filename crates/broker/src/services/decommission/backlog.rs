@@ -45,16 +45,18 @@ impl Decommission {
         status: &mut DecommissionStatus,
     ) -> Result<(), Refusal> {
         let (name, state) = (queue.topic(), self.state());
-        let groups = self.groups_of(name, consumers);
-        let is_internal = topic::is_system(name) || name.ends_with(topic::REPLY_SUFFIX);
-        if groups.is_empty() && !is_internal && queue.min_offset() < queue.max_offset() {
-            status.unread_topics.insert(name.to_owned());
-        }
-        for group in groups {
+        let mut lags = self.broadcast_lags(queue)?;
+        for group in self.groups_of(name, consumers) {
             let offsets = self.unconsumed(queue, &group)?;
             let popped = state.offsets.pop_state(name, &group, queue.queue_id());
             let acknowledged = popped.map_or(0, |it| it.done_from(offsets.start));
-            let lag = (offsets.end - offsets.start).saturating_sub(acknowledged);
+            lags.entry(group).or_insert((offsets.end - offsets.start).saturating_sub(acknowledged));
+        }
+        let is_internal = topic::is_system(name) || name.ends_with(topic::REPLY_SUFFIX);
+        if lags.is_empty() && !is_internal && queue.min_offset() < queue.max_offset() {
+            status.unread_topics.insert(name.to_owned());
+        }
+        for (group, lag) in lags {
             if lag > 0 {
                 status.lag += lag;
                 *status.lagging.entry(group).or_default().entry(name.to_owned()).or_default() +=
@@ -64,8 +66,7 @@ impl Decommission {
         Ok(())
     }
 
-    /// Returns the groups that must consume a topic. A broadcast consumer commits no offsets, so its
-    /// progress is unknown.
+    /// Returns the groups that must commit the messages of a topic.
     fn groups_of(&self, name: &str, elsewhere: &Consumers) -> BTreeSet<String> {
         let connected = self.clients.consumers();
         let mut groups = connected.subscribers_of(name);

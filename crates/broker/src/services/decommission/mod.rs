@@ -3,6 +3,7 @@
 //! *Invariant:* the leader enters `done` only if no message is pending, and stores none afterwards.
 
 mod backlog;
+mod broadcasts;
 mod export;
 mod import;
 mod service;

@@ -6,8 +6,10 @@ use std::sync::Arc;
 
 use message::topic;
 use protocol::ResponseCode;
+use runtime::sync::Mutex;
 use store::QueueHandle;
 
+use super::broadcasts::PullOffsets;
 use crate::base::Refusal;
 use crate::log::{StateLog, Writer, deref_to_replica};
 use crate::services::clients::registry::ClientRegistry;
@@ -26,6 +28,7 @@ pub(crate) struct Decommission {
     pub(super) writer: Arc<Writer>,
     pub(super) transactions: Arc<Transactions>,
     pub(super) clients: Arc<ClientRegistry>,
+    pub(super) pull_offsets: Mutex<PullOffsets>,
     /// Serializes the changes of the state.
     pub(super) changing: tokio::sync::Mutex<()>,
 }
@@ -36,7 +39,15 @@ impl Decommission {
     pub(crate) fn new(log: Arc<StateLog>, sends: &Sends, clients: Arc<ClientRegistry>) -> Self {
         let (tables, writer) = (sends.tables.clone(), sends.writer.clone());
         let (transactions, changing) = (sends.transactions.clone(), Default::default());
-        Self { log, tables, writer, transactions, clients, changing }
+        Self {
+            log,
+            tables,
+            writer,
+            transactions,
+            clients,
+            pull_offsets: Mutex::default(),
+            changing,
+        }
     }
 
     /// Waits until the state, the queues and the delay index include everything written so far.
@@ -57,7 +68,16 @@ impl Decommission {
         group: &str,
     ) -> Result<Range<u64>, Refusal> {
         let committed = self.state().offsets.get(queue.topic(), group, queue.queue_id() as i32);
-        let mut start = committed.map_or(0, |offset| offset.max(0).unsigned_abs());
+        self.stored_from(queue, committed)
+    }
+
+    /// Returns the offsets of the stored messages that start at `from`, or at the first message.
+    pub(super) fn stored_from(
+        &self,
+        queue: &QueueHandle,
+        from: Option<i64>,
+    ) -> Result<Range<u64>, Refusal> {
+        let mut start = from.map_or(0, |offset| offset.max(0).unsigned_abs());
         if start < queue.min_offset().0 {
             start = first_offset(&self.store, queue)?;
         }

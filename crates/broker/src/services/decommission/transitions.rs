@@ -56,6 +56,9 @@ impl Decommission {
             }
         }
         let ticket = self.submit(next).await?;
+        if next == Off {
+            self.pull_offsets.lock().clear();
+        }
         tracing::info!(state = next.name(), "changed the decommission state");
         self.log.check_replicated(ticket)
     }
