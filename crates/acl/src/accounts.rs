@@ -163,9 +163,10 @@ mod tests {
     }
 
     #[test]
-    fn default_permission_does_not_cover_the_transaction_progress() {
-        let progress = Resource::group(group::TRANSACTION);
-        assert!(!may_subscribe("defaultTopicPerm: SUB, defaultGroupPerm: SUB", &progress));
-        assert!(may_subscribe("admin: true", &progress));
+    fn default_permission_does_not_cover_the_progress_of_the_broker() {
+        for progress in [group::TRANSACTION, group::DECOMMISSION].map(Resource::group) {
+            assert!(!may_subscribe("defaultTopicPerm: SUB, defaultGroupPerm: SUB", &progress));
+            assert!(may_subscribe("admin: true", &progress));
+        }
     }
 }

@@ -40,7 +40,7 @@ impl Resource {
     }
 
     /// Returns true if the resource contains the data or state of other topics: a system topic for
-    /// delayed messages, transactions or traces, or the group that stores the transaction progress.
+    /// delayed messages, transactions or traces, or a group that stores the broker's own progress.
     /// See [`Account::may`](crate::Account::may) for the rules that apply to these resources.
     pub fn is_shared(&self) -> bool {
         const SHARED: [&str; 5] = [
@@ -54,7 +54,7 @@ impl Resource {
             Self::Topic(name) => {
                 SHARED.contains(&&**name) || name.starts_with(topic::SYSTEM_PREFIX)
             }
-            Self::Group(name) => name == group::TRANSACTION,
+            Self::Group(name) => name == group::TRANSACTION || name == group::DECOMMISSION,
         }
     }
 }
