@@ -71,6 +71,8 @@ func failover(topic string) {
 		gap.Store(max(gap.Load(), sinceLast()))
 		last.Store(time.Now().UnixMilli())
 	}
+	// If a second route query overlaps the first, this client reverses its list of queues until the route changes.
+	send("go-first", "0")
 	go func() {
 		var sends sync.WaitGroup
 		for i := 0; !over.Load(); i++ {

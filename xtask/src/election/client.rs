@@ -74,7 +74,9 @@ impl<'a> Client<'a> {
         if let Some(version) = name.strip_prefix("java-") {
             let target = directory.join("target").join(version);
             command = Command::new("java");
-            command.args(["-Xmx256m", "-XX:+UseSerialGC", "-Drocketmq.client.logLevel=ERROR"]);
+            // The optimising compiler would compete with the brokers for the CPUs.
+            command.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+            command.arg("-Drocketmq.client.logLevel=ERROR");
             command.arg(format!("-Drocketmq.client.logRoot={}/log", harness.scratch().display()));
             command.arg("-cp").arg(format!("{0}/interop-1.jar:{0}/lib/*", target.display()));
             command.args(["Failover", &cluster.namesrv, &topic, &id]);
