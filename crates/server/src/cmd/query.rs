@@ -53,9 +53,16 @@ pub(crate) async fn run(args: QueryArgs) -> Result<(), Failure> {
         Ok(found) => Ok(with_brokers(&tool, found).await),
         Err(failure) => Err(failure),
     };
+    let completeness = match &found {
+        Ok(found) if args.id.is_none() || found.is_empty() => {
+            tool.require_all_brokers(&args.selection.topic).await
+        }
+        _ => Ok(()),
+    };
     tool.client.shutdown().await;
     let found = found?;
     if found.is_empty() {
+        completeness?;
         let remedy = match args.id {
             Some(_) => "check the ID and the topic; deleted messages cannot be found",
             None => {
@@ -70,7 +77,7 @@ pub(crate) async fn run(args: QueryArgs) -> Result<(), Failure> {
         true => found.iter().map(|(broker, message)| json_line(broker, message)).collect(),
         false => as_table(&found),
     };
-    output::write(text.as_bytes()).map(drop)
+    output::write(text.as_bytes()).and(completeness)
 }
 
 async fn find(tool: &Tool, args: &QueryArgs) -> Result<Vec<MessageExt>, Failure> {

@@ -16,6 +16,9 @@ use crate::failure::Failure;
 use crate::term::output;
 use crate::term::table::table;
 
+/// The remark with which a single broker rejects a status request.
+const NO_REPLICATION: &str = "replication is disabled";
+
 /// A broker with its replication status, or the error from requesting the status.
 pub(crate) type ReplicaStatus = (Member, Result<FullStatus, String>);
 
@@ -64,6 +67,13 @@ pub(crate) async fn fetch_statuses(
         found.push((member, status));
     }
     match (found.is_empty(), name) {
+        (true, Some(name)) if tool.stopped_brokers().await.iter().any(|it| it == name) => {
+            Err(Failure::new(format!("broker {name} is down"))
+                .because(format!("no replica is registered at {}", tool.namesrv))
+                .remedy(format!(
+                    "start its replicas, or run `hotfire broker forget {name}` if it is retired"
+                )))
+        }
         (true, Some(name)) => Err(Failure::new(format!("broker {name} not found"))
             .because(format!("it is not registered at {}", tool.namesrv))),
         (true, None) => Err(Failure::new("no brokers found")
@@ -163,8 +173,12 @@ fn describe_all(found: &[ReplicaStatus]) -> Vec<Value> {
         for (registered, status) in own.iter().filter(|_| members.is_empty()) {
             let mut object = describe(broker, own, status.as_ref().ok());
             object["clientAddress"] = json!(registered.address);
-            if let Err(cause) = status {
-                (object["role"], object["problem"]) = ("unknown".into(), json!(cause));
+            match status {
+                Err(cause) if cause.contains(NO_REPLICATION) => object["role"] = "master".into(),
+                Err(cause) => {
+                    (object["role"], object["problem"]) = ("unknown".into(), json!(cause))
+                }
+                Ok(_) => {}
             }
             all.push(object);
         }

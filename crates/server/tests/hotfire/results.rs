@@ -42,6 +42,24 @@ fn mistyped_names_fail() {
 }
 
 #[test]
+fn reads_print_their_results_and_name_a_stopped_broker() {
+    let data = tempfile::tempdir().unwrap();
+    let known = r#"{"configTable":{"HOTFIRE_BROKERS":{"stopped":"DefaultCluster"}}}"#;
+    std::fs::create_dir(data.path().join("namesrv")).unwrap();
+    std::fs::write(data.path().join("namesrv/kvConfig.json"), known).unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    let id = server.text("produce -t T --key k --print-id hello");
+    assert_eq!(server.consume("T", 1), ["hello"]);
+    for line in ["consume -t T --until-end", "query -t T --key k"] {
+        server.assert_fails(line, "no replica is registered for stopped");
+        assert!(server.command(line, "").stdout.ends_with(b"hello\n"), "{line}");
+    }
+    server.assert_fails("query -t T --key other", "no replica is registered for stopped");
+    server.assert_fails("replica status stopped", "broker stopped is down");
+    assert!(server.text(&format!("query -t T --id {}", id.trim())).contains("hello"));
+}
+
+#[test]
 fn removing_queues_warns_and_deleting_a_group_removes_its_topics() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);

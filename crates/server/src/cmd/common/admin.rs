@@ -8,7 +8,7 @@ use hotfire_client::{Admin, ClientError, Master};
 use runtime::sync::Mutex;
 
 use super::args::NameServers;
-use super::diagnosis::NO_MASTER;
+use super::diagnosis::{INCOMPLETE, NO_MASTER};
 use super::tool::Tool;
 use crate::failure::Failure;
 use crate::term::output;
@@ -70,8 +70,7 @@ impl AdminSession {
         let first = match failures.next() {
             Some(failure) => failure,
             None if gaps.is_empty() => return Ok(()),
-            None => Failure::new("the result is incomplete")
-                .remedy("follow the advice of `hotfire cluster check`, then repeat the command"),
+            None => Failure::new("the result is incomplete").remedy(INCOMPLETE),
         };
         Err(failures.map(|it| it.summary()).chain(gaps).fold(first, Failure::because))
     }

@@ -10,12 +10,15 @@ use crate::failure::Failure;
 
 /// The suggested fix when a broker's ACL denies a request.
 pub(crate) const DENIED: &str = "set HOTFIRE_ACCESS_KEY and HOTFIRE_SECRET_KEY to an account that \
-                                 has this permission";
+                                 has this permission, or pass its --context";
 /// The suggested fix when a server accepts a connection and closes it without a response.
 pub(crate) const CLOSED: &str = "if the server requires TLS, pass --tls, or --tls-config FILE for a \
                                  client certificate; otherwise check the server's log";
 /// The suggested fix when a broker has no master.
 pub(crate) const NO_MASTER: &str = "start the master, or run `hotfire cluster check`";
+/// The suggested fix when a command has missed a broker.
+pub(crate) const INCOMPLETE: &str =
+    "follow the advice of `hotfire cluster check`, then repeat the command";
 /// The suggested fix when permissions forbid reading or writing a topic.
 const FORBIDDEN: &str = "check the topic's permission with `hotfire topic list --all`, and \
                          brokerPermission with `hotfire broker config`";

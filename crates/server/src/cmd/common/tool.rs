@@ -5,6 +5,7 @@ use std::error::Error;
 use std::path::Path;
 use std::time::Duration;
 
+use hotfire_client::health::KnownBrokers;
 use hotfire_client::{AttemptOutcome, Client, ClientConfig, ClientError, Credentials, SendError};
 use message::topic;
 use protocol::ResponseCode;
@@ -13,7 +14,7 @@ use runtime::Runtime;
 use runtime_tokio::TokioRuntime;
 
 use super::contexts;
-use super::diagnosis::{self, CLOSED, DENIED, NO_MASTER};
+use super::diagnosis::{self, CLOSED, DENIED, INCOMPLETE, NO_MASTER};
 use crate::config::address::namesrv_addresses;
 use crate::failure::Failure;
 use crate::node::tls;
@@ -125,6 +126,27 @@ impl Tool {
     fn has_namesrv_port(&self, address: &str) -> bool {
         let port = address.rsplit(':').next();
         self.namesrv.split(';').any(|namesrv| namesrv.rsplit(':').next() == port)
+    }
+
+    /// Returns the known brokers without any registered replica, which no route lists. A failed
+    /// lookup is only a warning, because the caller already has a result.
+    pub(crate) async fn stopped_brokers(&self) -> Vec<String> {
+        let known = self.client.admin().known_brokers().await.unwrap_or_else(|error| {
+            output::warn(&format!("failed to check for stopped brokers: {error}"));
+            KnownBrokers::default()
+        });
+        known.brokers.into_values().filter(|it| it.addresses.is_empty()).map(|it| it.name).collect()
+    }
+
+    /// Fails if a stopped broker could have more messages of `topic`.
+    pub(crate) async fn require_all_brokers(&self, topic: &str) -> Result<(), Failure> {
+        let stopped = self.stopped_brokers().await;
+        if stopped.is_empty() {
+            return Ok(());
+        }
+        Err(Failure::new(format!("the result may lack messages of {topic}"))
+            .because(format!("no replica is registered for {}", stopped.join(", ")))
+            .remedy(INCOMPLETE))
     }
 
     /// Fails unless the consumer group exists.

@@ -129,7 +129,8 @@ async fn read_queues(tool: &Tool, args: &ConsumeArgs, sink: &Arc<Sink>) -> Resul
         starts.extend(queues.into_iter().map(|queue| (queue, start)));
     }
     if args.is_bounded() {
-        return Ok(());
+        let is_complete = args.queue.is_some() || sink.is_ended();
+        return if is_complete { Ok(()) } else { tool.require_all_brokers(topic).await };
     }
     Err(failed(follow::run(tool, &source, starts, args.queue.is_none(), sink).await))
 }
