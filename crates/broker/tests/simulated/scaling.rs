@@ -251,6 +251,9 @@ fn decommission_refuses_sole_and_fifo_topics_and_can_be_cancelled() {
                 Closed
             );
             assert!(client.recall(handle).await.is_err());
+            let findings = admin.check_cluster().await.unwrap().findings;
+            let pending = findings.iter().filter(|it| it.kind.name() == "decommission-pending");
+            assert_eq!(Vec::from_iter(pending.map(|it| it.broker.as_str())), ["broker-a"]);
             admin.cancel_decommission("broker-a").await.unwrap();
             assert!(client.recall(handle).await.is_err(), "the other broker delivers the message");
             assert_eq!(scene.send("again").await.code, ResponseCode::SUCCESS);

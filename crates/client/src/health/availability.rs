@@ -20,6 +20,7 @@ impl Survey {
                 .extend(replicas.iter().filter_map(|it| out_of_sync(it, leader, replicas.len())));
             findings.extend(quorum_in_one_zone(&broker.name, &replicas));
         }
+        findings.extend(self.replicas.iter().filter_map(full_disk));
         findings.extend(uneven_leaders(&self.replicas));
         findings.sort();
         findings
@@ -77,6 +78,11 @@ fn out_of_sync(replica: &Replica, leader: Option<&Replica>, count: usize) -> Opt
     })
 }
 
+fn full_disk(replica: &Replica) -> Option<Finding> {
+    let cause = replica.stat("diskFull")?;
+    Some(Finding::new(Kind::DiskFull, &replica.broker, replica.label(), cause))
+}
+
 fn is_voter(replica: &Replica) -> bool {
     replica.member.is_some() && replica.standing.is_none_or(|it| it == Standing::Member)
 }
@@ -131,6 +137,18 @@ mod tests {
         assert_eq!(shared(["", "", ""]).as_deref(), Some("a"));
         assert_eq!(shared(["x", "y", "y"]).as_deref(), Some("y"));
         assert_eq!(shared(["x", "y", "z"]), None);
+    }
+
+    #[test]
+    fn a_full_disk_is_an_error() {
+        let with_cause = |id, cause: &str| Replica {
+            stats: Ok([("diskFull".to_owned(), cause.to_owned())].into()),
+            ..voter(id, "a:1", "")
+        };
+        let replicas = vec![with_cause(0, ""), with_cause(1, "no space")];
+        let findings = Survey { replicas, ..Survey::default() }.findings();
+        assert_eq!(findings, [Finding::new(Kind::DiskFull, "", "n1", "no space")]);
+        assert!(findings[0].kind.is_error());
     }
 
     #[test]

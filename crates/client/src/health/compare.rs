@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use protocol::ResponseCode;
-use protocol::body::SubscriptionGroupConfig;
+use protocol::body::{DecommissionState, SubscriptionGroupConfig};
 use protocol::settings::REPLICATED;
 
 use super::finding::{Finding, Kind};
@@ -40,6 +40,7 @@ type Table = BTreeMap<String, String>;
 struct Definitions<'a> {
     replica: &'a Replica,
     tables: BTreeMap<Kind, Table>,
+    decommission: Option<DecommissionState>,
 }
 
 impl Admin {
@@ -68,8 +69,9 @@ impl Admin {
     pub async fn compare(&self, survey: &Survey) -> Report {
         let masters = survey.known.masters();
         let running = survey.replicas.iter().filter(|it| !it.is_down());
-        let mut all: Vec<_> =
-            running.map(|replica| Definitions { replica, tables: BTreeMap::new() }).collect();
+        let mut all: Vec<_> = running
+            .map(|replica| Definitions { replica, tables: BTreeMap::new(), decommission: None })
+            .collect();
         let results = join_all(all.iter_mut().map(|it| self.read_tables(it, &masters))).await;
         let missed = all
             .iter()
@@ -88,6 +90,9 @@ impl Admin {
         let is_on =
             |name: &str| settings.get(name).is_some_and(|it| it.eq_ignore_ascii_case("true"));
         let has_acl = is_on("aclEnable") || is_on("authenticationEnabled");
+        into.decommission = settings
+            .get(DecommissionState::SETTING)
+            .and_then(|it| DecommissionState::from_name(it));
         settings.retain(|name, _| REPLICATED.contains(&name.as_str()));
         into.tables.insert(Kind::SettingDiffers, settings);
         if into.replica.is_leader() {
@@ -156,7 +161,8 @@ fn differences(all: &[Definitions<'_>]) -> Vec<Finding> {
         clusters.entry(&leader.replica.cluster).or_default().push(*leader);
     }
     let mut findings: Vec<_> = clusters.into_values().flat_map(compare_leaders).collect();
-    for Definitions { replica, tables } in followers {
+    findings.extend(leaders.iter().copied().filter_map(pending_decommission));
+    for Definitions { replica, tables, .. } in followers {
         let Some(leader) = leaders.iter().find(|it| it.replica.broker == replica.broker) else {
             continue;
         };
@@ -176,6 +182,15 @@ fn differences(all: &[Definitions<'_>]) -> Vec<Finding> {
     }
     findings.sort();
     findings
+}
+
+fn pending_decommission(leader: &Definitions<'_>) -> Option<Finding> {
+    let is_pending = |it: &DecommissionState| {
+        matches!(it, DecommissionState::Draining | DecommissionState::Closed)
+    };
+    let (name, state) = (&leader.replica.broker, leader.decommission.filter(is_pending)?);
+    let detail = format!("the broker is {} and receives no new messages", state.name());
+    Some(Finding::new(Kind::DecommissionPending, name, name, detail))
 }
 
 /// Compares the leaders of one cluster.

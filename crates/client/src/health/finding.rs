@@ -24,10 +24,14 @@ pub enum Kind {
     BrokerMissing,
     /// A member or a slave is down, lags or lacks data.
     ReplicaOutOfSync,
+    /// A replica's disk is too full to store new messages.
+    DiskFull,
     /// A broker has no user topic, although other brokers have.
     BrokerNotJoined,
     /// An account or the white list differs from that of most brokers.
     AccountDiffers,
+    /// A decommission has started but not finished, so producers avoid the broker.
+    DecommissionPending,
     /// A topic's attributes or permission differ from those on most brokers that have the topic.
     TopicDiffers,
     /// A consumer group differs from that of most brokers.
@@ -45,8 +49,10 @@ impl Kind {
     pub const ALL: &[Self] = &[
         Self::BrokerMissing,
         Self::ReplicaOutOfSync,
+        Self::DiskFull,
         Self::BrokerNotJoined,
         Self::AccountDiffers,
+        Self::DecommissionPending,
         Self::TopicDiffers,
         Self::GroupDiffers,
         Self::SettingDiffers,
@@ -59,8 +65,10 @@ impl Kind {
         match self {
             Self::BrokerMissing => "broker-missing",
             Self::ReplicaOutOfSync => "replica-out-of-sync",
+            Self::DiskFull => "disk-full",
             Self::BrokerNotJoined => "broker-not-joined",
             Self::AccountDiffers => "account-differs",
+            Self::DecommissionPending => "decommission-pending",
             Self::TopicDiffers => "topic-differs",
             Self::GroupDiffers => "group-differs",
             Self::SettingDiffers => "setting-differs",
@@ -86,9 +94,15 @@ impl Finding {
             Kind::BrokerMissing | Kind::ReplicaOutOfSync => {
                 format!("start stopped replicas, and see `hotfire replica status {broker}`")
             }
+            Kind::DiskFull => {
+                "free space without deleting store files, or enlarge the disk".to_owned()
+            }
             Kind::BrokerNotJoined => format!("run `hotfire broker join {broker}`"),
             Kind::AccountDiffers => {
                 "repeat the last `hotfire account` command, or correct plain_acl.yml".to_owned()
+            }
+            Kind::DecommissionPending => {
+                format!("resume with `hotfire broker decommission {broker}`, or add `--cancel`")
             }
             Kind::TopicDiffers => format!("repeat `hotfire topic update {name}`"),
             Kind::GroupDiffers => format!("repeat the last `hotfire group` command for {name}"),

@@ -101,6 +101,11 @@ fn finding_alert(finding: &health::Finding) -> Alert {
             "Replica {name} of {broker} is down or out of sync.",
             "{broker} 的副本 {name} 已离线或未同步。"
         ),
+        Kind::DiskFull => t!(
+            "The disk of {broker} ({name}) is too full for new messages.",
+            "{broker}（{name}）的磁盘已满，无法存储新消息。"
+        ),
+        Kind::DecommissionPending => t!("{broker} is being decommissioned.", "{broker} 正在下线。"),
         Kind::BrokerNotJoined => {
             t!("{broker} has not joined the cluster.", "{broker} 尚未加入集群。")
         }
@@ -118,10 +123,12 @@ fn finding_alert(finding: &health::Finding) -> Alert {
     let category = match kind {
         Kind::BrokerMissing => "unavailable",
         Kind::ReplicaOutOfSync => "replication",
+        Kind::DiskFull => "disk",
         Kind::QuorumInOneZone | Kind::LeadersUneven => "placement",
         _ => "configuration",
     };
     let page = match kind {
+        Kind::DiskFull => link("/broker", &[("name", &broker), ("member", &name)]),
         Kind::AccountDiffers => "/accounts".to_owned(),
         Kind::TopicDiffers => link("/topic", &[("name", &name)]),
         Kind::GroupDiffers => link("/group", &[("name", &name)]),
@@ -151,13 +158,9 @@ fn broker_alerts(broker: &Broker) -> Vec<Alert> {
         add(Severity::Critical, "storeFailed", message);
     }
     let usage = broker.number::<f64>("commitLogDiskRatio").filter(|it| *it >= DISK_USAGE_WARNING);
-    if let Some(cause) = broker.stat("diskFull") {
-        let message = t!(
-            "{name} is rejecting messages because its disk is full: {cause}",
-            "{name} 的磁盘已满，正在拒绝消息：{cause}"
-        );
-        add(Severity::Critical, "disk", message);
-    } else if let Some(percent) = usage.map(|usage| usage * 100.0) {
+    if broker.stat("diskFull").is_none()
+        && let Some(percent) = usage.map(|usage| usage * 100.0)
+    {
         let message =
             t!("The disk of {name} is {percent:.0}% full.", "{name} 的磁盘已使用 {percent:.0}%。");
         add(Severity::Warning, "disk", message);
