@@ -55,6 +55,7 @@ export async function outageSteps(v, { tour }) {
   await v.sees('.alerts', 'broker-b has no working leader', 'broker-b 没有可用的主节点');
   await v.sees('.alerts', `Replica ${victim} of broker-a`, `broker-a 的副本 ${victim}`);
   await v.sees('.tiles', '2 / 4');
+  await v.sees('.tiles a[href="/dead-letters"]', '–');
   await v.check('overview-brokers-down');
   await v.navigate('/brokers');
   assert.deepEqual(await v.page.locator('.down a').allInnerTexts(), [`broker-a ${victim}`, 'broker-b']);

@@ -89,7 +89,8 @@ pub(crate) async fn show(cx: &Context) -> Result<Overview> {
     let shown = lagging.iter().take(GROUPS_SHOWN);
     Ok(Overview {
         alerts,
-        complete: warnings().next().is_none(),
+        // The cached lists can be older than the failure of a broker.
+        complete: warnings().next().is_none() && brokers.survey.known.missing().is_empty(),
         topics: topics.list.iter().filter(|topic| topic.kind == TopicKind::Normal).count(),
         groups: own_groups().count(),
         lag: lagging.iter().filter_map(|group| group.lag()).sum(),

@@ -35,15 +35,18 @@ pub(super) fn broker_table(brokers: &[BrokerSummary]) -> Markup {
     table(
         head,
         html! { @for broker in brokers { tr .down[broker.error.is_some()] {
-            td {
+            td .stacked {
                 a .name href=(link("/broker", &[("name", &broker.name), ("member", broker.label())])) {
                     (title(broker))
                 }
                 " " small .name { (broker.cluster) }
             }
             td { (role(broker)) }
-            td {
+            td .stacked {
                 code .nowrap { @if broker.address.is_empty() { (NONE) } @else { (broker.address) } }
+                @if broker.role == Role::Down && broker.member.is_some() {
+                    small { (t!("Peer address", "复制地址")) }
+                }
                 @if let Some(zone) = &broker.zone { " " small .name { (zone) } }
             }
             @if let Some(cause) = &broker.error { td colspan="4" {
@@ -51,7 +54,7 @@ pub(super) fn broker_table(brokers: &[BrokerSummary]) -> Markup {
                 @else if broker.role != Role::Down { (badge(Tone::Bad, t!("Unavailable", "不可用"))) " " }
                 small .name { (cause) }
             } } @else {
-                td .build .nowrap {
+                td .stacked .nowrap {
                     (format::short(broker.version.as_deref()))
                     @if let Some(commit) = &broker.commit { small { code { (commit) } } }
                 }
@@ -160,7 +163,8 @@ pub(crate) fn show(cx: &Context, broker: &BrokerDetails) -> Page {
         (key_list(t!("Runtime statistics", "运行时统计"), statistics))
     };
     let body = html! {
-        (warnings(&broker.warnings))
+        // The table of replicas already shows the error.
+        @if summary.error.is_none() { (warnings(&broker.warnings)) }
         (alerts(&broker.alerts))
         @if broker.members.len() > 1 || summary.error.is_some() {
             (card_with(t!("Replicas", "副本"), transfer_form(cx, broker), broker_table(&broker.members)))

@@ -119,7 +119,7 @@ pub(crate) fn purge(cx: &Context, topic: &TopicDetails) -> Page {
     let (name, count) = (&topic.summary.name, format::count(topic.summary.messages));
     let page = link("/topic", &[("name", name)]);
     let consequences = html! { p { (t!(
-        "This deletes the stored messages of {name} ({count}), its delayed messages and its pending transactions. The topic, its groups and their retry topics remain.",
+        "This deletes the stored messages of {name} (currently {count}), its delayed messages and its pending transactions. The topic, its groups and their retry topics remain.",
         "将删除 {name} 中已存储的消息（{count} 条）、延时消息和未决事务。主题、消费者组及其重试主题会保留。"
     )) } };
     let body = html! { (warnings(&topic.warnings)) (delete_form(cx, name, consequences, &page)) };

@@ -120,16 +120,22 @@ pub(crate) fn alerts(alerts: &[Alert]) -> Markup {
             Severity::Info => badge(Tone::Neutral, t!("Note", "提示")),
         })
         span {
-            (alert.message)
+            (with_code(alert.message.as_str()))
             @if let Some(finding) = &alert.finding { small lang="en" {
-                (finding.detail) "; "
-                @for (number, part) in finding.fix.split('`').enumerate() {
-                    @if number % 2 == 1 { code { (part) } } @else { (part) }
-                }
+                (finding.detail) "; " (with_code(&finding.fix))
             } }
         }
     } } } } };
     html! { @if !alerts.is_empty() { (card(t!("Needs attention", "需要关注"), list)) } }
+}
+
+/// Renders the parts of `text` that are between backticks as code.
+pub(super) fn with_code(text: &str) -> Markup {
+    html! {
+        @for (number, part) in text.split('`').enumerate() {
+            @if number % 2 == 1 { code { (part) } } @else { (part) }
+        }
+    }
 }
 
 /// Renders each warning as an alert.

@@ -2,6 +2,7 @@
 
 use maud::{DOCTYPE, Markup, html};
 
+use super::components::with_code;
 use crate::context::{Context, read_only_notice};
 use crate::error::Error;
 use crate::fields::link;
@@ -154,7 +155,7 @@ pub(crate) fn failure_notice(error: &Error) -> Markup {
     html! {
         div .notice .bad role="alert" {
             p { (error.message) }
-            @if let Some(hint) = &error.hint { p .hint { (hint) } }
+            @if let Some(hint) = &error.hint { p .hint { (with_code(hint.as_str())) } }
         }
     }
 }
