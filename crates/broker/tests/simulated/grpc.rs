@@ -419,6 +419,22 @@ fn health_service_needs_no_account_and_reports_a_shutdown() {
 }
 
 #[test]
+fn health_watch_reports_a_full_disk() {
+    run_with_sdk(22, async |scene, sdk| {
+        let (path, service) = ("/grpc.health.v1.Health/Watch", String::new());
+        let watching = sdk.run(move |it| async move { it.start(path, &service, TIMEOUT).await });
+        let mut responses = watching.await.unwrap();
+        assert_eq!(responses.next::<i32>().await.unwrap(), Some(1));
+        sim::fault::full_disk::fill(&scene.control, &scene.broker, 93);
+        scene.control.sleep(15 * SECOND).await;
+        let clock = scene.control.runtime(&scene.control.node("client")).clock;
+        let next =
+            sdk.run(|_| async move { clock.timeout(SECOND, responses.next::<i32>()).await }).await;
+        assert_eq!(next.expect("the status has changed").unwrap(), Some(2));
+    });
+}
+
+#[test]
 fn exhausted_budget_rejects_sends_but_not_acknowledgements() {
     let mut limits = broker::Limits::default();
     limits.grpc_budget_len = 1_024;
