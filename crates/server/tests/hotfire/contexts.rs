@@ -23,7 +23,7 @@ fn context_selects_the_cluster_for_commands_and_completions() {
     assert!(error_of(&command("context use typo")).contains("context typo not found"));
     text("context use dev");
     text("group create billing");
-    assert!(json_lines(&command("--json group list")).iter().any(|it| it["group"] == "billing"));
+    assert_eq!(json_lines(&command("--json group list")).len(), 1, "system groups are hidden");
     let list = text("context list --json");
     assert!(list.contains(r#""current":true"#) && !list.contains("Hunter"), "{list}");
     for (words, names) in
