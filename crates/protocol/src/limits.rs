@@ -139,10 +139,14 @@ fn check_body(code: RequestCode, body: &[u8]) -> Result<(), LimitError> {
     let len_max = match code {
         // The broker limits messages by `maxMessageSize`.
         _ if is_send(code) => return Ok(()),
+        // These bodies contain stored records instead of JSON.
+        RequestCode::IMPORT_MESSAGES | RequestCode::CONFIRM_EXPORT => return Ok(()),
         RequestCode::REGISTER_BROKER => FRAME_SIZE_MAX,
         RequestCode::HEART_BEAT
         | RequestCode::LOCK_BATCH_MQ
         | RequestCode::UNLOCK_BATCH_MQ
+        | RequestCode::GET_DECOMMISSION_STATUS
+        | RequestCode::SET_DECOMMISSION_STATE
         | RequestCode::UPDATE_AND_CREATE_TOPIC_LIST
         | RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP_LIST => LIST_BODY_LEN_MAX,
         _ => BODY_LEN_MAX,
@@ -257,6 +261,7 @@ mod tests {
             (RequestCode::BATCH_ACK_MESSAGE, b'[', 32_768),
             (RequestCode::HEART_BEAT, b' ', 4 << 20),
             (RequestCode::HEART_BEAT, b'{', 131_072),
+            (RequestCode::SET_DECOMMISSION_STATE, b'[', 131_072),
             (RequestCode::REGISTER_BROKER, b'{', 524_288),
         ] {
             let request = RemotingCommand::request_without_header(code);
@@ -270,7 +275,9 @@ mod tests {
     fn message_and_response_bodies_are_exempt() {
         let send = RemotingCommand::request_without_header(RequestCode::SEND_BATCH_MESSAGE);
         let response = RemotingCommand::response_to(&send, ResponseCode::SUCCESS);
-        for command in [send, response] {
+        let moves = [RequestCode::IMPORT_MESSAGES, RequestCode::CONFIRM_EXPORT]
+            .map(RemotingCommand::request_without_header);
+        for command in [send, response].into_iter().chain(moves) {
             assert_eq!(check(&frame_of(&command.with_body(vec![b'{'; 5 << 20]))), Ok(()));
         }
     }

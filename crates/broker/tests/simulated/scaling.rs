@@ -146,7 +146,8 @@ fn decommission_moves_pending_messages_once_and_waits_for_the_rest() {
                 queue_id: 3,
                 ..send_header("TIMER_DELAY_SEC\u{1}20\u{2}UNIQ_KEY\u{1}SOON")
             };
-            scene.send_as(&soon, "soon").await;
+            // The limits of JSON requests must not apply to a moved message.
+            scene.send_as(&soon, &"{".repeat(40_000)).await;
             scene.send_as(&send_header("TRAN_MSG\u{1}true\u{2}UNIQ_KEY\u{1}H"), "half").await;
             // The group has an offset only on the other broker.
             let commit = RemotingCommand::request(
