@@ -350,7 +350,10 @@ async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Resul
         object["broker"] = json!(master.name);
         object["result"] = json!(verb);
         object["warning"] = json!(warning);
-        let line = format!("{verb} {name} on {}: {} queues", master.name, queues(&config));
+        let mut line = format!("{verb} {name} on {}: {} queues", master.name, queues(&config));
+        if let Some(permission) = object["permission"].as_str().filter(|it| *it != "rw") {
+            line += &format!("; permission {permission}");
+        }
         // Print each result immediately, because the next broker may fail.
         output::write(output::result_line(args.json, &object, &line).as_bytes())?;
         if let Some(warning) = warning {
