@@ -57,12 +57,27 @@ fn out_of_sync(replica: &Replica, leader: Option<&Replica>, count: usize) -> Opt
             None => format!("broker forget {broker} --slaves"),
         };
         let fix = format!("start the replica, or run `hotfire {removal}` if it is retired");
-        return Some(Finding { fix, ..finding("the replica is not registered") });
+        return Some(Finding {
+            fix,
+            ..finding("the replica is not registered, so it is down or draining")
+        });
     }
     if let Err(error) = &replica.stats {
         return (replica.is_down() && !replica.is_leader()).then(|| finding(&error.to_string()));
     }
     let status = replica.status.as_ref()?;
+    // A replica outside the group blames the members, which ignore its connections.
+    let group = leader.and_then(|it| it.status.as_ref()).filter(|it| it.leads);
+    if let (Some(group), Some(number)) = (group, status.number)
+        && group.number != Some(number)
+        && group.members.iter().all(|it| it.id != number)
+    {
+        let fix = format!(
+            "stop the replica, or run `hotfire replica add {broker} {}-HOST:PORT`",
+            replica.label()
+        );
+        return Some(Finding { fix, ..finding("the replica is not a member of the group") });
+    }
     let error = status.trouble.as_deref().filter(|_| replica.role() != "leader");
     if let Some(cause) = error.or(status.defect.as_deref()) {
         return Some(finding(cause));

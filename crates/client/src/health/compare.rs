@@ -21,6 +21,9 @@ use crate::error::ClientError;
 /// The name under which the white list is compared, among the accounts.
 const WHITE_LIST: &str = "globalWhiteRemoteAddresses";
 
+/// The prefix of the groups with which the console and the commands read single queues.
+const TOOL_GROUP_PREFIX: &str = "hotfire-";
+
 /// The result of a health check.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -219,8 +222,8 @@ fn compare_leaders(mut leaders: Vec<&Definitions<'_>>) -> Vec<Finding> {
             let mut values: Vec<_> =
                 tables.iter().map(|(broker, it)| (*broker, it.get(name))).collect();
             // Consumers create a group with the default settings only on the brokers of their topics.
-            let is_automatic =
-                !have_same_topics && values.iter().all(|it| it.1.is_none_or(String::is_empty));
+            let is_automatic = (!have_same_topics || name.starts_with(TOOL_GROUP_PREFIX))
+                && values.iter().all(|it| it.1.is_none_or(String::is_empty));
             values.retain(|it| it.1.is_some() || requires_presence(kind) && !is_automatic);
             findings.extend(outliers(kind, name, &values));
         }
