@@ -168,6 +168,9 @@ fn decommission_moves_pending_messages_once_and_waits_for_the_rest() {
             assert_eq!(scene.send("late").await.code, ResponseCode::SERVICE_NOT_AVAILABLE);
             assert_eq!(set_state(&scene, Done).await, ResponseCode::SYSTEM_BUSY);
             assert_eq!(send_back(&scene, &messages[1], -1).await, ResponseCode::SUCCESS);
+            admin.decommission("broker-a", &options(1), |_| ()).await.unwrap();
+            let dead = client.dead_letters("CG", 9).await.unwrap();
+            assert_eq!(Vec::from_iter(dead.iter().map(|it| &*it.queue.broker_name)), ["broker-b"]);
             let half = client.undecided_at(A, None, None, 1).await.unwrap().transactions.remove(0);
             client.decide("broker-a", &half, TransactionState::Commit).await.unwrap();
             scene.commit("CG", 4).await;

@@ -86,7 +86,7 @@ impl Decommission {
         Ok(batch)
     }
 
-    /// Cancels the delayed messages of a batch, and records its dead letters as copied. Whole
+    /// Cancels the delayed messages of a batch, and deletes its dead letters. Whole
     /// records are compared, because a failover can reuse an offset for another message.
     pub(crate) async fn confirm_export(&self, batch: &[MovedMessage]) -> Result<(), Refusal> {
         self.wait_until_current().await?;
@@ -94,11 +94,15 @@ impl Decommission {
         if let Some(last) = batch.last().filter(|it| is_copied(it.view().topic)) {
             let view = last.view();
             if self.store.message_at(view.physical_offset).await?.as_ref() == Some(last.record()) {
-                self.log.queue(copied_before(
-                    view.topic,
-                    view.queue_id,
-                    view.queue_offset.0 + 1,
-                ))?;
+                let end = view.queue_offset.0 + 1;
+                // An operator would otherwise list and retry each dead letter twice.
+                self.log.queue(Change::DeleteMessages {
+                    topic: view.topic.to_owned(),
+                    if_absent: false,
+                    ends: [(view.queue_id, end)].into(),
+                    is_partial: true,
+                })?;
+                self.log.queue(copied_before(view.topic, view.queue_id, end))?;
             }
         }
         self.wait_until_current().await?;
