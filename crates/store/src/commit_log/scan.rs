@@ -80,7 +80,10 @@ fn first_valid_in(segment: &Segment, start: u64, end: u64) -> io::Result<Option<
 }
 
 fn is_magic(bytes: &[u8]) -> bool {
-    [MAGIC_V1, MAGIC_V2, MAGIC_BLANK].iter().any(|magic| bytes == magic.to_be_bytes())
+    const V1: &[u8] = &MAGIC_V1.to_be_bytes();
+    const V2: &[u8] = &MAGIC_V2.to_be_bytes();
+    const BLANK: &[u8] = &MAGIC_BLANK.to_be_bytes();
+    matches!(bytes, V1 | V2 | BLANK)
 }
 
 fn is_valid(segment: &Segment, offset: u64) -> io::Result<bool> {
