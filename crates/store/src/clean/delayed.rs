@@ -1,6 +1,7 @@
 //! Keeps delayed messages beyond the log's retention time. Before a segment is deleted, its pending
 //! delayed messages are appended to the log again.
 
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use runtime::sync::{Either, race, yield_now};
 use super::task::Cleaner;
 use crate::commit_log::{Append, Appender, BadRecord, valid_record_at};
 use crate::consume_queue::QueueHandle;
-use crate::delay::{DelayIndex, Entry, Hold};
+use crate::delay::{DelayIndex, Entry, Hold, SaveError};
 use crate::error::AppendError;
 
 /// The maximum number of messages copied per acquisition of the append lock.
@@ -133,6 +134,16 @@ impl Cleaner {
         match self.delays.save().await {
             Ok(Some(saved)) if saved.position >= range.end => Ok(()),
             Ok(_) => Err("the delay index is not complete yet".into()),
+            // Recovery can continue from the previous save, if the later records are durable.
+            Err(SaveError::Disk(error))
+                if error.kind() == ErrorKind::StorageFull
+                    && self.delays.saved_to() >= range.end
+                    && index.is_complete()
+                    && !index.is_corrupt() =>
+            {
+                self.log.flush_appended().await.map_err(|closed| closed.to_string())?;
+                Ok(self.check_not_truncated(&held)?)
+            }
             Err(error) => Err(error.to_string()),
         }
     }

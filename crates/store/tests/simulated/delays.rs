@@ -253,3 +253,38 @@ fn undeliverable_message_does_not_block_others() {
         assert_eq!(store.delays_set_aside(), 1);
     });
 }
+
+#[test]
+fn full_disk_is_freed_although_the_index_cannot_be_saved() {
+    let world = World::new(1);
+    let node = world.node("store");
+    world.block_on(async {
+        let due_ms = world.runtime(&node).clock.now_ms() + 120_000;
+        let store = start(&world, &node, config()).await;
+        park(&store, 0, due_ms).await;
+        let (other, body) = (store.queue("Other", 0), vec![7; 20_000]);
+        for _ in 0..4 {
+            world.sleep(Duration::from_secs(1)).await;
+            store.appender().append(&message(&other, &body, &[b"A\x01b"])).unwrap();
+        }
+        world.sleep(Duration::from_secs(1)).await;
+        world.on(&node, async move { store.shutdown().await }).await.unwrap().unwrap();
+        world.kill(&node);
+        world.restart(&node);
+        let store = start(&world, &node, config()).await;
+        park(&store, 1, due_ms).await;
+        world.sleep(Duration::from_secs(1)).await;
+
+        sim::fault::full_disk::capacity(&world, &node, 100 << 20);
+        sim::fault::full_disk::fill(&world, &node, 100);
+        world.sleep(Duration::from_secs(30)).await;
+        assert!(store.min_offset().0 > 0);
+
+        world.power_fail(&node);
+        sim::fault::full_disk::fill(&world, &node, 0);
+        world.restart(&node);
+        let store = start(&world, &node, config()).await;
+        world.sleep(Duration::from_secs(120)).await;
+        assert_eq!(delivered(&store).await.len(), 2);
+    });
+}
