@@ -44,6 +44,7 @@ pub(crate) fn adapt(plan: &mut Plan, rng: &Rng) {
     for traffic in &mut plan.traffic {
         let Traffic::Cluster(operator) = traffic else { continue };
         (operator.brokers, operator.groups) = (brokers.clone(), groups.clone());
+        operator.dead_letter_len = plan.brokers[0].segment_size as usize / 2 + 1;
         let stops = plan.strikes.iter().filter(|strike| strike.kind == NemesisKind::Stop);
         operator.restarts_ms =
             stops.map(|it| plan.phases.calm_ms + it.at.as_millis() as u64).collect();

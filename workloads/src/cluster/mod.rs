@@ -45,7 +45,7 @@ pub enum Task {
     Change,
 }
 
-/// The plan of one operator. The caller of [`plan`] fills in `brokers`, `groups` and `restarts_ms`.
+/// The plan of one operator. The caller of [`plan`] fills in the fields from `brokers` on.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Plan {
@@ -63,13 +63,15 @@ pub struct Plan {
     pub groups: Vec<String>,
     /// The times of the graceful shutdowns, in ms since the clients started.
     pub restarts_ms: Vec<u64>,
+    /// The body size in bytes of the dead letter that a decommission must move.
+    pub dead_letter_len: usize,
 }
 
 /// Draws the plan of operator `number`.
 pub fn plan(rng: &Rng, number: u32, task: Task, topics: Vec<String>) -> Plan {
-    let (brokers, groups, restarts_ms) = Default::default();
+    let (brokers, groups, restarts_ms, dead_letter_len) = Default::default();
     let (task, seed) = (Some(task), rng.next_u64() as u32);
-    Plan { number, task, seed, topics, brokers, groups, restarts_ms }
+    Plan { number, task, seed, topics, brokers, groups, restarts_ms, dead_letter_len }
 }
 
 impl Plan {

@@ -98,7 +98,7 @@ impl Operator {
 
     /// Runs `command`, but in some cases interrupts it within `ms_max`, as Ctrl-C does.
     async fn interrupt(&self, command: impl Future<Output = Attempt>, ms_max: u64) -> Attempt {
-        if self.stage.quiet.is_stopped() || self.rng.chance(0.6) {
+        if self.stage.quiet.is_stopped() || self.rng.chance(0.5) {
             return command.await;
         }
         let limit = Duration::from_millis(self.rng.below(ms_max));
@@ -116,8 +116,8 @@ impl Operator {
         let session = Session::connect(&self.stage, broker, address, GROUP.to_owned()).await;
         let session = session.ok_or("failed to connect to the leader")?;
         let exhausted = json!({ "topic": message::topic::retry(GROUP), "reconsumeTimes": 16 });
-        let sent =
-            session.ok(with(session.send_request("dead", &[("DELAY", "3")]), exhausted)).await;
+        let send = with(session.send_request("dead", &[("DELAY", "3")]), exhausted);
+        let sent = session.ok(send.with_body("x".repeat(self.plan.dead_letter_len))).await;
         session.close().await;
         sent.map(drop).map_err(|_| "failed to send a dead letter".into())
     }
@@ -163,7 +163,7 @@ impl Operator {
             }
         };
         let result = self.interrupt(command, wait_ms + 200).await;
-        if result.is_err() && !self.stage.quiet.is_stopped() && self.rng.chance(0.4) {
+        if result.is_err() && !self.stage.quiet.is_stopped() && self.rng.chance(0.6) {
             admin.cancel_decommission(broker).await?;
             sometimes!("cluster: a decommission was cancelled");
         }

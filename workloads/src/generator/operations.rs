@@ -35,7 +35,7 @@ const SCALE_WORKLOADS: &[WorkloadRow] = &[
     (Delay, 45, &[], Run::Delay { producers: exactly(1), messages: span(20, 40), far: false }),
     (
         Transact,
-        30,
+        45,
         &[],
         Run::Transact { producers: exactly(1), messages: span(25, 50), members: exactly(1) },
     ),
@@ -55,6 +55,10 @@ pub(super) fn generate(rng: &Rng) -> Scenario {
     cluster.brokers = Some(exactly(cluster.alone().low + pick(&[1, 1, 1, 2], &choices)));
     // With ASYNC_FLUSH, a power failure may undo a step that a single broker has acknowledged.
     cluster.flush = Flush::Sync;
+    if task == Task::Scale && cluster.kept_s.is_none() && choices.chance(0.25) {
+        // The operator's dead letter then exceeds 1 MiB, which limits batches and most requests.
+        cluster.settings.segment_size = Some(2 << 20);
+    }
     cluster.accounts = task != Task::Restart && choices.chance(0.25);
     if cluster.accounts {
         // The first producer has a wrong secret key.
