@@ -399,7 +399,12 @@ impl Selection {
         budget: &mut Budget,
     ) -> Result<(), Refusal> {
         let mut next = self.update.next;
-        let new = read(pops, &self.queue, next, count as u64, budget.left(), filter).await?;
+        let mut new = read(pops, &self.queue, next, count as u64, budget.left(), filter).await?;
+        if new.status == GetStatus::OffsetTooSmall {
+            // Retention or a purge has deleted the next message, but later messages may exist.
+            next = new.next_begin.0;
+            new = read(pops, &self.queue, next, count as u64, budget.left(), filter).await?;
+        }
         if !budget.reserve(new.bytes) {
             return Ok(());
         }
