@@ -2,9 +2,9 @@
 
 use runtime::Rng;
 
+use super::draw::{generate_dense, pick};
 use super::feature::Feature::{self, *};
 use super::tables::{OptionRow, RAFT, WorkloadRow, consume, exactly, span};
-use super::{OPERATIONS, generate_dense, pick};
 use crate::cluster::Task;
 use crate::scenario::{Flush, Nemesis, NemesisKind, Run, Scenario, Target};
 
@@ -45,12 +45,12 @@ const SCALE_WORKLOADS: &[WorkloadRow] = &[
 ];
 
 /// Draws the scenario. Except in a rolling restart, the plan adds the faults of `dense`.
-pub(super) fn generate(rng: &Rng) -> Scenario {
+pub(super) fn generate(name: &str, rng: &Rng) -> Scenario {
     let choices = rng.stream("operations");
     let task = pick(&[Task::Scale, Task::Scale, Task::Change, Task::Restart], &choices);
     let topologies = if task == Task::Restart { RESTART_TOPOLOGIES } else { TOPOLOGIES };
     let workloads = if task == Task::Scale { SCALE_WORKLOADS } else { WORKLOADS };
-    let mut scenario = generate_dense((topologies, OPTIONS), workloads, rng);
+    let mut scenario = generate_dense(name, (topologies, OPTIONS), workloads, rng);
     let cluster = &mut scenario.cluster;
     cluster.brokers = Some(exactly(cluster.alone().low + pick(&[1, 1, 1, 2], &choices)));
     // With ASYNC_FLUSH, a power failure may undo a step that a single broker has acknowledged.
@@ -76,5 +76,5 @@ pub(super) fn generate(rng: &Rng) -> Scenario {
         ],
     };
     let title = format!("{task:?} {}", scenario.title);
-    Scenario { name: OPERATIONS.to_owned(), title, nemeses, ..scenario }
+    Scenario { title, nemeses, ..scenario }
 }
