@@ -60,7 +60,8 @@ mod tests {
     fn only_a_plain_path_is_a_prefix() {
         let parse = |value: &str| {
             let mut headers = HeaderMap::new();
-            headers.insert("x-forwarded-prefix", value.parse().expect("a valid header value"));
+            let value = hyper::header::HeaderValue::from_bytes(value.as_bytes());
+            headers.insert("x-forwarded-prefix", value.expect("a valid header value"));
             prefix(&headers).ok()
         };
         for (value, expected) in [("", ""), ("/", ""), ("/mq/", "/mq"), ("/a/, /b.c", "/a/b.c")] {

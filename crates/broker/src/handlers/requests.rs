@@ -377,7 +377,7 @@ mod tests {
 
     #[test]
     fn replicated_administrator_requests_are_audited_unless_they_only_read() {
-        let reads = ["GET_", "LIST_", "QUERY_"];
+        let reads = ["GET_", "LIST_", "QUERY_", "EXPORT_MESSAGES"];
         for code in RequestCode::ALL.iter().copied() {
             let Route { served_by, auditing, .. } = route(code);
             let is_read = reads.iter().any(|word| code.name().is_some_and(|it| it.contains(word)));
