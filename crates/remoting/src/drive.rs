@@ -224,6 +224,11 @@ impl Driver {
                 return Err(End::Requested(cause.clone()));
             }
         };
+        if let Some(Poll::Ready(held)) = self.fast.as_mut().map(|fast| fast.poll_held(context)) {
+            self.frames.extend(held);
+            self.serve_frames(context)?;
+            return Ok(true);
+        }
         let wrote = self.write_or_discard(context);
         if draining {
             self.write_failure.take().map_or(Ok(()), Err)?;
@@ -380,6 +385,14 @@ impl Driver {
         self.active_at = self.shared.clock.monotonic();
         self.shared.note_read(self.active_at);
         let invalid = self.split_frames();
+        // Complete frames before the invalid data are still served, because the peer may rely on
+        // having sent them.
+        self.serve_frames(context)?;
+        invalid.map_or(Ok(true), Err)
+    }
+
+    /// Passes the frames to the fast path, and dispatches the remaining frames.
+    fn serve_frames(&mut self, context: &Context<'_>) -> Result<(), End> {
         if let Some(fast) = self.fast.as_mut().filter(|_| !self.frames.is_empty()) {
             fast.serve(&mut self.frames, &mut self.out);
         }
@@ -387,10 +400,7 @@ impl Driver {
             self.separate_responses();
             self.dispatch_responses()?;
         }
-        self.dispatch_requests(context)?;
-        // Complete frames before the invalid data are still served, because the peer may rely on
-        // having sent them.
-        invalid.map_or(Ok(true), Err)
+        self.dispatch_requests(context)
     }
 
     /// Splits the read buffer into frames. Returns the reason to close the connection if the data

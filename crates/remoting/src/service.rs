@@ -85,6 +85,12 @@ pub trait FastPath: Send {
     /// [`FastPath::poll_owed`].
     fn serve(&mut self, frames: &mut Vec<Frame>, out: &mut Outbox);
 
+    /// Returns the requests that [`FastPath::serve`] has held back, once they can be served again.
+    /// They count as [`FastPath::unanswered`] until then.
+    fn poll_held(&mut self, _context: &mut Context<'_>) -> Poll<Vec<Frame>> {
+        Poll::Pending
+    }
+
     /// Writes the deferred responses that are now ready to `out` and returns `Ready`. If there are
     /// none, registers the waker and returns `Pending`. It is called again after each `Ready`. Each
     /// batch should be bounded, because the socket is written only between calls.

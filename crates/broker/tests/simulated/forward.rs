@@ -130,7 +130,6 @@ fn sends_that_wait_for_an_election_keep_their_order() {
             let leader = group.await_leader().await;
             group.control.kill(&group.nodes[leader]);
             group.control.sleep(Duration::from_millis(20)).await;
-            // If this follower wins the election, it rejects the sends and restarts as the leader.
             let results = group.pipeline((leader + 1) % HOSTS.len(), 1..40).await;
             stored += assert_ordered(&results, seed);
         });

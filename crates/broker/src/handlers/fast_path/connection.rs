@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::task::{self, Poll, Waker};
+use std::time::Duration;
 
 use acl::SendVerifier;
 use protocol::frame::Frame;
@@ -12,8 +13,18 @@ use crate::handlers::authorize::allows_fast_path;
 use crate::handlers::context::Context;
 use crate::handlers::fast_path::commits::OffsetResponses;
 use crate::handlers::fast_path::sends::FastSendPath;
-use crate::services::cluster::forward::Forwarder;
+use crate::services::cluster::forward::{Forwarder, is_send};
 use crate::services::send::prepare::Hosts;
+
+/// The maximum time for which a connection holds sends and stops reading while a new leader applies
+/// its log.
+const HOLD_MAX: Duration = Duration::from_secs(1);
+
+/// The sends that wait for a new leader. The ordinary path would resume them in any order.
+struct HeldSends {
+    frames: Vec<Frame>,
+    released: Boxed<'static, ()>,
+}
 
 /// The fast path of one connection.
 pub(crate) struct ConnectionPath {
@@ -27,14 +38,17 @@ pub(crate) struct ConnectionPath {
     forwarder: Option<Forwarder>,
     /// Completes when the pause for a leadership transfer ends.
     resumed: Option<Boxed<'static, ()>>,
+    held: Option<HeldSends>,
+    /// True if this connection has held sends in this role, which it does at most once.
+    has_held: bool,
 }
 
 impl ConnectionPath {
     pub(crate) fn new(cx: Arc<Context>, hosts: Hosts) -> Self {
         let sends = cx.as_leader().map(|leader| FastSendPath::new(leader.sends.clone(), hosts));
         let forwarder = cx.upstream().cloned().map(Forwarder::new);
-        let (verifier, offset_responses, resumed) = Default::default();
-        Self { cx, hosts, verifier, offset_responses, sends, forwarder, resumed }
+        let (verifier, offset_responses, resumed, held, has_held) = Default::default();
+        Self { cx, hosts, verifier, offset_responses, sends, forwarder, resumed, held, has_held }
     }
 
     /// Switches to the latest role once every send of the previous role has its response.
@@ -67,10 +81,24 @@ impl ConnectionPath {
         };
         frames.extract_if(.., is_denied).collect()
     }
-}
 
-impl FastPath for ConnectionPath {
-    fn poll_ready(&mut self, context: &mut task::Context<'_>) -> Poll<()> {
+    /// Removes the sends from `frames` and holds them until this leader has applied its log.
+    fn hold_sends(&mut self, frames: &mut Vec<Frame>) {
+        let frames: Vec<Frame> = frames.extract_if(.., |frame| is_send(frame)).collect();
+        if frames.is_empty() {
+            return;
+        }
+        let tables = self.cx.tables.clone();
+        let released = Box::pin(async move {
+            // The ordinary path reports a leader that does not become ready.
+            let _ = tables.clock.timeout(HOLD_MAX, tables.wait_until_ready()).await;
+        });
+        self.held = Some(HeldSends { frames, released });
+        self.has_held = true;
+    }
+
+    /// Returns `Pending` during the pause for a leadership transfer.
+    fn poll_resumed(&mut self, context: &mut task::Context<'_>) -> Poll<()> {
         while self.cx.latest().is_paused() {
             let resumed =
                 self.resumed.get_or_insert_with(|| Box::pin(self.cx.latest().clone().resumed()));
@@ -80,6 +108,21 @@ impl FastPath for ConnectionPath {
         self.resumed = None;
         Poll::Ready(())
     }
+}
+
+impl FastPath for ConnectionPath {
+    fn poll_ready(&mut self, context: &mut task::Context<'_>) -> Poll<()> {
+        // While sends are held, `poll_held` registers the waker.
+        if self.held.is_some() { Poll::Pending } else { self.poll_resumed(context) }
+    }
+
+    fn poll_held(&mut self, context: &mut task::Context<'_>) -> Poll<Vec<Frame>> {
+        if self.held.is_none() || self.poll_resumed(context).is_pending() {
+            return Poll::Pending;
+        }
+        let released = self.held.take_if(|held| held.released.as_mut().poll(context).is_ready());
+        released.map_or(Poll::Pending, |held| Poll::Ready(held.frames))
+    }
 
     fn serve(&mut self, frames: &mut Vec<Frame>, out: &mut Outbox) {
         if self.cx.replaced.is_stopped() {
@@ -88,6 +131,9 @@ impl FastPath for ConnectionPath {
         if self.cx.lacks_majority().is_some() {
             // The ordinary path rejects the requests.
             return;
+        }
+        if !self.has_held && !self.cx.is_ready() {
+            self.hold_sends(frames);
         }
         let read = self.cx.clock.monotonic();
         let denied = self.take_denied(frames);
@@ -129,6 +175,7 @@ impl FastPath for ConnectionPath {
     fn unanswered(&self) -> usize {
         let forwarded = self.forwarder.as_ref().map_or(0, Forwarder::len);
         let pending = self.sends.as_ref().map_or(0, |sends| sends.pending.len());
-        pending + self.offset_responses.len() + forwarded
+        let held = self.held.as_ref().map_or(0, |held| held.frames.len());
+        pending + self.offset_responses.len() + forwarded + held
     }
 }

@@ -228,12 +228,19 @@ impl PendingSend {
 
 /// Returns the request in `frame` if it is a well-formed send.
 fn decode_send(frame: &Frame) -> Option<RemotingCommand> {
-    match request_code(frame)? {
-        RequestCode::SEND_MESSAGE
-        | RequestCode::SEND_MESSAGE_V2
-        | RequestCode::SEND_BATCH_MESSAGE => frame.decode().ok(),
-        _ => None,
-    }
+    if is_send(frame) { frame.decode().ok() } else { None }
+}
+
+/// Returns true if `frame` has the request code of a send.
+pub(crate) fn is_send(frame: &Frame) -> bool {
+    matches!(
+        request_code(frame),
+        Some(
+            RequestCode::SEND_MESSAGE
+                | RequestCode::SEND_MESSAGE_V2
+                | RequestCode::SEND_BATCH_MESSAGE
+        )
+    )
 }
 
 fn respond(request: &RemotingCommand, response: RemotingCommand, out: &mut Outbox) {
