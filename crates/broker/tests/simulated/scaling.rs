@@ -234,6 +234,37 @@ fn decommission_waits_for_the_slowest_broadcast_consumer() {
 }
 
 #[test]
+fn decommission_copies_nothing_while_a_destination_lacks_its_slave() {
+    crate::deployment::run(6, async |on| {
+        on.start_namesrv("namesrv", namesrv::NamesrvConfig::default()).await;
+        let [pair, _, healthy, leaving] = [0, 1, 2, 3].map(|at| on.address(at, 10911));
+        (0..2).for_each(|at| on.start(at, on.replica(at)));
+        for (at, name) in [(2, "a-healthy"), (3, "leaving")] {
+            let listen = on.address(at, 10911);
+            on.start(at, BrokerConfig { name: name.into(), listen, ..config(FlushMode::Async) });
+        }
+        on.sleep(12).await;
+        let runtime = on.control.runtime(&on.control.node("client"));
+        let client = Client::start(&runtime, ClientConfig::new(vec!["namesrv:9876".into()]));
+        for address in [&pair, &healthy, &leaving] {
+            create(&client, address, TOPIC, "DELAY", 1).await;
+        }
+        for body in ["first", "second"] {
+            on.request(&leaving, send_request(&send_header(IN_AN_HOUR), body)).await;
+        }
+        let (admin, options) = (client.admin(), options(2));
+        admin.check_decommission("leaving", &options).await.unwrap();
+        on.control.kill(&on.node(1));
+        on.sleep(2).await;
+        admin.check_decommission("leaving", &options).await.unwrap_err();
+        admin.decommission("leaving", &options, |_| ()).await.unwrap_err();
+        for (address, count) in [(&pair, 0), (&healthy, 0), (&leaving, 2)] {
+            assert_eq!(delayed(&client, address).await.len(), count, "{address}");
+        }
+    });
+}
+
+#[test]
 fn decommission_refuses_sole_and_fifo_topics_and_can_be_cancelled() {
     run(3, config(FlushMode::Async), async |scene| {
         with_second_broker(&scene, async |scene, client| {

@@ -10,7 +10,7 @@ use runtime::Monotonic;
 use super::added_queues::Preparation;
 use super::error::ScalingError;
 use super::inventory::{Cluster, is_fifo};
-use super::transfer::Transfer;
+use super::transfer::{Transfer, check_destination};
 use crate::admin::Admin;
 use crate::error::ClientError;
 use crate::transport::invalid_response;
@@ -56,16 +56,25 @@ impl Admin {
         Ok(self.status_in(&self.cluster_of(name).await?).await?)
     }
 
-    /// Checks that the other brokers can take over the topics of the broker called `name`.
+    /// Checks that the other brokers can take over the topics and messages of the broker called `name`.
     ///
     /// # Errors
-    /// Returns the error with which [`Admin::decommission`] would refuse to start.
+    /// Returns the error with which [`Admin::decommission`] would refuse to start, or fail to move
+    /// messages.
     pub async fn check_decommission(
         &self,
         name: &str,
         options: &DecommissionOptions,
     ) -> Result<(), ScalingError> {
-        check_topics(&self.cluster_of(name).await?, options)
+        let cluster = self.cluster_of(name).await?;
+        check_topics(&cluster, options)?;
+        let status = self.status_in(&cluster).await?;
+        for target in &cluster.others {
+            if target.is_in_service() && status.delayed + status.dead_letters > 0 {
+                check_destination(self, &target.master.address).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Starts or resumes the decommission of the broker called `name`, and calls `report` with each

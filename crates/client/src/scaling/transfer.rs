@@ -37,7 +37,14 @@ impl Transfer {
             if batch.is_empty() {
                 return Ok(false);
             }
-            *self = Self { exported: body, unsent: assign(cluster, batch)? };
+            let unsent = assign(cluster, batch)?;
+            // Otherwise each run of the command would duplicate the part of the healthy brokers.
+            for target in &cluster.others {
+                if unsent.len() > 1 && unsent.contains_key(&target.master.name) {
+                    check_destination(admin, &target.master.address).await?;
+                }
+            }
+            *self = Self { exported: body, unsent };
         }
         for (name, messages) in &mut self.unsent {
             while !messages.is_empty() {
@@ -62,6 +69,11 @@ impl Transfer {
         *self = Self::default();
         Ok(true)
     }
+}
+
+/// Imports an empty batch, which fails if the master at `address` cannot store moved messages safely.
+pub(super) async fn check_destination(admin: &Admin, address: &str) -> Result<(), ClientError> {
+    admin.post(address, RequestCode::IMPORT_MESSAGES, Bytes::new()).await.map(drop)
 }
 
 /// Chooses a broker of each message's topic, because its consumers connect only to those brokers.

@@ -26,6 +26,10 @@ impl Decommission {
         store_host: SocketAddr,
     ) -> Result<usize, Refusal> {
         self.writer.check_open()?;
+        self.check_slave()?;
+        if let Some(cause) = self.store.disk_full() {
+            return Err(Refusal::unavailable(format!("the disk is full: {cause}")));
+        }
         // Otherwise every retry would add duplicates while replication is stalled.
         self.wait_until_durable().await?;
         let mut stored = 0;
@@ -37,6 +41,16 @@ impl Decommission {
             }
         }
         self.wait_until_durable().await.map(|()| stored)
+    }
+
+    /// Returns an error on a synchronous master that could store messages but not confirm them.
+    fn check_slave(&self) -> Result<(), Refusal> {
+        let status = self.ha.as_ref().filter(|ha| ha.election().is_none()).map(ha::Ha::status);
+        if status.is_some_and(|it| it.sync && !it.replicas.iter().any(|slave| slave.in_sync)) {
+            let remark = format!("{} accepts no moved message until a slave is in sync", self.name);
+            return Err(Refusal::new(ResponseCode::SLAVE_NOT_AVAILABLE, remark));
+        }
+        Ok(())
     }
 
     async fn wait_until_durable(&self) -> Result<(), Refusal> {
