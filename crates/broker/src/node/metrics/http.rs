@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use protocol::body::DecommissionState;
 use runtime::{Runtime, Task};
 use web::monitoring::{self, Monitored};
 
@@ -69,6 +70,9 @@ impl BrokerService {
         }
         if cx.shared.access.as_ref().is_some_and(|it| !it.confirmed.is_stopped()) {
             return Some(UNCONFIRMED.to_owned());
+        }
+        if cx.decommission_state() == DecommissionState::Done && scope == Scope::All {
+            return Some("the broker is decommissioned".to_owned());
         }
         let is_unregistered =
             !cx.config().namesrv.is_empty() && !cx.registrar.servers.any_registered();

@@ -146,6 +146,9 @@ fn is_withdrawn(service: &Registrar) -> bool {
 
 /// Removes the broker from the routes of `server`, while the broker keeps running.
 async fn withdraw(service: &Registrar, client: &Client, server: &NameServer) {
+    if service.decommission_state() == DecommissionState::Done {
+        tracing::warn!(namesrv = %server.address, "the broker is decommissioned, so it stays unregistered");
+    }
     server.topics_version.close("the broker has left the routes");
     server.set_connection(None);
     let unregistered = race(service.draining.stopped(), unregister(service, client, server)).await;
