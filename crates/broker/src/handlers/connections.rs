@@ -3,6 +3,8 @@
 //! GET_ALL_PRODUCER_INFO (328), QUERY_TOPICS_BY_CONSUMER (343) and QUERY_SUBSCRIPTION_BY_CONSUMER
 //! (345).
 
+use std::time::Duration;
+
 use protocol::body::{
     GetConsumerListByGroupResponseBody, GroupList, QuerySubscriptionResponseBody, TopicList,
 };
@@ -16,6 +18,13 @@ use remoting::Reply;
 
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
+use crate::services::consume::pull::CLIENT_REFRESH_MAX;
+
+/// How long a recently started member waits for another member's list of consumers.
+const MEMBER_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
+/// The remark of a query that must not be relayed again. A header field would invalidate the
+/// request's signature.
+const RELAYED_BY_LEADER: &str = "relayed by the leader";
 
 /// Returns a group's consumers and subscriptions.
 pub(crate) fn consumers(cx: &Context, request: &RemotingCommand) -> HandlerResult {
@@ -74,9 +83,15 @@ pub(crate) fn subscription(cx: &Context, request: &RemotingCommand) -> HandlerRe
 }
 
 /// Returns the distinct client IDs of a consumer group, which clients use to rebalance.
-pub(crate) fn consumer_list(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+///
+/// A recently started member of a replica group has not received every heartbeat yet. Its own list
+/// would leave queues with two owners or none, so it adds the consumers of the other members.
+pub(crate) async fn consumer_list(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let header: GetConsumerListByGroupRequestHeader = request.header()?;
-    let clients = cx.clients.consumers().clients(&header.consumer_group);
+    let is_recent = cx.clock.monotonic().since(cx.shared.startup.at) < CLIENT_REFRESH_MAX;
+    let others = if is_recent { query_other_members(cx, request).await } else { Vec::new() };
+    let mut clients = cx.clients.consumers().clients(&header.consumer_group);
+    clients.extend(others);
     if clients.is_empty() {
         let remark = format!("no consumer for this group, {}", header.consumer_group);
         return Err(Refusal::system(remark));
@@ -84,4 +99,31 @@ pub(crate) fn consumer_list(cx: &Context, request: &RemotingCommand) -> HandlerR
     let body =
         GetConsumerListByGroupResponseBody { consumer_id_list: clients.into_iter().collect() };
     Ok(success(request).with_body(body.encode()).into())
+}
+
+/// Relays a query for consumers from a follower to its leader, or from a leader to its followers.
+/// Returns the client IDs in the responses that arrive in time.
+async fn query_other_members(cx: &Context, request: &RemotingCommand) -> Vec<String> {
+    let mut clients = Vec::new();
+    let (Some(ha), Some(outbound)) = (&cx.ha, cx.outbound.get()) else { return clients };
+    if ha.election().is_none() || request.remark.as_deref() == Some(RELAYED_BY_LEADER) {
+        return clients;
+    }
+    let mut request = request.clone();
+    let members: Vec<String> = if cx.is_leader() {
+        request.remark = Some(RELAYED_BY_LEADER.to_owned());
+        ha.status().replicas.into_iter().filter(|it| it.in_sync).map(|it| it.address).collect()
+    } else {
+        ha.master_for_clients().into_iter().collect()
+    };
+    for address in members {
+        // The request's own timeout would close the connection, which forwarded sends share.
+        let query = outbound.request(&address, request.clone(), CLIENT_REFRESH_MAX);
+        let Ok(response) = cx.clock.timeout(MEMBER_QUERY_TIMEOUT, query).await else { continue };
+        let response = response.ok().filter(|it| it.response_code() == ResponseCode::SUCCESS);
+        let body =
+            response.and_then(|it| GetConsumerListByGroupResponseBody::decode(&it.body).ok());
+        clients.extend(body.into_iter().flat_map(|it| it.consumer_id_list));
+    }
+    clients
 }

@@ -174,7 +174,8 @@ request_table! {
     // Clients
     HEART_BEAT => Any, Unaudited, Heartbeat, heartbeat::serve(cx, connection, request).await;
     UNREGISTER_CLIENT => Any, Unaudited, Other, heartbeat::unregister(cx, connection, request);
-    GET_CONSUMER_LIST_BY_GROUP => Any, Unaudited, Other, connections::consumer_list(cx, request);
+    GET_CONSUMER_LIST_BY_GROUP => Any, Unaudited, Other,
+        connections::consumer_list(cx, request).await;
     GET_CONSUMER_CONNECTION_LIST => Any, Unaudited, Other, connections::consumers(cx, request);
     GET_PRODUCER_CONNECTION_LIST => Any, Unaudited, Other, connections::producers(cx, request);
     QUERY_TOPIC_CONSUME_BY_WHO => Any, Unaudited, Other, connections::groups_of_topic(cx, request);

@@ -1,15 +1,16 @@
 //! Leadership transfers and shutdowns that clients do not notice.
 
 use broker::{Broker, BrokerConfig, Role, Supervisor};
-use protocol::body::TopicRouteData;
+use protocol::body::{GetConsumerListByGroupResponseBody, TopicRouteData};
 use protocol::header::{
-    GetRouteInfoRequestHeader, PopMessageRequestHeader, PullMessageRequestHeader,
-    PullMessageResponseHeader,
+    GetConsumerListByGroupRequestHeader, GetRouteInfoRequestHeader, PopMessageRequestHeader,
+    PullMessageRequestHeader, PullMessageResponseHeader,
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use runtime::sync::Stop;
 
 use crate::failover::{Cluster, run};
+use crate::members::heartbeat;
 use crate::pop;
 use crate::scene::{Pulled, SECOND, TOPIC, header_of, pull_header};
 
@@ -150,5 +151,26 @@ fn a_single_broker_drains_with_read_only_routes_until_a_second_signal() {
         signals.second.stop();
         cluster.control.sleep(5 * SECOND).await;
         assert!(signals.exited.is_stopped());
+    });
+}
+
+#[test]
+fn a_recently_started_member_lists_the_consumers_of_all_members() {
+    run(6, async |cluster| {
+        start_group(&cluster, 0).await;
+        for (at, client) in ["a", "b", "c"].into_iter().enumerate() {
+            let code = cluster.code(at, heartbeat(client, 1, "*")).await;
+            assert_eq!(code, Some(ResponseCode::SUCCESS));
+        }
+        let header = GetConsumerListByGroupRequestHeader {
+            consumer_group: "CG".into(),
+            ..Default::default()
+        };
+        let request = RemotingCommand::request(RequestCode::GET_CONSUMER_LIST_BY_GROUP, &header);
+        for at in 0..3 {
+            let response = cluster.request(at, request.clone()).await.expect("a response");
+            let body = GetConsumerListByGroupResponseBody::decode(&response.body).expect("a list");
+            assert_eq!(body.consumer_id_list, ["a", "b", "c"]);
+        }
     });
 }

@@ -18,7 +18,7 @@ use store::FlushMode;
 
 use crate::scene::{SECOND, Scene, TOPIC, config, pull_header, run};
 
-fn heartbeat(client: &str, version: i64, expression: &str) -> RemotingCommand {
+pub(crate) fn heartbeat(client: &str, version: i64, expression: &str) -> RemotingCommand {
     let subscription = SubscriptionData {
         sub_version: version,
         ..SubscriptionData::for_tags(TOPIC, expression).expect("tags")

@@ -34,7 +34,7 @@ const REDIRECT_DELAY: Duration = Duration::from_millis(100);
 /// Replaces [`REDIRECT_DELAY`] if the consumer can follow the redirection with its outdated route.
 const DETOUR_DELAY: Duration = Duration::from_millis(10);
 /// The time within which every client refreshes its routes and sends a heartbeat.
-const CLIENT_REFRESH_MAX: Duration = Duration::from_secs(60);
+pub(crate) const CLIENT_REFRESH_MAX: Duration = Duration::from_secs(60);
 /// How long a pull waits for its consumer's heartbeat, and the interval at which it checks.
 const HEARTBEAT_WAIT_MAX: Duration = Duration::from_secs(2);
 const HEARTBEAT_POLL_INTERVAL: Duration = Duration::from_millis(50);
