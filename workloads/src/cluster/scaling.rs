@@ -4,14 +4,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use hotfire_client::{
-    Client, DecommissionOptions, DecommissionState, DecommissionStatus, GroupChange,
+    Client, DecommissionOptions, DecommissionState, DecommissionStatus, GroupChange, Master,
 };
 use invariants::history::ClusterOp;
+use protocol::RequestCode;
 use runtime::sometimes;
 use serde_json::json;
 
-use super::{Attempt, Operator, UNUSED_SETTING, new_account};
-use crate::admin::session::{Session, with};
+use super::{Attempt, Operator, UNUSED_SETTING, new_account, topic_config};
+use crate::admin::session::{Session, post, with};
 
 /// The group that has a dead letter on the decommissioned broker.
 const GROUP: &str = "Retiring";
@@ -19,6 +20,10 @@ const GROUP: &str = "Retiring";
 const COPIED_GROUP: &str = "CopiedGroup";
 const COPIED_ACCOUNT: &str = "copiedAccount";
 const COPIED_VALUE: &str = "7654321";
+/// A group that has only an offset, in a topic without messages. Running consumers usually reach a
+/// new queue before its first message, so they rarely depend on the offsets that the join sets.
+const IDLE_GROUP: &str = "IdleGroup";
+const IDLE_TOPIC: &str = "IdleTopic";
 
 impl Operator {
     /// Repeats each command until it succeeds, and resumes after a restart of the operator.
@@ -41,7 +46,8 @@ impl Operator {
                     );
                     self.record(started_ms, ClusterOp::Joined(new.clone()));
                     let account = self.stage.credentials.as_ref().map(|_| COPIED_ACCOUNT);
-                    for name in [COPIED_GROUP, COPIED_VALUE].into_iter().chain(account) {
+                    for name in [COPIED_GROUP, COPIED_VALUE, IDLE_GROUP].into_iter().chain(account)
+                    {
                         self.record(0, ClusterOp::Changed(name.to_owned()));
                     }
                 }
@@ -66,12 +72,18 @@ impl Operator {
     async fn create_definitions(&self, client: Client, joining: &str) -> Attempt {
         let admin = client.admin();
         let settings = [(UNUSED_SETTING.to_owned(), COPIED_VALUE.to_owned())];
-        for master in admin.all_masters().await? {
+        let masters = admin.masters().await?;
+        if masters.len() < self.plan.brokers.len() {
+            return Err("a broker is not registered".into());
+        }
+        for master in masters {
             if master.name == joining {
                 continue;
             }
             admin.change_group_at(&master.address, COPIED_GROUP, &GroupChange::default()).await?;
             admin.change_settings_at(&master.address, &settings).await?;
+            admin.put_topic_at(&master.address, &topic_config(IDLE_TOPIC)).await?;
+            self.create_offset(&master).await?;
             if self.stage.credentials.is_some()
                 && admin
                     .accounts_at(&master.address)
@@ -83,6 +95,22 @@ impl Operator {
             }
         }
         Ok(())
+    }
+
+    /// Gives [`IDLE_GROUP`] an offset. Unlike a commit, the request is fsynced in every flush mode.
+    async fn create_offset(&self, master: &Master) -> Attempt {
+        let session = Session::connect(
+            &self.stage,
+            &master.name,
+            master.address.clone(),
+            IDLE_GROUP.to_owned(),
+        )
+        .await;
+        let session = session.ok_or("failed to connect to the leader")?;
+        let body = json!({ "offsets": [[IDLE_GROUP, IDLE_TOPIC, 0]] });
+        let created = session.ok(post(RequestCode::PREPARE_QUEUES, body)).await;
+        session.close().await;
+        created.map(drop).map_err(|_| "failed to create an offset".into())
     }
 
     /// Fails until every group has an offset for every topic. The commands cannot know other groups.
