@@ -119,7 +119,7 @@ impl Sessions {
         let api_credentials = is_api.then(|| credentials.clone());
         let config = ClientConfig { credentials: Some(credentials), ..self.config.clone() };
         let cluster = Cluster::new(&self.runtime, config);
-        let (authenticated, unauthenticated) = (cluster.brokers().await, anonymous.brokers().await);
+        let (authenticated, unauthenticated) = tokio::join!(cluster.brokers(), anonymous.brokers());
         let enforces_acl = |address: &str| {
             unauthenticated
                 .list

@@ -18,6 +18,9 @@ use crate::locale::Text;
 pub(crate) const CONSOLE_GROUP: &str = "hotfire-console";
 /// The timeout for a single query.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The wait for a broker list that is not cached. It must outlast a survey in which a name server
+/// and a replica hang, because a login needs the responses of the other replicas.
+const SURVEY_WAIT: Duration = REQUEST_TIMEOUT.saturating_add(Duration::from_millis(1_800));
 /// The timeout for a change, and for fetching a broker's topic list or group list.
 pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time that a page waits for each broker when it queries all brokers.
@@ -124,7 +127,9 @@ impl Cluster {
     /// warning.
     pub(crate) async fn brokers(self: &Arc<Self>) -> Arc<Brokers> {
         let cluster = self.clone();
-        let snapshot = self.brokers.get(|last| async move { cluster.fetch_brokers(last).await });
+        let snapshot = self
+            .brokers
+            .get_within(SURVEY_WAIT, |last| async move { cluster.fetch_brokers(last).await });
         let unknown = || Brokers { warning: Some(Error::timeout().message), ..Brokers::default() };
         snapshot.await.map_or_else(|| Arc::new(unknown()), |snapshot| snapshot.value)
     }

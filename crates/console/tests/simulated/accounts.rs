@@ -23,6 +23,19 @@ async fn log_in(fixture: &Fixture, account: &str, secret: &str) -> Result<String
 }
 
 #[test]
+fn an_unresponsive_broker_does_not_prevent_a_login() {
+    run(49, "127.0.0.1:8082", Some(ACCOUNTS), async |fixture| {
+        let _second = fixture.start_second_broker().await;
+        fixture.control.power_fail(&fixture.second);
+        fixture.control.sleep(15 * SECOND).await;
+        assert_eq!(log_in(&fixture, "the-root", "12345678").await, Err(403));
+        let root = log_in(&fixture, "the-root", "87654321").await.expect("the login succeeds");
+        let page = fixture.get_with("/", &root).await.body;
+        assert!(page.contains("broker-b has no working leader"), "{page}");
+    });
+}
+
+#[test]
 fn login_is_required_and_account_permissions_apply() {
     run(40, "console:8082", Some(ACCOUNTS), async |fixture| {
         let address =
