@@ -74,6 +74,11 @@ impl Standalone {
             .arg(data)
             .args(["--set", "mappedFileSizeCommitLog=4194304"])
             .args(["--set=cleanFileForciblyEnable=false", "--set=diskSpaceWarningLevelRatio=0.99"])
+            // A busy test machine must not trigger flow control.
+            .args([
+                "--set=brokerFastFailureEnable=false",
+                "--set=osPageCacheBusyTimeOutMills=60000",
+            ])
             .args(more)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
