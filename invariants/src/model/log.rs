@@ -168,7 +168,9 @@ impl<'a> Log<'a> {
 
     /// Returns the record that the response to `sent` refers to.
     pub(crate) fn sent(&self, sent: &Sent) -> Option<&'a Written> {
-        let PhysicalOffset(address) = sent.placed()?.address()?;
+        let placed =
+            sent.placed().filter(|it| it.queue.broker_name.split('#').next() == Some(self.name))?;
+        let PhysicalOffset(address) = placed.address()?;
         let records = self.records_of(sent.id).filter(|it| it.record.address == address);
         records.min_by_key(|it| !self.is_kept(it))
     }
