@@ -137,10 +137,23 @@ impl Broker {
         *self.service.0.lock() = cx.clone();
         let _ = old.successor.set(cx.clone());
         old.replaced.stop();
+        if cx.is_leader() {
+            self.forward_to_self();
+        }
         self.role.start_jobs(&self.runtime, &self.client);
         runtime::sometimes!("broker: the role changed while clients stayed connected");
         tracing::info!(role = ?cx.role.kind, id = cx.role.id, "replication role changed");
         true
+    }
+
+    /// Directs the requests that are waiting for a leader to this broker. They need a connection that
+    /// the leader's role has accepted, because a follower's connection would forward them in a loop.
+    fn forward_to_self(&self) {
+        let cx = &self.role.cx;
+        if let Some(address) = cx.advertised.get() {
+            self.client.close_connection(&address.to_string());
+        }
+        cx.shared.latest.store(Arc::new(Replica::clone(cx)));
     }
 
     async fn start_next_role(&self, store: &Store) -> Result<Option<RunningRole>, StartError> {

@@ -136,7 +136,10 @@ impl RunningRole {
         };
         runtime::sim_check!(check_new_role(&cx));
         tables.set(&cx);
-        shared.latest.store(Arc::new(Replica::clone(&cx)));
+        if !cx.is_leader() {
+            // A leader is published later, by `Broker::forward_to_self`.
+            shared.latest.store(Arc::new(Replica::clone(&cx)));
+        }
         let applier_stop = Stop::new();
         let applying = jobs::apply_records(cx.clone(), applier_stop.clone());
         let applier = runtime.tasks.spawn("broker.apply", applying);
