@@ -40,6 +40,7 @@ Tests with real processes:
                           SERVER   test this RocketMQ version instead, such as 4.9.7 with GONE=25
                           CONSUMERS   1 also measures the consumers' pause, in longer rounds [0]
                           ROUTE_POLL  pollNameServerInterval of the Java clients [30000]
+                          KEYED       if set, send by key every 50 ms, without retries
   rolling-restart [ROUNDS]
                         Drain and restart each member of a replica group while CLIENTS send by key
                         [1 round]

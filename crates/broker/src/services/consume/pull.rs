@@ -82,7 +82,7 @@ fn knows_subscription(pulls: &Pulls, header: &PullMessageRequestHeader) -> bool 
 }
 
 /// Holds a long poll briefly if this elected leader has `started` too recently to know the consumer.
-/// Java 4 and Go clients send their heartbeat 1 s after a route refresh, but pause 3 s after an error.
+/// Java 4 and Go clients send their heartbeat 1 s after a route refresh, but back off after an error.
 pub(crate) async fn wait_for_heartbeat(
     pulls: &Pulls,
     connection: &Connection,
