@@ -134,6 +134,10 @@ impl Broker {
             }
         }
         let cx = self.role.cx.clone();
+        runtime::sim_assert!(
+            old.is_leader() || !cx.shared.latest.load().is_leader(),
+            "another thread can forward sends to this leader before it accepts connections"
+        );
         *self.service.0.lock() = cx.clone();
         let _ = old.successor.set(cx.clone());
         old.replaced.stop();
