@@ -40,6 +40,11 @@ async fn change(admin: &Admin, name: &str, value: &str) -> Vec<String> {
 
 /// Returns the value of `hotfire_replica_in_sync` for a follower of broker 0.
 async fn in_sync_metric(on: &Deployment, at: usize) -> Option<char> {
+    metric(on, "hotfire_replica_in_sync", &on.address(at, 10911)).await
+}
+
+/// Returns the last digit of a metric of broker 0, from the sample that contains `label`.
+async fn metric(on: &Deployment, name: &str, label: &str) -> Option<char> {
     let net = on.control.runtime(&on.control.node("client")).net;
     let mut stream = net.connect(&on.address(0, 5557), SECOND).await.unwrap();
     stream
@@ -48,8 +53,8 @@ async fn in_sync_metric(on: &Deployment, at: usize) -> Option<char> {
         .unwrap();
     let mut page = String::new();
     stream.read_to_string(&mut page).await.unwrap();
-    let mut samples = page.lines().filter(|it| it.starts_with("hotfire_replica_in_sync"));
-    samples.find(|it| it.contains(&on.address(at, 10911)))?.chars().last()
+    let mut samples = page.lines().filter(|it| it.starts_with(name));
+    samples.find(|it| it.contains(label))?.chars().last()
 }
 
 #[test]
@@ -71,6 +76,11 @@ fn a_dead_member_is_reported_and_misses_only_local_settings() {
             assert_eq!(settings["regionId"] == "east", at < 2);
         }
         assert_findings(&admin, &[]).await;
+
+        assert_eq!(metric(&on, "hotfire_leader{", "").await, Some('1'));
+        kill(&on, 1).await;
+        kill(&on, 2).await;
+        assert_eq!(metric(&on, "hotfire_leader{", "").await, Some('0'));
     });
 }
 

@@ -227,7 +227,9 @@ fn replica_metrics(cx: &Context, page: &mut Page) {
     let cluster = ("cluster", cx.cluster.as_str());
     let name = ("broker", cx.name.as_str());
     let (status, own) = (ha.status(), node_labels(cx));
-    page.put("hotfire_leader", &own, f64::from(u8::from(status.leads)));
+    // A leader without a quorum may already have been replaced.
+    let leads = status.leads && ha.lacks_majority().is_none();
+    page.put("hotfire_leader", &own, f64::from(u8::from(leads)));
     page.put("hotfire_epoch", &own, status.epoch as f64);
     page.put("hotfire_replica_whole", &own, f64::from(u8::from(ha.defect().is_none())));
     page.put("hotfire_state_digest_matches_total", &own, cx.machine.digests_verified() as f64);
