@@ -17,6 +17,9 @@ pub enum ScalingError {
     /// A broker that is being decommissioned cannot join.
     #[error("the broker is being decommissioned")]
     Decommissioning,
+    /// The joining broker runs RocketMQ or an older hotfire, which cannot store the offsets.
+    #[error("the broker does not run hotfire 0.2.0 or newer")]
+    Outdated,
     /// The joining broker would serve the cluster's topics without access control.
     #[error("the other brokers have access control, but this broker does not")]
     AclDisabled,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use protocol::body::TopicConfig;
+use protocol::body::{DecommissionState, TopicConfig};
 use protocol::settings::REPLICATED;
 
 use super::accounts::AccessPlan;
@@ -43,6 +43,10 @@ impl Admin {
     ) -> Result<JoinPlan, ScalingError> {
         let cluster = self.cluster_of(name).await?;
         let (target, mut steps) = (&cluster.subject, Vec::new());
+        // Every version that supports a join reports this setting.
+        if !target.settings.contains_key(DecommissionState::SETTING) {
+            return Err(ScalingError::Outdated);
+        }
         if !target.is_in_service() {
             return Err(ScalingError::Decommissioning);
         }

@@ -35,6 +35,7 @@ pub(super) fn explain(tool: &Tool, verb: &str, name: &str, error: &ScalingError)
         ScalingError::Decommissioning => {
             format!("run `hotfire broker decommission {name} --cancel`")
         }
+        ScalingError::Outdated => format!("upgrade {name} to this version of hotfire"),
         ScalingError::AclDisabled => {
             "restart the broker with aclEnable=true and your admin account".into()
         }
