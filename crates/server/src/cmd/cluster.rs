@@ -63,7 +63,14 @@ async fn list(session: &AdminSession, is_json: bool) -> Result<String, Failure> 
     for it in registered.replicas.extract_if(.., |it| it.id.is_none()) {
         output::warn(&format!("{}: replica {} is down", it.broker, it.label()));
     }
-    session.record_missed(&registered.missed());
+    let missed = registered.missed();
+    session.record_missed(&missed);
+    // A leader without a quorum is still registered, and responds.
+    for it in survey.findings() {
+        if it.kind == Kind::BrokerMissing && missed.iter().all(|other| other.broker != it.broker) {
+            session.record_gap(format!("{}: {}", it.broker, it.detail));
+        }
+    }
     if survey.replicas.iter().any(|it| it.stats.is_err() && !it.is_down()) {
         // The request was denied.
         session.check_complete()?;
