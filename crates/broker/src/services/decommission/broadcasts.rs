@@ -4,15 +4,11 @@ use std::collections::BTreeMap;
 
 use protocol::body::DecommissionState;
 use protocol::header::PullMessageRequestHeader;
-use state::{QueueKey, queue_key};
+use state::queue_key;
 use store::QueueHandle;
 
 use super::service::Decommission;
 use crate::base::Refusal;
-
-/// The offset of the last pull, by a group's queue and client ID. A new leader starts without
-/// entries, so it waits for another pull from every consumer.
-pub(super) type PullOffsets = BTreeMap<(QueueKey, String), i64>;
 
 impl Decommission {
     /// Records a valid pull if a broadcast consumer has sent it during a decommission.

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use message::topic;
 use protocol::ResponseCode;
 use runtime::sync::Mutex;
+use state::QueueKey;
 use store::QueueHandle;
 
-use super::broadcasts::PullOffsets;
 use crate::base::Refusal;
 use crate::log::{StateLog, Writer, deref_to_replica};
 use crate::services::clients::registry::ClientRegistry;
@@ -20,6 +20,10 @@ use crate::services::transactions::service::Transactions;
 
 /// The groups that have an offset on any broker, by topic.
 pub(super) type Consumers = BTreeMap<String, BTreeSet<String>>;
+
+/// The offset of the last pull, by a group's queue and client ID. A new leader starts without
+/// entries, so it waits for another pull from every consumer.
+type PullOffsets = BTreeMap<(QueueKey, String), i64>;
 
 /// Retires this broker, or receives the messages of a retiring broker.
 pub(crate) struct Decommission {
