@@ -11,6 +11,7 @@ mod closing;
 mod consumption;
 mod context;
 mod grpc;
+mod http;
 mod invalid;
 mod isolation;
 mod messages;
@@ -36,7 +37,7 @@ use runtime::{Boxed, Rng};
 
 use self::context::Context;
 pub(crate) use self::context::at_least;
-pub use self::monitoring::METRICS_PORT;
+pub use self::http::METRICS_PORT;
 pub use self::plan::{Op, Plan, Procedure, plan};
 pub(crate) use self::pop::consumer::{Delivery, deliveries, receipt};
 pub use self::pop::lease::POP_LEASES_MIN;

@@ -2,18 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use invariants::history::{Basis, Mismatch};
 use protocol::{RequestCode as Code, ResponseCode as Status};
 use runtime::sometimes;
 use serde_json::json;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::grpc::health::check_health;
+use super::http::{fetch, malformed};
 use super::messages::{BODIES, log_offset};
-use super::session::{Failure, Session, Step, TIMEOUT, request};
-
-/// The port on which the operator expects each broker's HTTP endpoints.
-pub const METRICS_PORT: u16 = 5557;
+use super::session::{Session, Step, request};
 
 /// Reads the health, runtime statistics, replication status and HTTP endpoints of any replica.
 pub(super) async fn monitor(session: &Session) -> Step {
@@ -62,33 +58,6 @@ pub(super) async fn monitor(session: &Session) -> Step {
     }
     sometimes!("admin: a follower's metrics were scraped", !session.is_leader);
     Ok(())
-}
-
-/// Returns a mismatch that no fault excuses.
-pub(super) fn malformed(details: String) -> Failure {
-    Failure::Mismatch(Mismatch { basis: Basis::Request, details })
-}
-
-/// Sends an HTTP request whose status must be one of `statuses`, and returns the response body.
-pub(super) async fn fetch(session: &Session, line: &str, statuses: &[&str]) -> Step<String> {
-    let host = session.address.split(':').next().unwrap_or_default();
-    let exchange = async {
-        let address = format!("{host}:{METRICS_PORT}");
-        let mut stream = session.stage.runtime.net.connect(&address, TIMEOUT).await.ok()?;
-        let request = format!("{line} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.ok()?;
-        let mut text = String::new();
-        stream.read_to_string(&mut text).await.ok()?;
-        let (head, body) = text.split_once("\r\n\r\n")?;
-        let length = head.lines().find_map(|it| it.strip_prefix("content-length: "))?;
-        let status = head.split(' ').nth(1)?;
-        (length.parse() == Ok(body.len())).then(|| (status.to_owned(), body.to_owned()))
-    };
-    match session.stage.runtime.clock.timeout(TIMEOUT, exchange).await {
-        Ok(Some((status, body))) if statuses.contains(&status.as_str()) => Ok(body),
-        Ok(Some((status, _))) => Err(malformed(format!("{line} returned status {status}"))),
-        _ => Err(Failure::Interrupted(format!("{line} got no complete response"))),
-    }
 }
 
 /// Checks that each sample follows the declaration of its metric, is finite, and is unique.

@@ -3,7 +3,7 @@
 use grpc::{Client, ClientError};
 use runtime::sometimes;
 
-use crate::admin::monitoring::{fetch, malformed};
+use crate::admin::http::{fetch, malformed};
 use crate::admin::session::{Failure, Session, Step, TIMEOUT};
 
 /// The values of `ServingStatus`.
