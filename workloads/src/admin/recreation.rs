@@ -6,8 +6,8 @@ use runtime::sometimes;
 use serde_json::json;
 
 use super::context::{Context, at_most};
+use super::http::fetch;
 use super::messages::log_offset;
-use super::monitoring::fetch;
 use super::pop::consumer::{Consumer, Pop, summary};
 use super::session::{Session, Step, with};
 
