@@ -83,7 +83,7 @@ const HELP: &[(&str, &str)] = &[
         "Duration of gRPC calls by method and status, including any wait.",
     ),
     ("hotfire_grpc_connections", "Number of open gRPC connections."),
-    ("hotfire_leader", "1 on a master or leader, 0 on a slave or follower."),
+    ("hotfire_leader", "1 on a master or on a leader with a quorum, otherwise 0."),
     (
         "hotfire_log_start_offset",
         "CommitLog start that the leader has decided, or this replica's own until then.",
