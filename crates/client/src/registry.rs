@@ -137,15 +137,17 @@ impl Registry {
 
     /// Returns the sorted topics that this client's consumers subscribe to.
     ///
-    /// If the client has a transactional producer, the auto-create template topic is included,
-    /// because its route lists every broker. The producer then receives transaction checks for its
-    /// group even before it sends a message.
+    /// A transactional producer adds two system topics, so that it receives transaction checks even
+    /// before it sends a message. Every broker has the self-test topic. The auto-create template can
+    /// be disabled, but its route also has the write names, which lead to the followers.
     pub(crate) fn subscribed_topics(&self) -> Vec<String> {
         let groups = self.groups();
         let all = groups.consumers.values().flat_map(|member| &member.data.subscription_data_set);
         let mut topics: Vec<String> = all.map(|data| data.topic.clone()).collect();
         if !groups.transactions.is_empty() {
-            topics.push(message::topic::AUTO_CREATE.to_owned());
+            topics.extend(
+                [message::topic::AUTO_CREATE, message::topic::SELF_TEST].map(str::to_owned),
+            );
         }
         topics.sort();
         topics.dedup();
