@@ -540,11 +540,20 @@ impl Admin {
         address: &str,
         settings: &[(String, String)],
     ) -> Result<(), ClientError> {
+        self.send_settings(address, settings).await.map(drop)
+    }
+
+    /// Like [`Admin::change_settings_at`]. Returns true if the change is in the broker's replicated log.
+    pub(crate) async fn send_settings(
+        &self,
+        address: &str,
+        settings: &[(String, String)],
+    ) -> Result<bool, ClientError> {
         let text: String =
             settings.iter().map(|(name, value)| format!("{name}={value}\n")).collect();
         let code = RequestCode::UPDATE_BROKER_CONFIG;
         let command = RemotingCommand::request_without_header(code).with_body(text.into_bytes());
-        self.get(address, command).await.map(drop)
+        Ok(self.get(address, command).await?.response.ext_fields.get("stateRecordOffset").is_some())
     }
 
     /// Previews an offset reset without applying it. Returns the current and the new offset for

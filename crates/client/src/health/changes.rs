@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use protocol::ResponseCode;
 use protocol::settings::REPLICATED;
 
 use super::known::{Missed, Outcome};
 use super::survey::Survey;
 use crate::accounts::Account;
 use crate::admin::Admin;
+use crate::error::ClientError;
 
 impl Admin {
     /// Changes settings on every replica in `survey`. A replica that is down is not missed if it will
@@ -18,17 +20,33 @@ impl Admin {
         survey: &Survey,
         settings: &[(String, String)],
     ) -> Outcome<()> {
-        let changing = survey.known.on_masters(|master| async move {
-            self.change_settings_at(&master.address, settings).await
+        let are_replicated = settings.iter().all(|(name, _)| REPLICATED.contains(&name.as_str()));
+        let uses_log = |broker: &str| {
+            let stats =
+                survey.replicas_of(broker).into_iter().next().and_then(|it| it.stats.as_ref().ok());
+            // RocketMQ and older versions lack this key, and replicate fewer settings.
+            are_replicated && stats.is_some_and(|it| it.contains_key("buildCommit"))
+        };
+        let changing = survey.known.on_masters(|master| {
+            let must_be_logged = !settings.is_empty() && uses_log(&master.name);
+            async move {
+                // A master that has become a slave since the survey changes only its own files.
+                if self.send_settings(&master.address, settings).await? || !must_be_logged {
+                    return Ok(());
+                }
+                Err(ClientError::Refused {
+                    address: master.address,
+                    code: ResponseCode::SERVICE_NOT_AVAILABLE,
+                    remark: "the broker is no longer the master; repeat the change".to_owned(),
+                })
+            }
         });
         let mut outcome = changing.await;
-        let are_replicated = settings.iter().all(|(name, _)| REPLICATED.contains(&name.as_str()));
         for (master, ()) in &outcome.reached {
             let replicas = survey.replicas_of(&master.name);
             let Some((leader, followers)) = replicas.split_first() else { continue };
             match &leader.stats {
-                // RocketMQ and older versions lack this key, and replicate fewer settings.
-                Ok(stats) if are_replicated && stats.contains_key("buildCommit") => continue,
+                Ok(_) if uses_log(&master.name) => continue,
                 Ok(_) => {}
                 // The list of followers may be incomplete.
                 Err(error) => outcome.missed.push(leader.missed(error.clone())),
