@@ -62,6 +62,8 @@ pub(crate) async fn recall(cx: &Context, request: &RemotingCommand) -> HandlerRe
             "the outcome is unknown: the message may have moved to another broker",
         ));
     }
+    let stored = cx.store.acknowledgeable().reached();
+    cx.as_leader().map_or(Ok(()), |leader| leader.sends.writer.check_replicated(stored))?;
     let header = RecallMessageResponseHeader { msg_id: handle.message_id };
     let mut response = success(request).with_header(&header);
     // The Java client traces a recall only if the response has a region.

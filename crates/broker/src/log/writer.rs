@@ -57,14 +57,14 @@ impl Writer {
         }
     }
 
-    /// Returns an error if only this broker has the transaction decision that ends at `end`. If a
-    /// slave were promoted, it would check the transaction again.
+    /// Returns an error if only this broker has the transaction decision, send-back or recall that
+    /// ends at `end`, so that the promotion of a slave would undo it.
     pub(crate) fn check_replicated(&self, end: u64) -> Result<(), Refusal> {
         match self.ack_code(end) {
             ResponseCode::SUCCESS => Ok(()),
             code => {
-                let remark = "the commit or rollback is stored only on this broker, because no \
-                              slave is in sync";
+                let remark =
+                    "the result is stored only on this broker, because no slave is in sync";
                 Err(Refusal::new(code, remark))
             }
         }

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use broker::{BrokerConfig, Peers, Role};
 use protocol::body::LockBatchRequestBody;
+use protocol::header::{ConsumerSendMsgBackRequestHeader, RecallMessageRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use sim::fault::{bandwidth, partition, wiped_disk};
 use sim::{Control, Node, World};
 use store::FlushMode;
 
-use crate::scene::{SECOND, commit_header, config, send_header, send_request, spawn_broker};
+use crate::scene::{
+    SECOND, TOPIC, commit_header, config, pull_header, send_header, send_request, spawn_broker,
+};
 
 const NAMES: [&str; 3] = ["one", "two", "three"];
 
@@ -151,6 +154,44 @@ fn a_leader_without_a_quorum_rejects_offset_commits_and_locks() {
         }
         cluster.control.sleep(3 * SECOND).await;
         assert_eq!(codes().await, [Some(ResponseCode::SERVICE_NOT_AVAILABLE); 2]);
+    });
+}
+
+#[test]
+fn a_synchronous_master_confirms_send_backs_and_recalls_only_with_a_slave() {
+    run(9, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.control.sleep(10 * SECOND).await;
+        cluster.send(0, "failed").await;
+        let delayed = send_request(&send_header("TIMER_DELAY_SEC\u{1}999\u{2}UNIQ_KEY\u{1}A"), "A");
+        let sent = cluster.request(0, delayed).await.expect("a response");
+        let pull = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(0));
+        let pulled = cluster.request(0, pull).await.expect("a response");
+        let failed = message::record::decode_all(pulled.body).expect("whole records").remove(0);
+        let send_back = ConsumerSendMsgBackRequestHeader {
+            offset: failed.physical_offset.0 as i64,
+            group: "CG".into(),
+            ..Default::default()
+        };
+        let recall = RecallMessageRequestHeader {
+            topic: TOPIC.into(),
+            recall_handle: sent.ext_fields.get("recallHandle").expect("it is pending").into(),
+            ..Default::default()
+        };
+        let requests = [
+            RemotingCommand::request(RequestCode::CONSUMER_SEND_MSG_BACK, &send_back),
+            RemotingCommand::request(RequestCode::RECALL_MESSAGE, &recall),
+        ];
+        cluster.control.kill(&cluster.node(1));
+        for expected in [ResponseCode::SLAVE_NOT_AVAILABLE, ResponseCode::SUCCESS] {
+            cluster.control.sleep(30 * SECOND).await;
+            for request in &requests {
+                assert_eq!(cluster.code(0, request.clone()).await, Some(expected));
+            }
+            if expected != ResponseCode::SUCCESS {
+                cluster.restart(1);
+            }
+        }
     });
 }
 

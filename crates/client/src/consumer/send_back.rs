@@ -8,7 +8,7 @@
 use message::{Message, MessageExt, MessageQueue, delay, property, topic};
 use protocol::body::SubscriptionGroupConfig;
 use protocol::header::{ConsumerSendMsgBackRequestHeader, GetSubscriptionGroupConfigRequestHeader};
-use protocol::{RemotingCommand, RequestCode};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
 
 use super::member::Member;
 use crate::config::ProducerConfig;
@@ -35,7 +35,9 @@ pub(crate) async fn send_for_retry(
 ) -> Result<(), String> {
     match request_send_back(member, queue, message).await {
         Ok(()) => Ok(()),
-        Err(refused @ ClientError::Refused { .. }) => {
+        Err(refused @ ClientError::Refused { code, .. })
+            if code != ResponseCode::SLAVE_NOT_AVAILABLE =>
+        {
             let offset = message.queue_offset;
             tracing::info!(%queue, %offset, %refused, "send-back rejected; republishing to the retry topic");
             let sent = republish(member, queue, message).await;
@@ -140,6 +142,9 @@ async fn send(
     match sent.map_err(|error| error.to_string())?.status {
         SendStatus::FlushDiskTimeout => {
             Err("the message is stored but not yet flushed to disk".to_owned())
+        }
+        SendStatus::FlushSlaveTimeout | SendStatus::SlaveNotAvailable => {
+            Err("the message is stored, but no slave has confirmed it".to_owned())
         }
         _ => Ok(()),
     }

@@ -75,6 +75,7 @@ pub(crate) async fn store(
         }
     };
     ack::wait_indefinitely(end, service.store.acknowledgeable()).await?;
+    service.writer.check_replicated(end)?;
     Ok(is_repeated)
 }
 
