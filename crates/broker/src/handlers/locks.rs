@@ -3,15 +3,18 @@
 use protocol::RemotingCommand;
 use protocol::body::{LockBatchRequestBody, LockBatchResponseBody, UnlockBatchRequestBody};
 use protocol::limits::{self, LimitError};
+use state::Change;
 
 use crate::base::{HandlerResult, success};
 use crate::handlers::context::Leader;
+use crate::log::Ticket;
 
 /// The maximum length of the topic and of the broker name of a locked queue, in bytes.
 const QUEUE_NAME_LEN_MAX: usize = 255;
 
 /// Serves LOCK_BATCH_MQ (41). The response lists the requested queues that the client now holds,
-/// which may be none. A lock is listed only once its grant is committed.
+/// which may be none. A lock is listed only once its grant is committed, and in a replica group only
+/// once a quorum has confirmed this leader.
 pub(crate) async fn lock(leader: &Leader, request: &RemotingCommand) -> HandlerResult {
     let Leader { log, queue_locks, .. } = leader;
     let body = LockBatchRequestBody::decode(&request.body)?;
@@ -22,11 +25,22 @@ pub(crate) async fn lock(leader: &Leader, request: &RemotingCommand) -> HandlerR
         LimitError::check("the broker name", queue.broker_name.len(), "bytes", QUEUE_NAME_LEN_MAX)?;
     }
     let (owner, now) = ((&*body.consumer_group, &*body.client_id), log.clock.monotonic());
-    let record = |change| log.queue(change);
+    let (record, before) = (|change| log.queue(change), log.last());
     let acquired = queue_locks.lock().loaded(log).acquire(owner, body.mq_set, now, &record);
-    // If a new grant is stuck, the response still renews the client's other locks.
-    let _ = log.wait(acquired.iter().map(|(_, granted)| *granted).max().unwrap_or_default()).await;
-    let committed = acquired.into_iter().filter(|(_, granted)| log.is_applied(*granted));
+    let mut last = acquired.iter().map(|(_, granted)| *granted).max().unwrap_or_default();
+    let mut proof = Ticket::default();
+    if log.config().peers.is_some() && !acquired.is_empty() {
+        // A replaced leader does not know that the client has released the lock at its successor.
+        // Committing a change that is newer than the request proves that there is no successor.
+        proof = match last > before {
+            true => last,
+            false => log.queue(Change::Unlock { group: String::new(), queues: Vec::new() })?,
+        };
+        last = proof;
+    }
+    // If a master's new grant is stuck, the response still renews the client's other locks.
+    let _ = log.wait(last).await;
+    let committed = acquired.into_iter().filter(|(_, granted)| log.is_applied(proof.max(*granted)));
     let lock_ok_mq_set = committed.map(|(queue, _)| queue).collect();
     Ok(success(request).with_body(LockBatchResponseBody { lock_ok_mq_set }.encode()).into())
 }

@@ -162,6 +162,18 @@ fn acknowledged_offsets_and_locks_survive_an_immediate_failover() {
 }
 
 #[test]
+fn partitioned_leader_renews_no_lock() {
+    run_group(7_150, async |group| {
+        let old = group.leader(&[0, 1, 2]).await;
+        assert!(group.lock(old, "first").await && group.lock(old, "first").await);
+        for other in others(old) {
+            partition::both_ways(&group.control, &group.nodes[old], &group.nodes[other]);
+        }
+        assert!(!group.lock(old, "first").await, "a successor may have released the lock");
+    });
+}
+
+#[test]
 fn deposed_leader_drops_its_uncommitted_changes_and_keeps_its_connections() {
     for seed in 0..5 {
         run_group(7_200 + seed, async |group| {

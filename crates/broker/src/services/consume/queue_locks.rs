@@ -3,8 +3,7 @@
 //!
 //! Leases use the monotonic clock, so a wall-clock jump can neither release nor extend them. A
 //! change of owner is a state record, but a renewal is not. A new leader therefore restarts every
-//! lease at its full length. A client trusts its lock for only half the lease, which covers the time
-//! in which a replaced leader still renews it.
+//! lease at its full length. A client trusts its lock for only half the lease.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
