@@ -85,6 +85,10 @@ impl Ha {
             (Frame::Welcome(it), stream) if self.uses_chunks(it.record_version) => {
                 let common = hello.epochs.common(hello.end, &it.epochs, it.end.unwrap_or(0));
                 let common = common.filter(|_| it.snapshot_follows == Some(true));
+                let expired = it.expired.filter(|it| it.position <= hello.end && common.is_some());
+                if let Some(theirs) = expired {
+                    self.0.store.adopt_expired_offsets(&theirs).await?;
+                }
                 Ok(common.map(|common| (self.snapshot_reader(stream), common)))
             }
             (Frame::Refused(it), _) => Err(io::Error::other(it.cause)),

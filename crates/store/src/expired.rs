@@ -78,11 +78,15 @@ struct File {
     /// The offsets that apply once the first segment is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     next: Option<Box<File>>,
+    /// See [`ExpiredTable::is_rebuilt`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    rebuilt: bool,
 }
 
 impl File {
     fn of(offsets: &ExpiredOffsets) -> io::Result<Self> {
-        Ok(Self { checksum: offsets.checksum()?, offsets: offsets.clone(), next: None })
+        let (checksum, offsets) = (offsets.checksum()?, offsets.clone());
+        Ok(Self { checksum, offsets, next: None, rebuilt: false })
     }
 
     /// Returns the part of the file that applies to a log that starts at `log_start`.
@@ -111,6 +115,7 @@ struct State {
     is_dirty: bool,
     /// True if the file lacks offsets that the queue files cannot supply either.
     has_adopted: bool,
+    is_rebuilt: bool,
 }
 
 impl ExpiredTable {
@@ -125,15 +130,27 @@ impl ExpiredTable {
         queues: &Queues,
         log_start: u64,
     ) -> io::Result<Self> {
-        let offsets = match if_exists(disk.read(&path).await)? {
+        let (offsets, is_rebuilt) = match if_exists(disk.read(&path).await)? {
             Some(text) => decode(&text, log_start)?,
-            None => ExpiredOffsets::default(),
+            None => (ExpiredOffsets::default(), log_start > 0),
         };
         for (topic, queue_id, next) in entries(&offsets.topics) {
             queues.get(topic, queue_id).continue_at(next);
         }
-        let state = tokio::sync::Mutex::new(State { offsets, ..State::default() });
+        let state = tokio::sync::Mutex::new(State { offsets, is_rebuilt, ..State::default() });
         Ok(Self { disk: disk.clone(), path, state })
+    }
+
+    /// Returns true if the file was missing, so that it lacks the queues that have no files.
+    pub(crate) async fn is_rebuilt(&self) -> bool {
+        self.state.lock().await.is_rebuilt
+    }
+
+    /// Durably resets [`ExpiredTable::is_rebuilt`].
+    pub(crate) async fn clear_rebuilt(&self) -> io::Result<()> {
+        let mut state = self.state.lock().await;
+        (state.is_rebuilt, state.is_dirty) = (false, true);
+        self.write(&mut state).await
     }
 
     /// Returns the offsets at the current start of the log.
@@ -198,7 +215,7 @@ impl ExpiredTable {
         if state.is_dirty {
             state.next.take_if(|next| next.position <= state.offsets.position);
             let next = state.next.as_ref().map(File::of).transpose()?.map(Box::new);
-            let file = File { next, ..File::of(&state.offsets)? };
+            let file = File { next, rebuilt: state.is_rebuilt, ..File::of(&state.offsets)? };
             self.disk.replace(&self.path, &serde_json::to_vec(&file)?).await?;
             (state.is_dirty, state.has_adopted) = (false, false);
         }
@@ -236,10 +253,12 @@ async fn next_offset_at(queue: &Queue, log_start: u64) -> io::Result<Option<u64>
     Ok(last.is_some_and(|last| !last.is_filler() && last.physical < log_start).then_some(next))
 }
 
-fn decode(text: &[u8], log_start: u64) -> io::Result<ExpiredOffsets> {
-    let cause = match serde_json::from_slice::<File>(text).map(|file| file.at(log_start)) {
-        Ok(File { checksum, offsets, .. }) if checksum == offsets.checksum()? => {
-            return Ok(offsets);
+/// Returns the offsets at `log_start`, and whether the file is marked as rebuilt.
+fn decode(text: &[u8], log_start: u64) -> io::Result<(ExpiredOffsets, bool)> {
+    let file = serde_json::from_slice::<File>(text);
+    let cause = match file.map(|file| (file.rebuilt, file.at(log_start))) {
+        Ok((rebuilt, File { checksum, offsets, .. })) if checksum == offsets.checksum()? => {
+            return Ok((offsets, rebuilt));
         }
         Ok(_) => "checksum mismatch".to_owned(),
         Err(error) => error.to_string(),

@@ -65,10 +65,6 @@ fn is_excused(world: &World<'_>, run: &Administered, ended_ms: u64, basis: Basis
     let has_failed_over = leaders.len() > 1;
     let has_lost_files =
         entries.iter().any(|it| it.fault == Fault::DiskLost || it.fault.damage().is_some());
-    // This file is the only copy of the settings that are not replicated.
-    let has_lost_settings = world.ledger.lost_files.iter().any(|(node, path)| {
-        path.ends_with("changedSettings.json") && broker.copies.iter().any(|it| it.node == *node)
-    });
     let is_disturbed = ended_ms - run.started_ms > PROCEDURE_MS_MAX
         || entries.iter().any(|entry| disturbs(entry, run.started_ms, ended_ms));
     match basis {
@@ -77,7 +73,7 @@ fn is_excused(world: &World<'_>, run: &Administered, ended_ms: u64, basis: Basis
         Basis::Leader => {
             is_disturbed || has_failed_over && !world.is_settled((run.started_ms, ended_ms))
         }
-        Basis::Disk => has_lost_files || has_lost_settings,
+        Basis::Disk => has_lost_files,
         Basis::Tables => has_lost_files || has_failed_over,
     }
 }

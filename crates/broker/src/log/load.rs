@@ -39,10 +39,16 @@ pub(crate) async fn load(
     let (mut machine, disk) = (Machine::default(), &runtime.disk);
     let decoded = Source::Disk(disk, config).read_all().await?;
     machine.compat_files = CompatFiles::read(disk, config).await?;
-    let decoded = match config.peers.is_some() || !is_leader {
-        true => record_lost_delays(disk, config, decoded).await?,
-        false => decoded,
+    let has_rebuilt_offsets = store.has_rebuilt_expired_offsets().await;
+    // A master recovers these files' contents from its delay index and from its slaves' handshakes.
+    let lost = lost_file(&decoded, has_rebuilt_offsets);
+    let decoded = match lost.filter(|_| config.peers.is_some() || !is_leader) {
+        Some(name) => record_lost_file(disk, config, decoded, name).await?,
+        None => decoded,
     };
+    if has_rebuilt_offsets && let Err(error) = store.clear_rebuilt_expired_offsets().await {
+        tracing::warn!(%error, "failed to save expired.json; retrying");
+    }
     let mut lineage = lineage(config, store, &decoded, is_leader, has_epochs)?;
     if verify::has_mismatch(&decoded.altered) {
         let parts = &decoded.altered;
@@ -95,15 +101,24 @@ pub(crate) async fn load(
     Ok((machine, saved, found[0].is_none()))
 }
 
-/// Durably records a gap if `delayOffset.json` is lost, before startup creates that file again.
-async fn record_lost_delays(
+/// Returns the name of a missing part of the snapshot that has no position.
+fn lost_file(decoded: &Decoded, has_rebuilt_offsets: bool) -> Option<&'static str> {
+    if !decoded.has_delays && decoded.manifest.base.is_some() {
+        return Some("config/delayOffset.json");
+    }
+    // The versions that know no log start did not write this file.
+    (has_rebuilt_offsets && decoded.state.log_start.is_some()).then_some("expired.json")
+}
+
+/// Durably records the gap that a lost file leaves, because startup creates that file again.
+async fn record_lost_file(
     disk: &Disk,
     config: &BrokerConfig,
     mut decoded: Decoded,
+    name: &str,
 ) -> Result<Decoded, StartError> {
-    let is_lost = !decoded.has_delays && decoded.manifest.base.is_some();
-    let Some(position) = decoded.manifest_position.filter(|_| is_lost) else { return Ok(decoded) };
-    tracing::error!("config/delayOffset.json is missing; this replica needs a snapshot");
+    let Some(position) = decoded.manifest_position else { return Ok(decoded) };
+    tracing::error!("{name} is missing; this replica needs a snapshot");
     (decoded.manifest.has_gap, decoded.manifest.gap) = (true, Some(Gap::LostFiles));
     let path = config.table_path(MANIFEST_FILE);
     match table_file::replace(disk, &path, &mark::add(b"{}", position, &decoded.manifest)).await {

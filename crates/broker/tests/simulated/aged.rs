@@ -29,7 +29,7 @@ impl Cluster {
     }
 
     /// Restarts a broker on a disk with `files`, except for the paths that contain `lost`.
-    fn restore(&self, at: usize, files: &Files, lost: &str, config: BrokerConfig) {
+    pub(crate) fn restore(&self, at: usize, files: &Files, lost: &str, config: BrokerConfig) {
         let node = self.node(at);
         self.control.kill(&node);
         wiped_disk::wipe(&self.control, &node);
@@ -127,6 +127,30 @@ fn leader_that_lacks_the_offset_of_a_quiet_queue_learns_it_from_its_followers() 
         }
         cluster.lead(0).await;
         assert_eq!(cluster.try_send(0, 0, "new").await.queue_offset(), 1);
+    });
+}
+
+#[test]
+fn replica_that_lost_its_adopted_offsets_is_not_promoted_before_it_has_them_again() {
+    run(5, async |cluster| {
+        let config = |at| short_lived(cluster.replica(at));
+        (0..2).for_each(|at| cluster.start(at, config(at)));
+        cluster.lead(0).await;
+        cluster.send(0, "old").await;
+        cluster.age().await;
+        cluster.restore(1, &Files::new(), "", config(1));
+        cluster.control.sleep(30 * SECOND).await;
+        cluster.control.kill(&cluster.node(0));
+        // The second startup finds the file that the first has rebuilt.
+        for lost in ["expired.json", "nothing"] {
+            cluster.restore(1, &cluster.files(1), lost, config(1));
+            cluster.control.sleep(5 * SECOND).await;
+            let promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
+            assert_eq!(cluster.code(1, promote).await, Some(ResponseCode::SYSTEM_ERROR), "{lost}");
+        }
+        cluster.restart(0);
+        cluster.lead(1).await;
+        assert_eq!(cluster.try_send(1, 0, "new").await.queue_offset(), 1);
     });
 }
 

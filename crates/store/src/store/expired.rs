@@ -18,6 +18,20 @@ impl Store {
         Ok(offsets)
     }
 
+    /// Returns true if `expired.json` was missing although the log starts after offset 0. The store
+    /// then lacks the offsets that it had adopted from other replicas. Restarts do not reset this.
+    pub async fn has_rebuilt_expired_offsets(&self) -> bool {
+        self.0.cleaner.expired.is_rebuilt().await
+    }
+
+    /// Durably resets [`Store::has_rebuilt_expired_offsets`].
+    ///
+    /// # Errors
+    /// Returns an error if the write fails.
+    pub async fn clear_rebuilt_expired_offsets(&self) -> io::Result<()> {
+        self.0.cleaner.expired.clear_rebuilt().await
+    }
+
     /// Durably continues each empty queue at the offset that another replica of this log reports.
     ///
     /// # Errors

@@ -11,6 +11,8 @@ use invariants::fault_free::Faults;
 use invariants::ledger::{Entry, Fault};
 use invariants::promise::{Broker, Cluster, Flush, Replica, Replication};
 use invariants::world::World;
+use protocol::body::KvTable;
+use protocol::settings::REPLICATED;
 
 /// How long before it reports its role a master tries to reach its peers, in ms.
 const HANDOVER_MS: u64 = 10_000;
@@ -117,6 +119,14 @@ impl Budget {
             Ok(())
         }
     }
+}
+
+/// Returns true if a file contains acknowledged data that no other file or replica has, so that no
+/// configuration tolerates its loss. Only the settings of one machine are such data.
+pub(crate) fn is_only_copy(path: &str, text: &[u8]) -> bool {
+    let is_local = |name: &String| !REPLICATED.contains(&name.as_str());
+    path.contains("/changedSettings.json")
+        && KvTable::decode(text).is_ok_and(|settings| settings.table.keys().any(is_local))
 }
 
 fn find<'a>(cluster: &'a Cluster, node: &str) -> Option<(&'a Broker, &'a Replica)> {

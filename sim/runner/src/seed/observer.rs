@@ -228,9 +228,10 @@ impl Observer {
         self.charge(self.control.now_true_ms(), node, fault);
     }
 
-    /// Records that `node` serves as a slave or follower.
-    pub(crate) fn follows(&mut self, node: &str) {
-        self.watch.follows(node);
+    /// Returns true if the broker of `node` has another replica.
+    pub(crate) fn has_peers(&self, node: &str) -> bool {
+        let mut replicas = self.watch.world().cluster.values().map(|broker| &broker.copies);
+        replicas.any(|all| all.len() > 1 && all.iter().any(|it| it.node == node))
     }
 
     /// Records that the running process of `node` was requested to shut down gracefully.

@@ -9,7 +9,7 @@ use sim::fault::{lost_files, wiped_disk};
 use sim_capsule::Strike;
 use workloads::scenario::NemesisKind;
 
-use super::super::divergence;
+use super::super::{budget, divergence};
 use super::Director;
 
 /// The two places that store the next offset of a queue whose messages have all expired.
@@ -32,15 +32,18 @@ impl Director {
             .entry(strike.node.clone())
             .or_default()
             .push(strike.files.clone());
-        for path in
-            self.control.disk_image(node).cache.keys().filter(|it| it.contains(&strike.files))
-        {
+        let files = self.control.disk_image(node).cache;
+        let is_lost = |path: &str| {
+            path.contains(&strike.files)
+                && files.get(path).is_none_or(|text| !budget::is_only_copy(path, text))
+        };
+        for path in files.keys().filter(|path| is_lost(path)) {
             self.observer.lost_file(node.name(), path.trim_end_matches(".bak"));
         }
         if strike.files.starts_with(CONFIG) {
             self.observer.count("lose_config");
         }
-        lost_files::remove(&self.control, node, |path| path.contains(&strike.files));
+        lost_files::remove(&self.control, node, is_lost);
         self.ended(node);
     }
 
@@ -69,9 +72,13 @@ impl Director {
                 || self.loses_expired_offsets(strike))
     }
 
-    /// Returns true if the fault removes a node's last copy of its expired offsets, which only another
-    /// replica can restore. A startup rewrites `expired.json`, but not the files of an empty queue.
+    /// Returns true if the fault may remove a node's last copy of its expired offsets, which only
+    /// another replica can restore. Offsets that a replica has adopted are in no queue file. A startup
+    /// rewrites `expired.json`, but not the files of an empty queue.
     fn loses_expired_offsets(&self, strike: &Strike) -> bool {
+        if strike.files == EXPIRED && self.observer.has_peers(&strike.node) {
+            return true;
+        }
         let Some(lost) = self.operations.lost_files.get(&strike.node) else { return false };
         let was_lost = |files| lost.iter().any(|it| it.starts_with(files));
         let has_file = || {
