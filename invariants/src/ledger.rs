@@ -286,8 +286,6 @@ pub struct Ledger {
     /// The node of each shutdown request, and the index of the next entry. A request is not an entry
     /// itself, because it excuses no violation of the guarantees that clients observe.
     shutdown_requests: Vec<(String, usize)>,
-    /// The node of each report of the follower role, and the index of the next entry.
-    pub(crate) follower_reports: Vec<(String, usize)>,
     /// The release records that any replica has written, including truncated records.
     pub(crate) releases: Vec<Release>,
     /// The nodes and true times at which disk usage was near or above the ratio for forced deletion.
@@ -327,12 +325,6 @@ impl Ledger {
             let next_end = self.of(node).find(|entry| entry.index >= *from && entry.fault.ends());
             next_end.is_some_and(|entry| entry.index == end.index)
         })
-    }
-
-    /// Returns true if a node reported the follower role between two of its entries.
-    pub(crate) fn has_followed_between(&self, start: &Entry, end: &Entry) -> bool {
-        let range = start.index + 1..=end.index;
-        self.follower_reports.iter().any(|(node, next)| *node == end.node && range.contains(next))
     }
 
     /// Returns all entries, oldest first.

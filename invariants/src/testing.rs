@@ -371,11 +371,6 @@ impl Run {
         self.fault_on("n", fault);
     }
 
-    /// Records that `node` serves as a slave or follower.
-    pub(crate) fn follow(&mut self, node: &str) {
-        self.watch.get_mut().follows(node);
-    }
-
     /// Records a request for a graceful shutdown of `node`.
     pub(crate) fn request_shutdown(&mut self, node: &str) {
         self.watch.get_mut().shutdown_requested(node);

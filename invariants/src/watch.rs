@@ -77,12 +77,6 @@ impl Watch {
         self.ledger.append(at_ms, node, fault)
     }
 
-    /// Records that `node` serves as a slave or follower.
-    pub fn follows(&mut self, node: &str) {
-        let next = self.ledger.entries().len();
-        self.ledger.follower_reports.push((node.to_owned(), next));
-    }
-
     /// Records that the running process of `node` was requested to shut down gracefully.
     pub fn shutdown_requested(&mut self, node: &str) {
         self.ledger.request_shutdown(node);

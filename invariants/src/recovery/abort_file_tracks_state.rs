@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use crate::history::Placed;
 use crate::ledger::Entry;
 use crate::prelude::*;
-use crate::promise::{Broker, Replication};
 use crate::world::RecoveryEnd;
 
 /// Checks invariant S7; see [`CLAIM`].
@@ -21,8 +20,7 @@ const CLAIM: Claim = Claim {
                after a graceful shutdown does not modify the log or the queues.",
     source: "ROCKETMQ-320: the file is removed although dispatch lags",
     limits: "A node is known to serve after a successful recovery or an acknowledged send. A \
-             failed startup does not count, nor does a restarted replica of a pair without a role, \
-             because both can close the store gracefully. After a lost \
+             failed startup does not count, because it closes the store gracefully. After a lost \
              disk or a disk error, checks resume at the next successful startup, unless the node \
              served and then had a fatal error, which must leave the abort file in place. A crash \
              after a requested shutdown has removed the file is checked as a graceful shutdown.",
@@ -57,27 +55,6 @@ fn had_disk_fault(world: &World<'_>, node: &str, end: &Entry, served_ms: Option<
 fn gave_up(world: &World<'_>, node: &str, end: &Entry) -> bool {
     let before = world.ledger.of(node).rev().find(|entry| entry.index < end.index);
     end.fault == Fault::ProcessKill && before.is_some_and(|entry| entry.fault == Fault::GaveUp)
-}
-
-/// Returns true if `end` terminated a replica of a pair before it reported its role. A master that has
-/// recovered its log tail or found its successor closes its store gracefully and opens it again.
-fn was_resolving_role(world: &World<'_>, node: &str, end: &Entry) -> bool {
-    let is_step = |it: &&Entry| {
-        it.index < end.index && matches!(it.fault, Fault::Started | Fault::Leads { .. })
-    };
-    let is_pair = |broker: &Broker| {
-        broker.copies.len() > 1
-            && broker.replication != Replication::Raft
-            && broker.copies.iter().any(|it| it.node == node)
-    };
-    // The first startup has no tail to recover.
-    let is_restart = |start: &Entry| {
-        start.fault == Fault::Started
-            && world.ledger.of(node).any(|it| it.index < start.index && it.fault.ends())
-            && !world.ledger.has_followed_between(start, end)
-    };
-    world.cluster.values().any(is_pair)
-        && world.ledger.of(node).rfind(is_step).is_some_and(is_restart)
 }
 
 /// Returns true if `end` is a crash during a requested shutdown that had removed the abort file.
@@ -138,7 +115,7 @@ impl Invariant for AbortFileTracksState {
                     |entry: &&Entry| matches!(entry.fault, Fault::Stopped | Fault::DiskLost);
                 let begun_ms = world.ledger.of(node).filter(is_new).map(|entry| entry.at_ms).max();
                 let served = served_ms > Some(begun_ms.unwrap_or(0));
-                if served && !was_resolving_role(world, node, end) {
+                if served {
                     found.check(before.abort && before.abort_is_durable(), [], || {
                         "the node crashed while serving, but has no durable abort file".to_owned()
                     });
@@ -304,35 +281,11 @@ mod tests {
     }
 
     #[test]
-    fn replaced_master_may_close_its_store_only_until_it_steps_down() {
-        for has_stepped_down in [false, true] {
-            let mut run = Run::pair(AbortFileTracksState::default());
-            let a = run.send(0, 0);
-            run.fault_on("slave", Fault::Leads { held_to: 0 });
-            run.restart(Fault::PowerLoss, raised(&[a]), raised(&[a]));
-            // The runner also records this entry while split brain is merely possible.
-            run.fault(Fault::SteppedDown { both_since_ms: 0 });
-            if has_stepped_down {
-                run.follow("n");
-            }
-            run.restart(Fault::PowerLoss, disk(&[a]), raised(&[a]));
-            assert_eq!(run.has_violation(), has_stepped_down);
-        }
-    }
-
-    #[test]
-    fn restarted_master_may_close_its_store_only_until_it_leads() {
-        let crashed = |leads: bool| {
-            let mut run = Run::pair(AbortFileTracksState::default());
-            let a = run.send(0, 0);
-            run.restart(Fault::PowerLoss, raised(&[a]), raised(&[a]));
-            if leads {
-                run.fault(Fault::Leads { held_to: u64::MAX });
-            }
-            run.restart(Fault::PowerLoss, disk(&[a]), raised(&[a]));
-            run
-        };
-        crashed(false).assert_green();
-        crashed(true).assert_red(&[]);
+    fn restarted_master_keeps_its_abort_file_while_it_resolves_its_role() {
+        let mut run = Run::pair(AbortFileTracksState::default());
+        let a = run.send(0, 0);
+        run.restart(Fault::PowerLoss, raised(&[a]), raised(&[a]));
+        run.restart(Fault::PowerLoss, disk(&[a]), raised(&[a]));
+        run.assert_red(&[]);
     }
 }

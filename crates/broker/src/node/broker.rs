@@ -97,7 +97,11 @@ impl Broker {
             if let Ok(Some(broker)) = started {
                 return Ok(broker);
             }
-            if let Err(error) = store.shutdown().await {
+            let closed = match started {
+                Ok(_) => store.close_for_reopening().await,
+                Err(_) => store.shutdown().await,
+            };
+            if let Err(error) = closed {
                 tracing::warn!(%error, "failed to close the store after an aborted startup");
             }
             started?;

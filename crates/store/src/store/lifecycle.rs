@@ -148,6 +148,19 @@ impl Store {
     /// # Errors
     /// Returns a [`ShutdownError`] if a step fails. The next startup then runs crash recovery.
     pub async fn shutdown(&self) -> Result<(), ShutdownError> {
+        self.close(true).await
+    }
+
+    /// Like [`Store::shutdown`], for a process that opens the store again at once. Keeps the abort
+    /// file, so that a crash in between is still reported as a crash.
+    ///
+    /// # Errors
+    /// See [`Store::shutdown`].
+    pub async fn close_for_reopening(&self) -> Result<(), ShutdownError> {
+        self.close(false).await
+    }
+
+    async fn close(&self, is_final: bool) -> Result<(), ShutdownError> {
         let held_to_the_end = std::mem::take(&mut *self.0.locks.lock());
         if held_to_the_end.is_empty() {
             return Ok(());
@@ -167,8 +180,10 @@ impl Store {
             end(warming).await;
         }
         let is_healthy = &*closed.reason == reason;
-        let ended =
-            if is_healthy { self.finish().await } else { Err(ShutdownError::Poisoned(closed)) };
+        let ended = match is_healthy {
+            true => self.finish(is_final).await,
+            false => Err(ShutdownError::Poisoned(closed)),
+        };
         end(&running.saving_delays).await;
         end(&running.dispatching).await;
         end(&running.checkpointing).await;
@@ -181,7 +196,7 @@ impl Store {
 
     /// Runs the final shutdown steps of a store that has not failed. Each step relies on the
     /// previous one being durable.
-    async fn finish(&self) -> Result<(), ShutdownError> {
+    async fn finish(&self, is_final: bool) -> Result<(), ShutdownError> {
         let Shared { disk, clock, layout, log, index, progress, checkpointer, running, .. } =
             &*self.0;
         log.commit().await.map_err(ShutdownError::Poisoned)?;
@@ -224,6 +239,9 @@ impl Store {
                 checkpointed,
                 "some records are not dispatched; the next startup will run recovery"
             );
+            return Ok(());
+        }
+        if !is_final {
             return Ok(());
         }
         let stamp = EndsStamp {

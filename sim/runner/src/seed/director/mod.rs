@@ -714,10 +714,7 @@ impl Director {
                 }
             }
             News::ChangedInPlace { node } => self.observer.fault(node.name(), Fault::RoleChanged),
-            News::Follows { node } => {
-                self.observer.follows(node.name());
-                self.step_down(&node);
-            }
+            News::Follows { node } => self.step_down(&node),
             News::Failed { node, incarnation } => {
                 if self.control.incarnation(&node) == incarnation {
                     self.log(&node, "failed and will be restarted");
