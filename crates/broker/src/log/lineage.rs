@@ -33,6 +33,14 @@ impl Lineage {
         self.gap = self.gap.max(Some(gap));
     }
 
+    /// Returns to `base` if the state lacks changes. A new base would make the other replicas, which
+    /// may have those changes, look outdated. Accepting the gap assigns a new base later.
+    pub(crate) fn keep_base_during_gap(&mut self, base: Option<u64>) {
+        if self.gap > Some(Gap::DigestMismatch) {
+            self.base = base.or(self.base);
+        }
+    }
+
     /// Returns the base if the state has no gap.
     pub(crate) fn intact_base(&self) -> Option<u64> {
         self.base.filter(|_| self.gap.is_none())
@@ -44,7 +52,7 @@ impl Lineage {
             Some(Gap::DigestMismatch) => "the metadata does not match the leader's digest",
             Some(Gap::Inherited) => "the metadata is from an older leader that lacked changes",
             Some(Gap::MissingRecords) => "the metadata lacks changes in a corrupt or deleted range",
-            Some(Gap::LostFiles) => "metadata files in config/ were lost or altered",
+            Some(Gap::LostFiles) => "metadata files were lost or altered",
             None if self.base.is_some() || self.is_mirror => return None,
             None => "the metadata in config/ was imported, edited or written by an older version",
         })

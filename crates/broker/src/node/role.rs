@@ -201,6 +201,7 @@ async fn prepare_state(snapshots: &Snapshots, runtime: &Runtime) -> Result<(), S
     let mut cursor = applier.cursor.lock().await;
     // The queued ends of resets are lost in a role change, so pulls must be redirected again.
     machine.local.lock().redirected.clear();
+    let base = machine.lineage.lock().base;
     if snapshots.is_leader() && load::adopt(machine, store, cursor.position(), &runtime.rng) {
         store.retain_from(machine.lineage.lock().positions.min().min(cursor.position()));
         *cursor = Cursor::new(store, machine);
@@ -209,6 +210,7 @@ async fn prepare_state(snapshots: &Snapshots, runtime: &Runtime) -> Result<(), S
     applied.map_err(StartError::disk("commitlog"))?;
     drop(cursor);
     if snapshots.is_leader() {
+        machine.lineage.lock().keep_base_during_gap(base);
         // A snapshot can contain deletions that the store has not performed yet.
         let starts = machine.state().topics.all_queue_starts();
         store.continue_queues(&starts);

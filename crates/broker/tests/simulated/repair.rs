@@ -172,7 +172,7 @@ fn member_with_an_outdated_segment_does_not_elect_a_lagging_member() {
 
 #[test]
 fn master_with_a_gap_adopts_its_state_only_if_no_slave_has_a_better_one() {
-    for has_intact_slave in [true, false] {
+    for (has_intact_slave, is_ahead) in [(true, false), (false, false), (true, true)] {
         run(6, async |cluster| {
             let control = &cluster.control;
             (0..3).for_each(|at| cluster.start(at, cluster.replica(at)));
@@ -202,6 +202,18 @@ fn master_with_a_gap_adopts_its_state_only_if_no_slave_has_a_better_one() {
             };
             cluster.restart(0);
             assert!(cluster.status(0).await.leads && !has_commit(0).await);
+            if is_ahead {
+                // The snapshot includes a record that the log has lost.
+                control.sleep(20 * SECOND).await;
+                let mut files = cluster.files(0);
+                let header = commit_header("Other", 1);
+                let commit = RemotingCommand::request(RequestCode::UPDATE_CONSUMER_OFFSET, &header);
+                cluster.code(0, commit).await;
+                control.sleep(20 * SECOND).await;
+                files.extend(cluster.files(0).into_iter().filter(|it| it.0.contains("config/")));
+                cluster.restore(0, &files, "nothing", cluster.replica(0));
+                assert!(cluster.status(0).await.leads);
+            }
 
             for (at, is_intact) in [(2, false), (1, has_intact_slave)] {
                 let is_lost = |path: &str| !is_intact && path.contains("config/");
