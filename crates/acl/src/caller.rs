@@ -1,4 +1,4 @@
-//! The authenticated sender of a request, and the decisions about what it may read and change.
+//! The decisions of [`Acl`](crate::Acl), which evaluates only files without policies.
 
 use std::net::IpAddr;
 
@@ -198,13 +198,13 @@ impl Caller<'_> {
 
 /// Returns the topic to which a delayed or half message will be delivered. Returns the topic of the
 /// record for all other messages.
-fn destination<'a>(message: &View<'a>) -> &'a str {
+pub(crate) fn destination<'a>(message: &View<'a>) -> &'a str {
     let is_pending =
         [topic::SCHEDULE, topic::TIMER, topic::TRANS_HALF, topic::TRANS_CHECK_MAX_TIME]
             .contains(&message.topic);
     text(message, property::REAL_TOPIC).filter(|_| is_pending).unwrap_or(message.topic)
 }
 
-fn text<'a>(message: &View<'a>, name: &str) -> Option<&'a str> {
+pub(crate) fn text<'a>(message: &View<'a>, name: &str) -> Option<&'a str> {
     std::str::from_utf8(message.property(name)?).ok()
 }

@@ -42,14 +42,22 @@ impl AclFile {
     ///
     /// # Errors
     /// Returns an error if the edited file is not a valid ACL.
-    pub fn finish(mut self, now_ms: i64) -> Result<(String, Acl), EditError> {
+    pub fn finish(self, now_ms: i64) -> Result<(String, Acl), EditError> {
+        let text = self.into_text(now_ms)?;
+        let acl = Acl::parse(text.as_bytes())?;
+        Ok((text, acl))
+    }
+
+    /// Increments the file's version with the timestamp `now_ms`, and returns the new contents.
+    ///
+    /// # Errors
+    /// Returns an error if an account is invalid.
+    pub fn into_text(mut self, now_ms: i64) -> Result<String, EditError> {
+        self.0.clone().load()?;
         let version = self.version().next(now_ms);
         let version = Version { counter: version.counter, timestamp: version.timestamp };
         self.0.data_version = Some(vec![version]);
-        let text = serde_saphyr::to_string(&self.0)
-            .map_err(|error| EditError::Refused(error.to_string()))?;
-        let acl = Acl::parse(text.as_bytes())?;
-        Ok((text, acl))
+        serde_saphyr::to_string(&self.0).map_err(|error| EditError::Refused(error.to_string()))
     }
 
     /// Returns the number of edits by admin tools and the time of the last edit.
@@ -64,7 +72,7 @@ impl AclFile {
         all.iter_mut().find(|entry| entry.access_key.0 == access_key)
     }
 
-    fn known(&mut self, access_key: &str) -> Result<&mut Entry, EditError> {
+    pub(crate) fn known(&mut self, access_key: &str) -> Result<&mut Entry, EditError> {
         self.entry(access_key).ok_or_else(|| EditError::Unknown(access_key.to_owned()))
     }
 
@@ -158,14 +166,23 @@ impl AclFile {
             self.known(name)?;
         }
         let is_of = |text: &str, word: &str| text.eq_ignore_ascii_case(word);
-        let said = |text: &str| !text.is_empty();
+        let is_set = |text: &str| !text.is_empty();
+        for (field, text, [first, second]) in [
+            ("userType", &user.user_type, ["Super", "Normal"]),
+            ("userStatus", &user.user_status, ["enable", "disable"]),
+        ] {
+            if is_set(text) && !is_of(text, first) && !is_of(text, second) {
+                let cause = format!("{field} must be {first} or {second}, not {text:?}");
+                return Err(EditError::Refused(cause));
+            }
+        }
         self.put(&CreateAccessConfigRequestHeader {
             access_key: name.clone(),
             secret_key: Some(user.password.clone()),
-            admin: (is_new || said(&user.user_type)).then(|| is_of(&user.user_type, "Super")),
+            admin: (is_new || is_set(&user.user_type)).then(|| is_of(&user.user_type, "Super")),
             ..CreateAccessConfigRequestHeader::default()
         });
-        if said(&user.user_status) {
+        if is_set(&user.user_status) {
             let is_disabled = is_of(&user.user_status, "disable");
             self.known(name)?.disabled = is_disabled.then(|| Text("true".to_owned()));
         }
@@ -183,7 +200,7 @@ impl AclFile {
         self.entries().filter(|entry| entry.access_key.0.contains(filter)).map(user).collect()
     }
 
-    /// Adds rules to a user, replacing any existing rule for the same resource.
+    /// Adds plain rules to a user, replacing any existing plain rule for the same resource.
     ///
     /// # Errors
     /// Returns an error if the user is unknown or the file format cannot express a rule.
@@ -217,30 +234,7 @@ impl AclFile {
     /// Returns the rules whose user name contains `user` and whose resource contains `resource`.
     pub fn rules(&self, user: &str, resource: &str) -> Vec<AclInfo> {
         let of = |entry: &Entry| {
-            let mut entries = Vec::new();
-            for (kind, default, named) in [
-                ("Topic", &entry.default_topic_perm, &entry.topic_perms),
-                ("Group", &entry.default_group_perm, &entry.group_perms),
-            ] {
-                let all = default.iter().map(|rights| ("*", rights.0.as_str()));
-                let each = named.iter().flatten().filter_map(|text| text.0.split_once('='));
-                entries.extend(all.chain(each).filter_map(|(name, rights)| {
-                    let Rule { rights: of, .. } = rights.parse().ok()?;
-                    let from = rights.split_once('@').map_or("", |(_, from)| from);
-                    let source_ips = from.split_whitespace().map(str::to_owned).collect();
-                    let resource = format!("{kind}:{}", name.trim());
-                    let words = [(of.publish, "Pub"), (of.subscribe, "Sub")];
-                    let allowed: Vec<&str> =
-                        words.iter().filter(|(has, _)| *has).map(|(_, word)| *word).collect();
-                    let (actions, decision) = match allowed.is_empty() {
-                        true => (vec!["All"], "Deny"),
-                        false => (allowed, "Allow"),
-                    };
-                    let actions = actions.into_iter().map(str::to_owned).collect();
-                    let decision = decision.to_owned();
-                    Some(PolicyEntryInfo { resource, actions, source_ips, decision })
-                }));
-            }
+            let mut entries = plain_entries(entry);
             entries.retain(|rule| rule.resource.contains(resource));
             let policies = vec![PolicyInfo { policy_type: "Custom".to_owned(), entries }];
             AclInfo { subject: format!("User:{}", entry.access_key.0), policies }
@@ -248,6 +242,35 @@ impl AclFile {
         let wanted = self.entries().filter(|entry| entry.access_key.0.contains(user_of(user)));
         wanted.map(of).filter(|acl| !acl.policies[0].entries.is_empty()).collect()
     }
+}
+
+/// Returns the plain rules and defaults of an account as entries of a policy.
+pub(crate) fn plain_entries(entry: &Entry) -> Vec<PolicyEntryInfo> {
+    let mut entries = Vec::new();
+    for (kind, default, named) in [
+        ("Topic", &entry.default_topic_perm, &entry.topic_perms),
+        ("Group", &entry.default_group_perm, &entry.group_perms),
+    ] {
+        let all = default.iter().map(|rights| ("*", rights.0.as_str()));
+        let each = named.iter().flatten().filter_map(|text| text.0.split_once('='));
+        entries.extend(all.chain(each).filter_map(|(name, rights)| {
+            let Rule { rights: of, .. } = rights.parse().ok()?;
+            let from = rights.split_once('@').map_or("", |(_, from)| from);
+            let source_ips = from.split_whitespace().map(str::to_owned).collect();
+            let resource = format!("{kind}:{}", name.trim());
+            let words = [(of.publish, "Pub"), (of.subscribe, "Sub")];
+            let allowed: Vec<&str> =
+                words.iter().filter(|(has, _)| *has).map(|(_, word)| *word).collect();
+            let (actions, decision) = match allowed.is_empty() {
+                true => (vec!["All"], "Deny"),
+                false => (allowed, "Allow"),
+            };
+            let actions = actions.into_iter().map(str::to_owned).collect();
+            let decision = decision.to_owned();
+            Some(PolicyEntryInfo { resource, actions, source_ips, decision })
+        }));
+    }
+    entries
 }
 
 /// Splits a comma-separated list, except inside an address pattern such as `10.0.0.{1,2}`.
@@ -260,7 +283,7 @@ fn split_list(list: &str) -> impl Iterator<Item = &str> {
     list.split(is_separator).map(str::trim)
 }
 
-fn is_true(text: &Option<Text>) -> bool {
+pub(crate) fn is_true(text: &Option<Text>) -> bool {
     text.as_ref().is_some_and(|text| text.0.eq_ignore_ascii_case("true"))
 }
 
@@ -274,10 +297,16 @@ fn rights(rule: &PolicyEntryInfo) -> Result<String, EditError> {
     let refuse = |why: &str| Err(EditError::Refused(format!("{}: {why}", rule.resource)));
     let has = |word: &str| rule.actions.iter().any(|action| action.eq_ignore_ascii_case(word));
     let (publish, subscribe) = (has("Pub") || has("All"), has("Sub") || has("All"));
+    let is_one_of = |text: &str, all: &[&str]| all.iter().any(|it| it.eq_ignore_ascii_case(text));
+    if !is_one_of(&rule.decision, &["Allow", "Deny"]) {
+        return refuse("the decision must be Allow or Deny");
+    }
+    let is_plain = rule.actions.iter().all(|it| is_one_of(it, &["Pub", "Sub", "All"]));
+    let (publish, subscribe) = (publish && is_plain, subscribe && is_plain);
     match (rule.decision.eq_ignore_ascii_case("Deny"), publish, subscribe) {
         (_, false, false) => refuse(
-            "only Pub, Sub and All can be granted; make the user a Super user for other \
-                 actions",
+            "a plain rule supports only Pub, Sub and All; use a policy rule or a Super user for \
+             other actions",
         ),
         (true, true, true) => Ok("DENY".to_owned()),
         (true, ..) => {
@@ -290,7 +319,11 @@ fn rights(rule: &PolicyEntryInfo) -> Result<String, EditError> {
 }
 
 /// Replaces the account's permissions on a resource. `None` removes the rule.
-fn set(entry: &mut Entry, resource: &str, rights: Option<String>) -> Result<(), EditError> {
+pub(crate) fn set(
+    entry: &mut Entry,
+    resource: &str,
+    rights: Option<String>,
+) -> Result<(), EditError> {
     let unknown =
         || EditError::Refused(format!("{resource:?} is neither Topic:NAME nor Group:NAME"));
     let (kind, name) = resource.split_once(':').ok_or_else(unknown)?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 use base64::Engine;
@@ -10,11 +11,12 @@ use bytes::BytesMut;
 use hmac::{Hmac, Mac};
 use protocol::fast::{LastSigned, SignedView, insert_fields};
 use protocol::frame::next_frame;
-use protocol::{Frame, RequestCode, SerializeType};
+use protocol::{Frame, RemotingCommand, RequestCode, SerializeType};
 use sha1::Sha1;
 
 use crate::accounts::Acl;
-use crate::signature::{Credentials, keyed};
+use crate::authorizer::Authorizer;
+use crate::signature::{Credentials, claimed_access_key, is_signed, keyed};
 
 /// The length of a signature in Base64.
 const SIGNATURE_LEN: usize = 28;
@@ -77,9 +79,42 @@ pub struct SendVerifier {
     content: Vec<u8>,
 }
 
+/// One version of the accounts.
+trait Accounts: Send + Sync + RefUnwindSafe + 'static {
+    /// Returns true if requests from `peer` need no account.
+    fn trusts(&self, peer: IpAddr) -> bool;
+
+    /// Returns the sender's account if it may send `request`, with any of the send codes.
+    fn allowed_sender(&self, request: &RemotingCommand, peer: IpAddr) -> Option<Credentials>;
+}
+
+impl Accounts for Acl {
+    fn trusts(&self, peer: IpAddr) -> bool {
+        self.trusted.contain(peer)
+    }
+
+    fn allowed_sender(&self, request: &RemotingCommand, peer: IpAddr) -> Option<Credentials> {
+        self.check(request, peer).ok()?;
+        let (name, account) = self.accounts.get_key_value(claimed_access_key(request)?)?;
+        Some(Credentials { access_key: name.clone(), secret_key: account.secret_key.clone() })
+    }
+}
+
+impl Accounts for Authorizer {
+    fn trusts(&self, peer: IpAddr) -> bool {
+        self.trusted.contain(peer)
+    }
+
+    fn allowed_sender(&self, request: &RemotingCommand, peer: IpAddr) -> Option<Credentials> {
+        let verify = |key: &str| is_signed(request, key);
+        let sender = self.admit(claimed_access_key(request), verify, peer, None).ok()?;
+        sender.check(request).ok().and(sender.credentials())
+    }
+}
+
 /// The account that signed the connection's last valid send.
 struct KnownAccount {
-    acl: Arc<Acl>,
+    acl: Arc<dyn Accounts>,
     access_key: String,
     key: Hmac<Sha1>,
     /// The topics to which the account may send from this connection.
@@ -91,14 +126,24 @@ impl SendVerifier {
     /// denied, is another request or is unusual, and the caller must then use [`Acl::check`].
     /// `peer` must be the same in every call.
     pub fn allows(&mut self, acl: &Arc<Acl>, frame: &Frame, peer: IpAddr) -> bool {
+        self.verify(acl, frame, peer)
+    }
+
+    /// Like [`SendVerifier::allows`], for the sends that [`Principal::check`](crate::Principal::check)
+    /// allows.
+    pub fn permits(&mut self, acl: &Arc<Authorizer>, frame: &Frame, peer: IpAddr) -> bool {
+        self.verify(acl, frame, peer)
+    }
+
+    fn verify(&mut self, acl: &Arc<impl Accounts>, frame: &Frame, peer: IpAddr) -> bool {
         let view = self.scanner.view(frame.serialize_type, &frame.header, &mut self.content);
         let Some(view) = view else { return false };
         let Some(topic) = topic_of_send(&view) else { return false };
-        if acl.trusted.contain(peer) {
+        if acl.trusts(peer) {
             return true;
         }
         let is_known = |it: &&KnownAccount| {
-            Arc::ptr_eq(&it.acl, acl)
+            std::ptr::addr_eq(Arc::as_ptr(&it.acl), Arc::as_ptr(acl))
                 && it.access_key.as_bytes() == view.access_key
                 && it.topics.contains(topic)
         };
@@ -115,24 +160,22 @@ impl SendVerifier {
 
     fn check_and_remember(
         &mut self,
-        acl: &Arc<Acl>,
+        acl: &Arc<impl Accounts>,
         frame: &Frame,
         peer: IpAddr,
         topic: Vec<u8>,
     ) -> Option<()> {
-        let request = frame.decode().ok()?;
-        acl.check(&request, peer).ok()?;
-        let (access_key, account) =
-            acl.accounts.get_key_value(crate::claimed_access_key(&request)?)?;
+        let Credentials { access_key, secret_key } =
+            acl.allowed_sender(&frame.decode().ok()?, peer)?;
         self.account.take_if(|it| {
-            !Arc::ptr_eq(&it.acl, acl)
-                || it.access_key != *access_key
+            !std::ptr::addr_eq(Arc::as_ptr(&it.acl), Arc::as_ptr(acl))
+                || it.access_key != access_key
                 || it.topics.len() >= TOPICS_MAX
         });
         let known = self.account.get_or_insert_with(|| KnownAccount {
             acl: acl.clone(),
-            access_key: access_key.clone(),
-            key: keyed(&account.secret_key),
+            access_key,
+            key: keyed(&secret_key),
             topics: BTreeSet::new(),
         });
         known.topics.insert(topic);

@@ -1,5 +1,6 @@
 //! Parses `plain_acl.yml`, the ACL file format of RocketMQ 4.9.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{Deserializer, Error, Visitor};
@@ -7,11 +8,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::accounts::{Account, Acl};
 use crate::addresses::Addresses;
+use crate::policy::{Policies, parse_rules};
 use crate::redact::{HIDDEN, describe_yaml_error, may_contain_secret};
 use crate::rights::{Rights, Rule};
 
-/// The minimum length of access keys and secret keys, as in RocketMQ.
-const KEY_LEN_MIN: usize = 7;
+/// The minimum length of secret keys. RocketMQ 4.9 also requires it of access keys.
+pub(crate) const KEY_LEN_MIN: usize = 7;
 
 /// The reason why an ACL file is invalid. It never contains a secret key.
 #[derive(Debug, thiserror::Error)]
@@ -73,6 +75,12 @@ pub(crate) struct Entry {
     pub(crate) topic_perms: Option<Vec<Text>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) group_perms: Option<Vec<Text>>,
+    /// See [`Policies::is_strict`]. This key is a hotfire extension.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) strict: Option<Text>,
+    /// The ACL 2.0 rules. This key is a hotfire extension.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) policies: Option<Vec<Text>>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Deserialize, Serialize)]
@@ -149,19 +157,34 @@ impl Acl {
     /// Parses the contents of an ACL file.
     ///
     /// # Errors
-    /// Returns the first error in the file and its location.
+    /// Returns the first error in the file and its location. A file with policies is an error too,
+    /// because this type would ignore their denials.
     pub fn parse(text: &[u8]) -> Result<Self, AclError> {
         Self::of(Document::parse(text)?)
     }
 
     pub(crate) fn of(document: Document) -> Result<Self, AclError> {
-        let trusted: Vec<String> = document
+        let (acl, policies) = document.load()?;
+        match policies.into_iter().find(|(_, it)| *it != Policies::default()) {
+            None => Ok(acl),
+            Some((access_key, _)) => {
+                let cause = "policies require an `Authorizer`".to_owned();
+                Err(AclError::Account { access_key, cause })
+            }
+        }
+    }
+}
+
+impl Document {
+    /// Validates the document, and returns its accounts and their policies.
+    pub(crate) fn load(self) -> Result<(Acl, BTreeMap<String, Policies>), AclError> {
+        let trusted: Vec<String> = self
             .global_white_remote_addresses
             .unwrap_or_default()
             .into_iter()
             .map(|it| it.0)
             .collect();
-        let entries = document.accounts.unwrap_or_default();
+        let entries = self.accounts.unwrap_or_default();
         let secrets = entries.iter().map(|entry| entry.secret_key.0.clone());
         let secrets: Vec<String> = secrets.filter(|key| key.len() >= KEY_LEN_MIN).collect();
         let trusted = Addresses::parse_all(&trusted).map_err(|error| {
@@ -172,7 +195,7 @@ impl Acl {
                 false => AclError::Trusted(error),
             }
         })?;
-        let mut acl = Self { trusted, ..Self::default() };
+        let (mut acl, mut policies) = (Acl { trusted, ..Acl::default() }, BTreeMap::new());
         for (number, entry) in (1..).zip(entries) {
             let access_key = entry.access_key.0.clone();
             let failed = |cause| {
@@ -183,7 +206,7 @@ impl Acl {
                 AclError::Account { access_key, cause }
             };
             check_key_lengths(&entry).map_err(failed)?;
-            let account = account(entry).map_err(|cause| {
+            let (account, own_policies) = account(entry).map_err(|cause| {
                 if !may_contain_secret(&cause, &secrets) {
                     return failed(cause);
                 }
@@ -195,22 +218,24 @@ impl Acl {
                     "the account is defined twice; remove one definition".to_owned(),
                 ));
             }
+            policies.insert(access_key, own_policies);
         }
-        Ok(acl)
+        Ok((acl, policies))
     }
 }
 
 fn check_key_lengths(entry: &Entry) -> Result<(), String> {
-    for (name, key) in [("accessKey", &entry.access_key.0), ("secretKey", &entry.secret_key.0)] {
-        if key.chars().count() < KEY_LEN_MIN {
-            return Err(format!("{name} is shorter than {KEY_LEN_MIN} characters"));
-        }
+    if entry.access_key.0.trim().is_empty() {
+        return Err("accessKey is empty".to_owned());
+    }
+    if entry.secret_key.0.chars().count() < KEY_LEN_MIN {
+        return Err(format!("secretKey is shorter than {KEY_LEN_MIN} characters"));
     }
     Ok(())
 }
 
 /// Validates an entry. Every error starts with the name of the invalid key.
-fn account(entry: Entry) -> Result<Account, String> {
+fn account(entry: Entry) -> Result<(Account, Policies), String> {
     let flag =
         |name: &str, text: &Option<Text>| match text.as_ref().map(|it| it.0.to_ascii_lowercase()) {
             None => Ok(false),
@@ -220,8 +245,11 @@ fn account(entry: Entry) -> Result<Account, String> {
         };
     let (is_admin, is_disabled) =
         (flag("admin", &entry.admin)?, flag("disabled", &entry.disabled)?);
+    let texts = Vec::from_iter(entry.policies.iter().flatten().map(|it| it.0.as_str()));
+    let rules = parse_rules(&texts).map_err(|cause| format!("policies: {cause}"))?;
+    let policies = Policies { is_strict: flag("strict", &entry.strict)?, rules };
     let trusted = entry.white_remote_address.unwrap_or_default().0;
-    Ok(Account {
+    let account = Account {
         secret_key: entry.secret_key.0,
         trusted: trusted
             .parse::<Addresses>()
@@ -232,7 +260,8 @@ fn account(entry: Entry) -> Result<Account, String> {
         group_default: default(entry.default_group_perm, "defaultGroupPerm")?,
         topics: named(entry.topic_perms, "topicPerms")?,
         groups: named(entry.group_perms, "groupPerms")?,
-    })
+    };
+    Ok((account, policies))
 }
 
 fn default(text: Option<Text>, key: &str) -> Result<Rights, String> {
@@ -243,10 +272,7 @@ fn default(text: Option<Text>, key: &str) -> Result<Rights, String> {
 }
 
 /// Parses a list of rules of the form `name=PUB|SUB` or `name=PUB|SUB@ADDRESSES`.
-fn named(
-    all: Option<Vec<Text>>,
-    key: &str,
-) -> Result<std::collections::BTreeMap<String, Rule>, String> {
+fn named(all: Option<Vec<Text>>, key: &str) -> Result<BTreeMap<String, Rule>, String> {
     let each = |text: Text| {
         let (name, rights) = text.0.split_once('=').ok_or_else(|| {
             format!("{key}: {:?} has no permissions; write it as name=PUB|SUB", text.0)
@@ -339,7 +365,7 @@ dataVersion:
                 "accounts:\n- {accessKey: longenough, secretKey: 12345678, topicPerms: [T=PUB@here]}",
                 "\"here\"",
             ),
-            ("accounts:\n- {accessKey: short, secretKey: 12345678}", "accessKey is shorter"),
+            ("accounts:\n- {accessKey: ' ', secretKey: 12345678}", "accessKey is empty"),
             (
                 "accounts:\n- {accessKey: longenough, secretKey: 12345678, topicPerm: []}",
                 "topicPerm",

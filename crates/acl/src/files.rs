@@ -34,7 +34,7 @@ impl AclFiles {
         for (path, text) in texts {
             let named = |cause| AclError::File { path: path.clone(), cause: Box::new(cause) };
             let document = Document::parse(text.as_ref()).map_err(named)?;
-            for access_key in Acl::of(document.clone()).map_err(named)?.accounts.into_keys() {
+            for access_key in document.clone().load().map_err(named)?.1.into_keys() {
                 if let Some(other) = owners.insert(access_key.clone(), path) {
                     let cause =
                         format!("the account is also defined in {other}; remove one definition");

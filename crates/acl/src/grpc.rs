@@ -33,7 +33,7 @@ impl<'a> Authorization<'a> {
     }
 
     /// Returns true if the signature is that of `date_time`. The comparison takes constant time.
-    fn is_valid(&self, secret_key: &str, date_time: &str) -> bool {
+    pub(crate) fn is_valid(&self, secret_key: &str, date_time: &str) -> bool {
         let digit = |byte: u8| char::from(byte).to_digit(16);
         let byte = |pair: &[u8]| Some((digit(pair[0])? << 4 | digit(*pair.get(1)?)?) as u8);
         let proof: Option<Vec<u8>> = self.signature.as_bytes().chunks(2).map(byte).collect();

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::edit::AclFile;
-use crate::file::Entry;
+use crate::file::{Entry, KEY_LEN_MIN};
 
 /// An account as written in an ACL file. Its serialized form contains the secret key, but its
 /// `Debug` output does not.
@@ -18,6 +18,14 @@ impl fmt::Debug for StoredAccount {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         let access_key = &self.0.access_key.0;
         to.debug_struct("StoredAccount").field("access_key", access_key).finish_non_exhaustive()
+    }
+}
+
+impl StoredAccount {
+    /// Returns true if hotfire 0.1 cannot load the account, because it has policies or a short name.
+    pub fn uses_acl2(&self) -> bool {
+        let Entry { access_key, strict, policies, .. } = &self.0;
+        strict.is_some() || policies.is_some() || access_key.0.chars().count() < KEY_LEN_MIN
     }
 }
 

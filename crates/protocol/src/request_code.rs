@@ -200,6 +200,7 @@ request_codes! {
     EXPORT_MESSAGES = 330_063, "Admin to broker (hotfire only): reads the next messages to move.";
     IMPORT_MESSAGES = 330_064, "Admin to broker (hotfire only): stores exported messages.";
     CONFIRM_EXPORT = 330_065, "Admin to broker (hotfire only): marks exported messages as moved.";
+    EXPLAIN_ACCESS = 330_080, "Admin to broker (hotfire only): explains an account's permissions.";
 }
 
 impl fmt::Display for RequestCode {
