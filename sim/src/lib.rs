@@ -17,6 +17,7 @@ compile_error!(
 );
 
 mod branch;
+mod bucket;
 mod clock;
 mod control;
 mod disk;
@@ -39,6 +40,7 @@ mod waits;
 mod world;
 
 pub use branch::Branches;
+pub use bucket::{Bucket, BucketChange, BucketFault};
 pub use control::{Control, Life};
 pub use disk::{Crashes, Danger, DiskImages, PAGE, SECTOR, Wreck};
 pub use incident::{Incident, IncidentKind};
