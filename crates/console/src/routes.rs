@@ -95,9 +95,9 @@ routes! {
     }
     actions {
         "/broker/transfer" "name member" => brokers::transfer;
-        "/topic/create" "name brokers queues writeQueues permission messageType"
+        "/topic/create" "name brokers queues writeQueues permission messageType retention"
             => topic_changes::create;
-        "/topic/update" "name brokers queues writeQueues permission messageType force"
+        "/topic/update" "name brokers queues writeQueues permission messageType retention force"
             => topic_changes::update;
         "/topic/purge" "name confirm" => topic_changes::purge;
         "/topic/delete" "name confirm" => topic_changes::delete;

@@ -35,6 +35,7 @@ mod node;
 mod outage_log;
 mod pair;
 mod queue_offsets;
+mod record_versions;
 mod repair;
 mod replica_state;
 mod replicas;

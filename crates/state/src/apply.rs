@@ -23,6 +23,8 @@ pub struct State {
     pub overrides: Overrides,
     /// The log offset before which replicas may delete segments. `None` before the first release.
     pub log_start: Option<u64>,
+    /// The highest [`Change::version`] of all applied changes, or 0 if it is the first version.
+    pub record_version: u32,
 }
 
 impl State {
@@ -31,6 +33,9 @@ impl State {
         let Record { change, offset, time_ms, snapshot } = *record;
         // A change of the rest overwrites its keys, so replaying it over a newer file is harmless.
         let [to_topics, to_groups, to_offsets, to_rest] = snapshot.all().map(|it| offset >= it);
+        if to_rest && change.version() > 1 {
+            self.record_version = self.record_version.max(change.version());
+        }
         let (Self { topics, groups, offsets, .. }, mut effects) = (&mut *self, Effects::new());
         if let Some((topic, group)) = change.fence().filter(|_| to_offsets) {
             offsets.fences.add(topic, group, offset);
@@ -72,6 +77,12 @@ impl State {
             Change::DeleteMessages { topic, if_absent, ends, .. } => {
                 if to_topics && !(*if_absent && topics.get(topic).is_some()) {
                     effects.push(topics.delete_messages(topic, ends, offset));
+                }
+            }
+            Change::Expire { topic, starts } => {
+                if to_topics {
+                    topics.raise_starts(topic, starts);
+                    effects.push(Effect::MessagesDeleted(topic));
                 }
             }
             Change::PutGroup { config, if_absent } => {

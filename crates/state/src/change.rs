@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Override, PopChange, QueueKey, queue_key};
 
-/// The version in a body. A new kind of change needs a new version, unless it can be ignored.
-const VERSION: u32 = 1;
+/// The version of a body whose changes every release understands or can ignore.
+const FIRST_VERSION: u32 = 1;
 /// The newest record version that this build understands, which replicas report to each other.
 /// Version 2 adds only optional fields, so its bodies still have version 1.
-pub const NEWEST_VERSION: u32 = 2;
+pub const NEWEST_VERSION: u32 = 3;
 /// The end of a record's body.
 const SUFFIX: &[u8] = b"]}";
 
@@ -79,6 +79,8 @@ pub enum Change {
         #[serde(skip)]
         is_partial: bool,
     },
+    /// Raises the first offsets of a topic's queues. Pending delayed and half messages remain.
+    Expire { topic: String, starts: QueueEnds },
     /// Creates or updates a group.
     PutGroup { config: SubscriptionGroupConfig, if_absent: bool },
     /// Deletes a group with its request modes.
@@ -120,6 +122,16 @@ pub enum Change {
 }
 
 impl Change {
+    /// Returns the record version that every replica must understand before the leader appends
+    /// this change.
+    pub fn version(&self) -> u32 {
+        match self {
+            Self::PutTopic { config, .. } if config.retention().is_some() => 3,
+            Self::Expire { .. } => 3,
+            _ => FIRST_VERSION,
+        }
+    }
+
     /// Returns the topic and the group whose offsets this change resets or deletes. The name `*`
     /// stands for all topics or groups.
     pub fn fence(&self) -> Option<(&str, &str)> {
@@ -173,8 +185,8 @@ pub fn encode<'a>(
     changes: impl IntoIterator<Item = &'a Change>,
     len_max: usize,
 ) -> (Vec<u8>, usize) {
-    let mut body = format!("{{\"version\":{VERSION},\"changes\":[").into_bytes();
-    let mut count = 0;
+    let head = |version: u32| format!("{{\"version\":{version},\"changes\":[").into_bytes();
+    let (mut body, mut version, mut count) = (head(FIRST_VERSION), FIRST_VERSION, 0);
     for change in changes {
         // A field has no order relative to the changes, so it gets a record of its own.
         if let Some((name, value)) = change.optional_field() {
@@ -193,7 +205,10 @@ pub fn encode<'a>(
             body.truncate(before);
             break;
         }
-        count += 1;
+        (version, count) = (version.max(change.version()), count + 1);
+    }
+    if version != FIRST_VERSION {
+        body.splice(..head(FIRST_VERSION).len(), head(version));
     }
     body.extend(SUFFIX);
     (body, count)
@@ -217,9 +232,11 @@ pub fn decode(body: &[u8]) -> Result<Vec<Change>, String> {
         digest_request: bool,
         digest: Option<Digest>,
     }
-    let unknown = |version| format!("it has version {version}, and this broker reads {VERSION}");
+    let is_known = |version| matches!(version, FIRST_VERSION | 3..=NEWEST_VERSION);
+    let unknown =
+        |version| format!("it has version {version}, and this broker reads {NEWEST_VERSION}");
     match serde_json::from_slice::<Body>(body) {
-        Ok(Body { version: VERSION, mut changes, release, digest_request, digest }) => {
+        Ok(Body { version, mut changes, release, digest_request, digest }) if is_known(version) => {
             changes.extend(release.map(|to| Change::Release { to }));
             changes.extend(digest_request.then_some(Change::DigestRequest));
             changes.extend(digest.map(Change::Digest));
@@ -227,7 +244,7 @@ pub fn decode(body: &[u8]) -> Result<Vec<Change>, String> {
         }
         Ok(Body { version, .. }) => Err(unknown(version)),
         Err(error) => match serde_json::from_slice::<Head>(body) {
-            Ok(Head { version }) if version != VERSION => Err(unknown(version)),
+            Ok(Head { version }) if !is_known(version) => Err(unknown(version)),
             _ => Err(error.to_string()),
         },
     }
@@ -255,9 +272,19 @@ mod tests {
     }
 
     #[test]
+    fn only_a_record_with_a_new_change_has_the_new_version() {
+        let commit = Change::Commit(GroupOffset::new("T", "g", 0, 1));
+        let changes = [commit, Change::Expire { topic: "T".into(), starts: [(0, 1)].into() }];
+        assert!(encode(&changes, 1).0.starts_with(br#"{"version":1,"#));
+        let (body, _) = encode(&changes, 300);
+        assert!(body.starts_with(br#"{"version":3,"#));
+        assert_eq!(decode(&body), Ok(changes.into()));
+    }
+
+    #[test]
     fn unknown_versions_and_changes_are_errors() {
-        for body in [r#"{"version":2,"changes":[]}"#, r#"{"version":2,"other":1}"#] {
-            assert!(decode(body.as_bytes()).is_err_and(|cause| cause.contains("version 2")));
+        for body in [r#"{"version":9,"changes":[]}"#, r#"{"version":9,"other":1}"#] {
+            assert!(decode(body.as_bytes()).is_err_and(|cause| cause.contains("version 9")));
         }
         let unknown = decode(br#"{"version":1,"changes":[{"rename":{}}]}"#);
         assert!(unknown.is_err_and(|cause| cause.contains("rename")));

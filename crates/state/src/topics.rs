@@ -101,7 +101,7 @@ impl Topics {
         Effect::MessagesDeleted(topic)
     }
 
-    fn raise_starts(&mut self, topic: &str, starts: &QueueEnds) {
+    pub(crate) fn raise_starts(&mut self, topic: &str, starts: &QueueEnds) {
         self.update_deletion(topic, |deletion| {
             for (id, start) in starts {
                 let known = deletion.starts.entry(*id).or_default();

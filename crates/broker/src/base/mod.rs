@@ -8,6 +8,7 @@ pub(crate) mod pause;
 pub(crate) mod properties;
 pub(crate) mod response;
 pub(crate) mod table_file;
+pub(crate) mod trusted_time;
 
 pub(crate) use config::limits::Limits;
 pub(crate) use config::{BrokerConfig, Role};

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::body::SubscriptionGroupConfig;
+use protocol::body::{SubscriptionGroupConfig, TopicConfig};
 
 /// Checks an attribute's name and value, and returns a message for the client if they are invalid.
 type Check = fn(&str, &str) -> Result<(), String>;
@@ -92,7 +92,10 @@ fn apply(
         }
     } else if let Some(name) = name.strip_prefix('+') {
         check(name, value)?;
-        attributes.insert(name.to_owned(), value.to_owned());
+        match (name, value) {
+            (TopicConfig::RETENTION_KEY, TopicConfig::DEFAULT_RETENTION) => attributes.remove(name),
+            _ => attributes.insert(name.to_owned(), value.to_owned()),
+        };
     } else {
         return Err(format!("wrong format key: {name}; write +KEY=VALUE or -KEY"));
     }
@@ -121,6 +124,10 @@ fn reject_lite(name: &str, value: &str) -> Result<(), String> {
 /// Checks that this broker supports the topic attribute and its value.
 pub(crate) fn check_topic(name: &str, value: &str) -> Result<(), String> {
     reject_lite(name, value)?;
+    if name == TopicConfig::RETENTION_KEY {
+        let parsed = TopicConfig::parse_retention(value);
+        return parsed.map(drop).map_err(|cause| format!("{name} is {value:?}; {cause}"));
+    }
     if name == MESSAGE_TYPE {
         let is_known = MESSAGE_TYPES.contains(&value);
         let expected = MESSAGE_TYPES.join(", ");
@@ -152,6 +159,19 @@ mod tests {
         let normal = alter(&fifo, "+message.type=NORMAL,-queue.type").expect("both are there");
         assert_eq!(normal, [("message.type".to_owned(), "NORMAL".to_owned())].into());
         assert_eq!(alter(&fifo, ""), Ok(fifo.clone()));
+    }
+
+    #[test]
+    fn retention_is_in_hours_unless_it_has_a_unit() {
+        for (entered, stored, seconds) in
+            [("5", "5", 18_000), (" 2D", "48", 172_800), ("90m", "90m", 5_400)]
+        {
+            assert_eq!(TopicConfig::retention_attribute(entered).as_deref(), Ok(stored));
+            let attributes = alter(&BTreeMap::new(), &format!("+reserve.time={stored}")).unwrap();
+            assert_eq!(alter(&attributes, "+reserve.time=-1"), Ok(BTreeMap::new()));
+            let config = TopicConfig { attributes, ..TopicConfig::default() };
+            assert_eq!(config.retention().map(|it| it.as_secs()), Some(seconds));
+        }
     }
 
     /// Applies `changes` to a group with the attributes `current`. All lists have the form `a=1 b=2`.
@@ -197,7 +217,10 @@ mod tests {
     #[test]
     fn unsupported_attributes_are_rejected() {
         for (changes, named) in [
-            ("+reserve.time=5", "reserve.time"),
+            ("+reserve.time=0", "reserve.time"),
+            ("+reserve.time=1d5", "365d"),
+            ("+reserve.time=-2", "365d"),
+            ("+reserve.time=99999999999999999999", "365d"),
             ("+cleanup.policy=COMPACTION", "COMPACTION"),
             ("+message.type=fifo", "MIXED"),
             ("+message.type=LITE", "lite topics"),

@@ -20,10 +20,10 @@ use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::attributes;
 use crate::handlers::context::{Context, Leader};
 use crate::handlers::paging;
-use crate::services::admission;
 use crate::services::cluster::registration::wait_until_registered;
 use crate::services::metadata::Tables;
 use crate::services::pop::retry_topic;
+use crate::services::{admission, expiry};
 
 /// The number of queues that AUTO_CREATE_TOPIC requests, as RocketMQ's producers do.
 const AUTO_CREATED_QUEUES: i32 = 4;
@@ -41,7 +41,9 @@ pub(crate) async fn serve(
     let header: CreateTopicRequestHeader = request.header()?;
     let known = cx.tables.topic(&header.topic);
     let current = known.map(|known| known.attributes.clone()).unwrap_or_default();
-    let ticket = cx.tables.put_topics(&leader.log, vec![wanted(header, &current)?]).await?;
+    let config = wanted(header, &current)?;
+    expiry::check_retention(cx, &config)?;
+    let ticket = cx.tables.put_topics(&leader.log, vec![config]).await?;
     wait_until_registered(&cx.registrar).await;
     leader.log.check_replicated(ticket)?;
     Ok(success(request).into())
@@ -64,6 +66,7 @@ pub(crate) async fn serve_list(
             attributes::alter_listed(&current, &config.attributes, attributes::check_topic)
                 .map_err(Refusal::system)?;
         check(&config)?;
+        expiry::check_retention(cx, &config)?;
         updated.insert(name, config);
     }
     let ticket = cx.tables.put_topics(&leader.log, updated.into_values().collect()).await?;

@@ -71,6 +71,8 @@ pub(super) struct Extras {
     pub(super) overrides: Overrides,
     pub(super) locks: LockOwners,
     pub(super) log_start: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) record_version: Option<u32>,
     /// Takes precedence over [`MODES_FILE`], whose loss could not be detected. Older versions omit it.
     pub(super) request_modes: Option<RequestModes>,
     /// Takes precedence over [`CHECKS_FILE`] in the same way.
@@ -148,9 +150,10 @@ impl Source<'_> {
         state.delays = delays.unwrap_or_default();
         let exported = (state.request_modes.clone(), state.checks.clone());
         if !found.contains(&Some(UNKNOWN)) {
-            let Extras { overrides, locks, log_start, request_modes, checks } =
+            let Extras { overrides, locks, log_start, request_modes, checks, record_version } =
                 manifest.extras.clone();
             (state.overrides, state.locks, state.log_start) = (overrides, locks, log_start);
+            state.record_version = record_version.unwrap_or(0);
             state.request_modes = request_modes.unwrap_or(state.request_modes);
             state.checks = checks.unwrap_or(state.checks);
             recorded.extend(manifest_hashes);

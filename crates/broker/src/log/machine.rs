@@ -9,6 +9,7 @@ use runtime::sync::{Mutex, Stop, Watermark};
 use state::{Change, Effect, Effects, QueueTable, Record, State, queue_key};
 use store::QueueStarts;
 
+use crate::base::trusted_time::TrustedTime;
 use crate::log::checks::check_effect;
 use crate::log::compat_files::CompatFiles;
 use crate::log::lineage::Lineage;
@@ -77,6 +78,8 @@ pub(crate) struct Machine {
     pub(crate) applied: Watermark,
     /// Signalled when the store must be reopened to restore messages.
     pub(crate) must_reopen: Stop,
+    /// The time for expiry. Followers sample it too, because they can become the leader.
+    pub(crate) trusted_time: TrustedTime,
 }
 
 impl Machine {

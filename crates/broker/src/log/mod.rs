@@ -34,6 +34,7 @@ pub(crate) mod state_log;
 pub(crate) mod system_topics;
 pub(crate) mod transfer;
 pub(crate) mod verify;
+pub(crate) mod versions;
 pub(crate) mod writer;
 
 pub(crate) use machine::Machine;

@@ -109,7 +109,8 @@ impl Snapshot {
         let State { overrides, locks, log_start, request_modes, checks, .. } =
             State::clone(&self.state);
         let (request_modes, checks) = (Some(request_modes), Some(checks));
-        let extras = Extras { overrides, locks, log_start, request_modes, checks };
+        let record_version = Some(self.state.record_version).filter(|version| *version > 0);
+        let extras = Extras { overrides, locks, log_start, record_version, request_modes, checks };
         Manifest { base, has_gap: gap.is_some(), gap, is_mirror, files, extras }
     }
 }

@@ -154,8 +154,9 @@ impl StateLog {
     /// Queues a change, which is appended within [`WRITE_DELAY`].
     ///
     /// # Errors
-    /// Returns an error if too many changes are queued.
+    /// Returns an error if too many changes are queued, or if a replica is too old for the change.
     pub(crate) fn queue(&self, change: Change) -> Result<Ticket, Refusal> {
+        self.check_version(change.version())?;
         let mut backlog = self.backlog.lock();
         self.admit(&backlog)?;
         Ok(backlog.push(change))
@@ -326,6 +327,7 @@ impl StateLog {
     /// # Errors
     /// Returns an error that states whether the changes were rejected or their outcome is unknown.
     pub(crate) async fn submit(&self, changes: Vec<Change>) -> Result<Ticket, Refusal> {
+        self.check_version(changes.iter().map(Change::version).max().unwrap_or(0))?;
         let (deadline, mut changes) = (self.deadline(), VecDeque::from(changes));
         let count = changes.len();
         let ticket = loop {

@@ -12,7 +12,7 @@ use crate::handlers::context::{Context, Leader};
 use crate::log::{digest_writer, gaps};
 use crate::services::cluster::registration;
 use crate::services::retention::Retention;
-use crate::services::transactions;
+use crate::services::{expiry, transactions};
 
 /// A snapshot is written early after this many log bytes, because startup must scan them.
 const SNAPSHOT_DISTANCE: u64 = 256 << 20;
@@ -156,6 +156,7 @@ pub(crate) async fn sample_statistics(cx: Arc<Context>) {
         let local_ms = (now_ms as i64).saturating_add(cx.clock.utc_offset_ms(now_ms));
         cx.statistics_now().sample(local_ms, cx.clock.monotonic());
         cx.send_times.sample(&cx.store, cx.clock.monotonic());
+        cx.machine.trusted_time.now_ms(&cx.clock);
     }
 }
 
@@ -258,7 +259,8 @@ pub(crate) async fn check_transactions(leader: Arc<Leader>) {
 /// Takes part in retention until the role ends.
 pub(crate) async fn lead_retention(leader: Arc<Leader>) {
     if becomes_ready(&leader).await {
-        Retention::run(leader.log.clone(), leader.transactions.clone()).await;
+        let segments = Retention::run(leader.log.clone(), leader.transactions.clone());
+        race(segments, expiry::keep_expiring(&leader.log)).await;
     }
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod cluster;
 pub(crate) mod consume;
 pub(crate) mod decommission;
 pub(crate) mod delay;
+pub(crate) mod expiry;
 pub(crate) mod metadata;
 pub(crate) mod overrides;
 pub(crate) mod pop;

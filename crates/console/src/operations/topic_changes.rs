@@ -74,6 +74,17 @@ fn apply_settings(cx: &Context, mut config: TopicConfig) -> Result<TopicConfig> 
     if let Some(kind) = cx.fields.choice("messageType", &MESSAGE_TYPES.map(|it| (it, it)))? {
         config.attributes.insert(MESSAGE_TYPE.to_owned(), kind.to_owned());
     }
+    if let Some(entered) = cx.fields.get("retention") {
+        let time = TopicConfig::retention_attribute(entered).map_err(|_| {
+            let expected =
+                t!("a time such as 90m or 365d, or default", "时长（如 90m、365d）或 default");
+            invalid("retention", entered, expected)
+        })?;
+        // RocketMQ 4 and older versions of hotfire do not know the attribute.
+        if time != TopicConfig::DEFAULT_RETENTION || config.retention().is_some() {
+            config.attributes.insert(TopicConfig::RETENTION_KEY.to_owned(), time);
+        }
+    }
     Ok(config)
 }
 

@@ -54,6 +54,8 @@ pub(crate) struct TopicSettings {
     /// `rw`, `r`, `w` or `-`.
     pub(crate) permission: &'static str,
     pub(crate) message_type: Option<String>,
+    /// The topic's own retention, such as `90m`.
+    pub(crate) retention: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -138,6 +140,7 @@ fn settings(broker: &str, config: &TopicConfig) -> TopicSettings {
             (false, false) => "-",
         },
         message_type: config.attributes.get(MESSAGE_TYPE).cloned(),
+        retention: config.retention().map(text::format_duration),
     }
 }
 

@@ -23,6 +23,7 @@ fn settings(cx: &Context, current: Option<&TopicSettings>, brokers: &[(&String, 
     let write_queues =
         current.filter(|it| it.write_queues != it.queues).map(|it| it.write_queues.to_string());
     let message_type = current.and_then(|it| it.message_type.as_deref()).unwrap_or_default();
+    let retention = current.and_then(|it| it.retention.as_deref()).unwrap_or_default();
     let permissions = ["rw", "r", "w", "-"].map(|letters| (letters, permission(letters)));
     html! {
         div .row {
@@ -41,6 +42,9 @@ fn settings(cx: &Context, current: Option<&TopicSettings>, brokers: &[(&String, 
                 (options(&value(cx, "messageType", message_type), MESSAGE_TYPES.map(|it| (it, it))))
             } }, Some(t!("A PRIORITY topic has one priority level for each queue.", "PRIORITY 主题的每个队列对应一个优先级。"))))
         }
+        (field(t!("Retention (optional)", "保留时长（可选）"),
+            html! { input name="retention" value=(value(cx, "retention", retention)); },
+            Some(t!("For example 90m or 365d. Enter default to use the broker's retention.", "例如 90m 或 365d。输入 default 则使用 Broker 的保留时长。"))))
         fieldset {
             legend { (t!("Apply to brokers", "应用到 Broker")) }
             // Without this field, a form with no selected broker would apply to all brokers.

@@ -173,13 +173,14 @@ fn settings(brokers: &[TopicSettings]) -> Markup {
     let head = html! {
         th { (t!("Broker", "所在 Broker")) } th .number { (t!("Read queues", "读队列数")) }
         th .number { (t!("Write queues", "写队列数")) } th { (t!("Permissions", "权限")) }
-        th { (t!("Message type", "消息类型")) }
+        th { (t!("Message type", "消息类型")) } th { (t!("Retention", "保留时长")) }
     };
     table(
         head,
         html! { @for it in brokers { tr {
             td .name { (it.broker) } td .number { (it.queues) } td .number { (it.write_queues) }
             td .nowrap { (permission(it.permission)) } td { (format::short(it.message_type.as_deref())) }
+            td .nowrap { @match &it.retention { Some(time) => (time), None => (t!("Default", "默认")) } }
         } } },
     )
 }

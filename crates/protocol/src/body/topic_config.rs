@@ -1,11 +1,14 @@
 //! Topic configuration.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::body::data_version::DataVersion;
 use crate::body::json::{integer, json_body, text};
+
+const HOUR_MS: u128 = 3_600_000;
 
 /// The configuration of a topic.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -41,6 +44,45 @@ impl TopicConfig {
     pub const SINGLE_TAG: &'static str = "SINGLE_TAG";
     /// The filter type for messages with multiple tags.
     pub const MULTI_TAG: &'static str = "MULTI_TAG";
+    /// The attribute that contains the topic's retention.
+    pub const RETENTION_KEY: &'static str = "reserve.time";
+    /// The value of [`TopicConfig::RETENTION_KEY`] that selects the broker's `fileReservedTime`.
+    pub const DEFAULT_RETENTION: &'static str = "-1";
+
+    /// Returns the topic's own retention, or `None` if the broker's default applies.
+    pub fn retention(&self) -> Option<Duration> {
+        Self::parse_retention(self.attributes.get(Self::RETENTION_KEY)?).ok()?
+    }
+
+    /// Parses a retention: a number of hours, a time with a unit, or `-1` for the default.
+    ///
+    /// # Errors
+    /// Returns a message that describes the expected format.
+    pub fn parse_retention(value: &str) -> Result<Option<Duration>, String> {
+        if value == Self::DEFAULT_RETENTION {
+            return Ok(None);
+        }
+        let unit = if value.ends_with(|char: char| char.is_ascii_digit()) { "h" } else { "" };
+        let is_valid = unit.is_empty() || value.bytes().all(|byte| byte.is_ascii_digit());
+        let time = ::text::duration(&format!("{value}{unit}")).ok().filter(|_| is_valid);
+        let expected = "expected a positive number of hours, or a time such as 5s, 90m or 365d";
+        time.map(Some).ok_or_else(|| expected.to_owned())
+    }
+
+    /// Converts a retention that an operator has entered, or `default`, to the attribute's value.
+    /// Whole hours become a number, which RocketMQ accepts too.
+    ///
+    /// # Errors
+    /// Returns a message that describes the expected format.
+    pub fn retention_attribute(entered: &str) -> Result<String, String> {
+        let entered = entered.trim().to_ascii_lowercase();
+        let time = if entered == "default" { None } else { Self::parse_retention(&entered)? };
+        Ok(match time.map(|time| time.as_millis()) {
+            None => Self::DEFAULT_RETENTION.to_owned(),
+            Some(ms) if ms.is_multiple_of(HOUR_MS) => (ms / HOUR_MS).to_string(),
+            Some(_) => entered,
+        })
+    }
 }
 
 /// Uses RocketMQ's defaults (16 queues, readable and writable) and an empty topic name.

@@ -28,7 +28,7 @@ pub(super) const QUEUES_DEFAULT: u32 = 8;
 pub(crate) enum TopicCommand {
     /// List topics with their queue counts and permissions
     List(TopicListArgs),
-    /// Show a topic's queue offsets and consumer groups
+    /// Show a topic's queue offsets, retention and consumer groups
     Show(TopicNameArgs),
     /// Create a topic
     Create(TopicPutArgs),
@@ -88,6 +88,10 @@ pub(crate) struct TopicPutArgs {
     /// Set the RocketMQ 5 message type: normal, fifo, delay, transaction, priority or mixed
     #[arg(long, value_name = "TYPE")]
     pub(crate) message_type: Option<String>,
+    /// Keep messages for this long, such as 5s, 90m or 365d. With `default`, the broker's
+    /// fileReservedTime applies
+    #[arg(long, value_name = "TIME", value_parser = TopicConfig::retention_attribute)]
+    pub(crate) retention: Option<String>,
     /// Apply the change to this broker only
     #[arg(long, value_name = "NAME")]
     pub(crate) broker: Option<String>,
@@ -223,7 +227,23 @@ fn as_json(config: &TopicConfig) -> serde_json::Value {
         "permission": permissions(config.perm),
         "ordered": config.order,
         "attributes": config.attributes,
+        "retentionMs": config.retention().map(|it| it.as_millis() as u64),
     })
+}
+
+/// Formats a topic's retention, with the broker names if the brokers disagree.
+fn retention(brokers: &BTreeMap<String, TopicConfig>) -> String {
+    let format = |it: &TopicConfig| it.retention().map_or("default".into(), text::format_duration);
+    let times: Vec<String> = brokers.values().map(format).collect();
+    match times.first() {
+        None => "unknown".to_owned(),
+        Some(first) if times.iter().all(|it| it == first) => first.clone(),
+        Some(_) => {
+            let named =
+                times.iter().zip(brokers.keys()).map(|(it, name)| format!("{it} on {name}"));
+            named.collect::<Vec<_>>().join(", ")
+        }
+    }
 }
 
 /// Formats permission bits as `rw`, `r`, `w` or `-`.
@@ -238,12 +258,19 @@ fn permissions(perm: u32) -> String {
 async fn show(session: &AdminSession, args: &TopicNameArgs) -> Result<String, Failure> {
     let name = &args.topic;
     let failed = |error| session.tool.failed(format!("failed to query topic {name}"), &error);
-    let admin = session.reachable_admin().await?;
+    let masters = session.reachable_masters(None).await?;
+    let admin = session.admin.limited_to(masters.clone());
     let stats = admin.topic_stats(name).await.map_err(failed)?.offset_table;
     if stats.is_empty() {
         return Err(topic_not_found(name));
     }
     let groups = admin.groups_of(name).await.map_err(failed)?;
+    let mut brokers = BTreeMap::new();
+    for master in masters {
+        // An account may be permitted to read the offsets but not the configuration.
+        let config = admin.topics_at(&master.address).await.ok().and_then(|mut it| it.remove(name));
+        brokers.extend(config.map(|config| (master.name, config)));
+    }
     if args.json {
         let queues: Vec<_> = stats
             .iter()
@@ -257,7 +284,11 @@ async fn show(session: &AdminSession, args: &TopicNameArgs) -> Result<String, Fa
                 })
             })
             .collect();
-        return Ok(json!({ "topic": name, "queues": queues, "groups": groups }).to_string() + "\n");
+        let brokers: BTreeMap<_, _> =
+            brokers.iter().map(|(name, it)| (name, as_json(it))).collect();
+        let topic =
+            json!({ "topic": name, "queues": queues, "groups": groups, "brokers": brokers });
+        return Ok(topic.to_string() + "\n");
     }
     let number = |offset: i64| grouped(u64::try_from(offset).unwrap_or(0));
     let rows = stats.iter().map(|(queue, offsets)| {
@@ -273,7 +304,8 @@ async fn show(session: &AdminSession, args: &TopicNameArgs) -> Result<String, Fa
     });
     let groups = if groups.is_empty() { "none".to_owned() } else { groups.join(", ") };
     let table = table(&["BROKER:QUEUE", "MESSAGES", "FIRST", "END", "LAST STORED"], rows);
-    Ok(format!("{table}consumed by: {}\n", escape::line(&groups)))
+    let (retention, groups) = (retention(&brokers), escape::line(&groups));
+    Ok(format!("{table}retention: {}\nconsumed by: {groups}\n", escape::line(&retention)))
 }
 
 /// Returns true if the topic relies on the order of keys, which more queues would break.
@@ -332,6 +364,9 @@ async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Resul
         if let Some(kind) = &args.message_type {
             config.attributes.insert("message.type".to_owned(), kind.to_uppercase());
         }
+        if let Some(time) = &args.retention {
+            config.attributes.insert(TopicConfig::RETENTION_KEY.to_owned(), time.clone());
+        }
         let failed = |error| {
             let verb = if exists { "update" } else { "create" };
             session.tool.failed(format!("failed to {verb} topic {name} on {}", master.name), &error)
@@ -353,6 +388,9 @@ async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Resul
         let mut line = format!("{verb} {name} on {}: {} queues", master.name, queues(&config));
         if let Some(permission) = object["permission"].as_str().filter(|it| *it != "rw") {
             line += &format!("; permission {permission}");
+        }
+        if let Some(time) = config.retention() {
+            line += &format!("; retention {}", text::format_duration(time));
         }
         // Print each result immediately, because the next broker may fail.
         output::write(output::result_line(args.json, &object, &line).as_bytes())?;

@@ -80,8 +80,8 @@ pub(crate) struct CleanerState {
     pub(crate) is_under_pressure: AtomicBool,
     /// Whether the last measured disk usage was clearly below the level of forced deletion.
     pub(crate) has_spare_space: AtomicBool,
-    /// The number of deleted messages that a group had not consumed, summed over the groups.
-    pub(crate) unconsumed: AtomicU64,
+    /// The number of deleted messages that a group had not consumed.
+    pub(crate) unconsumed: Mutex<super::unconsumed::Unconsumed>,
 }
 
 impl Cleaner {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::atomic::Ordering;
 
 use super::leader::RetentionLeader;
 use super::task::Cleaner;
@@ -46,13 +45,15 @@ impl Cleaner {
         unconsumed
     }
 
-    /// Logs and counts the unconsumed messages of a deleted segment.
+    /// Logs and counts deleted messages that were not consumed.
     pub(crate) fn report_unconsumed(&self, unconsumed: Unconsumed) {
         let count: u64 = unconsumed.values().sum();
         if count == 0 {
             return;
         }
-        self.state.unconsumed.fetch_add(count, Ordering::Relaxed);
+        for (subscription, count) in &unconsumed {
+            *self.state.unconsumed.lock().entry(subscription.clone()).or_default() += count;
+        }
         let mut largest: Vec<_> = unconsumed.into_iter().collect();
         largest.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
         let subscriptions = largest.len();

@@ -217,6 +217,34 @@ impl Store {
         Ok(QueueOffset(nearest.map_or(nothing, |(_, found)| found)))
     }
 
+    /// Returns the offset of the queue's first message that was not stored before `cutoff_ms`, or
+    /// the end of the queue.
+    ///
+    /// A message with a time in the future was stored before the clock stepped back. It expires
+    /// with the first later message, so that it cannot block expiry.
+    ///
+    /// # Errors
+    /// Returns a [`ReadError`] if a read fails.
+    pub async fn first_unexpired(
+        &self,
+        queue: &QueueHandle,
+        cutoff_ms: u64,
+    ) -> Result<QueueOffset, ReadError> {
+        let mut first = queue.min_offset().0;
+        for run in self.runs(queue).await? {
+            let after = self.first_after(queue, cutoff_ms, Boundary::Lower, run.clone()).await?;
+            if after > run.start {
+                first = after;
+            }
+            if let Some((_, Some(stored))) = self.readable_time(queue, after..run.end).await?
+                && stored <= self.clock().now_ms()
+            {
+                break;
+            }
+        }
+        Ok(QueueOffset(first))
+    }
+
     /// Splits a queue into ranges of increasing store times, oldest first. Returns at least one range.
     async fn runs(&self, queue: &QueueHandle) -> Result<Vec<Range<u64>>, ReadError> {
         let (min, max) = (queue.min_offset().0, queue.max_offset().0);

@@ -1,5 +1,6 @@
 //! The operations through which the broker takes part in retention.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use super::Store;
@@ -66,6 +67,16 @@ impl Store {
     /// Returns the number of messages that retention has deleted before a group consumed them, since
     /// the store opened. A message is counted once for each such group.
     pub fn unconsumed_deleted(&self) -> u64 {
-        self.0.cleaner.state.unconsumed.load(Ordering::Relaxed)
+        self.0.cleaner.state.unconsumed.lock().values().sum()
+    }
+
+    /// Returns [`Store::unconsumed_deleted`] by group and topic.
+    pub fn unconsumed_deleted_by_group(&self) -> BTreeMap<(String, String), u64> {
+        self.0.cleaner.state.unconsumed.lock().clone()
+    }
+
+    /// Logs and counts messages that have expired before a group consumed them, by group and topic.
+    pub fn report_unconsumed(&self, counts: BTreeMap<(String, String), u64>) {
+        self.0.cleaner.report_unconsumed(counts);
     }
 }

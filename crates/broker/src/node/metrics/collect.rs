@@ -137,6 +137,11 @@ fn broker_metrics(cx: &Context, page: &mut Page) {
         let labels = [&labels[..], &[("result", result)]].concat();
         page.put("hotfire_admin_changes_total", &labels, count as f64);
     }
+    for ((group, topic), count) in &store.unconsumed_deleted_by_group() {
+        let labels =
+            [&labels[..], &[("topic", topic.as_str()), ("group", group.as_str())]].concat();
+        page.put("hotfire_unconsumed_deleted_total", &labels, *count as f64);
+    }
     let acknowledgeable = store.acknowledgeable().reached();
     let behind = acknowledgeable.saturating_sub(store.dispatched().reached());
     let stored = store.appended().reached().saturating_sub(store.min_offset().0);

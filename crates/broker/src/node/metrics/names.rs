@@ -135,6 +135,10 @@ const HELP: &[(&str, &str)] = &[
         "CommitLog bytes that the scrub has verified since startup.",
     ),
     (
+        "hotfire_unconsumed_deleted_total",
+        "Messages of a topic that retention deleted before a group consumed them.",
+    ),
+    (
         "hotfire_unconsumed_messages_deleted_total",
         "Messages that retention deleted before a group consumed them, summed over the groups.",
     ),
