@@ -1,0 +1,297 @@
+//! The S3 client for the objects of one broker name.
+
+use std::fmt::Display;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use hyper::{Request, StatusCode};
+use md5::{Digest, Md5};
+use runtime::sync::yield_now;
+use runtime::{Clock, Net, Runtime};
+use rusty_s3::S3Action;
+use rusty_s3::actions::ListObjectsV2;
+use tls::{ClientTls, Tls, TlsOptions};
+use url::Position;
+
+use crate::config::TierConfig;
+use crate::credentials::CredentialsFile;
+use crate::error::{ConfigError, ErrorKind, TierError};
+use crate::http::{HttpClient, Parts, Response};
+use crate::limiter::RateLimiter;
+use crate::{keys, status_code};
+
+/// The validity of a signature, which is also the tolerated lag of this host's clock.
+const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
+/// The maximum size of an object that is read whole.
+const OBJECT_LEN_MAX: u64 = 1 << 30;
+/// The maximum size of any other response, such as a page of a listing.
+const RESPONSE_LEN_MAX: u64 = 16 << 20;
+/// The number of bytes that are hashed between yields, which takes about 0.1 ms.
+const HASH_STEP: usize = 64 << 10;
+
+/// An entry of a listing.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Object {
+    /// The key, relative to the broker name's prefix.
+    pub key: String,
+    /// The size in bytes.
+    pub size: u64,
+}
+
+/// The objects under `PREFIX/CLUSTER/BROKER_NAME/`, to which all keys are relative.
+///
+/// Clones share their connections. Each call makes one attempt and is cancel safe, although a
+/// cancelled or failed write may still take effect.
+#[derive(Clone)]
+pub struct Bucket(Arc<Shared>);
+
+struct Shared {
+    clock: Clock,
+    signer: rusty_s3::Bucket,
+    root: String,
+    credentials: CredentialsFile,
+    http: HttpClient,
+    reads: RateLimiter,
+    uploads: RateLimiter,
+    errors: AtomicU64,
+}
+
+/// The class and the cause of a failed request.
+type Cause = (ErrorKind, String);
+
+impl Bucket {
+    /// Reads the credentials and the trusted certificates. It does not use the network.
+    ///
+    /// # Errors
+    /// Returns an error that names the setting whose file is missing or invalid.
+    pub async fn open(
+        runtime: &Runtime,
+        config: &TierConfig,
+        cluster: &str,
+        broker: &str,
+    ) -> Result<Self, ConfigError> {
+        let (clock, path) = (runtime.clock.clone(), config.credentials_file.clone());
+        let credentials = CredentialsFile::open(runtime.disk.clone(), clock.clone(), path).await?;
+        let net = match config.is_https() {
+            true => with_tls(runtime, config).await?,
+            false => runtime.net.clone(),
+        };
+        Ok(Self(Arc::new(Shared {
+            signer: config.signer()?,
+            root: keys::root(&config.prefix, cluster, broker),
+            credentials,
+            http: HttpClient::new(net, clock.clone(), config.address()?),
+            reads: RateLimiter::new(config.read_bytes_per_s_max),
+            uploads: RateLimiter::new(config.upload_bytes_per_s_max),
+            errors: AtomicU64::new(0),
+            clock,
+        })))
+    }
+
+    /// Stores the concatenation of `parts`, within the limit of the upload rate.
+    ///
+    /// # Errors
+    /// Returns a [`TierError`]. The object may have been stored anyway.
+    pub async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), TierError> {
+        let Shared { clock, signer, credentials, uploads, .. } = &*self.0;
+        uploads.admit(clock, parts.iter().map(|part| part.len() as u64).sum()).await;
+        let mut md5 = Md5::new();
+        for part in &parts {
+            for step in part.chunks(HASH_STEP) {
+                md5.update(step);
+                yield_now().await;
+            }
+        }
+        let (credentials, name) = (credentials.current().await, self.full_key(key));
+        let mut action = signer.put_object(Some(&credentials), &name);
+        action.headers_mut().insert("content-md5", STANDARD.encode(md5.finalize()));
+        let body = Parts(parts.into_iter().filter(|part| !part.is_empty()).collect());
+        let sent = self.send(action, Some(body), RESPONSE_LEN_MAX).await;
+        sent.map(drop).map_err(|cause| self.error("write", key, cause))
+    }
+
+    /// Reads a whole object, without a limit on the rate.
+    ///
+    /// # Errors
+    /// Returns a [`TierError`].
+    pub async fn get(&self, key: &str) -> Result<Bytes, TierError> {
+        let (credentials, name) = (self.0.credentials.current().await, self.full_key(key));
+        let action = self.0.signer.get_object(Some(&credentials), &name);
+        let response = self.send(action, None, OBJECT_LEN_MAX).await;
+        response.map(|it| it.body).map_err(|cause| self.error("read", key, cause))
+    }
+
+    /// Reads a range of an object, within the limit of the read rate.
+    ///
+    /// # Errors
+    /// Returns a [`TierError`], which is [`ErrorKind::Corrupt`] if the object ends within the range.
+    pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, TierError> {
+        if range.is_empty() {
+            return Ok(Bytes::new());
+        }
+        let (Shared { clock, signer, credentials, reads, .. }, len) =
+            (&*self.0, range.end - range.start);
+        reads.admit(clock, len).await;
+        let (credentials, name) = (credentials.current().await, self.full_key(key));
+        let mut action = signer.get_object(Some(&credentials), &name);
+        action.headers_mut().insert("range", format!("bytes={}-{}", range.start, range.end - 1));
+        let response = self.send(action, None, len).await;
+        let Response { status, body } = response.map_err(|it| self.error("read", key, it))?;
+        if body.len() as u64 != len || range.start > 0 && status != StatusCode::PARTIAL_CONTENT {
+            let cause = format!("the range {range:?} returned {} bytes", body.len());
+            return Err(self.corrupt(key, cause));
+        }
+        Ok(body)
+    }
+
+    /// Returns all objects whose keys start with `prefix`, sorted by key.
+    ///
+    /// # Errors
+    /// Returns a [`TierError`].
+    pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, TierError> {
+        self.list_pages(prefix, false).await.map_err(|cause| self.error("list", prefix, cause))
+    }
+
+    /// Returns the ids of the stores that have objects under this broker name.
+    ///
+    /// # Errors
+    /// Returns a [`TierError`].
+    pub async fn list_stores(&self) -> Result<Vec<keys::StoreId>, TierError> {
+        let found = self.list_pages("", true).await.map_err(|it| self.error("list", "", it))?;
+        Ok(found.iter().filter_map(|it| it.key.strip_suffix('/')?.parse().ok()).collect())
+    }
+
+    /// Deletes an object, unless it is missing already.
+    ///
+    /// # Errors
+    /// Returns a [`TierError`]. The object may have been deleted anyway.
+    pub async fn delete(&self, key: &str) -> Result<(), TierError> {
+        let (credentials, name) = (self.0.credentials.current().await, self.full_key(key));
+        let action = self.0.signer.delete_object(Some(&credentials), &name);
+        match self.send(action, None, RESPONSE_LEN_MAX).await {
+            Ok(_) | Err((ErrorKind::Missing, _)) => Ok(()),
+            Err(cause) => Err(self.error("delete", key, cause)),
+        }
+    }
+
+    /// Counts and returns the error for an object whose contents are invalid.
+    pub fn corrupt(&self, key: &str, cause: impl Display) -> TierError {
+        self.error("read", key, (ErrorKind::Corrupt, format!("the object is corrupt: {cause}")))
+    }
+
+    /// Counts and returns the error for a read that the caller has cancelled after a timeout.
+    pub fn timed_out(&self, key: &str) -> TierError {
+        self.error("read", key, (ErrorKind::Unavailable, "the request timed out".into()))
+    }
+
+    /// Returns the number of errors so far.
+    pub fn errors(&self) -> u64 {
+        self.0.errors.load(Ordering::Relaxed)
+    }
+
+    /// Returns the `s3://` URL of a key, for messages.
+    pub fn url(&self, key: &str) -> String {
+        format!("s3://{}/{}", self.0.signer.name(), self.full_key(key))
+    }
+
+    fn full_key(&self, key: &str) -> String {
+        format!("{}{key}", self.0.root)
+    }
+
+    fn error(&self, action: &'static str, key: &str, (kind, cause): Cause) -> TierError {
+        self.0.errors.fetch_add(1, Ordering::Relaxed);
+        TierError { kind, action, url: self.url(key), cause }
+    }
+
+    /// Lists all pages. If `is_shallow`, the keys below a directory are replaced with that directory.
+    async fn list_pages(&self, prefix: &str, is_shallow: bool) -> Result<Vec<Object>, Cause> {
+        let (mut objects, mut token) = (Vec::new(), None::<String>);
+        let invalid = |cause: &str| {
+            (ErrorKind::Unavailable, format!("{cause}; check that tierEndpoint is an S3 server"))
+        };
+        loop {
+            let credentials = self.0.credentials.current().await;
+            let mut action = self.0.signer.list_objects_v2(Some(&credentials));
+            action.with_prefix(self.full_key(prefix));
+            if is_shallow {
+                action.with_delimiter("/");
+            }
+            if let Some(token) = token.clone() {
+                action.with_continuation_token(token);
+            }
+            let body = match self.send(action, None, RESPONSE_LEN_MAX).await {
+                Err((ErrorKind::Missing, _)) => {
+                    return Err(invalid("the server returned status 404"));
+                }
+                response => response?.body,
+            };
+            let text = str::from_utf8(&body).ok();
+            let page = text.and_then(|text| ListObjectsV2::parse_response(text).ok());
+            let page = page.ok_or_else(|| invalid("the response is not a listing"))?;
+            let files = page.contents.into_iter().map(|it| (it.key, it.size.unwrap_or(0)));
+            let entries = files.chain(page.common_prefixes.into_iter().map(|it| (it.prefix, 0)));
+            objects.extend(entries.filter_map(|(key, size)| {
+                let key = key.strip_prefix(&self.0.root).filter(|key| key.starts_with(prefix))?;
+                Some(Object { key: key.to_owned(), size })
+            }));
+            match page.next_continuation_token.filter(|next| !next.is_empty()) {
+                None => break,
+                next if next == token => return Err(invalid("the listing repeats a page")),
+                next => token = next,
+            }
+        }
+        objects.sort();
+        objects.dedup_by(|next, previous| next.key == previous.key);
+        Ok(objects)
+    }
+
+    /// Signs and sends a request, and returns its response if it has succeeded.
+    async fn send<'a, A: S3Action<'a>>(
+        &self,
+        mut action: A,
+        body: Option<Parts>,
+        len_max: u64,
+    ) -> Result<Response, Cause> {
+        let unavailable = |cause: String| (ErrorKind::Unavailable, cause);
+        let now = jiff::Timestamp::from_millisecond(self.0.clock.now_ms() as i64);
+        let now = now.map_err(|error| unavailable(format!("the clock is invalid: {error}")))?;
+        let url = action.sign_with_time(SIGNATURE_LIFETIME, &now);
+        let mut request = Request::builder()
+            .method(A::METHOD.to_str())
+            .uri(&url[Position::BeforePath..])
+            .header("host", &url[Position::BeforeHost..Position::AfterPort]);
+        for (name, value) in action.headers_mut().iter() {
+            request = request.header(name, value);
+        }
+        if let Some(Parts(parts)) = &body {
+            request = request.header("content-length", parts.iter().map(Bytes::len).sum::<usize>());
+        }
+        let request = request.body(body.unwrap_or_default());
+        let request = request.map_err(|error| unavailable(error.to_string()))?;
+        let response = Box::pin(self.0.http.send(request, len_max)).await.map_err(unavailable)?;
+        match response.status.is_success() {
+            true => Ok(response),
+            false => Err(status_code::explain(response.status, &response.body)),
+        }
+    }
+}
+
+/// Returns the runtime's network with TLS, which verifies the server's certificate and host name.
+async fn with_tls(runtime: &Runtime, config: &TierConfig) -> Result<Net, ConfigError> {
+    let refuse = |cause: String| ConfigError::new("tierCaFile", cause);
+    let missing =
+        "an https endpoint requires trusted certificates, but this system has no CA bundle";
+    let path = config.ca_file.as_deref().ok_or_else(|| refuse(missing.into()))?;
+    let failed = |error: &dyn Display| refuse(format!("failed to read {path}: {error}"));
+    let pem = runtime.disk.read(path).await.map_err(|error| failed(&error))?;
+    let trusted = Some(encoding_rs::UTF_8.decode(&pem).0.into_owned());
+    let options = TlsOptions::default().verify_host_name(true);
+    let tls = Tls::for_client(&ClientTls { identity: None, trusted }, options);
+    Ok(tls.map_err(|error| failed(&error))?.over(runtime.net.clone(), Vec::new()))
+}

@@ -1,0 +1,22 @@
+//! The object formats and the S3 client of the backup and of tiered storage.
+//!
+//! *Invariants:* requests go only to `tierEndpoint`, signed with the keys in `tierCredentialsFile`.
+//! No error or log contains a signed URL. Every object has a version and checksums, and no key is
+//! written twice with different bytes, so every request can be repeated.
+
+mod bucket;
+pub mod chunk;
+mod config;
+mod credentials;
+mod error;
+mod head;
+mod http;
+pub mod keys;
+mod limiter;
+mod status_code;
+
+pub use bucket::{Bucket, Object};
+pub use config::TierConfig;
+pub use error::{ConfigError, ErrorKind, TierError};
+pub use head::{EpochStart, Head, History};
+pub use keys::{ChunkKey, HeadKey, SegmentKey, StoreId, WriterId};
