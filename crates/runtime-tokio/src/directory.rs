@@ -8,7 +8,7 @@ use std::path::Path;
 
 use runtime::DiskSpace;
 
-use crate::platform;
+use crate::{permissions, platform};
 
 /// Durably creates the directory and any missing parents.
 pub(crate) fn create(path: &Path) -> io::Result<()> {
@@ -20,7 +20,7 @@ pub(crate) fn create(path: &Path) -> io::Result<()> {
         _ => Path::new("."),
     };
     create(above)?;
-    match std::fs::create_dir(path) {
+    match permissions::create_directory(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => {}
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             return Err(io::Error::from_raw_os_error(libc::ENOTDIR));

@@ -8,7 +8,7 @@ use std::fs::{File, OpenOptions};
 use std::io::ErrorKind::{StorageFull, Unsupported};
 use std::io::{self, Write};
 use std::ops::Range;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::{Duration, Instant};
@@ -219,12 +219,11 @@ impl DiskBackend for OsDisk {
         let mut parts = bytes.chunks(PART_LEN).map(<[u8]>::to_vec);
         let first = parts.next().unwrap_or_default();
         let created = self.blocking("write", path, move |path| {
-            let mut options = OpenOptions::new();
-            options.write(true).create(true).truncate(true);
-            if let Some(mode) = mode_of_replaced(path) {
-                options.mode(mode);
-            }
-            let mut file = options.open(path)?;
+            let mut file = crate::permissions::private(path)
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .open(path)?;
             file.write_all(&first).map(|()| file)
         });
         Box::pin(async move {
@@ -243,7 +242,10 @@ impl DiskBackend for OsDisk {
 
     fn rename<'a>(&'a self, from: &'a str, to: &'a str) -> Boxed<'a, io::Result<()>> {
         match self.resolve(to) {
-            Ok(to) => self.blocking("rename", from, move |from| std::fs::rename(from, &to)),
+            Ok(to) => self.blocking("rename", from, move |from| {
+                crate::permissions::inherit(from, &to)?;
+                std::fs::rename(from, &to)
+            }),
             Err(error) => Box::pin(std::future::ready(Err(error))),
         }
     }
@@ -328,15 +330,6 @@ impl DiskBackend for OsDisk {
         directory::space(there)
             .map_err(|error| with_context("query the free space of", there, error))
     }
-}
-
-/// For a temporary file, returns the permissions of the file that it replaces or backs up. Some
-/// files contain credentials, so the new contents must not be more widely readable than the old.
-fn mode_of_replaced(path: &Path) -> Option<u32> {
-    let beside = path.to_str()?.strip_suffix(".tmp")?;
-    let kept = beside.strip_suffix(".bak");
-    let mut known = [Some(beside), kept].into_iter().flatten().map(std::fs::metadata);
-    Some(known.find_map(Result::ok)?.mode() & 0o777)
 }
 
 fn with_context(verb: &str, path: &Path, error: io::Error) -> io::Error {

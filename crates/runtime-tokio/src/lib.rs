@@ -22,6 +22,7 @@ mod memory;
 mod net;
 mod open_file;
 mod page_check;
+mod permissions;
 mod platform;
 mod ring;
 mod rng;

@@ -5,20 +5,24 @@
 //! compatible POSIX record lock. The kernel does not report the holder of an OFD lock, so the
 //! holder writes its process id into the file.
 
-use std::fs::{File, OpenOptions, TryLockError};
+use std::fs::{File, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
 use std::path::Path;
 
-use crate::platform;
+use crate::{permissions, platform};
 
 /// Acquires the lock, which is held until the returned file is dropped.
 pub(crate) fn take(path: &Path) -> io::Result<File> {
     if path.is_dir() {
         return take_directory(path);
     }
-    let mut file =
-        OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+    let mut file = permissions::private(path)
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)?;
     let mut request = whole_file();
     match control(&file, libc::F_OFD_SETLK, &mut request) {
         Ok(()) => {}

@@ -96,7 +96,8 @@ impl OpenRing {
     /// used.
     pub(crate) fn create(path: &Path, len: u64) -> io::Result<Self> {
         let blocks = (len / BLOCK_LEN as u64).clamp(1, (BLOCK_LEN / ENTRY_LEN) as u64);
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
+        let file =
+            crate::permissions::private(path).read(true).write(true).create_new(true).open(path)?;
         let started = allocate(&file, 0..(blocks + 1) * BLOCK_LEN as u64).and_then(|()| {
             let shared = Arc::new(Shared {
                 memory: MmapOptions::new().len(blocks as usize * BLOCK_LEN).map_anon()?.into(),

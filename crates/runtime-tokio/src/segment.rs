@@ -63,7 +63,8 @@ impl Segment {
     /// Creates a zero-filled file with disk blocks for its first `allocated` bytes. Removes the
     /// file on failure.
     pub(crate) fn create(path: &Path, len: u64, allocated: u64) -> io::Result<Self> {
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
+        let file =
+            crate::permissions::private(path).read(true).write(true).create_new(true).open(path)?;
         let made = allocate_if_supported(&file, 0..allocated).and_then(|()| file.set_len(len));
         made.and_then(|()| Self::map(file, allocated)).inspect_err(|_| {
             // Ignore a cleanup failure, because the original error is more informative.

@@ -29,7 +29,8 @@ pub(crate) struct Sparse {
 impl Sparse {
     /// Creates a zero-filled file without allocating blocks. Removes the file on failure.
     pub(crate) fn create(path: &Path, len: u64) -> io::Result<Self> {
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
+        let file =
+            crate::permissions::private(path).read(true).write(true).create_new(true).open(path)?;
         file.set_len(len).inspect_err(|_| {
             // Ignore a cleanup failure, because the original error is more informative.
             let _ = std::fs::remove_file(path);
