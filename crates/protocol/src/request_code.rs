@@ -200,6 +200,9 @@ request_codes! {
     EXPORT_MESSAGES = 330_063, "Admin to broker (hotfire only): reads the next messages to move.";
     IMPORT_MESSAGES = 330_064, "Admin to broker (hotfire only): stores exported messages.";
     CONFIRM_EXPORT = 330_065, "Admin to broker (hotfire only): marks exported messages as moved.";
+    SET_QUOTA = 330_070, "Admin to broker (hotfire only): creates or replaces a quota.";
+    DELETE_QUOTA = 330_071, "Admin to broker (hotfire only): deletes a quota.";
+    GET_QUOTAS = 330_072, "Admin to broker (hotfire only): lists the quotas.";
     EXPLAIN_ACCESS = 330_080, "Admin to broker (hotfire only): explains an account's permissions.";
 }
 

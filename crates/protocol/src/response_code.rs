@@ -73,7 +73,7 @@ response_codes! {
     BROKER_NOT_EXIST = 211, "5.x: the broker does not exist. 4.9: an allowlist update failed.";
     BROKER_DISPATCH_NOT_COMPLETE = 212, "5.x: dispatching to the consume queues is lagging.";
     BROADCAST_CONSUMPTION = 213, "5.x: the group broadcasts, so its clients store the offsets.";
-    FLOW_CONTROL = 215, "The pull was throttled and should be retried shortly (4.9.5+).";
+    FLOW_CONTROL = 215, "The request was throttled and should be retried shortly (4.9.5+).";
     NOT_LEADER_FOR_QUEUE = 501, "5.x: another broker is the leader of this static topic queue.";
     ILLEGAL_OPERATION = 604, "The operation is not allowed.";
     GO_AWAY = 1500, "5.3.1+: the server is shutting down. Reconnect and retry once.";

@@ -21,6 +21,7 @@ mod kv_table;
 mod lock;
 mod offset_table;
 mod pop_progress;
+mod quota;
 mod register_broker;
 mod register_broker_zlib;
 mod reset_offset;
@@ -71,6 +72,7 @@ pub use offset_table::{
 pub use pop_progress::{
     ConsumerLeases, PopEvent, PopEventKind, PopHistory, PopLag, PopLagList, PopStatus,
 };
+pub use quota::{Quota, QuotaKind, QuotaList};
 pub use register_broker::RegisterBrokerBody;
 pub use reset_offset::ResetOffsetBody;
 pub use retry_policy::{

@@ -6,6 +6,7 @@ use crate::codec::json_scan::range_of;
 use crate::fast::fields::{BORN_TIMESTAMP, GROUP, PROPERTIES, QUEUE_ID, TOPIC, slot};
 use crate::fast::pattern::{OPAQUE, Pattern, take_number};
 use crate::fast::send_view::{SendView, send_view};
+use crate::fast::walk::walk;
 use crate::frame::Frame;
 use crate::serialize_type::SerializeType;
 use crate::swar::string_stop;
@@ -24,6 +25,8 @@ pub struct LastSend {
     rest: SendView<'static>,
     /// The range of the default topic in the template header.
     default_topic: Range<usize>,
+    /// The range of the access key in the template header, or `None` if the key is unusual.
+    access_key: Option<Range<usize>>,
     /// A buffer for unescaped properties.
     scratch: Vec<u8>,
 }
@@ -60,13 +63,29 @@ impl<'a> VariableFields<'a> {
 impl LastSend {
     /// Decodes a request, with the same result as [`send_view`].
     pub fn view<'a>(&'a mut self, frame: &'a Frame) -> Option<SendView<'a>> {
-        let Self { pattern, rest, default_topic, scratch } = self;
+        self.decode(frame, false).map(|(view, _)| view)
+    }
+
+    /// Like [`LastSend::view`], but also returns the access key, which is empty in an unsigned
+    /// request. It does not verify the signature.
+    pub fn view_with_key<'a>(&'a mut self, frame: &'a Frame) -> Option<(SendView<'a>, &'a [u8])> {
+        self.decode(frame, true)
+    }
+
+    #[inline]
+    fn decode<'a>(
+        &'a mut self,
+        frame: &'a Frame,
+        needs_key: bool,
+    ) -> Option<(SendView<'a>, &'a [u8])> {
+        let Self { pattern, rest, default_topic, access_key, scratch } = self;
         let is_json = frame.serialize_type == SerializeType::Json;
         let mut now = VariableFields::default();
         let take = |number, rest: &mut &'a [u8]| now.take(number, rest, scratch);
         if is_json && pattern.read(&frame.header, take).is_some() {
             let header = pattern.header();
-            return Some(SendView {
+            let key = if needs_key { &header[access_key.clone()?] } else { &[] };
+            let view = SendView {
                 opaque: i32::try_from(now.opaque).ok()?,
                 group: now.group,
                 topic: now.topic,
@@ -75,7 +94,8 @@ impl LastSend {
                 born_timestamp: now.born_timestamp as u64,
                 properties: if now.is_unescaped { scratch } else { now.properties },
                 ..*rest
-            });
+            };
+            return Some((view, key));
         }
         let view = send_view(frame, scratch)?;
         if is_json {
@@ -87,10 +107,24 @@ impl LastSend {
             if pattern.learn(&frame.header, number) {
                 *rest = view.without_strings();
                 *default_topic = range_of(view.default_topic, &frame.header);
+                *access_key = find_access_key(frame);
             }
         }
-        Some(view)
+        Some((view, if needs_key { &frame.header[find_access_key(frame)?] } else { &[] }))
     }
+}
+
+/// Returns the range of the access key in the header, which is empty if there is no key. Returns
+/// `None` if the field is repeated or has escapes.
+fn find_access_key(frame: &Frame) -> Option<Range<usize>> {
+    let mut found = None;
+    walk(frame, |name, value| match name {
+        b"AccessKey" => {
+            found.replace(range_of(value.plain()?, &frame.header)).is_none().then_some(())
+        }
+        _ => Some(()),
+    })?;
+    Some(found.unwrap_or_default())
 }
 
 /// Consumes a string of ASCII characters without escapes, up to its closing quote.
