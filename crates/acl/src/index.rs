@@ -148,11 +148,12 @@ impl Index {
         everywhere.intersects(actions) || by_address.iter().any(applies)
     }
 
-    /// Returns one matching name for each topic pattern.
+    /// Returns one matching name for each topic pattern, except for the default of all topics.
     pub(crate) fn topic_names(&self) -> impl Iterator<Item = String> {
-        self.layers.iter().flat_map(|layer| {
+        self.layers.iter().zip([false, true]).flat_map(|(layer, is_default)| {
             let Names { literals, prefixes, .. } = &layer.by_kind[Kind::Topic as usize];
-            literals.keys().cloned().chain(prefixes.keys().map(|prefix| format!("{prefix}*")))
+            let prefixes = prefixes.keys().filter(move |prefix| !is_default || !prefix.is_empty());
+            literals.keys().cloned().chain(prefixes.map(|prefix| format!("{prefix}*")))
         })
     }
 }

@@ -6,7 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::IpAddr;
 
+use acl::{ALL_POLICIES, Explanation, PLAIN_POLICY, PolicyRule, STRICT_FIELD};
 use protocol::body::{AclConfig, AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo, decode_list};
 use protocol::header::{AclRequestHeader, UserRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
@@ -27,13 +29,15 @@ pub struct Account {
     pub rules: Vec<AccessRule>,
 }
 
-/// An account's permission on a topic or consumer group.
+/// An account's permission on a topic, a consumer group or the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AccessRule {
-    /// The resource, as `Topic:NAME` or `Group:NAME`. The name may end in the wildcard `*`.
+    /// The resource, as `Topic:NAME` or `Group:NAME`. The name may end in the wildcard `*`. A
+    /// policy rule can also have `Cluster:NAME` or `*`.
     pub resource: String,
     /// The permission: `PUB`, `SUB`, `PUB|SUB` or `DENY`. RocketMQ 5 can also report other actions,
-    /// such as `GET`, and partial denials, such as `DENY PUB`.
+    /// such as `GET`, and partial denials, such as `DENY PUB`. A policy rule has a decision and
+    /// actions, as in `ALLOW GET|LIST` or `DEFAULT DENY ALL`.
     pub permission: String,
     /// The client addresses to which the rule applies. An empty list matches all addresses.
     pub addresses: Vec<String>,
@@ -48,7 +52,7 @@ pub struct AccountChange {
     pub admin: Option<bool>,
     /// Whether the broker rejects all of the account's requests.
     pub disabled: Option<bool>,
-    /// The rules to add. Each rule replaces the existing rule for the same resource.
+    /// The rules to add. They replace the existing rules for the same resources.
     pub grant: Vec<AccessRule>,
     /// The resources whose rules are removed, in the form of [`AccessRule::resource`].
     pub revoke: Vec<String>,
@@ -84,6 +88,38 @@ impl AccessRule {
         Self::parse("Group", rule)
     }
 
+    /// Parses a policy rule of ACL 2.0, such as `Topic:team_*=ALLOW CREATE|DELETE@10.0.0.0/8`. Unlike
+    /// the rules of `plain_acl.yml`, it does not affect the actions that it does not name.
+    ///
+    /// # Errors
+    /// Returns a message for the user if the rule is malformed.
+    pub fn policy(rule: &str) -> Result<Self, String> {
+        Ok(Self::from_policy(&rule.parse()?))
+    }
+
+    /// Returns true if the rule is a policy rule.
+    pub fn is_policy(&self) -> bool {
+        self.permission.contains(' ')
+    }
+
+    /// Returns true if the rule applies only to requests that match no other rule.
+    pub fn is_default(&self) -> bool {
+        self.permission.starts_with("DEFAULT ")
+    }
+
+    fn policy_type(&self) -> &'static str {
+        match self.permission.as_str() {
+            "PUB" | "SUB" | "PUB|SUB" | "DENY" => PLAIN_POLICY,
+            _ if self.is_default() => "Default",
+            _ => "Custom",
+        }
+    }
+
+    fn from_policy(rule: &PolicyRule) -> Self {
+        let PolicyEntryInfo { resource, source_ips, .. } = rule.to_entry();
+        Self { resource, permission: rule.permission(), addresses: source_ips }
+    }
+
     fn parse(kind: &str, rule: &str) -> Result<Self, String> {
         let (name, permission) = (rule.split_once('='))
             .filter(|(name, _)| !name.trim().is_empty())
@@ -114,10 +150,11 @@ impl AccessRule {
     }
 
     fn to_entry(&self) -> PolicyEntryInfo {
-        let (decision, actions) = match self.permission.strip_prefix("DENY") {
+        let permission = self.permission.trim_start_matches("DEFAULT ");
+        let (decision, actions) = match permission.strip_prefix("DENY") {
             Some("") => ("Deny", "ALL"),
             Some(actions) => ("Deny", actions.trim()),
-            None => ("Allow", self.permission.as_str()),
+            None => ("Allow", permission.trim_start_matches("ALLOW ")),
         };
         // RocketMQ writes actions as `Pub` and `Sub`.
         let capitalize = |action: &str| -> String {
@@ -164,8 +201,8 @@ impl Admin {
     /// Returns the accounts of one broker, sorted by name.
     ///
     /// # Errors
-    /// Returns an error if access control is disabled on the broker, or if the client's account is
-    /// not an administrator. See also [`Admin::topics_at`].
+    /// Returns an error if access control is disabled on the broker, or if the client's account lacks
+    /// Get on the cluster. See also [`Admin::topics_at`].
     pub async fn accounts_at(&self, address: &str) -> Result<Vec<Account>, ClientError> {
         let (users, acls) = self.users_at(address).await?;
         Ok(to_accounts(users, acls))
@@ -181,7 +218,10 @@ impl Admin {
         let users = self.get(address, request(RequestCode::AUTH_LIST_USER)).await?;
         let users: Vec<UserInfo> =
             users.body(|body| if body.is_empty() { Ok(Vec::new()) } else { decode_list(body) })?;
-        let acls = self.get(address, request(RequestCode::AUTH_LIST_ACL)).await?;
+        let policy_type = Some(PLAIN_POLICY.to_owned());
+        let header = AclRequestHeader { policy_type, ..AclRequestHeader::default() };
+        let acls = RemotingCommand::request(RequestCode::AUTH_LIST_ACL, &header);
+        let acls = self.get(address, acls).await?;
         let acls: Vec<AclInfo> =
             acls.body(|body| if body.is_empty() { Ok(Vec::new()) } else { decode_list(body) })?;
         Ok((users, acls))
@@ -202,21 +242,58 @@ impl Admin {
         }
     }
 
+    /// Returns the decision of one broker for every action of an account on `resource`, which is
+    /// `Topic:NAME`, `Group:NAME` or `Cluster:NAME`. White lists and rules with addresses apply only
+    /// if the client's address `from` is given. Only hotfire supports this request.
+    ///
+    /// # Errors
+    /// Returns an error if the account does not exist or the resource is malformed. See also
+    /// [`Admin::accounts_at`].
+    pub async fn explain_access_at(
+        &self,
+        address: &str,
+        name: &str,
+        resource: &str,
+        from: Option<IpAddr>,
+    ) -> Result<Vec<Explanation>, ClientError> {
+        let mut command = RemotingCommand::request(RequestCode::EXPLAIN_ACCESS, &user_header(name));
+        command.ext_fields.insert("resource", resource);
+        if let Some(from) = from {
+            command.ext_fields.insert("sourceIp", from.to_string());
+        }
+        self.get(address, command).await?.body(decode_list)
+    }
+
     /// Creates an account on one broker, and then grants its permissions.
     ///
     /// # Errors
-    /// Returns an error if the account exists, or if the name or secret key is shorter than 7
-    /// characters. If only the grant fails, the account exists without permissions. See also
-    /// [`Admin::accounts_at`].
+    /// If only the grant fails, the account exists without permissions. See also
+    /// [`Admin::create_user_at`].
     pub async fn create_account_at(
         &self,
         address: &str,
         name: &str,
         change: &AccountChange,
     ) -> Result<(), ClientError> {
-        let change = AccountChange { admin: Some(change.admin.unwrap_or(false)), ..change.clone() };
-        self.put_user(address, RequestCode::AUTH_CREATE_USER, name, &change).await?;
+        self.create_user_at(address, name, change).await?;
         self.grant(address, name, &change.grant).await
+    }
+
+    /// Creates an account on one broker, without granting its permissions. If they include a policy
+    /// rule, the account is strict, so it also needs rules to read names and statistics.
+    ///
+    /// # Errors
+    /// Returns an error if the account exists, or if the secret key is shorter than 7 characters.
+    /// See also [`Admin::accounts_at`].
+    pub async fn create_user_at(
+        &self,
+        address: &str,
+        name: &str,
+        change: &AccountChange,
+    ) -> Result<(), ClientError> {
+        let is_strict = Some(change.grant.iter().any(AccessRule::is_policy));
+        let change = AccountChange { admin: Some(change.admin.unwrap_or(false)), ..change.clone() };
+        self.put_user(address, RequestCode::AUTH_CREATE_USER, name, &change, is_strict).await
     }
 
     /// Changes an existing account on one broker.
@@ -235,6 +312,7 @@ impl Admin {
         for resource in change.revoke.iter().filter(|resource| !resource.is_empty()) {
             let header = AclRequestHeader {
                 subject: Some(subject(name)),
+                policy_type: Some(ALL_POLICIES.to_owned()),
                 resource: Some(resource.clone()),
                 ..AclRequestHeader::default()
             };
@@ -243,7 +321,7 @@ impl Admin {
         self.grant(address, name, &change.grant).await?;
         // This request is last, because it can invalidate the client's own credentials.
         if change.secret.is_some() || change.admin.is_some() || change.disabled.is_some() {
-            self.put_user(address, RequestCode::AUTH_UPDATE_USER, name, change).await?;
+            self.put_user(address, RequestCode::AUTH_UPDATE_USER, name, change, None).await?;
         }
         Ok(())
     }
@@ -256,12 +334,13 @@ impl Admin {
         self.execute(address, RequestCode::AUTH_DELETE_USER, &user_header(name)).await
     }
 
-    async fn put_user(
+    pub(crate) async fn put_user(
         &self,
         address: &str,
         code: RequestCode,
         name: &str,
         change: &AccountChange,
+        is_strict: Option<bool>,
     ) -> Result<(), ClientError> {
         let user_type = change.admin.map(|admin| if admin { "Super" } else { "Normal" });
         let status = change.disabled.map(|disabled| if disabled { "disable" } else { "enable" });
@@ -271,26 +350,41 @@ impl Admin {
             user_type: user_type.unwrap_or_default().to_owned(),
             user_status: status.unwrap_or_default().to_owned(),
         };
-        let command = RemotingCommand::request(code, &user_header(name));
+        let mut command = RemotingCommand::request(code, &user_header(name));
+        if let Some(is_strict) = is_strict {
+            command.ext_fields.insert(STRICT_FIELD, is_strict.to_string());
+        }
         self.get(address, command.with_body(user.encode())).await.map(drop)
     }
 
-    async fn grant(
+    pub(crate) async fn grant(
         &self,
         address: &str,
         name: &str,
         rules: &[AccessRule],
     ) -> Result<(), ClientError> {
-        if rules.is_empty() {
-            return Ok(());
+        // RocketMQ cannot combine two custom policies in one request. The rules for one resource
+        // must still share a request, because a later request would replace them.
+        let with_policy: BTreeSet<&str> =
+            rules.iter().filter(|it| it.is_policy()).map(|it| it.resource.as_str()).collect();
+        let (first, second): (Vec<_>, Vec<_>) =
+            rules.iter().partition(|it| with_policy.contains(it.resource.as_str()));
+        for rules in [first, second].into_iter().filter(|it| !it.is_empty()) {
+            let mut by_type: BTreeMap<&str, Vec<PolicyEntryInfo>> = BTreeMap::new();
+            for rule in rules {
+                by_type.entry(rule.policy_type()).or_default().push(rule.to_entry());
+            }
+            let policies = by_type.into_iter().map(|(policy_type, entries)| PolicyInfo {
+                policy_type: policy_type.to_owned(),
+                entries,
+            });
+            let body = AclInfo { subject: subject(name), policies: policies.collect() };
+            let header =
+                AclRequestHeader { subject: Some(subject(name)), ..AclRequestHeader::default() };
+            let command = RemotingCommand::request(RequestCode::AUTH_CREATE_ACL, &header);
+            self.get(address, command.with_body(body.encode())).await?;
         }
-        let entries = rules.iter().map(AccessRule::to_entry).collect();
-        let policies = vec![PolicyInfo { policy_type: "Custom".to_owned(), entries }];
-        let body = AclInfo { subject: subject(name), policies };
-        let header =
-            AclRequestHeader { subject: Some(subject(name)), ..AclRequestHeader::default() };
-        let command = RemotingCommand::request(RequestCode::AUTH_CREATE_ACL, &header);
-        self.get(address, command.with_body(body.encode())).await.map(drop)
+        Ok(())
     }
 }
 
@@ -301,8 +395,19 @@ pub(crate) fn to_accounts(users: Vec<UserInfo>, acls: Vec<AclInfo>) -> Vec<Accou
     let mut accounts = Vec::new();
     for user in users {
         let policies = policies.remove(&subject(&user.username)).unwrap_or_default();
-        let entries = policies.into_iter().flat_map(|policy| policy.entries);
-        let mut rules: Vec<AccessRule> = entries.map(AccessRule::from_entry).collect();
+        // Only a broker that lists its plain rules separately distinguishes the two kinds.
+        let is_detailed = policies.iter().any(|it| it.policy_type == PLAIN_POLICY);
+        let mut rules = Vec::new();
+        for PolicyInfo { policy_type, entries } in policies {
+            let is_default = policy_type == "Default";
+            let is_policy = is_default || is_detailed && policy_type != PLAIN_POLICY;
+            rules.extend(entries.into_iter().map(|entry| {
+                match PolicyRule::from_entry(&entry, is_default) {
+                    Ok(rule) if is_policy => AccessRule::from_policy(&rule),
+                    _ => AccessRule::from_entry(entry),
+                }
+            }));
+        }
         rules.sort();
         accounts.push(Account {
             admin: user.user_type.eq_ignore_ascii_case("Super"),
@@ -341,6 +446,16 @@ mod tests {
         assert_eq!(AccessRule::group("g=PUB|SUB").unwrap().to_entry().actions, ["Pub", "Sub"]);
         for invalid in ["orders", "=PUB", "orders=", "orders=ALL", "orders=PUB@"] {
             assert!(AccessRule::topic(invalid).is_err(), "{invalid}");
+        }
+    }
+
+    #[test]
+    fn policy_rules_keep_their_type_and_decision() {
+        for text in ["Topic:a=ALLOW PUB", "*=DEFAULT DENY ALL", "Cluster:*=DENY GET|LIST@::1"] {
+            let rule = AccessRule::policy(text).unwrap();
+            let parsed = PolicyRule::from_entry(&rule.to_entry(), rule.policy_type() == "Default");
+            assert_eq!([rule.to_string(), parsed.unwrap().to_string()], [text, text]);
+            assert_ne!(rule.policy_type(), PLAIN_POLICY);
         }
     }
 

@@ -81,7 +81,7 @@ pub use runtime::{self, Boxed, Runtime};
 pub use tls;
 
 pub use accounts::{AccessRule, Account, AccountChange};
-pub use acl::Credentials;
+pub use acl::{Action, Cause as AccessCause, Credentials, Explanation};
 pub use admin::{Admin, Master, Move, ResetTo};
 pub use attempt::{Attempt, AttemptHook, AttemptOutcome, Stored};
 pub use builder::{ConsumerBuilder, ProducerBuilder};

@@ -79,6 +79,7 @@ routes! {
         "/transactions" "q" => transactions::list, pages::transactions::list;
         "/accounts" "" => accounts::list, pages::accounts::list;
         "/account" "name" => accounts::show, pages::accounts::edit;
+        "/account/explain" "name resource from" => accounts::explain, pages::accounts::explain;
     }
     forms {
         "/topic/create" => brokers::list, pages::topic_forms::create;
@@ -116,8 +117,8 @@ routes! {
         "/delayed/cancel" "handle" => delayed::cancel;
         "/transactions/decide" "broker id state" => transactions::resolve;
         "/transactions/resume" "id" => transactions::resume;
-        "/account/create" "name secret admin disabled topics groups" => accounts::create;
-        "/account/update" "name secret admin disabled topics groups" => accounts::update;
+        "/account/create" "name secret admin disabled topics groups policies" => accounts::create;
+        "/account/update" "name secret admin disabled topics groups policies" => accounts::update;
         "/account/delete" "name confirm" => accounts::delete;
     }
 }

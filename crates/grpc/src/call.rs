@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use acl::{Acl, Caller, Credentials, Denied, Identity, Permission};
+use acl::{Denial, Login, Principal};
 use protocol::body::{SubscriptionGroupConfig, TopicConfig};
 use protocol::header::{GetSubscriptionGroupConfigRequestHeader, TopicRequestHeader};
 use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
@@ -80,8 +80,8 @@ pub(crate) struct Call<'a> {
     pub(crate) language: Language,
     /// The SDK's version, or an empty string.
     pub(crate) version: &'a str,
-    /// The accounts and the authenticated client, if access control is enabled.
-    pub(crate) access: Option<(Arc<Acl>, Identity)>,
+    /// The authenticated client, if access control is enabled.
+    pub(crate) login: Option<Login>,
     pub(crate) deadline: Monotonic,
 }
 
@@ -90,13 +90,9 @@ impl Call<'_> {
         self.link.endpoint.clock.monotonic()
     }
 
-    pub(crate) fn identity(&self) -> Option<Identity> {
-        self.access.as_ref().map(|(_, identity)| identity.clone())
-    }
-
     /// Returns the key of the client's state.
     pub(crate) fn key(&self) -> ClientKey {
-        let account = self.access.as_ref().and_then(|(_, identity)| identity.access_key());
+        let account = self.login.as_ref().and_then(Login::access_key);
         ClientKey { account: account.map(str::to_owned), id: self.client.to_owned() }
     }
 
@@ -110,15 +106,17 @@ impl Call<'_> {
         Self { deadline: self.now() + timeout, ..self.clone() }
     }
 
-    /// Applies an access check to the client, and records a denial as that of a `code` request.
+    /// Applies an access check to the client, and records a denial as that of a `code` request. The
+    /// check uses the current accounts, because a call can outlive its authorization.
     pub(crate) fn check(
         &self,
         code: RequestCode,
-        check: impl FnOnce(&Caller<'_>) -> Result<(), Denied>,
+        check: impl FnOnce(&Principal<'_>) -> Result<(), Denial>,
     ) -> Result<(), Status> {
-        let Some((acl, identity)) = &self.access else { return Ok(()) };
-        let checked = acl.caller(identity).ok_or(Denied::Nobody).and_then(|it| check(&it));
-        checked.map_err(|denied| deny(self.link, code, identity.access_key(), &denied))
+        let Some(login) = &self.login else { return Ok(()) };
+        let acl = self.link.endpoint.host.acl().expect("only a broker with ACL authenticates");
+        let checked = acl.resume(login, None).and_then(|it| check(&it));
+        checked.map_err(|denied| deny(self.link, code, login.access_key(), &denied))
     }
 
     /// Checks the client's permissions for `request`, and signs the request with its account.
@@ -128,14 +126,13 @@ impl Call<'_> {
     ) -> Result<RemotingCommand, Status> {
         let code = request.request_code();
         request.language = self.language;
-        self.check(code, |caller| caller.check(&request, Permission::for_code(code)))?;
-        if let Some((acl, identity)) = &self.access
-            && let Some((name, account)) =
-                identity.access_key().and_then(|name| acl.accounts.get_key_value(name))
-        {
-            let (access_key, secret_key) = (name.clone(), account.secret_key.clone());
-            Credentials { access_key, secret_key }.sign(&mut request);
-        }
+        self.check(code, |caller| {
+            caller.check(&request)?;
+            if let Some(credentials) = caller.credentials() {
+                credentials.sign(&mut request);
+            }
+            Ok(())
+        })?;
         Ok(request)
     }
 
@@ -337,15 +334,12 @@ pub(crate) fn deny(
     link: &Link,
     code: RequestCode,
     access_key: Option<&str>,
-    denied: &Denied,
+    denied: &Denial,
 ) -> Status {
     let mut request = RemotingCommand::request_without_header(code);
     request.ext_fields = access_key.map(|name| ("AccessKey", name)).into_iter().collect();
     link.endpoint.host.record_denial(link.peer, &request, denied);
-    let code = match denied {
-        Denied::Nobody | Denied::Wrong(_) => Code::UNAUTHORIZED,
-        Denied::NoAdmin(_) | Denied::NoRight { .. } => Code::FORBIDDEN,
-    };
+    let code = if denied.is_unauthenticated() { Code::UNAUTHORIZED } else { Code::FORBIDDEN };
     Status::new(code, format!("[ACL] {denied}"))
 }
 

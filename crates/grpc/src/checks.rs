@@ -33,7 +33,7 @@ impl Checks {
         let view = View::parse(&request.body).ok()?;
         let producer = self.stream.lock().clone()?;
         if let Some(acl) = self.host.acl() {
-            acl.caller(producer.identity.as_ref()?)?.check_send(view.topic).ok()?;
+            acl.resume(producer.login.as_ref()?, None).ok()?.check_send(view.topic).ok()?;
         }
         let id = TransactionId {
             queue_offset: header.tran_state_table_offset,

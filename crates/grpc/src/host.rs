@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acl::{Acl, Denied};
+use acl::{Authorizer, Denial};
 use protocol::RemotingCommand;
+use runtime::sync::Watermark;
 use runtime::{Stream, Tasks};
 
 use crate::proto::Method;
@@ -34,7 +35,10 @@ pub trait Host: Send + Sync + 'static {
     fn name_servers(&self) -> Vec<String>;
 
     /// Returns the current accounts, or `None` if access control is disabled.
-    fn acl(&self) -> Option<Arc<Acl>>;
+    fn acl(&self) -> Option<Arc<Authorizer>>;
+
+    /// Returns a watermark that rises after each change of the accounts.
+    fn acl_version(&self) -> Watermark;
 
     /// Returns the maximum size of a message body, in bytes.
     fn body_len_max(&self) -> usize;
@@ -50,7 +54,7 @@ pub trait Host: Send + Sync + 'static {
     }
 
     /// Adds a denied request to the audit log.
-    fn record_denial(&self, peer: SocketAddr, request: &RemotingCommand, denied: &Denied);
+    fn record_denial(&self, peer: SocketAddr, request: &RemotingCommand, denied: &Denial);
 
     /// Adds a completed call to the metrics. `status` is the name of its status code.
     fn record_call(&self, method: Method, status: &'static str, took: Duration);

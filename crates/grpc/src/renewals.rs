@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acl::Identity;
+use acl::Login;
 use runtime::Monotonic;
 use runtime::sync::Mutex;
 
@@ -46,7 +46,7 @@ pub(crate) enum ConnectionState {
 
 /// The call in which a consumer has received messages.
 pub(crate) struct Holder {
-    pub(crate) identity: Option<Identity>,
+    pub(crate) login: Option<Login>,
     pub(crate) peer: IpAddr,
     pub(crate) connection: Arc<Mutex<ConnectionState>>,
     pub(crate) received_at: Monotonic,

@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use acl::Identity;
+use acl::Login;
 use bytes::Bytes;
 use runtime::Monotonic;
 use runtime::sync::Mutex;
@@ -62,7 +62,7 @@ pub(crate) struct Telemetry {
     /// The total encoded length of the queued commands.
     queued_len: Arc<AtomicUsize>,
     budget: Share,
-    pub(crate) identity: Option<Identity>,
+    pub(crate) login: Option<Login>,
     /// Signalled when the stream must update the client's registration.
     pub(crate) refresh: Arc<Notify>,
 }
@@ -76,12 +76,12 @@ impl PartialEq for Telemetry {
 impl Telemetry {
     /// Returns a stream's handle, and the receiver of its commands.
     pub(crate) fn open(
-        identity: Option<Identity>,
+        login: Option<Login>,
         budget: Share,
     ) -> (Self, mpsc::UnboundedReceiver<Bytes>) {
         let (commands, receiver) = mpsc::unbounded_channel();
         let (queued_len, refresh) = Default::default();
-        (Self { commands, queued_len, budget, identity, refresh }, receiver)
+        (Self { commands, queued_len, budget, login, refresh }, receiver)
     }
 
     /// Queues a command. Returns `None` if the queue or the budget is full, or the stream has ended.

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acl::{Acl, AclFiles, Permission};
+use acl::{AclFiles, Authorizer, Enforcement};
 use bytes::Bytes;
 use cluster_auth::LogThrottle;
 use protocol::{RemotingCommand, ResponseCode};
@@ -26,26 +26,29 @@ pub(crate) struct Access {
     disk: Disk,
     clock: Clock,
     path: String,
+    enforcement: Enforcement,
     loaded: tokio::sync::Mutex<Loaded>,
     denials: LogThrottle,
     load_errors: LogThrottle,
 }
 
-#[derive(Default)]
 struct Loaded {
     /// Empty until a load succeeds, so that all writes are denied.
-    acl: Arc<Acl>,
+    acl: Arc<Authorizer>,
     read_at: Option<Monotonic>,
 }
 
 impl Access {
     /// Loads the ACL files.
-    pub(crate) async fn open(runtime: &Runtime, path: String) -> Self {
+    pub(crate) async fn open(runtime: &Runtime, path: String, enforcement: Enforcement) -> Self {
+        let empty = Authorizer::new(&AclFiles::default(), "", Enforcement::default());
+        let acl = Arc::new(empty.expect("no account is invalid"));
         let access = Self {
             disk: runtime.disk.clone(),
             clock: runtime.clock.clone(),
             path,
-            loaded: tokio::sync::Mutex::default(),
+            enforcement,
+            loaded: tokio::sync::Mutex::new(Loaded { acl, read_at: None }),
             denials: LogThrottle::default(),
             load_errors: LogThrottle::default(),
         };
@@ -53,7 +56,7 @@ impl Access {
         access
     }
 
-    /// Returns an error unless an administrator or a trusted address sent the request.
+    /// Returns an error unless the sender has the permission for the administrative request.
     pub(crate) async fn check(
         &self,
         connection: &Connection,
@@ -63,7 +66,8 @@ impl Access {
             (self.current().await, connection.peer_addr(), request.request_code());
         let truncate = |text: &str| text.chars().take(LOGGED_CHARS_MAX).collect::<String>();
         let account = truncate(request.ext_fields.get("AccessKey").unwrap_or_default());
-        let Err(denied) = acl.check_permission(request, peer.ip(), Permission::Admin) else {
+        let sender = acl.authenticate(request, peer.ip());
+        let Err(denied) = sender.and_then(|it| it.check_administrative(request)) else {
             tracing::info!(account, %peer, %code, "authorized an administrative request");
             return Ok(());
         };
@@ -75,7 +79,7 @@ impl Access {
     }
 
     /// Returns the current accounts. Keeps the previous accounts if the files are invalid.
-    async fn current(&self) -> Arc<Acl> {
+    async fn current(&self) -> Arc<Authorizer> {
         let mut loaded = self.loaded.lock().await;
         if loaded.read_at.is_none_or(|at| self.clock.monotonic().since(at) >= RELOAD_INTERVAL) {
             match self.load().await {
@@ -95,7 +99,7 @@ impl Access {
     }
 
     /// Loads the main file and the files in the `acl` directory next to it, as a broker does.
-    async fn load(&self) -> io::Result<Acl> {
+    async fn load(&self) -> io::Result<Authorizer> {
         let directory = AclFiles::directory_beside(&self.path);
         let entries = match self.disk.walk(&directory).await {
             Err(error) if error.kind() == io::ErrorKind::NotADirectory => Vec::new(),
@@ -112,7 +116,8 @@ impl Access {
             Err(error) if error.kind() == io::ErrorKind::NotFound && !texts.is_empty() => {}
             text => drop(texts.insert(self.path.clone(), text?)),
         }
-        let acl = AclFiles::parse(&texts).and_then(|files| files.acl());
+        let acl = AclFiles::parse(&texts)
+            .and_then(|files| Authorizer::new(&files, "", self.enforcement.clone()));
         acl.map_err(|error| io::Error::other(error.to_string()))
     }
 }

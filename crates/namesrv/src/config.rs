@@ -26,8 +26,10 @@ pub struct NamesrvConfig {
     /// `clusterSecret`: the secret that brokers must have to register. Default: none.
     pub cluster_secret: Option<ClusterSecret>,
     /// `aclFile`, with `aclEnable`: the path of the main ACL file. If it is set, administrative
-    /// writes require an administrator's account. Default: none.
+    /// writes require an account with the permission. Default: none.
     pub acl_file: Option<String>,
+    /// The checks that apply with `acl_file`. Default: all.
+    pub enforcement: acl::Enforcement,
 }
 
 /// The key-value namespace that maps each ordered topic to its queues. Every broker receives the
@@ -46,6 +48,7 @@ impl Default for NamesrvConfig {
             server: ServerConfig::default(),
             cluster_secret: None,
             acl_file: None,
+            enforcement: acl::Enforcement::default(),
         }
     }
 }

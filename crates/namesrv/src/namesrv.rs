@@ -75,7 +75,7 @@ impl Namesrv {
             KvStore::open(runtime.disk.clone(), &config.kv_config_path, &config.listen).await?;
         let broker_auth = config.cluster_secret.map(|secret| BrokerAuth::new(runtime, secret));
         let access = match config.acl_file {
-            Some(path) => Some(Access::open(runtime, path).await),
+            Some(path) => Some(Access::open(runtime, path, config.enforcement).await),
             None => None,
         };
         let state = Arc::new(State::new(

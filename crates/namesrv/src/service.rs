@@ -21,7 +21,7 @@ const BROKER_REQUESTS: [RequestCode; 5] = [
     RequestCode::QUERY_DATA_VERSION,
 ];
 
-/// The requests that need no account. With ACL, every other client request needs an administrator.
+/// The requests that need no account. With ACL, every other client request needs a permission.
 const READS: [RequestCode; 11] = [
     RequestCode::GET_KV_CONFIG,
     RequestCode::GET_KVLIST_BY_NAMESPACE,

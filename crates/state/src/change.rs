@@ -128,6 +128,7 @@ impl Change {
         match self {
             Self::PutTopic { config, .. } if config.retention().is_some() => 3,
             Self::Expire { .. } => 3,
+            Self::Override { values, .. } if values.iter().any(Override::uses_acl2) => 3,
             _ => FIRST_VERSION,
         }
     }

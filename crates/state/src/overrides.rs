@@ -35,6 +35,11 @@ impl Override {
         }
     }
 
+    /// Returns true if a replica that lacks record version 3 cannot enforce the value.
+    pub(crate) fn uses_acl2(&self) -> bool {
+        matches!(self, Self::Account { account: Some(account), .. } if account.uses_acl2())
+    }
+
     /// Returns the key of the object that this override changes. It contains no secret.
     pub fn key(&self) -> String {
         match self {

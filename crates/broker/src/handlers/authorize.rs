@@ -4,12 +4,14 @@
 //! identifies by offset. [`Grant::check_response`] checks the messages in the response, because
 //! system, retry and dead letter topics contain messages of other topics. A follower applies both
 //! checks to the requests that it forwards, because the leader may trust the follower's address.
+//!
+//! A request that waits for messages is checked again whenever the accounts change.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acl::{Acl, Caller, Denied, Identity, Permission, Resource};
+use acl::{Authorizer, Denial, Login, Permission, Principal, Resource};
 use bytes::Bytes;
 use message::record::{View, views};
 use message::{PhysicalOffset, message_id, topic};
@@ -35,17 +37,20 @@ const STARTUP_PERIOD: Duration = Duration::from_secs(30);
 /// The sender of an authorized request, and the accounts that were current when it was authorized.
 pub(crate) struct Grant<'a> {
     access: &'a Access,
-    acl: Arc<Acl>,
-    identity: Identity,
+    acl: Arc<Authorizer>,
+    /// The [`Access::version`] from before `acl` was read.
+    version: u64,
+    login: Login,
+    is_administrator: bool,
+    /// The request, if it can outlive its authorization.
+    waiting: Option<RemotingCommand>,
 }
 
 /// Returns true if the fast path may serve `request`. All other requests must take the ordinary
 /// path, which completes the checks and reports denials.
-pub(crate) fn allows_fast_path(acl: &Acl, request: &RemotingCommand, peer: IpAddr) -> bool {
-    let permission = Permission::for_code(request.request_code());
+pub(crate) fn allows_fast_path(acl: &Authorizer, request: &RemotingCommand, peer: IpAddr) -> bool {
     acl.authenticate(request, peer).is_ok_and(|caller| {
-        caller.is_trusted()
-            || caller.check(request, permission).is_ok() && named_message(request) == Ok(None)
+        caller.is_exempt() || caller.check(request).is_ok() && named_message(request) == Ok(None)
     })
 }
 
@@ -63,37 +68,62 @@ pub(crate) async fn authorize<'a>(
     if !access.confirmed.is_stopped() {
         Box::pin(wait_for_accounts(cx, access, request.request_code())).await?;
     }
-    let (acl, code) = (access.acl(), request.request_code());
+    let (version, acl, code) = (access.version.reached(), access.acl(), request.request_code());
     let deny = |denied| deny(cx, connection, request, &denied);
     let caller = acl.authenticate(request, connection.peer_addr().ip()).map_err(deny)?;
-    let permission = Permission::for_code(code);
-    caller.check(request, permission).map_err(deny)?;
-    if matches!(permission, Permission::Consume | Permission::ReadTopic) {
-        check_reply_topic(cx, &caller, requested_topic(request)).map_err(deny)?;
-    }
+    check_names(cx, &caller, request).map_err(deny)?;
     let is_relayed = code == RequestCode::CONSUME_MESSAGE_DIRECTLY;
-    if (is_relayed || !caller.is_trusted())
+    if (is_relayed || !caller.is_exempt())
         && let Some(offset) = named_message(request)?
     {
         let record = Box::pin(read_message(cx, offset)).await?;
         let message = View::parse(&record).map_err(|_| no_message(offset))?;
-        let check = |caller: &Caller<'_>| {
+        let check = |caller: &Principal<'_>| {
             caller.check_message(code, &message)?;
-            check_reply_topic(cx, caller, message.topic)
+            check_reply_topic(cx, caller, code, message.topic)
         };
         check(&caller).map_err(deny)?;
         if is_relayed {
             for consumer in named_consumers(cx, request)? {
-                let consumer = access.recipients.caller(&acl, consumer).ok_or(Denied::Nobody);
+                let consumer = access.recipients.caller(&acl, consumer).ok_or(Denial::Anonymous);
                 consumer.and_then(|consumer| check(&consumer)).map_err(deny)?;
             }
         }
     }
-    let identity = caller.identity();
+    let (login, is_administrator) = (caller.login(), caller.check_administrator().is_ok());
     if code == RequestCode::HEART_BEAT {
-        access.recipients.insert(connection, identity.clone());
+        access.recipients.insert(connection, login.clone());
     }
-    Ok(Some(Grant { access, acl, identity }))
+    let can_wait = returns_messages(code) || code == RequestCode::NOTIFICATION;
+    let waiting = can_wait.then(|| request.clone());
+    Ok(Some(Grant { access, acl, version, login, is_administrator, waiting }))
+}
+
+/// Checks the permissions on the resources that `request` names.
+fn check_names(
+    cx: &Context,
+    caller: &Principal<'_>,
+    request: &RemotingCommand,
+) -> Result<(), Denial> {
+    caller.check(request)?;
+    let code = request.request_code();
+    match Permission::for_code(code) {
+        Permission::Consume | Permission::ReadTopic => {
+            check_reply_topic(cx, caller, code, requested_topic(request))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn returns_messages(code: RequestCode) -> bool {
+    matches!(
+        code,
+        RequestCode::PULL_MESSAGE
+            | RequestCode::LITE_PULL_MESSAGE
+            | RequestCode::POP_MESSAGE
+            | RequestCode::PEEK_MESSAGE
+            | RequestCode::QUERY_MESSAGE
+    )
 }
 
 /// Waits briefly until the accounts are current, except for the requests with which an operator
@@ -120,20 +150,52 @@ async fn wait_for_accounts(
 }
 
 impl Grant<'_> {
-    /// Returns the account that sent `request`. Returns `None` for an unsigned request from a
+    /// Returns the account that sent the request. Returns `None` for an unsigned request from a
     /// trusted address.
-    pub(crate) fn account(&self, request: &RemotingCommand) -> Option<&str> {
-        self.identity.access_key().or_else(|| self.acl.signer(request))
+    pub(crate) fn account(&self) -> Option<&str> {
+        self.login.access_key()
+    }
+
+    /// Returns true if the sender is an administrator or has a trusted address.
+    pub(crate) fn is_administrator(&self) -> bool {
+        self.is_administrator
+    }
+
+    /// Returns NO_PERMISSION unless [`Grant::is_administrator`] is true.
+    pub(crate) fn check_administrator(
+        &self,
+        cx: &Context,
+        connection: &Connection,
+        request: &RemotingCommand,
+    ) -> Result<(), Refusal> {
+        let caller = self.acl.resume(&self.login, Some(request.request_code()));
+        let checked = caller.and_then(|it| it.check_administrator());
+        checked.map_err(|denied| deny(cx, connection, request, &denied))
     }
 
     /// Returns true if the sender may push a reply message to the client on `connection`.
     pub(crate) fn may_reply_to(&self, connection: u64) -> bool {
-        let requester = self.access.recipients.caller(&self.acl, connection);
-        let pair = self.acl.caller(&self.identity).zip(requester);
-        pair.is_some_and(|(responder, requester)| responder.may_reply_to(&requester))
+        self.access.recipients.accepts_reply(&self.access.acl(), connection, &self.login)
     }
 
-    /// Checks that the sender may read every message in `reply`.
+    /// Completes when a change of the accounts denies a request that waits for messages.
+    pub(crate) async fn revoked(&self, cx: &Context) -> Denial {
+        let Some(request) = &self.waiting else { return std::future::pending().await };
+        let mut version = self.version;
+        loop {
+            // The wait cannot fail, because the watermark is never closed.
+            let _ = self.access.version.wait(version + 1).await;
+            version = self.access.version.reached();
+            let acl = self.access.acl();
+            let caller = acl.resume(&self.login, Some(request.request_code()));
+            if let Err(denied) = caller.and_then(|it| check_names(cx, &it, request)) {
+                runtime::sometimes!("broker: a waiting request lost its permission");
+                return denied;
+            }
+        }
+    }
+
+    /// Checks that the sender may still make the request, and may read every message in `reply`.
     ///
     /// # Errors
     /// Returns NO_PERMISSION if any message is denied. Omitting only that message would make a
@@ -142,38 +204,38 @@ impl Grant<'_> {
         &self,
         cx: &Context,
         connection: &Connection,
-        request: &RemotingCommand,
         reply: &Reply,
     ) -> Result<(), Refusal> {
-        let returns_messages = matches!(
-            request.request_code(),
-            RequestCode::PULL_MESSAGE
-                | RequestCode::LITE_PULL_MESSAGE
-                | RequestCode::POP_MESSAGE
-                | RequestCode::PEEK_MESSAGE
-                | RequestCode::QUERY_MESSAGE
-        );
-        if !returns_messages || !contains_other_topics(requested_topic(request)) {
+        let Some(request) = &self.waiting else { return Ok(()) };
+        let (code, is_outdated) =
+            (request.request_code(), self.access.version.reached() != self.version);
+        let has_other_topics =
+            returns_messages(code) && contains_other_topics(requested_topic(request));
+        if !is_outdated && !has_other_topics {
             return Ok(());
         }
-        let deny = |denied| deny(cx, connection, request, &denied);
-        let caller = self.acl.caller(&self.identity).ok_or(Denied::Nobody).map_err(deny)?;
+        let (acl, deny) = (self.access.acl(), |denied| deny(cx, connection, request, &denied));
+        let caller = acl.resume(&self.login, Some(code)).map_err(deny)?;
+        check_names(cx, &caller, request).map_err(deny)?;
+        if !has_other_topics {
+            return Ok(());
+        }
         let slices = [&reply.command.body].into_iter().chain(&reply.body);
         let records = slices.map(|slice| &slice[..]).collect::<Vec<_>>().concat();
         for record in views(&records) {
             let (message, _) = record.map_err(Refusal::system)?;
-            caller.check_read(&message).map_err(deny)?;
+            caller.check_message(code, &message).map_err(deny)?;
         }
         Ok(())
     }
 }
 
 /// Records a denial in the audit log, and returns the error for the client.
-fn deny(
+pub(crate) fn deny(
     cx: &Context,
     connection: &Connection,
     request: &RemotingCommand,
-    denied: &Denied,
+    denied: &Denial,
 ) -> Refusal {
     cx.shared.audit.record_denial(cx.clock.monotonic(), connection.peer_addr(), request, denied);
     let refusal = Refusal::new(ResponseCode::NO_PERMISSION, format!("[ACL] {denied}"));
@@ -190,9 +252,14 @@ fn contains_other_topics(name: &str) -> bool {
 
 /// Checks access to `name` if it is the cluster's reply topic, which stores the replies of all
 /// applications.
-fn check_reply_topic(cx: &Context, caller: &Caller<'_>, name: &str) -> Result<(), Denied> {
+fn check_reply_topic(
+    cx: &Context,
+    caller: &Principal<'_>,
+    code: RequestCode,
+    name: &str,
+) -> Result<(), Denial> {
     match name.strip_suffix(topic::REPLY_SUFFIX) == Some(&cx.cluster) {
-        true => caller.check_shared_topic(name),
+        true => caller.check_shared_topic(code, name),
         false => Ok(()),
     }
 }

@@ -31,7 +31,7 @@ const READS_STATE: [RequestCode; 15] = [
 ];
 
 /// The requests that report the replicated settings or accounts, which take effect after the state.
-const READS_OVERRIDES: [RequestCode; 7] = [
+const READS_OVERRIDES: [RequestCode; 8] = [
     RequestCode::GET_BROKER_CONFIG,
     RequestCode::GET_BROKER_CLUSTER_ACL_INFO,
     RequestCode::GET_BROKER_CLUSTER_ACL_CONFIG,
@@ -39,6 +39,7 @@ const READS_OVERRIDES: [RequestCode; 7] = [
     RequestCode::AUTH_LIST_USER,
     RequestCode::AUTH_GET_ACL,
     RequestCode::AUTH_LIST_ACL,
+    RequestCode::EXPLAIN_ACCESS,
 ];
 
 /// The requests that read the committed offsets of whole groups or topics.

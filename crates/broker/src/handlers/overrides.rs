@@ -11,10 +11,12 @@
 use std::time::Duration;
 
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use remoting::Connection;
 use state::{Change, Override};
 
 use crate::base::config::settings;
 use crate::base::{HandlerResult, Refusal, success};
+use crate::handlers::authorize::Grant;
 use crate::handlers::context::{ActiveRole, Context, Leader};
 use crate::services::cluster::forward::{self, Upstream};
 use crate::services::cluster::registration;
@@ -61,8 +63,16 @@ pub(crate) async fn change_settings(cx: &Context, request: &RemotingCommand) -> 
 }
 
 /// Handles the requests that change an account or the white list.
-pub(crate) async fn change_accounts(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+pub(crate) async fn change_accounts(
+    cx: &Context,
+    connection: &Connection,
+    request: &RemotingCommand,
+    grant: Option<&Grant<'_>>,
+) -> HandlerResult {
     let (edit, access) = (Edit::parse(request)?, cx.access()?);
+    if let Some(grant) = grant.filter(|_| edit.affects_administrator(&access.acl())) {
+        grant.check_administrator(cx, connection, request)?;
+    }
     let route = route(cx, request)?;
     if let Route::Forward(upstream) = route {
         let (response, is_replicated) = forward_to_leader(cx, upstream, request).await?;

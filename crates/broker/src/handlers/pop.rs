@@ -1,5 +1,6 @@
 //! POP_MESSAGE (200050), NOTIFICATION (200054) and POLLING_INFO (200055).
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use protocol::header::{
@@ -8,8 +9,10 @@ use protocol::header::{
 };
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::{Connection, Reply};
+use runtime::sync::Stop;
 
 use crate::base::{HandlerResult, success};
+use crate::handlers::authorize::Grant;
 use crate::handlers::context::{Context, Leader};
 use crate::services::cluster::forward::{Upstream, forward_long_poll};
 use crate::services::pop::delivery::Found;
@@ -25,6 +28,7 @@ pub(crate) async fn serve(
     leader: &Leader,
     connection: &Connection,
     request: &RemotingCommand,
+    grant: Option<&Grant<'_>>,
 ) -> HandlerResult {
     let permit = cx.acquire_pull_permit()?;
     let header: PopMessageRequestHeader = request.header()?;
@@ -33,7 +37,9 @@ pub(crate) async fn serve(
     let bytes_max = request.ext_fields.get(PopMessageRequestHeader::BYTES_MAX);
     let bytes_max = bytes_max.and_then(|it| it.parse().ok()).unwrap_or(u64::MAX);
     let client = request.ext_fields.get(PopMessageRequestHeader::CLIENT_ID);
-    let poll = LongPoll { connection, client, permit, queue_id: header.queue_id, deadline };
+    let watched = grant.map(|grant| (grant, Stop::new()));
+    let (queue_id, revoked) = (header.queue_id, watched.as_ref().map(|it| &it.1));
+    let poll = LongPoll { connection, client, permit, queue_id, deadline, revoked };
     let timeout = request.ext_fields.get(PopMessageRequestHeader::RESPONSE_TIMEOUT);
     let timeout = timeout.and_then(|it| it.parse().ok()).map_or(HOLD_MAX, millis);
     let registered = || leader.pops.clients.consumers().client_on(pop.group, connection.id());
@@ -44,7 +50,20 @@ pub(crate) async fn serve(
     let auto_renew =
         request.ext_fields.get(PopMessageRequestHeader::AUTO_RENEW).map(|it| it == "true");
     let pop = PopRequest { bytes_max, consumer: &consumer, auto_renew, ..pop };
-    Ok(reply(request, &pop, receive(&leader.pops, &poll, &pop, timeout).await?))
+    // A pop is signalled instead of being cancelled, because it must return its leases.
+    let watch = async {
+        if let Some((grant, revoked)) = &watched {
+            grant.revoked(cx).await;
+            revoked.stop();
+        }
+        std::future::pending::<Infallible>().await
+    };
+    let found = tokio::select! {
+        biased;
+        never = watch => match never {},
+        found = receive(&leader.pops, &poll, &pop, timeout) => found,
+    };
+    Ok(reply(request, &pop, found?))
 }
 
 /// Forwards a pop to the leader, which may hold it for its poll time.
@@ -69,7 +88,8 @@ pub(crate) async fn notify(
     let header: NotificationRequestHeader = request.header()?;
     let deadline = cx.clock.monotonic() + millis(header.poll_time).min(HOLD_MAX);
     let client = request.ext_fields.get(PopMessageRequestHeader::CLIENT_ID);
-    let poll = LongPoll { connection, client, permit, queue_id: header.queue_id, deadline };
+    let poll =
+        LongPoll { connection, client, permit, queue_id: header.queue_id, deadline, revoked: None };
     let has_msg =
         wait_for_message(&cx.tables, cx.as_leader().map(|it| &*it.pops), &poll, &header).await?;
     let response = NotificationResponseHeader { has_msg, polling_full: false };

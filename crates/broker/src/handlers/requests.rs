@@ -1,6 +1,6 @@
 //! The request table, which maps each request code to its handler, the replicas that may serve it,
-//! whether it is audited, and its queueing limit. [`acl::Permission::for_code`] defines the required
-//! permissions.
+//! whether it is audited, and its queueing limit. The `acl` crate defines the required permissions, in
+//! `requirements.rs`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply};
 
 use crate::base::{BrokerConfig, HandlerResult, Refusal};
-use crate::handlers::authorize::{Grant, authorize};
+use crate::handlers::authorize::{Grant, authorize, deny};
 use crate::handlers::context::Context;
 use crate::handlers::overrides::{change_accounts, change_settings};
 use crate::handlers::{
@@ -133,7 +133,7 @@ request_table! {
 
     // Pop consumption
     POP_MESSAGE => Leader, Unaudited, Other,
-        pop::serve(cx, cx.leader()?, connection, request).await;
+        pop::serve(cx, cx.leader()?, connection, request, grant).await;
     NOTIFICATION => Any, Unaudited, Other, pop::notify(cx, connection, request).await;
     ACK_MESSAGE => Leader, Unaudited, Other, acks::ack(&cx.leader()?.pops, request).await;
     BATCH_ACK_MESSAGE => Leader, Unaudited, Other,
@@ -241,14 +241,15 @@ request_table! {
     // Accounts
     UPDATE_AND_CREATE_ACL_CONFIG | DELETE_ACL_CONFIG
     | UPDATE_GLOBAL_WHITE_ADDRS_CONFIG => AnyOrLeader, Audited, Other,
-        change_accounts(cx, request).await;
+        change_accounts(cx, connection, request, grant).await;
     GET_BROKER_CLUSTER_ACL_INFO | GET_BROKER_CLUSTER_ACL_CONFIG => Any, Unaudited, Other,
         accounts::serve(cx, request).await;
     AUTH_CREATE_USER | AUTH_UPDATE_USER | AUTH_DELETE_USER
     | AUTH_CREATE_ACL | AUTH_UPDATE_ACL | AUTH_DELETE_ACL => AnyOrLeader, Audited, Other,
-        change_accounts(cx, request).await;
+        change_accounts(cx, connection, request, grant).await;
     AUTH_GET_USER | AUTH_LIST_USER | AUTH_GET_ACL | AUTH_LIST_ACL => Any, Unaudited, Other,
-        accounts::serve_users(cx, request).await;
+        accounts::serve_users(cx, request, grant).await;
+    EXPLAIN_ACCESS => Any, Unaudited, Other, accounts::explain(cx, request);
 }
 
 impl Route {
@@ -302,8 +303,27 @@ async fn respond(
             return (!request.is_oneway()).then(|| refusal.reply_to(&request).into());
         }
     };
-    let reply = execute(&cx, &connection, &mut request, grant.as_ref()).await?;
-    match grant.map(|grant| grant.check_response(&cx, &connection, &request, &reply)) {
+    // A pop ends its own wait, because it must return its leases.
+    let watched = grant.as_ref().filter(|_| request.request_code() != RequestCode::POP_MESSAGE);
+    let revoked = async {
+        match watched {
+            Some(grant) => grant.revoked(&cx).await,
+            None => std::future::pending().await,
+        }
+    };
+    let result = tokio::select! {
+        biased;
+        reply = execute(&cx, &connection, &mut request, grant.as_ref()) => Ok(reply?),
+        denied = revoked => Err(denied),
+    };
+    let reply = match result {
+        Ok(reply) => reply,
+        Err(_) if request.is_oneway() => return None,
+        Err(denied) => {
+            return Some(deny(&cx, &connection, &request, &denied).reply_to(&request).into());
+        }
+    };
+    match grant.map(|grant| grant.check_response(&cx, &connection, &reply)) {
         Some(Err(refusal)) => Some(refusal.reply_to(&request).into()),
         _ => Some(reply),
     }
@@ -327,7 +347,7 @@ async fn execute(
     }
     let _write = (served_by != ServedBy::Any).then(|| cx.pause.track_write());
     let is_audited = auditing == Auditing::Audited;
-    let account = grant.filter(|_| is_audited).and_then(|grant| grant.account(request));
+    let account = grant.filter(|_| is_audited).and_then(Grant::account);
     if served_by != ServedBy::AnyOrLeader {
         // Some handlers relay the request's fields to a consumer.
         acl::remove_signature(request);

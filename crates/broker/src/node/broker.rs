@@ -449,7 +449,7 @@ async fn open_shared(
     let (disk, clock, dir) = (&runtime.disk, &runtime.clock, config.table_dir());
     disk.create_dir(&dir).await.map_err(StartError::disk(dir.clone()))?;
     let access = match &config.acl_file {
-        Some(path) => Some(Arc::new(Access::open(disk, clock.clone(), path).await?)),
+        Some(path) => Some(Arc::new(Access::open(disk, clock.clone(), path, config).await?)),
         None => None,
     };
     let has_epochs = replica_state.as_ref().is_some_and(|it| !it.epochs.is_empty());

@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use acl::{Acl, Denied};
+use acl::{Authorizer, Denial};
 use grpc::proto::Method;
 use grpc::{Host, Leader, Server, ServerConfig};
 use protocol::RemotingCommand;
+use runtime::sync::Watermark;
 use runtime::{Runtime, Stream, Tasks};
 
 use crate::base::{Limits, StartError};
@@ -72,8 +73,13 @@ impl<A: Fn(Stream, &Tasks) + Send + Sync + 'static> Host for BrokerHost<A> {
         self.service.context().registrar.servers.addresses()
     }
 
-    fn acl(&self) -> Option<Arc<Acl>> {
+    fn acl(&self) -> Option<Arc<Authorizer>> {
         self.service.0.lock().shared.access.as_ref().map(|access| access.acl())
+    }
+
+    fn acl_version(&self) -> Watermark {
+        let cx = self.service.context();
+        cx.shared.access.as_ref().map(|access| access.version.clone()).unwrap_or_default()
     }
 
     fn budget_len(&self) -> usize {
@@ -88,7 +94,7 @@ impl<A: Fn(Stream, &Tasks) + Send + Sync + 'static> Host for BrokerHost<A> {
         self.service.0.lock().config().body_size_max
     }
 
-    fn record_denial(&self, peer: SocketAddr, request: &RemotingCommand, denied: &Denied) {
+    fn record_denial(&self, peer: SocketAddr, request: &RemotingCommand, denied: &Denial) {
         let cx = self.service.context();
         cx.shared.audit.record_denial(cx.clock.monotonic(), peer, request, denied);
     }

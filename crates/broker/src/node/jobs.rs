@@ -212,11 +212,17 @@ pub(crate) async fn write_overrides(cx: Arc<Context>) {
     cx.reconciler.keep_reconciling(&cx.snapshots.applier).await;
 }
 
-/// Periodically reloads the ACL files until shutdown.
+/// Periodically reloads the ACL files until shutdown, and removes the clients with revoked keys from
+/// their groups, so that other consumers take over their queues.
 pub(crate) async fn reload_accounts(cx: Arc<Context>) {
+    let mut checked = 0;
     while cx.sleep(RELOAD_INTERVAL).await {
         if let Some(access) = &cx.shared.access {
             access.reload().await;
+            if std::mem::replace(&mut checked, access.version.reached()) != checked {
+                let revoked = access.recipients.take_revoked(&access.acl());
+                revoked.into_iter().for_each(|connection| cx.remove_connection(connection));
+            }
         }
     }
 }

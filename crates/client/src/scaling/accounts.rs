@@ -1,7 +1,8 @@
 //! Copies accounts, with their secret keys, and the white list to a joining broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use acl::STRICT_POLICY;
 use protocol::body::{AclConfig, PlainAccessConfig};
 use protocol::header::{
     AclRequestHeader, CreateAccessConfigRequestHeader, UpdateGlobalWhiteAddrsConfigRequestHeader,
@@ -11,7 +12,7 @@ use protocol::{RemotingCommand, RequestCode};
 use super::error::ScalingError;
 use super::inventory::Inventory;
 use super::steps::{JoinAction, JoinStep, common_entries};
-use crate::accounts::{Account, AccountChange};
+use crate::accounts::{Account, AccountChange, to_accounts};
 use crate::admin::Admin;
 use crate::error::ClientError;
 
@@ -20,12 +21,14 @@ use crate::error::ClientError;
 struct FullAccount {
     summary: Account,
     entry: PlainAccessConfig,
+    is_strict: bool,
 }
 
 /// Ignores the spelling and the order of the rules.
 impl PartialEq for FullAccount {
     fn eq(&self, other: &Self) -> bool {
         self.summary == other.summary
+            && self.is_strict == other.is_strict
             && self.entry.secret_key == other.entry.secret_key
             && self.entry.white_remote_address == other.entry.white_remote_address
     }
@@ -82,23 +85,27 @@ impl AccessPlan {
     }
 
     pub(super) async fn apply(&self, admin: &Admin, address: &str) -> Result<(), ClientError> {
-        for (name, FullAccount { summary, entry }) in &self.copied.accounts {
+        for (name, FullAccount { summary, entry, is_strict }) in &self.copied.accounts {
             let user = AccountChange {
                 secret: Some(entry.secret_key.clone()),
                 admin: Some(summary.admin),
                 disabled: Some(summary.disabled),
                 ..AccountChange::default()
             };
-            if self.current.accounts.contains_key(name) {
+            let code = if self.current.accounts.contains_key(name) {
                 let all_rules = AclRequestHeader {
                     subject: Some(format!("User:{name}")),
                     ..Default::default()
                 };
                 admin.execute(address, RequestCode::AUTH_DELETE_ACL, &all_rules).await?;
-                admin.update_account_at(address, name, &user).await?;
+                RequestCode::AUTH_UPDATE_USER
             } else {
-                admin.create_account_at(address, name, &user).await?;
-            }
+                RequestCode::AUTH_CREATE_USER
+            };
+            admin.put_user(address, code, name, &user, Some(*is_strict)).await?;
+            let policies =
+                Vec::from_iter(summary.rules.iter().filter(|it| it.is_policy()).cloned());
+            admin.grant(address, name, &policies).await?;
             let rules = CreateAccessConfigRequestHeader {
                 access_key: name.clone(),
                 white_remote_address: Some(entry.white_remote_address.clone()),
@@ -131,7 +138,10 @@ async fn read(admin: &Admin, broker: &Inventory) -> Result<Option<Access>, Clien
     let address = &broker.master.address;
     let request =
         RemotingCommand::request_without_header(RequestCode::GET_BROKER_CLUSTER_ACL_CONFIG);
-    let is_disabled = broker.settings.get("aclEnable").is_some_and(|it| it == "false");
+    let is = |name: &str, value: &str| broker.settings.get(name).is_some_and(|it| it == value);
+    let is_disabled = is("aclEnable", "false")
+        && !is("authenticationEnabled", "true")
+        && !is("authorizationEnabled", "true");
     let config = match admin.get(address, request).await {
         Err(ClientError::Refused { remark, .. })
             if is_disabled || remark.contains("aclEnable=true") =>
@@ -142,9 +152,14 @@ async fn read(admin: &Admin, broker: &Inventory) -> Result<Option<Access>, Clien
     };
     let mut entries: BTreeMap<_, _> =
         config.plain_access_configs.into_iter().map(|it| (it.access_key.clone(), it)).collect();
-    let accounts = admin.accounts_at(address).await?.into_iter().filter_map(|summary| {
+    let (users, acls) = admin.users_at(address).await?;
+    let strict =
+        acls.iter().filter(|acl| acl.policies.iter().any(|it| it.policy_type == STRICT_POLICY));
+    let strict: BTreeSet<String> = strict.map(|acl| acl.subject.clone()).collect();
+    let accounts = to_accounts(users, acls).into_iter().filter_map(|summary| {
         let (name, entry) = entries.remove_entry(&summary.name)?;
-        Some((name, FullAccount { summary, entry }))
+        let is_strict = strict.contains(&format!("User:{name}"));
+        Some((name, FullAccount { summary, entry, is_strict }))
     });
     let white_list = config.global_white_addrs.into_iter().map(|it| (it, ())).collect();
     Ok(Some(Access { accounts: accounts.collect(), white_list }))

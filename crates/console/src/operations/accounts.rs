@@ -3,9 +3,9 @@
 //!
 //! *Invariant:* no result contains a secret key.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use hotfire_client::{AccessRule, Account, AccountChange, Master};
+use hotfire_client::{AccessRule, Account, AccountChange, Explanation, Master};
 use serde::Serialize;
 
 use super::change::{Change, survey};
@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 use crate::fields::invalid;
 use crate::locale::Text;
 
-/// The minimum length of an access key and of a secret key, which the brokers enforce.
+/// The minimum length of a secret key, which the brokers enforce.
 pub(crate) const KEY_LEN_MIN: usize = 7;
 /// The resource prefix of a topic rule.
 const TOPIC_PREFIX: &str = "Topic:";
@@ -41,8 +41,27 @@ pub(crate) struct AccountInfo {
     /// The topic rules, as `NAME=PERMISSION`.
     pub(crate) topics: Vec<String>,
     pub(crate) groups: Vec<String>,
+    /// The policy rules, as `RESOURCE=ALLOW ACTIONS` or `RESOURCE=DENY ACTIONS`.
+    pub(crate) policies: Vec<String>,
     /// The addresses of the brokers on which the account is missing or has other permissions.
     pub(crate) differs_on: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Explanations {
+    pub(crate) warnings: Vec<Text>,
+    pub(crate) name: String,
+    /// One item per action, or per action and result if the brokers disagree.
+    pub(crate) items: Vec<ExplainedAction>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ExplainedAction {
+    #[serde(flatten)]
+    pub(crate) result: Explanation,
+    /// The addresses of the brokers that returned this result.
+    pub(crate) brokers: Vec<String>,
 }
 
 /// Returns each registered broker with its accounts.
@@ -59,10 +78,15 @@ async fn fetch(cx: &Context) -> Result<Vec<(Master, Result<Vec<Account>>)>> {
     Ok(results.await)
 }
 
-/// Returns the rules whose resource starts with `prefix`, without that prefix.
+/// Returns the rule's line in the form field for `prefix`, or `None` if the rule belongs to another
+/// field. The empty prefix selects the policy rules.
+fn line_of(rule: &AccessRule, prefix: &str) -> Option<String> {
+    let is_listed = rule.is_policy() == prefix.is_empty();
+    rule.to_string().strip_prefix(prefix).filter(|_| is_listed).map(str::to_owned)
+}
+
 fn rules(account: &Account, prefix: &str) -> Vec<String> {
-    let rules = account.rules.iter().map(AccessRule::to_string);
-    rules.filter_map(|rule| rule.strip_prefix(prefix).map(str::to_owned)).collect()
+    account.rules.iter().filter_map(|rule| line_of(rule, prefix)).collect()
 }
 
 pub(crate) async fn list(cx: &Context) -> Result<AccountList> {
@@ -93,6 +117,7 @@ pub(crate) async fn list(cx: &Context) -> Result<AccountList> {
             disabled: account.disabled,
             topics: rules(account, TOPIC_PREFIX),
             groups: rules(account, GROUP_PREFIX),
+            policies: rules(account, ""),
             differs_on: differing.map(|(address, _)| address.clone()).collect(),
         }
     });
@@ -114,6 +139,52 @@ pub(crate) async fn show(cx: &Context) -> Result<AccountInfo> {
             Err(suggest(not_found(name), ("/account", "name"), name, names))
         }
     }
+}
+
+/// Evaluates every action of an account on the request's resource, if the request has a resource.
+pub(crate) async fn explain(cx: &Context) -> Result<Explanations> {
+    let name = show(cx).await?.name;
+    let (mut errors, mut items) = (Vec::new(), Vec::<ExplainedAction>::new());
+    let resource = match cx.is_api {
+        true => Some(cx.fields.required("resource")?),
+        false => cx.fields.get("resource"),
+    };
+    let Some(resource) = resource else {
+        return Ok(Explanations { warnings: Vec::new(), name, items });
+    };
+    if AccessRule::policy(&format!("{resource}=ALLOW GET")).is_err() || resource.trim() == "*" {
+        let expected =
+            t!("Topic:NAME, Group:NAME or Cluster:NAME", "Topic:名称、Group:名称 或 Cluster:名称");
+        return Err(invalid("resource", resource, expected));
+    }
+    let parse = |text: &str| {
+        text.parse().map_err(|_| invalid("from", text, t!("an IP address", "IP 地址")))
+    };
+    let from = cx.fields.get("from").map(parse).transpose()?;
+    let targets = cx.cluster.brokers().await.list.iter().map(|broker| broker.target()).collect();
+    let results =
+        cx.cluster.query_all(targets, PAGE_TIMEOUT, |client, broker: Master| {
+            let (name, resource) = (name.clone(), resource.to_owned());
+            async move {
+                client.admin().explain_access_at(&broker.address, &name, &resource, from).await
+            }
+        });
+    for (Master { address, .. }, all) in results.await {
+        let all = all.unwrap_or_else(|error| {
+            errors.push(error.context(&address));
+            Vec::new()
+        });
+        for result in all {
+            match items.iter_mut().find(|it| it.result == result) {
+                Some(same) => same.brokers.push(address.clone()),
+                None => items.push(ExplainedAction { result, brokers: vec![address.clone()] }),
+            }
+        }
+    }
+    if let (true, Some(error)) = (items.is_empty(), errors.first()) {
+        return Err(error.clone());
+    }
+    Ok(Explanations { warnings: errors.into_iter().map(|it| it.message).collect(), name, items })
 }
 
 /// Returns each reachable replica with its current state of the account.
@@ -149,32 +220,55 @@ fn change(cx: &Context, before: Option<&Account>) -> Result<AccountChange> {
         ..AccountChange::default()
     };
     let existing = before.map_or(&[][..], |account| &account.rules);
+    let wanted = wanted_rules(cx, existing)?;
+    let (mut kept_types, mut changed) = (BTreeSet::new(), BTreeSet::new());
+    kept_types.extend(wanted.iter().map(|rule| (&rule.resource, rule.is_default())));
+    let existing: BTreeSet<AccessRule> = existing.iter().cloned().collect();
+    for rule in existing.symmetric_difference(&wanted) {
+        changed.insert(&rule.resource);
+        // A grant replaces only the rules of its own policy type.
+        if !kept_types.contains(&(&rule.resource, rule.is_default())) {
+            change.revoke.push(rule.resource.clone());
+        }
+    }
+    change.revoke.dedup();
+    change.grant = wanted.iter().filter(|rule| changed.contains(&rule.resource)).cloned().collect();
+    Ok(change)
+}
+
+/// Returns the rules that result from replacing `existing` rules with the request's lists.
+fn wanted_rules(cx: &Context, existing: &[AccessRule]) -> Result<BTreeSet<AccessRule>> {
     type Parse = fn(&str) -> Result<AccessRule, String>;
-    let types: [(&str, &str, Parse); 2] =
-        [("topics", TOPIC_PREFIX, AccessRule::topic), ("groups", GROUP_PREFIX, AccessRule::group)];
+    let types: [(&str, &str, Parse); 3] = [
+        ("topics", TOPIC_PREFIX, AccessRule::topic),
+        ("groups", GROUP_PREFIX, AccessRule::group),
+        ("policies", "", AccessRule::policy),
+    ];
+    let mut wanted: BTreeSet<AccessRule> = existing.iter().cloned().collect();
     for (field, prefix, parse) in types {
         let Some(lines) = cx.fields.lines(field) else { continue };
-        let mut kept = Vec::new();
+        let by_line: BTreeMap<String, &AccessRule> =
+            existing.iter().filter_map(|rule| Some((line_of(rule, prefix)?, rule))).collect();
+        wanted.retain(|rule| line_of(rule, prefix).is_none());
         for line in lines {
-            // An unchanged rule is not parsed, because RocketMQ 5 supports more actions.
-            let unchanged =
-                existing.iter().find(|rule| rule.to_string() == format!("{prefix}{line}"));
-            let rule = unchanged.cloned().map_or_else(|| parse(line), Ok).map_err(|_| {
-                let expected = t!(
-                    "NAME=PERMISSION, with PUB, SUB, PUB|SUB or DENY",
-                    "名称=权限，权限为 PUB、SUB、PUB|SUB 或 DENY"
-                );
+            // An unchanged rule is not parsed, because RocketMQ 5 reports rules in other forms.
+            let unchanged = by_line.get(line).map(|rule| AccessRule::clone(rule));
+            wanted.insert(unchanged.map_or_else(|| parse(line), Ok).map_err(|cause| {
+                let expected = match prefix.is_empty() {
+                    true => t!(
+                        "RESOURCE=ALLOW ACTIONS or RESOURCE=DENY ACTIONS ({cause})",
+                        "资源=ALLOW 操作 或 资源=DENY 操作（{cause}）"
+                    ),
+                    false => t!(
+                        "NAME=PERMISSION, with PUB, SUB, PUB|SUB or DENY",
+                        "名称=权限，权限为 PUB、SUB、PUB|SUB 或 DENY"
+                    ),
+                };
                 invalid(field, line, expected)
-            })?;
-            kept.push(rule.resource.clone());
-            change.grant.extend(unchanged.is_none().then_some(rule));
+            })?);
         }
-        let resources = existing.iter().map(|rule| &rule.resource);
-        change
-            .revoke
-            .extend(resources.filter(|it| it.starts_with(prefix) && !kept.contains(it)).cloned());
     }
-    Ok(change)
+    Ok(wanted)
 }
 
 /// Creates or updates the account on each broker, according to whether that broker has it.
@@ -201,10 +295,6 @@ async fn store(
 
 pub(crate) async fn create(cx: &Context) -> Result<Outcome> {
     let name = cx.fields.required("name")?;
-    if name.len() < KEY_LEN_MIN {
-        let expected = t!("at least {KEY_LEN_MIN} characters", "至少 {KEY_LEN_MIN} 个字符");
-        return Err(invalid("name", name, expected));
-    }
     let (progress, states) = current(cx, name).await?;
     if states.iter().any(|(_, account)| account.is_some()) {
         return Err(Error::conflict(t!("account {name} already exists", "账号 {name} 已存在")));

@@ -1,11 +1,13 @@
-//! The account list, and the forms that create, edit and delete an account.
+//! The account list, and the forms that create, edit, explain and delete an account.
 
+use hotfire_client::{AccessCause, Explanation};
 use maud::{Markup, html};
 
 use crate::context::Context;
 use crate::fields::link;
 use crate::format::NONE;
-use crate::operations::accounts::{AccountInfo, AccountList, KEY_LEN_MIN};
+use crate::locale::Text;
+use crate::operations::accounts::{AccountInfo, AccountList, Explanations, KEY_LEN_MIN};
 use crate::view::components::{Tone, badge, empty, table, warnings};
 use crate::view::forms::{checkbox, delete_form, field, hidden, page_form, textarea, value};
 use crate::view::layout::Page;
@@ -29,7 +31,8 @@ pub(crate) fn list(cx: &Context, accounts: &AccountList) -> Page {
     };
     let head = html! {
         th { (t!("Access key", "账号（AccessKey）")) } th { (t!("Type", "类型")) }
-        th { (t!("Topic permissions", "主题权限")) } th { (t!("Group permissions", "消费者组权限")) } th {}
+        th { (t!("Topic permissions", "主题权限")) } th { (t!("Group permissions", "消费者组权限")) }
+        th { (t!("Policy rules", "策略规则")) } th {}
     };
     let body = html! {
         (warnings(&accounts.warnings))
@@ -47,7 +50,10 @@ pub(crate) fn list(cx: &Context, accounts: &AccountList) -> Page {
             }
             td .rules data-label=(t!("Topics", "主题")) { (rules(&it.topics)) }
                 td .rules data-label=(t!("Groups", "消费者组")) { (rules(&it.groups)) }
-            td .controls { @if cx.can_change { div .actions {
+            td .rules data-label=(t!("Policy rules", "策略规则")) { (rules(&it.policies)) }
+            td .controls { div .actions {
+                a .button href=(link("/account/explain", &[("name", &it.name)])) { (t!("Explain", "权限分析")) }
+                @if cx.can_change {
                 a .button href=(link("/account/update", &[("name", &it.name)])) { (t!("Edit", "编辑")) }
                 @if cx.account.as_ref() != Some(&it.name) {
                     a .button .destructive href=(link("/account/delete", &[("name", &it.name)])) {
@@ -86,6 +92,14 @@ fn settings(cx: &Context, account: &AccountInfo) -> Markup {
             "One NAME=PERMISSION per line. A name may end in *. The permissions are PUB, SUB, PUB|SUB and DENY.",
             "每行一条“名称=权限”。名称可以用 * 结尾。权限为 PUB、SUB、PUB|SUB 或 DENY。"
         )) }
+        (field(t!("Policy rules", "策略规则"),
+            textarea(cx, "policies", &account.policies.join("\n"), 5, "Topic:team_*=ALLOW PUB|SUB|CREATE"), None))
+        p .note {
+            (t!("One rule per line. Resources:", "每行一条规则。资源：")) " "
+            code { "Topic:a*" } " " code { "Group:b" } " " code { "Cluster:*" } " " code { "*" } br;
+            (t!("Decisions:", "决策：")) " " code { "ALLOW" } " " code { "DENY" } br;
+            (t!("Actions:", "操作：")) " " code { "PUB|SUB|CREATE|UPDATE|DELETE|GET|LIST|ALL" }
+        }
         (checkbox(cx, "admin", t!("Administrator", "管理员"), account.admin))
         (checkbox(cx, "disabled", t!("Disabled", "停用"), account.disabled))
     }
@@ -95,7 +109,7 @@ pub(crate) fn create(cx: &Context, accounts: &AccountList) -> Page {
     let inside = html! {
         (field(t!("Access key", "账号（AccessKey）"), html! {
             input name="name" value=(value(cx,
-                "name", "")) required autofocus minlength=(KEY_LEN_MIN) autocomplete="off";
+                "name", "")) required autofocus autocomplete="off";
         }, None))
         (settings(cx, &AccountInfo::default()))
     };
@@ -121,6 +135,63 @@ pub(crate) fn edit(cx: &Context, account: &AccountInfo) -> Page {
     let form =
         page_form(cx, inside, html! { button .primary { (t!("Save", "保存")) } }, "/accounts");
     Page::new(&account.name, form).below(t!("Accounts", "账号"), "/accounts")
+}
+
+fn reason(result: &Explanation) -> Text {
+    match result.cause {
+        AccessCause::Rule => {
+            t!("The most precise matching rule applies.", "以最精确的匹配规则为准。")
+        }
+        AccessCause::Administrator => t!("The account is an administrator.", "该账号是管理员。"),
+        AccessCause::Disabled => t!("The account is disabled.", "该账号已停用。"),
+        AccessCause::TrustedAddress => t!("The address is on a white list.", "该地址在白名单中。"),
+        AccessCause::AuthorizationDisabled => t!("Authorization is disabled.", "未启用授权。"),
+        AccessCause::SharedResource => t!(
+            "The resource contains the data of other topics, so it needs a rule with its exact name.",
+            "该资源包含其他主题的数据，需要名称完全一致的规则。"
+        ),
+        AccessCause::NotStrict => t!(
+            "The account is not strict, so it may read names and statistics.",
+            "该账号不是严格账号，可以读取名称和统计信息。"
+        ),
+        _ => t!("No rule matches.", "没有匹配的规则。"),
+    }
+}
+
+pub(crate) fn explain(cx: &Context, all: &Explanations) -> Page {
+    let head = html! {
+        th { (t!("Action", "操作")) } th { (t!("Result", "结果")) } th { (t!("Reason", "原因")) }
+        th { (t!("Rule", "规则")) } th { (t!("Brokers", "Broker")) }
+    };
+    let body = html! {
+        (warnings(&all.warnings))
+        form .card .form method="get" action="/account/explain" {
+            (hidden("name", &all.name))
+            div .row {
+                (field(t!("Resource", "资源"), html! {
+                    input name="resource" value=(cx.fields.verbatim("resource")) required autofocus placeholder="Topic:orders";
+                }, None))
+                (field(t!("Client address (optional)", "客户端地址（可选）"), html! {
+                    input name="from" value=(cx.fields.verbatim("from")) placeholder="10.0.0.1";
+                }, None))
+            }
+            div .actions { button .primary { (t!("Explain", "权限分析")) } }
+        }
+        @if !all.items.is_empty() {
+            div .card { (table(head, html! { @for it in &all.items { tr {
+                td { code { (it.result.action.name()) } }
+                td .nowrap {
+                    @if it.result.allowed {
+                        (badge(Tone::Good, t!("Allowed", "允许")))
+                    } @else { (badge(Tone::Bad, t!("Denied", "拒绝"))) }
+                }
+                td { (reason(&it.result)) }
+                td { @if let Some(rule) = &it.result.rule { code .name { (rule) } } @else { (NONE) } }
+                td .name { (it.brokers.join(", ")) }
+            } } })) }
+        }
+    };
+    Page::new(&all.name, body).below(t!("Accounts", "账号"), "/accounts")
 }
 
 pub(crate) fn delete(cx: &Context, account: &AccountInfo) -> Page {

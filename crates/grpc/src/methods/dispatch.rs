@@ -72,21 +72,20 @@ fn authenticate<'a>(
     })?;
     limits::check_name("the client ID", client)
         .map_err(|error| Status::new(Code::BAD_REQUEST, error.to_string()))?;
-    let mut access = None;
+    let mut login = None;
     if let Some(acl) = link.endpoint.host.acl() {
         let text = |name| headers::text(headers, name).unwrap_or_default();
         let authorization = acl::Authorization::parse(text(header::AUTHORIZATION.as_str()));
         let caller =
             acl.authenticate_grpc(&authorization, text(headers::DATE_TIME), link.peer.ip());
         let denied = |denied| deny(link, audited_as(method), authorization.access_key, &denied);
-        let identity = caller.map_err(denied)?.identity();
-        access = Some((acl, identity));
+        login = Some(caller.map_err(denied)?.login());
     }
     let timeout = headers::timeout(headers).unwrap_or(TIMEOUT_MAX).min(TIMEOUT_MAX);
     let deadline =
         link.endpoint.clock.monotonic() + (timeout - (timeout / 10).min(RESPONSE_TIME_MAX));
     let version = headers::text(headers, headers::VERSION).unwrap_or_default();
-    Ok(Call { link, client, language: headers::language(headers), version, access, deadline })
+    Ok(Call { link, client, language: headers::language(headers), version, login, deadline })
 }
 
 /// Returns the request under which the audit log lists a failed authentication.

@@ -34,7 +34,7 @@ const LINK_IDLE_MAX: Duration = Duration::from_secs(30);
 pub(super) fn hold(call: &Call<'_>, leases: &[Lease]) {
     let (peer, connection) = (call.link.peer.ip(), call.link.state.clone());
     call.update_session(|_| ());
-    let holder = Holder { identity: call.identity(), peer, connection, received_at: call.now() };
+    let holder = Holder { login: call.login.clone(), peer, connection, received_at: call.now() };
     call.link.endpoint.renewals.insert(call.key(), leases, holder);
 }
 
@@ -81,10 +81,14 @@ async fn renew_client(link: &Link, Due { client, holder, leases }: Due, previous
             || !session.streams.is_empty()
             || session.seen_at > previous
     });
-    let access = endpoint.host.acl().zip(holder.identity.clone());
+    let login = holder.login.clone();
     let deadline = endpoint.clock.monotonic() + REQUEST_TIMEOUT;
     let call =
-        Call { link, client: &client.id, language: Language::OTHER, version: "", access, deadline };
+        Call { link, client: &client.id, language: Language::OTHER, version: "", login, deadline };
+    if call.check(RequestCode::RENEW_LEASES, |_| Ok(())).is_err() {
+        // The leases expire, so that the group's other consumers receive the messages.
+        return leases.iter().for_each(|lease| _ = endpoint.renewals.remove(&client, lease));
+    }
     if is_present == Some(true) || is_registered(&call, &leases).await {
         renew::renew(&call.with_timeout(REQUEST_TIMEOUT), leases).await;
     } else {

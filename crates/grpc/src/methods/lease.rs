@@ -147,8 +147,7 @@ async fn end(call: &Call<'_>, named: Named<'_>, code: RequestCode) -> Result<(),
 /// no others, or if the batch failed, because its response does not identify the failed entries.
 async fn acknowledge_in_batch(call: &Call<'_>, lease: &Lease) -> bool {
     let batches = &call.link.ack_batches;
-    let (batch, is_new) =
-        batches.add(lease, call.access.as_ref().and_then(|(_, it)| it.access_key()));
+    let (batch, is_new) = batches.add(lease, call.login.as_ref().and_then(|it| it.access_key()));
     if is_new {
         // The connection's other new calls run first.
         yield_now().await;

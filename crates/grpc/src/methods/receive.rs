@@ -166,7 +166,9 @@ impl<'a> Receive<'a> {
             ..PopMessageRequestHeader::default()
         };
         if topic == call.link.endpoint.reply_topic {
-            call.check(RequestCode::POP_MESSAGE, |caller| caller.check_shared_topic(topic))?;
+            call.check(RequestCode::POP_MESSAGE, |caller| {
+                caller.check_shared_topic(RequestCode::POP_MESSAGE, topic)
+            })?;
         }
         let wait = request.long_polling.as_ref().map(|it| Duration::from_millis(it.to_ms()));
         let left = call.deadline.since(call.now()).saturating_sub(WAIT_MARGIN);
@@ -406,10 +408,17 @@ impl<'a> Receive<'a> {
 
         let (call, topic) = (self.call, self.pop.topic.as_str());
         let records: Vec<(View<'_>, &[u8])> = views(&popped.records).flatten().collect();
+        if call.login.is_some() {
+            // The accounts may have changed while another broker served the pop.
+            let pop = RemotingCommand::request(RequestCode::POP_MESSAGE, &self.pop);
+            call.check(RequestCode::POP_MESSAGE, |caller| caller.check(&pop))?;
+        }
         if message::topic::is_retry(topic) || message::topic::is_dead_letter(topic) {
             // These topics contain the messages of other topics.
             call.check(RequestCode::POP_MESSAGE, |caller| {
-                records.iter().try_for_each(|(view, _)| caller.check_read(view))
+                records
+                    .iter()
+                    .try_for_each(|(view, _)| caller.check_message(RequestCode::POP_MESSAGE, view))
             })?;
         }
         let empty = ReceiveMessageResponse::default;

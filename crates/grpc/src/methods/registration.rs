@@ -52,11 +52,10 @@ impl<'a> Registration<'a> {
         Self { call, stream, membership: Mutex::default(), own_link: OnceLock::new() }
     }
 
-    /// Returns the stream's call with the link of the registration and the current accounts.
+    /// Returns the stream's call with the link of the registration.
     fn call(&self) -> Call<'_> {
         let link = self.own_link.get().and_then(Option::as_ref).unwrap_or(self.call.link);
-        let access = link.endpoint.host.acl().zip(self.call.identity());
-        Call { link, access, ..self.call.clone() }
+        Call { link, ..self.call.clone() }
     }
 
     /// Registers the client with the groups in its settings.

@@ -36,6 +36,7 @@ pub(super) async fn query_route(
     request: QueryRouteRequest,
 ) -> Result<QueryRouteResponse, Status> {
     let topic = names::topic(request.topic.as_ref())?;
+    call.check(RequestCode::GET_ROUTEINFO_BY_TOPIC, |caller| caller.check_route(topic))?;
     let endpoints = endpoints(call, request.endpoints)?;
     let (route, status) =
         or_provisional(call, topic, call.link.endpoint.routes.query(topic).await).await?;
@@ -63,6 +64,7 @@ pub(super) async fn query_assignment(
 ) -> Result<QueryAssignmentResponse, Status> {
     let topic = names::topic(request.topic.as_ref())?;
     let group = names::group(request.group.as_ref())?;
+    call.check(RequestCode::GET_ROUTEINFO_BY_TOPIC, |caller| caller.check_route(topic))?;
     let endpoints = endpoints(call, request.endpoints)?;
     call.update_session(|_| ());
     let (route, status) =

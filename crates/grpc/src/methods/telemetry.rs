@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::select_ok;
+use protocol::RequestCode;
 use protocol::body::{SubscriptionData, SubscriptionGroupConfig};
 use runtime::sync::{Either, race};
 use tokio::sync::mpsc;
@@ -25,13 +26,13 @@ const SETTINGS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum time that a write waits for a client that does not read.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Serves the stream until the client closes it or the endpoint shuts down.
+/// Serves the stream until the client closes it, its login is revoked, or the endpoint shuts down.
 pub(super) async fn serve(
     call: &Call<'_>,
     reader: &mut MessageReader,
     responder: &mut Responder,
 ) -> Result<Code, CallError> {
-    let (telemetry, mut commands) = Telemetry::open(call.identity(), call.link.budget.clone());
+    let (telemetry, mut commands) = Telemetry::open(call.login.clone(), call.link.budget.clone());
     let registration = Registration::new(call, &telemetry);
     let exchanging = exchange(call, (&telemetry, &registration), &mut commands, reader, responder);
     let Either::Left(result) = race(exchanging, registration.maintain()).await;
@@ -48,11 +49,13 @@ async fn exchange(
 ) -> Result<Code, CallError> {
     let endpoint = &call.link.endpoint;
     let mut meter = Meter::new(call, Method::Telemetry);
+    let mut revoked = std::pin::pin!(revoked(call));
     loop {
         let reading = reader.next(request::LEN_MAX, |len| meter.admit(len));
         let event = tokio::select! {
             biased;
             () = endpoint.stop.stopped() => None,
+            status = &mut revoked => return Err(status.into()),
             read = reading => Some(Either::Left(read)),
             command = commands.recv() => command.map(Either::Right),
         };
@@ -73,9 +76,7 @@ async fn exchange(
                 };
                 meter = Meter::new(call, Method::Telemetry);
                 let Some(own) = request::decode::<Command>(data)?.settings else { continue };
-                // The stream outlives changes of the accounts.
-                let access = endpoint.host.acl().zip(call.identity());
-                let call = Call { access, ..call.with_timeout(SETTINGS_TIMEOUT) };
+                let call = call.with_timeout(SETTINGS_TIMEOUT);
                 let settings = Some(apply(&call, registration, own).await?);
                 framing::encoded(&Command { status: Some(Status::ok()), settings, check: None })
             }
@@ -85,6 +86,19 @@ async fn exchange(
             let cause = "the client does not read its Telemetry stream";
             CallError::Transport(GrpcStatus::ResourceExhausted, cause.to_owned())
         })??;
+    }
+}
+
+/// Completes when the client's account is deleted or disabled, or gets a new secret key.
+async fn revoked(call: &Call<'_>) -> Status {
+    let version = call.link.endpoint.host.acl_version();
+    loop {
+        let seen = version.reached();
+        if let Err(status) = call.check(RequestCode::HEART_BEAT, |_| Ok(())) {
+            return status;
+        }
+        // The wait cannot fail, because the watermark is never closed.
+        let _ = version.wait(seen + 1).await;
     }
 }
 

@@ -1,12 +1,12 @@
 //! `hotfire acl`: tests account permissions against an ACL file.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use acl::{Acl, AclFiles, Resource, Right};
+use acl::{Authorizer, Cause, Enforcement, Target};
 use clap::{Args, Subcommand};
-use runtime_tokio::TokioRuntime;
 use serde_json::json;
 
+use crate::config::auth::read_accounts;
 use crate::failure::Failure;
 use crate::term::output;
 
@@ -23,15 +23,19 @@ pub(crate) enum AclCommand {
 pub(crate) struct AclTestArgs {
     /// Access key of the account
     pub(crate) access_key: String,
-    /// Topic name, or consumer group name with --group
+    /// Topic name, consumer group name with --group, or cluster name with --cluster
     #[arg(value_name = "TOPIC")]
     pub(crate) name: String,
-    /// Permission to test: PUB to send, SUB to consume
-    #[arg(ignore_case = true, value_parser = ["PUB", "SUB"])]
+    /// Permission to test: PUB to send, SUB to consume, or an administrative action
+    #[arg(ignore_case = true,
+          value_parser = ["PUB", "SUB", "CREATE", "UPDATE", "DELETE", "GET", "LIST"])]
     pub(crate) right: String,
     /// Treat TOPIC as a consumer group name
     #[arg(long)]
     pub(crate) group: bool,
+    /// Treat TOPIC as a cluster name
+    #[arg(long, conflicts_with = "group")]
+    pub(crate) cluster: bool,
     /// Test access from this client IP address, since permissions can be restricted by address
     #[arg(long, value_name = "ADDRESS")]
     pub(crate) from: Option<std::net::IpAddr>,
@@ -50,14 +54,10 @@ pub(crate) async fn run(command: AclCommand) -> Result<(), Failure> {
     let failed = |error: &dyn std::error::Error| {
         Failure::from_error(format!("failed to load the ACL file {}", args.file.display()), error)
     };
-    let contents = async {
-        let file = std::path::absolute(&args.file)?;
-        let beside = Vec::from_iter(file.parent().map(Path::to_owned));
-        let disk = TokioRuntime::open_with(Path::new("."), &beside)?.disk;
-        broker::read_accounts(&disk, &file.to_string_lossy()).await
-    };
-    let files = AclFiles::parse(&contents.await.map_err(|error| failed(&error))?);
-    let acl = files.and_then(|files| files.acl()).map_err(|error| failed(&error))?;
+    let path = std::path::absolute(&args.file).map_err(|error| failed(&error))?;
+    let files = read_accounts(&path.to_string_lossy()).await?;
+    let acl =
+        Authorizer::new(&files, "", Enforcement::default()).map_err(|error| failed(&error))?;
     let (may, why) = evaluate(&acl, &args)?;
     let word = if may { "yes" } else { "no" };
     let object = json!({ "allowed": may, "reason": why });
@@ -68,31 +68,24 @@ pub(crate) async fn run(command: AclCommand) -> Result<(), Failure> {
     }
 }
 
-fn evaluate(acl: &Acl, args: &AclTestArgs) -> Result<(bool, String), Failure> {
-    let AclTestArgs { access_key, name, group, from, .. } = args;
-    let Some(account) = acl.accounts.get(access_key) else {
-        let known: Vec<&str> = acl.accounts.keys().map(String::as_str).collect();
+fn evaluate(acl: &Authorizer, args: &AclTestArgs) -> Result<(bool, String), Failure> {
+    let AclTestArgs { access_key, name, from, .. } = args;
+    let target = match (args.group, args.cluster) {
+        (true, _) => Target::group(name),
+        (_, true) => Target::cluster(name),
+        _ => Target::topic(name),
+    };
+    let action = args.right.parse::<acl::Action>().map_err(Failure::new)?;
+    let Some(result) = acl.explain(access_key, &target, action, *from) else {
+        let known: Vec<&str> = acl.access_keys().collect();
         let unknown = Failure::new(format!("account {access_key:?} not found"));
         return Err(unknown.remedy(format!("use one of these accounts: {}", known.join(", "))));
     };
-    if account.is_disabled {
-        return Ok((false, "the account is disabled".to_owned()));
-    }
-    let (resource, default) = match group {
-        true => (Resource::group(name), "defaultGroupPerm"),
-        false => (Resource::topic(name), "defaultTopicPerm"),
+    let why = match (result.cause, &result.rule) {
+        (Cause::Rule, Some(rule)) => format!("the rule for {target} is {rule}"),
+        _ => result.to_string(),
     };
-    let right = if args.right.eq_ignore_ascii_case("SUB") { Right::Sub } else { Right::Pub };
-    let may = account.may(&resource, right, *from);
-    let why = match account.says_of(&resource, *from) {
-        _ if !may && right == Right::Sub && resource.is_shared() => {
-            format!("{resource} contains the data of other topics, so it needs an exact SUB rule")
-        }
-        Some(_) => format!("the account has a rule for {resource}"),
-        None if account.is_admin && may => "the account is an administrator".to_owned(),
-        None => format!("the account has no rule for {resource}, so its {default} applies"),
-    };
-    Ok((may, why))
+    Ok((result.allowed, why))
 }
 
 #[cfg(test)]
@@ -104,17 +97,27 @@ mod tests {
         let file = b"accounts:
 - {accessKey: the-shop, secretKey: 12345678, defaultGroupPerm: SUB, topicPerms: [Orders=PUB]}
 - {accessKey: the-root, secretKey: 12345678, admin: true}";
-        let acl = Acl::parse(file).unwrap();
+        let files = acl::AclFiles::parse(&[(String::new(), file)].into()).unwrap();
+        let acl = Authorizer::new(&files, "", Enforcement::default()).unwrap();
         for (access_key, name, group, right, may, word) in [
             ("the-shop", "Orders", false, "PUB", true, "rule for topic Orders"),
             ("the-shop", "Orders", false, "sub", false, "rule for topic Orders"),
-            ("the-shop", "Else", false, "PUB", false, "defaultTopicPerm"),
+            ("the-shop", "Else", false, "PUB", false, "no rule"),
             ("the-shop", "any", true, "SUB", true, "defaultGroupPerm"),
             ("the-root", "Else", false, "PUB", true, "administrator"),
         ] {
             let (access_key, name) = (access_key.to_owned(), name.to_owned());
             let (right, file, from) = (right.to_owned(), "f".into(), None);
-            let args = AclTestArgs { access_key, name, right, group, from, file, json: false };
+            let args = AclTestArgs {
+                access_key,
+                name,
+                right,
+                group,
+                cluster: false,
+                from,
+                file,
+                json: false,
+            };
             let (allowed, why) = evaluate(&acl, &args).unwrap();
             assert!(allowed == may && why.contains(word), "{allowed} {why}");
         }

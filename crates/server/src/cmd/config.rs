@@ -1,11 +1,10 @@
 //! `hotfire config`: lists the configuration keys, or validates a configuration file.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use acl::AclFiles;
 use clap::{Args, Subcommand};
-use runtime_tokio::TokioRuntime;
 
+use crate::config::auth;
 use crate::config::broker::{Endpoints, broker_config};
 use crate::config::paths::{acl_file, data_dir, store_paths};
 use crate::config::tls::TlsSources;
@@ -104,7 +103,7 @@ async fn check(args: &ConfigCheckArgs) -> Result<(), Failure> {
     if settings.is_set("aclEnable")
         && let Some(path) = acl_file(&settings, Some(&args.file))
     {
-        check_acl(&path).await?;
+        auth::read_accounts(&path).await.map_err(Failure::usage_error)?;
         lines.push(format!("ACL file: {path}"));
     }
     output::write((lines.join("\n") + "\n").as_bytes()).map(drop)
@@ -134,20 +133,12 @@ fn check_broker(settings: &Settings) -> Result<PathBuf, Failure> {
         .map_err(|wrong| settings.refuse("namesrvAddr", &format!("{configured}: {wrong}")))?;
     // Building the broker configuration detects conflicts between settings.
     let endpoints = Endpoints { listen: None, host_default: "0.0.0.0", namesrv };
-    replicas::check(settings, &broker_config(settings, endpoints)?)?;
+    let mut broker = broker_config(settings, endpoints)?;
+    replicas::check(settings, &broker)?;
     let data = data_dir(None, settings)?;
+    if auth::is_enabled(settings) {
+        auth::configure(&mut broker, settings, None, &data)?;
+    }
     store_paths(settings, &data)?;
     Ok(data)
-}
-
-/// Loads the ACL files as a server does at startup. `path` is the absolute path of the main file.
-async fn check_acl(path: &str) -> Result<(), Failure> {
-    let failed = |error: &dyn std::error::Error| {
-        Failure::from_error(format!("failed to load the ACL file {path}"), error).usage_error()
-    };
-    let directories = Vec::from_iter(Path::new(path).parent().map(Path::to_owned));
-    let runtime = TokioRuntime::open_with(Path::new("."), &directories);
-    let disk = runtime.map_err(|error| failed(&error))?.disk;
-    let texts = broker::read_accounts(&disk, path).await.map_err(|error| failed(&error))?;
-    AclFiles::parse(&texts).and_then(|files| files.acl()).map(drop).map_err(|error| failed(&error))
 }

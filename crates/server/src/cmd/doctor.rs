@@ -13,9 +13,10 @@ use runtime_tokio::{TokioRuntime, clock_is_synchronised, machine, raise_open_fil
 use serde_json::json;
 
 use crate::config::address::{self, namesrv_addresses};
+use crate::config::auth;
 use crate::config::broker::{Endpoints, broker_config};
 use crate::config::cluster::unauthenticated_traffic;
-use crate::config::paths::{acl_file, data_dir, store_paths};
+use crate::config::paths::{data_dir, store_paths};
 use crate::config::{self, ConfigArgs, Role};
 use crate::failure::Failure;
 use crate::node::namesrv_security::{self, NamesrvSecurity};
@@ -108,7 +109,7 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
     };
     let endpoints = Endpoints { listen: None, host_default: "0.0.0.0", namesrv: namesrv.clone() };
     let mut broker = broker_config(&settings, endpoints)?;
-    broker.acl_file = acl_file(&settings, args.config.file.as_deref());
+    auth::configure(&mut broker, &settings, args.config.file.as_deref(), &data)?;
     let paths = store_paths(&settings, &data)?;
     let log = paths.commit_log.map_or_else(|| data.join("commitlog"), PathBuf::from);
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());

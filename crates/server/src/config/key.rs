@@ -155,7 +155,15 @@ impl Key {
 
     /// Returns true if the value must never be displayed or sent to clients.
     pub(crate) fn is_secret(&self) -> bool {
-        ["Password", "Secret", "socksProxyConfig"].iter().any(|end| self.name.ends_with(end))
+        [
+            "Password",
+            "Secret",
+            "socksProxyConfig",
+            "AuthenticationUser",
+            "AuthenticationCredentials",
+        ]
+        .iter()
+        .any(|end| self.name.ends_with(end))
     }
 
     /// Removes a trailing comment and surrounding quotes from a value in a properties file.

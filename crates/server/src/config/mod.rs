@@ -6,6 +6,7 @@
 
 pub(crate) mod address;
 mod args;
+pub(crate) mod auth;
 pub(crate) mod broker;
 pub(crate) mod cluster;
 pub(crate) mod decode;

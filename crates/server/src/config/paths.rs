@@ -81,12 +81,14 @@ pub(crate) fn store_paths(settings: &Settings, root: &Path) -> Result<StorePaths
     })
 }
 
-/// Returns the path of the ACL file, or `None` if ACLs are disabled. The default is `plain_acl.yml`
-/// next to the configuration file, unless only the file in RocketMQ's `conf/` directory exists.
+/// Returns the path of the ACL file, or `None` unless `aclEnable` is true.
 pub(crate) fn acl_file(settings: &Settings, config: Option<&Path>) -> Option<String> {
-    if !settings.flag("aclEnable") {
-        return None;
-    }
+    settings.flag("aclEnable").then(|| plain_acl_file(settings, config))
+}
+
+/// Returns `aclFile`. The default is `plain_acl.yml` next to the configuration file, unless only the
+/// file in RocketMQ's `conf/` directory exists.
+pub(crate) fn plain_acl_file(settings: &Settings, config: Option<&Path>) -> String {
     let absolute = |file: PathBuf| std::path::absolute(&file).unwrap_or(file);
     let file = configured(settings, "aclFile").unwrap_or_else(|| {
         let beside = config.and_then(Path::parent).unwrap_or(Path::new("")).join("plain_acl.yml");
@@ -95,7 +97,7 @@ pub(crate) fn acl_file(settings: &Settings, config: Option<&Path>) -> Option<Str
         let rocketmq = home.map(|home| home.join("conf/plain_acl.yml"));
         defaults::choose_file("aclFile", absolute(beside), rocketmq, defaults::has_acl_files)
     });
-    Some(absolute(file).to_string_lossy().into_owned())
+    absolute(file).to_string_lossy().into_owned()
 }
 
 /// Returns the directories outside the store's root that the runtime's disk must be able to access.

@@ -343,7 +343,6 @@ mod tests {
     #[test]
     fn missing_features_and_restrictions_are_refused_by_name() {
         for (role, pair, expected) in [
-            (Role::Broker, "authenticationEnabled=true", "aclEnable"),
             (Role::Broker, "storeType=defaultRocksDB", "not supported"),
             (Role::Broker, "messageStorePlugIn=TieredMessageStore", "not supported"),
             (Role::Broker, "enableSlaveActingMaster=true", "enableDLegerCommitLog"),

@@ -15,8 +15,9 @@ use super::startup::{check_free, open_runtime, start_namesrv, warn_about_open_po
 use super::topology::Topology;
 use super::{proxy_protocol, tls};
 use crate::config::address::{Address, reachable};
+use crate::config::auth;
 use crate::config::broker::{Endpoints, broker_config};
-use crate::config::paths::{acl_file, store_paths};
+use crate::config::paths::store_paths;
 use crate::config::{ConfigArgs, Role, Settings, replicas};
 use crate::failure::Failure;
 
@@ -54,7 +55,7 @@ pub(crate) async fn start(options: Options, control: &Control) -> Result<Option<
     let endpoints = Endpoints { listen, host_default: "127.0.0.1", namesrv: Vec::new() };
     let mut config = broker_config(&settings, endpoints)?;
     config.store.paths = store_paths(&settings, &data)?;
-    config.acl_file = acl_file(&settings, sources.file.as_deref());
+    auth::configure(&mut config, &settings, sources.file.as_deref(), &data)?;
     let others = topology.expand(&mut config)?;
     replicas::check(&settings, &config)?;
     warn_about_open_ports(&config);
@@ -66,6 +67,7 @@ pub(crate) async fn start(options: Options, control: &Control) -> Result<Option<
     let addresses: Vec<&str> = wanted.iter().map(String::as_str).collect();
     check_free(&addresses).await?;
     let runtime = open_runtime(&data, &config.store.paths, &config.acl_file)?;
+    auth::create_accounts(&runtime, &config, &settings, sources.file.as_deref()).await?;
     let tls = tls::start(&runtime, &settings, &sources)?;
     let runtime = proxy_protocol::over(&settings, runtime)?;
     let runtime = tls::over(&tls, runtime, &[&config.metrics_listen, &console]);
@@ -80,6 +82,7 @@ pub(crate) async fn start(options: Options, control: &Control) -> Result<Option<
         properties,
         cluster_secret: config.cluster_secret.clone(),
         acl_file: config.acl_file.clone(),
+        enforcement: config.enforcement.clone(),
         ..NamesrvConfig::default()
     };
     let namesrv = start_namesrv(&runtime, namesrv, true).await?;

@@ -73,8 +73,7 @@ pub(crate) async fn start_namesrv(
 async fn check_acl_files(runtime: &Runtime, path: &str) -> Result<(), String> {
     let texts =
         broker::read_accounts(&runtime.disk, path).await.map_err(|error| error.to_string())?;
-    let acl = acl::AclFiles::parse(&texts).and_then(|files| files.acl());
-    acl.map(drop).map_err(|error| error.to_string())
+    acl::AclFiles::parse(&texts).map(drop).map_err(|error| error.to_string())
 }
 
 /// Fails if any address cannot be bound. Servers call this before they write any file.

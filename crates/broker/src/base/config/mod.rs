@@ -77,6 +77,9 @@ pub struct BrokerConfig {
     pub grpc_optional: bool,
     /// `aclFile`, with `aclEnable`: the path of the main ACL file. `None` disables access control.
     pub acl_file: Option<String>,
+    /// `authenticationEnabled`, `authorizationEnabled` and their white lists: the checks that apply
+    /// with `acl_file`.
+    pub enforcement: acl::Enforcement,
     /// `namesrvAddr`: the `HOST:PORT` of every name server. If it is empty, the broker does not
     /// register.
     pub namesrv: Vec<String>,
@@ -255,6 +258,7 @@ impl BrokerConfig {
             ha_advertise_port: None,
             cluster_secret: None,
             acl_file: None,
+            enforcement: acl::Enforcement::default(),
             metrics_listen: None,
             grpc_listen: None,
             grpc_optional: true,

@@ -72,7 +72,7 @@ impl ConnectionPath {
         let (acl, peer) = (access.acl(), self.hosts.born.ip());
         let verifier = self.verifier.get_or_insert_default();
         let is_denied = |frame: &mut Frame| {
-            !verifier.allows(&acl, frame, peer)
+            !verifier.permits(&acl, frame, peer)
                 && match frame.decode() {
                     Ok(command) if command.is_response() => false,
                     Ok(request) => !allows_fast_path(&acl, &request, peer),

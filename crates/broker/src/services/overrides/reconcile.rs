@@ -313,6 +313,14 @@ impl Reconciler {
             // A single broker keeps secret keys out of its log, unless the log has an older value.
             let is_needed = is_replicated || edit.0.is_none() || edit.1.is_some();
             let change = Change::Override { values: vec![value], via: VIA_FILE.to_owned() };
+            if is_needed && let Err(Refusal { remark, .. }) = self.check_version(change.version()) {
+                tracing::error!(
+                    key,
+                    cause = remark,
+                    "failed to replicate an edit of the ACL files; it applies only to this broker until the cause is fixed"
+                );
+                continue;
+            }
             if is_needed && local.queued.get(&key) != Some(&edit) && log.queue(change).is_ok() {
                 tracing::info!(key, "replicating a manual edit of the ACL files");
                 local.queued.insert(key, edit);

@@ -9,7 +9,7 @@ use protocol::body::SubscriptionGroupConfig;
 use protocol::header::NotificationRequestHeader;
 use remoting::Connection;
 use runtime::Monotonic;
-use runtime::sync::Wait;
+use runtime::sync::{Stop, Wait};
 use state::PopState;
 use store::QueueHandle;
 
@@ -40,6 +40,8 @@ pub(crate) struct LongPoll<'a> {
     /// The requested queue. A negative ID selects all queues.
     pub(crate) queue_id: i32,
     pub(crate) deadline: Monotonic,
+    /// Signalled when the client loses its permission.
+    pub(crate) revoked: Option<&'a Stop>,
 }
 
 /// Pops messages, waiting up to the poll time if none are available. Returns only when the leases
@@ -93,7 +95,7 @@ pub(crate) async fn receive(
     drop(waiter);
     match found.ticket.filter(|_| found.count > 0) {
         Some(ticket) => {
-            commit_leases(pops, poll.connection, pop, &found, ticket, abandoned_at).await?;
+            commit_leases(pops, poll, pop, &found, ticket, abandoned_at).await?;
             runtime::sim_assert!(
                 !pops.log.is_leading() || pops.log.is_applied(ticket),
                 "messages were delivered before their leases were committed"
@@ -111,7 +113,7 @@ pub(crate) async fn receive(
 /// returns them to the group, so that the delivery does not count towards the retry limit.
 async fn commit_leases(
     pops: &Pops,
-    connection: &Connection,
+    poll: &LongPoll<'_>,
     pop: &PopRequest<'_>,
     found: &Found,
     ticket: Ticket,
@@ -121,7 +123,10 @@ async fn commit_leases(
     let (refusal, delay) =
         match pops.log.wait_until(ticket, abandoned_at.min(pops.log.deadline())).await {
             Err(refusal) => (refusal, Duration::ZERO),
-            Ok(()) if connection.is_closed() => {
+            Ok(()) if poll.revoked.is_some_and(Stop::is_stopped) => {
+                (Refusal::system("the permission was revoked"), Duration::ZERO)
+            }
+            Ok(()) if poll.connection.is_closed() => {
                 (Refusal::system("the connection is closed"), Duration::ZERO)
             }
             // Only RocketMQ and older versions store such a message. It must not block the others.
@@ -184,6 +189,7 @@ async fn hold(
         () = replica.draining.stopped() => false,
         () = replica.pause.begun() => false,
         _ = poll.connection.closed() => false,
+        Some(()) = optional(poll.revoked.map(Stop::stopped)) => false,
         Some(is_open) = watch => is_open,
         Some(()) = optional(waiter.map(|it| it.signal.notified())) => true,
         () = replica.clock.sleep_until(poll.deadline) => true,

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use acl::{Acl, AclError, AclFile, AclFiles, EditError};
+use acl::{AclError, AclFile, AclFiles, Authorizer, EditError, Enforcement};
 use bytes::Bytes;
-use runtime::sync::{Mutex, Stop};
+use runtime::sync::{Mutex, Stop, Watermark};
 use runtime::{Clock, Disk, EntryKind};
 use state::Override;
 use tokio::sync::Notify;
 
-use crate::base::StartError;
+use crate::base::{BrokerConfig, StartError};
 use crate::services::security::recipients::Recipients;
 
 /// The reason why a broker is unavailable until [`Access::confirmed`] is signalled.
@@ -25,6 +25,8 @@ pub(crate) struct Access {
     clock: Clock,
     disk: Disk,
     path: String,
+    cluster: String,
+    enforcement: Enforcement,
     current: Mutex<LoadedAcl>,
     /// Serializes edits and reloads.
     changing: tokio::sync::Mutex<()>,
@@ -32,6 +34,8 @@ pub(crate) struct Access {
     pub(crate) recipients: Recipients,
     /// Notified when the contents of the files have changed.
     pub(crate) reloaded: Notify,
+    /// Raised after each change of [`Access::acl`].
+    pub(crate) version: Watermark,
     /// Signalled once the accounts are known to be current. Until then, they may include revoked keys.
     pub(crate) confirmed: Stop,
 }
@@ -40,7 +44,7 @@ pub(crate) struct Access {
 type AclSources = BTreeMap<String, Bytes>;
 
 struct LoadedAcl {
-    acl: Arc<Acl>,
+    acl: Arc<Authorizer>,
     /// The last valid contents of the files.
     files: Arc<AclFiles>,
     /// The replicated values that apply instead of those in `files`.
@@ -72,11 +76,18 @@ pub(crate) enum Target<'a> {
 impl Access {
     /// Loads the ACL files. A failure aborts startup, because the broker would otherwise have to
     /// deny or allow every request.
-    pub(crate) async fn open(disk: &Disk, clock: Clock, path: &str) -> Result<Self, StartError> {
+    pub(crate) async fn open(
+        disk: &Disk,
+        clock: Clock,
+        path: &str,
+        config: &BrokerConfig,
+    ) -> Result<Self, StartError> {
+        let (cluster, enforcement) = (config.cluster.clone(), config.enforcement.clone());
         let texts = read(disk, path).await;
         let texts = texts.map_err(StartError::disk(path))?;
-        let parsed =
-            AclFiles::parse(&texts).and_then(|files| Ok((files.acl()?.into(), files.into())));
+        let parsed = AclFiles::parse(&texts).and_then(|files| {
+            Ok((Authorizer::new(&files, &cluster, enforcement.clone())?.into(), files.into()))
+        });
         let (acl, files) = parsed.map_err(|error| StartError::Config {
             setting: "aclFile",
             value: path.to_owned(),
@@ -90,9 +101,21 @@ impl Access {
             texts: Some(texts),
         };
         let (path, current) = (path.to_owned(), Mutex::new(current));
-        let (changing, recipients, reloaded) = Default::default();
+        let (changing, recipients, reloaded, version) = Default::default();
         let (disk, confirmed) = (disk.clone(), Stop::new());
-        Ok(Self { clock, disk, path, current, changing, recipients, reloaded, confirmed })
+        Ok(Self {
+            clock,
+            disk,
+            path,
+            cluster,
+            enforcement,
+            current,
+            changing,
+            recipients,
+            reloaded,
+            version,
+            confirmed,
+        })
     }
 
     /// Returns the path of the main ACL file.
@@ -189,10 +212,15 @@ impl Access {
 
     /// Makes the accounts of `files` current, and returns their number.
     fn publish(&self, files: Arc<AclFiles>) -> Result<usize, AclError> {
-        let acl = Arc::new(self.with_enforced(AclFiles::clone(&files)).acl()?);
-        let current = &mut *self.current.lock();
-        (current.acl, current.files) = (acl, files);
-        Ok(current.acl.accounts.len())
+        let enforced = self.with_enforced(AclFiles::clone(&files));
+        let acl = Arc::new(Authorizer::new(&enforced, &self.cluster, self.enforcement.clone())?);
+        let count = acl.access_keys().count();
+        {
+            let current = &mut *self.current.lock();
+            (current.acl, current.files) = (acl, files);
+        }
+        self.version.raise_to(self.version.reached() + 1);
+        Ok(count)
     }
 
     /// Returns the path of an existing file. The broker never creates one, because a new file would
@@ -262,7 +290,7 @@ impl Access {
         how(&mut file)?;
         let is_change = file != original;
         if is_change {
-            let (text, _) = file.clone().finish(self.clock.now_ms() as i64)?;
+            let text = file.clone().into_text(self.clock.now_ms() as i64)?;
             texts.insert(path.to_owned(), text.into());
         }
         let (path, files) = (path.to_owned(), AclFiles::parse(&texts)?);
@@ -273,7 +301,7 @@ impl Access {
     }
 
     /// Returns the current accounts.
-    pub(crate) fn acl(&self) -> Arc<Acl> {
+    pub(crate) fn acl(&self) -> Arc<Authorizer> {
         self.current.lock().acl.clone()
     }
 

@@ -1,12 +1,13 @@
-//! Changes of accounts and white lists, as RocketMQ 4.9 and 5.3 request them.
+//! Changes of accounts and white lists, as RocketMQ 4.9 and 5 request them.
 
-use acl::{AclFile, EditError};
+use acl::{AclFile, Authorizer, EditError, STRICT_FIELD};
 use protocol::body::{AclInfo, UserInfo};
 use protocol::header::{
     CreateAccessConfigRequestHeader, DeleteAccessConfigRequestHeader,
     UpdateGlobalWhiteAddrsConfigRequestHeader,
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use serde_json::Value;
 use state::Override;
 
 use crate::base::Refusal;
@@ -34,9 +35,9 @@ pub(crate) enum Edit {
     Put(CreateAccessConfigRequestHeader),
     Remove(String),
     Trust { path: Option<String>, addresses: String },
-    PutUser { user: UserInfo, is_new: bool },
+    PutUser { user: UserInfo, is_new: bool, is_strict: Option<bool> },
     PutRules(AclInfo),
-    RemoveRules { subject: String, resource: String },
+    RemoveRules { subject: String, policy_type: String, resource: String },
 }
 
 impl Edit {
@@ -54,23 +55,38 @@ impl Edit {
                 Self::Trust { path, addresses: header.global_white_addrs }
             }
             code @ (RequestCode::AUTH_CREATE_USER | RequestCode::AUTH_UPDATE_USER) => {
-                Self::PutUser {
-                    user: UserInfo {
-                        username: field("username"),
-                        ..UserInfo::decode(&request.body)?
-                    },
-                    is_new: code == RequestCode::AUTH_CREATE_USER,
-                }
+                let (user, is_new) =
+                    (UserInfo::decode(&request.body)?, code == RequestCode::AUTH_CREATE_USER);
+                let is_strict = match field(STRICT_FIELD).as_str() {
+                    "" => is_new.then_some(true),
+                    text => Some(text.parse().map_err(|_| {
+                        Refusal::system(format!("{STRICT_FIELD} must be true or false"))
+                    })?),
+                };
+                let username = agreed_name(field("username"), &user.username)?;
+                Self::PutUser { user: UserInfo { username, ..user }, is_new, is_strict }
             }
             RequestCode::AUTH_DELETE_USER => Self::Remove(field("username")),
-            RequestCode::AUTH_DELETE_ACL => {
-                Self::RemoveRules { subject: field("subject"), resource: field("resource") }
-            }
-            _ => Self::PutRules(AclInfo {
+            RequestCode::AUTH_DELETE_ACL => Self::RemoveRules {
                 subject: field("subject"),
-                ..AclInfo::decode(&request.body)?
-            }),
+                policy_type: field("policyType"),
+                resource: field("resource"),
+            },
+            _ => {
+                let acl = AclInfo::decode(&request.body)?;
+                check_rule_fields(&request.body)?;
+                Self::PutRules(AclInfo {
+                    subject: agreed_name(field("subject"), &acl.subject)?,
+                    ..acl
+                })
+            }
         })
+    }
+
+    /// Returns true if the edit creates, changes or deletes an administrator.
+    pub(crate) fn affects_administrator(&self, acl: &Authorizer) -> bool {
+        matches!(self, Self::PutUser { user, .. } if user.user_type.eq_ignore_ascii_case("Super"))
+            || matches!(self.target(), Target::Account(name) if acl.is_administrator(name))
     }
 
     /// Returns the account or the file that the edit changes.
@@ -91,9 +107,14 @@ impl Edit {
             Self::Put(header) => file.put(header),
             Self::Remove(name) => file.remove(name)?,
             Self::Trust { addresses, .. } => file.trust(addresses),
-            Self::PutUser { user, is_new } => file.put_user(user, *is_new)?,
-            Self::PutRules(rules) => file.put_rules(rules)?,
-            Self::RemoveRules { subject, resource } => file.remove_rules(subject, resource)?,
+            Self::PutUser { user, is_new, is_strict } => {
+                file.put_user(user, *is_new)?;
+                is_strict.map_or(Ok(()), |it| file.set_strict(&user.username, it))?;
+            }
+            Self::PutRules(rules) => file.put_policies(rules)?,
+            Self::RemoveRules { subject, policy_type, resource } => {
+                file.remove_policies(subject, policy_type, resource)?;
+            }
         }
         Ok(())
     }
@@ -104,12 +125,41 @@ impl Edit {
         let mut file = AclFile::default();
         match self {
             Self::Remove(name) => Some(account_in(&file, name)),
-            Self::PutUser { user, is_new: true } => {
+            Self::PutUser { user, is_new: true, .. } => {
                 self.apply(&mut file).ok().map(|()| account_in(&file, &user.username))
             }
             _ => None,
         }
     }
+}
+
+/// Returns the name that a request has in its header, in its body, or in both.
+fn agreed_name(header: String, body: &str) -> Result<String, Refusal> {
+    match header.as_str() {
+        "" => Ok(body.to_owned()),
+        name if body.is_empty() || body == name => Ok(header),
+        name => Err(Refusal::system(format!("the header names {name:?}, but the body {body:?}"))),
+    }
+}
+
+/// Rejects an unknown field in a policy or rule, because ignoring a misspelled `sourceIps` would
+/// widen the rule.
+fn check_rule_fields(body: &[u8]) -> Result<(), Refusal> {
+    fn items<'a>(object: &'a Value, name: &str) -> &'a [Value] {
+        object[name].as_array().map_or(&[], Vec::as_slice)
+    }
+    let check = |object: &Value, known: &[&str]| {
+        let mut names = object.as_object().into_iter().flatten().map(|it| it.0);
+        names.find(|name| !known.contains(&name.as_str())).map_or(Ok(()), |name| {
+            Err(Refusal::system(format!("unknown field {name:?}; use {}", known.join(", "))))
+        })
+    };
+    let acl: Value = serde_json::from_slice(body).map_err(Refusal::system)?;
+    items(&acl, "policies").iter().try_for_each(|policy| {
+        check(policy, &["policyType", "entries"])?;
+        let known = ["resource", "actions", "sourceIps", "decision"];
+        items(policy, "entries").iter().try_for_each(|entry| check(entry, &known))
+    })
 }
 
 fn account_in(file: &AclFile, access_key: &str) -> Override {

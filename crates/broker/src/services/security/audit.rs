@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use acl::Denied;
+use acl::Denial;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use runtime::Monotonic;
 use runtime::sync::Mutex;
@@ -48,12 +48,10 @@ impl Audit {
         now: Monotonic,
         peer: SocketAddr,
         request: &RemotingCommand,
-        denied: &Denied,
+        denied: &Denial,
     ) {
-        let events = match denied {
-            Denied::Nobody | Denied::Wrong(_) => &self.unauthenticated,
-            Denied::NoAdmin(_) | Denied::NoRight { .. } => &self.unauthorized,
-        };
+        let events =
+            if denied.is_unauthenticated() { &self.unauthenticated } else { &self.unauthorized };
         let account = printable(acl::claimed_access_key(request).unwrap_or(ANONYMOUS));
         let code = request.request_code();
         let admitted = events.lock().record(now, (&account, code), DENIAL_LINES_MAX);

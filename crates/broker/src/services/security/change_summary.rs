@@ -3,7 +3,7 @@
 //! Only listed fields are included, because requests can contain secret keys and passwords.
 
 use protocol::body::{
-    CreateTopicListRequestBody, DecommissionRequestBody, SetMessageRequestModeRequestBody,
+    AclInfo, CreateTopicListRequestBody, DecommissionRequestBody, SetMessageRequestModeRequestBody,
     SubscriptionGroupConfig, SubscriptionGroupList,
 };
 use protocol::{RemotingCommand, RequestCode};
@@ -58,6 +58,17 @@ fn summarize_body(request: &RemotingCommand) -> Option<String> {
         RequestCode::SET_MESSAGE_REQUEST_MODE => {
             let body = SetMessageRequestModeRequestBody::decode(body).ok()?;
             format!("topic={} group={} mode={}", body.topic, body.consumer_group, body.mode)
+        }
+        RequestCode::AUTH_CREATE_ACL | RequestCode::AUTH_UPDATE_ACL => {
+            let acl = AclInfo::decode(body).ok()?;
+            let entries = acl.policies.iter().flat_map(|policy| &policy.entries);
+            let rules = Vec::from_iter(
+                entries
+                    .map(|it| format!("{}:{}:{}", it.resource, it.decision, it.actions.join("|"))),
+            );
+            // The subject comes first, because the rules can fill the line.
+            let subject = request.ext_fields.get("subject").unwrap_or(&acl.subject);
+            format!("{subject} {}", list("rules", rules.iter().map(String::as_str)))
         }
         RequestCode::SET_DECOMMISSION_STATE => {
             format!("state={}", DecommissionRequestBody::decode(body).ok()?.state.name())

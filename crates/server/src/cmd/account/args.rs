@@ -1,7 +1,9 @@
 //! The arguments of `hotfire account`.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
+use acl::{Action, Target};
 use clap::{Args, Subcommand};
 use hotfire_client::AccessRule;
 
@@ -18,6 +20,8 @@ pub(crate) enum AccountCommand {
     Update(AccountUpdateArgs),
     /// Delete an account from every broker
     Delete(AccountDeleteArgs),
+    /// Show why the brokers allow or deny an account's actions on a resource
+    Explain(AccountExplainArgs),
 }
 
 /// Arguments of `account list`.
@@ -38,7 +42,7 @@ pub(crate) struct AccountListArgs {
 pub(crate) struct AccountSelection {
     #[command(flatten)]
     pub(super) servers: NameServers,
-    /// Account name, which clients use as their access key. At least 7 characters
+    /// Account name, which clients use as their access key
     #[arg(value_name = "ACCOUNT")]
     pub(super) name: String,
     /// Print the result as a JSON object
@@ -56,6 +60,14 @@ pub(crate) struct AccountSettings {
     /// Set the permission on a consumer group: SUB or DENY. Can be repeated
     #[arg(long = "group", value_name = "NAME=PERMISSION", value_parser = AccessRule::group)]
     pub(super) groups: Vec<AccessRule>,
+    /// Allow actions on a resource, as in 'Topic:team_*=Pub,Sub,Create'. The resource is Topic:NAME,
+    /// Group:NAME, Cluster:NAME or *. The actions are Pub, Sub, Create, Update, Delete, Get, List and
+    /// All, optionally followed by @ and client addresses. Can be repeated
+    #[arg(long, value_name = "RESOURCE=ACTIONS", value_parser = |it: &str| policy(it, "ALLOW"))]
+    pub(super) allow: Vec<AccessRule>,
+    /// Deny actions on a resource, in the syntax of --allow. Can be repeated
+    #[arg(long, value_name = "RESOURCE=ACTIONS", value_parser = |it: &str| policy(it, "DENY"))]
+    pub(super) deny: Vec<AccessRule>,
     /// Allow administrative operations, such as creating topics and accounts
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true,
           default_missing_value = "true")]
@@ -91,6 +103,9 @@ pub(crate) struct AccountUpdateArgs {
     /// Remove the rule for this consumer group. Can be repeated
     #[arg(long, value_name = "NAME")]
     pub(super) revoke_group: Vec<String>,
+    /// Remove the rules for this resource, such as Cluster:* or Topic:orders. Can be repeated
+    #[arg(long, value_name = "RESOURCE")]
+    pub(super) revoke: Vec<String>,
     /// Generate and print a new secret key. The old key stops working immediately
     #[arg(long, conflicts_with = "secret_file")]
     pub(super) rotate_secret: bool,
@@ -107,4 +122,26 @@ pub(crate) struct AccountDeleteArgs {
     /// Skip the confirmation prompt
     #[arg(long)]
     pub(super) yes: bool,
+}
+
+/// Arguments of `account explain`.
+#[derive(Debug, Args)]
+pub(crate) struct AccountExplainArgs {
+    #[command(flatten)]
+    pub(super) account: AccountSelection,
+    /// Resource to evaluate: Topic:NAME, Group:NAME or Cluster:NAME
+    #[arg(value_parser = |it: &str| it.parse::<Target>().map(|_| it.to_owned()))]
+    pub(super) resource: String,
+    /// Action to evaluate: Pub, Sub, Create, Update, Delete, Get or List [default: all]
+    pub(super) action: Option<Action>,
+    /// Evaluate requests from this client IP address, because rules can be restricted by address
+    #[arg(long, value_name = "ADDRESS")]
+    pub(super) from: Option<IpAddr>,
+}
+
+/// Parses `RESOURCE=ACTIONS` as a rule with this decision.
+fn policy(text: &str, decision: &str) -> Result<AccessRule, String> {
+    let (resource, actions) =
+        text.split_once('=').ok_or("expected RESOURCE=ACTIONS, as in Topic:orders=Pub,Sub")?;
+    AccessRule::policy(&format!("{resource}={decision} {actions}"))
 }

@@ -4,6 +4,7 @@
 //! in its own files. A command changes the replicas that it reaches, and fails if it misses any.
 
 mod args;
+mod explain;
 pub(crate) mod secret;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,8 +20,8 @@ use crate::term::escape;
 use crate::term::prompt::confirm;
 use crate::term::table::table;
 use args::{
-    AccountCreateArgs, AccountDeleteArgs, AccountListArgs, AccountSelection, AccountSettings,
-    AccountUpdateArgs,
+    AccountCreateArgs, AccountDeleteArgs, AccountExplainArgs, AccountListArgs, AccountSelection,
+    AccountSettings, AccountUpdateArgs,
 };
 use hotfire_client::health::Survey;
 
@@ -36,12 +37,14 @@ pub(crate) async fn run(command: AccountCommand) -> Result<(), Failure> {
         AccountCommand::Create(args) => &args.account.servers,
         AccountCommand::Update(args) => &args.account.servers,
         AccountCommand::Delete(args) => &args.account.servers,
+        AccountCommand::Explain(args) => &args.account.servers,
     })?;
     let result = match &command {
         AccountCommand::List(args) => list(&session, args).await,
         AccountCommand::Create(args) => create(&session, args).await,
         AccountCommand::Update(args) => update(&session, args).await,
         AccountCommand::Delete(args) => delete(&session, args).await,
+        AccountCommand::Explain(args) => explain(&session, args).await,
     };
     session.finish(result).await
 }
@@ -137,7 +140,7 @@ fn change(settings: &AccountSettings, generates: bool) -> Result<AccountChange, 
         secret,
         admin: settings.admin,
         disabled: settings.enabled.map(|enabled| !enabled),
-        grant: [&settings.topics[..], &settings.groups].concat(),
+        grant: [&settings.topics[..], &settings.groups, &settings.allow, &settings.deny].concat(),
         revoke: Vec::new(),
     })
 }
@@ -157,11 +160,10 @@ async fn create(session: &AdminSession, args: &AccountCreateArgs) -> Result<Stri
     }
     // Create the account everywhere before granting permissions. A replica accepts a repeated
     // creation only while the replicated account is unchanged.
-    let account = AccountChange { grant: Default::default(), ..change.clone() };
     let grants = AccountChange { grant: change.grant.clone(), ..AccountChange::default() };
     let mut results = Vec::new();
     for address in without {
-        results.push((address, session.admin.create_account_at(address, name, &account).await));
+        results.push((address, session.admin.create_user_at(address, name, &change).await));
     }
     for (address, result) in results.iter_mut().filter(|(_, result)| result.is_ok()) {
         *result = session.admin.update_account_at(address, name, &grants).await;
@@ -175,6 +177,7 @@ async fn update(session: &AdminSession, args: &AccountUpdateArgs) -> Result<Stri
     let mut change = change(&args.settings, args.rotate_secret)?;
     change.revoke.extend(args.revoke_topic.iter().map(|topic| format!("Topic:{topic}")));
     change.revoke.extend(args.revoke_group.iter().map(|group| format!("Group:{group}")));
+    change.revoke.extend(args.revoke.iter().cloned());
     if change == AccountChange::default() {
         let remedy = "pass a setting such as --topic; see `hotfire account update --help`";
         return Err(Failure::new("no change was specified").remedy(remedy).usage_error());
@@ -196,10 +199,7 @@ async fn update(session: &AdminSession, args: &AccountUpdateArgs) -> Result<Stri
     if is_own(name)? && (change.admin == Some(false) || change.disabled == Some(true)) {
         confirm(&format!("remove the access of {name}, which is your own account"), args.yes)?;
     }
-    for address in without {
-        let replica = describe(&survey, address);
-        session.record_gap(format!("{replica} does not have the account {name}"));
-    }
+    record_missing(session, &survey, &without, name);
     let mut results = Vec::new();
     for address in with {
         results.push((address, session.admin.update_account_at(address, name, &change).await));
@@ -222,6 +222,25 @@ async fn delete(session: &AdminSession, args: &AccountDeleteArgs) -> Result<Stri
         results.push((address, session.admin.delete_account_at(address, name).await));
     }
     report(session, &survey, &args.account, "delete", &results, None)
+}
+
+async fn explain(session: &AdminSession, args: &AccountExplainArgs) -> Result<String, Failure> {
+    let name = &args.account.name;
+    let (all, survey) = fetch(session).await?;
+    let (with, without) = locate(&all, name);
+    if with.is_empty() {
+        return Err(not_found(name));
+    }
+    record_missing(session, &survey, &without, name);
+    explain::explain(session, args, &with).await
+}
+
+/// Records the replicas that lack the account, which make the result incomplete.
+fn record_missing(session: &AdminSession, survey: &Survey, addresses: &[&str], name: &str) {
+    for address in addresses {
+        let replica = describe(survey, address);
+        session.record_gap(format!("{replica} does not have the account {name}"));
+    }
 }
 
 /// Returns true if this command signs its requests as the account.

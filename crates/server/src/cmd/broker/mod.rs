@@ -11,8 +11,9 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::common::banner::{grpc_address, metrics_url, next_command};
+use crate::config::auth;
 use crate::config::broker::{Endpoints, broker_config};
-use crate::config::paths::{acl_file, data_dir, store_paths};
+use crate::config::paths::{data_dir, store_paths};
 use crate::config::{ConfigArgs, Role, address, replicas};
 use crate::failure::Failure;
 use crate::node::broker::RunningBroker;
@@ -88,10 +89,11 @@ pub(crate) async fn run(args: BrokerArgs, control: &Control) -> Result<(), Failu
     let mut config = broker_config(&settings, endpoints)?;
     replicas::check(&settings, &config)?;
     config.store.paths = store_paths(&settings, &data)?;
-    config.acl_file = acl_file(&settings, args.config.file.as_deref());
+    auth::configure(&mut config, &settings, args.config.file.as_deref(), &data)?;
     warn_about_open_ports(&config);
     check_free(&[&config.listen]).await?;
     let runtime = open_runtime(&data, &config.store.paths, &config.acl_file)?;
+    auth::create_accounts(&runtime, &config, &settings, args.config.file.as_deref()).await?;
     let tls = tls::start(&runtime, &settings, &args.config)?;
     let runtime = proxy_protocol::over(&settings, runtime)?;
     let runtime = tls::over(&tls, runtime, &[&config.metrics_listen]);

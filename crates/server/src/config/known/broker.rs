@@ -99,6 +99,13 @@ pub(crate) const KEYS: &[Key] = &[
     Key::flag("aclEnable", "false").supported(),
     // Specific to hotfire. RocketMQ reads the ACL file from its installation directory.
     Key::text("aclFile", "").supported(),
+    Key::flag("authenticationEnabled", "false").supported(),
+    Key::flag("authorizationEnabled", "false").supported(),
+    Key::text("authenticationWhitelist", "").supported(),
+    Key::text("authorizationWhitelist", "").supported(),
+    Key::text("initAuthenticationUser", "").supported(),
+    Key::text("innerClientAuthenticationCredentials", "").supported(),
+    Key::flag("migrateAuthFromV1Enabled", "false").supported(),
     Key::flag("storeReplyMessageEnable", "true").supported(),
     Key::flag("enableDetailStat", "true"),
     Key::flag("autoDeleteUnusedStats", "false"),

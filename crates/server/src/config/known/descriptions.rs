@@ -232,8 +232,22 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     (
         "aclFile",
         "Path of the ACL file. Default: plain_acl.yml next to the configuration file, or else \
-         conf/plain_acl.yml in rocketmqHome. Specific to hotfire.",
+         conf/plain_acl.yml in rocketmqHome. Without aclEnable: config/users.yml in the store. \
+         Specific to hotfire.",
     ),
+    ("authenticationEnabled", "Whether to verify the signatures of requests, as in RocketMQ 5."),
+    ("authorizationEnabled", "Whether to check the permissions of accounts, as in RocketMQ 5."),
+    ("authenticationWhitelist", "Comma-separated remoting request codes that need no signature."),
+    ("authorizationWhitelist", "Comma-separated remoting request codes that need no permission."),
+    (
+        "initAuthenticationUser",
+        "Administrator of a new account file, as JSON with username and password.",
+    ),
+    (
+        "innerClientAuthenticationCredentials",
+        "Second administrator of a new account file, as JSON with accessKey and secretKey.",
+    ),
+    ("migrateAuthFromV1Enabled", "Whether a new account file starts as a copy of plain_acl.yml."),
     ("storeReplyMessageEnable", "Whether to store reply messages."),
     ("enableDetailStat", "Whether to collect statistics per queue."),
     ("autoDeleteUnusedStats", "Whether to delete the statistics of deleted topics."),
@@ -258,8 +272,6 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("metricsPromExporterHost", "Address that the metrics endpoint listens on."),
     ("metricsPromExporterPort", "Port that the metrics endpoint listens on."),
     // Unsupported RocketMQ 5 keys.
-    ("authenticationEnabled", "Whether clients are authenticated with the users of RocketMQ 5."),
-    ("authorizationEnabled", "Whether requests are authorized with the policies of RocketMQ 5."),
     ("rejectPullConsumerEnable", "Whether pull consumers are rejected."),
     ("enableSlaveActingMaster", "Whether a slave acts as the master while the master is down."),
     ("enableRemoteEscape", "Whether an acting master forwards due messages to other brokers."),

@@ -165,14 +165,12 @@ const GROUPS: &[Group] = &[
     },
     Group {
         roles: BROKER,
-        reason: "it applies only with authenticationEnabled or authorizationEnabled; hotfire uses \
-                 aclEnable",
+        reason: "hotfire has one built-in account store and policy engine, without a cache",
         names: "\
             aclCacheExpiredSecond aclCacheMaxNum aclCacheRefreshSecond authConfigPath \
             authenticationMetadataProvider authenticationProvider authenticationStrategy \
-            authenticationWhitelist authorizationMetadataProvider authorizationProvider \
-            authorizationStrategy authorizationWhitelist clusterName configName \
-            initAuthenticationUser innerClientAuthenticationCredentials migrateAuthFromV1Enabled \
+            authorizationMetadataProvider authorizationProvider \
+            authorizationStrategy clusterName configName \
             statefulAuthenticationCacheExpiredSecond statefulAuthenticationCacheMaxNum \
             statefulAuthorizationCacheExpiredSecond statefulAuthorizationCacheMaxNum \
             userCacheExpiredSecond userCacheMaxNum userCacheRefreshSecond",

@@ -4,8 +4,6 @@ use crate::config::key::Key;
 
 /// The broker's keys.
 pub(crate) const BROKER: &[Key] = &[
-    Key::flag("authenticationEnabled", "false").default_only(),
-    Key::flag("authorizationEnabled", "false").default_only(),
     Key::flag("rejectPullConsumerEnable", "false").default_only(),
     Key::flag("enableSlaveActingMaster", "false").default_only(),
     Key::flag("enableRemoteEscape", "false").default_only(),
@@ -33,9 +31,6 @@ pub(crate) const NAMESRV: &[Key] = &[
 /// Returns hotfire's alternative to a key that accepts only its default value, if there is one.
 pub(crate) fn alternative(name: &str) -> Option<&'static str> {
     Some(match name {
-        "authenticationEnabled" | "authorizationEnabled" => {
-            "set aclEnable=true instead, and define the accounts in plain_acl.yml"
-        }
         "enableControllerMode"
         | "enableControllerInNamesrv"
         | "enableSlaveActingMaster"
