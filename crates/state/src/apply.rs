@@ -4,7 +4,7 @@ use protocol::body::TopicConfig;
 
 use crate::{
     Change, Delays, Effect, Effects, Groups, LockOwners, Offsets, Overrides, Record, RequestModes,
-    Scope, Table, Topics,
+    Scope, Table, Tier, Topics,
 };
 
 /// The replicated state at one position of the log. Cloning it takes constant time.
@@ -21,6 +21,7 @@ pub struct State {
     pub delays: Delays,
     pub locks: LockOwners,
     pub overrides: Overrides,
+    pub tier: Tier,
     /// The log offset before which replicas may delete segments. `None` before the first release.
     pub log_start: Option<u64>,
     /// The highest [`Change::version`] of all applied changes, or 0 if it is the first version.
@@ -127,6 +128,15 @@ impl State {
                 _ => self.checks.insert(*half, *count),
             }),
             Change::DelayProgress(progress) => self.delays.set(progress),
+            Change::TierStart { store_id, url, takes_over } => {
+                self.tier.update(offset, |tier| tier.start(*store_id, url, *takes_over))
+            }
+            Change::TierAdd(it) => {
+                self.tier.update(offset, |tier| tier.segments.insert(it.base, it.clone()))
+            }
+            Change::TierDrop { base, upload, packs } => {
+                self.tier.update(offset, |tier| tier.drop_packs(*base, *upload, packs))
+            }
             Change::Release { to } => self.log_start = self.log_start.max(Some(*to)),
             Change::DigestRequest | Change::Digest(_) => {}
         }

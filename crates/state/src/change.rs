@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use protocol::body::{SetMessageRequestModeRequestBody, SubscriptionGroupConfig, TopicConfig};
 use serde::{Deserialize, Serialize};
 
-use crate::{Override, PopChange, QueueKey, queue_key};
+use crate::{Override, PopChange, QueueKey, TierSegment, queue_key};
 
 /// The version of a body whose changes every release understands or can ignore.
 const FIRST_VERSION: u32 = 1;
@@ -109,6 +109,13 @@ pub enum Change {
     TransactionChecks(BTreeMap<u64, u32>),
     /// Sets the first undelivered offset of each delay level.
     DelayProgress(BTreeMap<u32, u64>),
+    /// Sets the store's id and bucket. After a restore, the previous id is inherited, and with
+    /// `takes_over` this store also deletes the inherited objects when they expire.
+    TierStart { store_id: u64, url: String, takes_over: bool },
+    /// Adds a segment whose index and packs have been uploaded, or replaces its earlier upload.
+    TierAdd(TierSegment),
+    /// Marks packs of an upload as unused, each with its length. Removes the segment with its last pack.
+    TierDrop { base: u64, upload: (u64, u64, u32), packs: Vec<(u32, u64)> },
     /// Raises the log start, so that replicas may delete the segments before offset `to`.
     #[serde(skip)]
     Release { to: u64 },
@@ -128,6 +135,7 @@ impl Change {
         match self {
             Self::PutTopic { config, .. } if config.retention().is_some() => 3,
             Self::Expire { .. } => 3,
+            Self::TierStart { .. } | Self::TierAdd(_) | Self::TierDrop { .. } => 3,
             Self::Override { values, .. } if values.iter().any(Override::uses_acl2) => 3,
             _ => FIRST_VERSION,
         }

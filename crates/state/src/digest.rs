@@ -31,7 +31,9 @@ impl State {
             ("locks", &|| self.locks.hashed()),
             ("overrides", &|| self.overrides.0.hashed()),
         ];
-        let selected = parts.into_iter().filter(|(name, _)| includes(name));
+        let tier: (&str, &dyn Fn() -> u64) = ("tier", &|| self.tier.hashed());
+        let parts = parts.into_iter().chain((self.tier.position > 0).then_some(tier));
+        let selected = parts.filter(|(name, _)| includes(name));
         selected.map(|(name, hash)| (name.to_owned(), hash())).collect()
     }
 }

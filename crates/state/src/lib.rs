@@ -23,6 +23,7 @@ pub mod pop_slices;
 mod record;
 mod request_modes;
 mod table;
+mod tier;
 pub mod topics;
 
 pub use apply::State;
@@ -42,4 +43,5 @@ pub use pop::{Action, PopChange, PopState, Update};
 pub use record::{Positions, Record, UNKNOWN};
 pub use request_modes::RequestModes;
 pub use table::{QueueKey, QueueTable, Scope, Table, queue_key};
+pub use tier::{TIER_SEGMENTS_MAX, Tier, TierSegment};
 pub use topics::{Deletions, Topics};

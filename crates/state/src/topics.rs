@@ -172,6 +172,11 @@ impl Topics {
         self.deletions.get(topic).map(|it| it.starts.clone()).unwrap_or_default()
     }
 
+    /// Returns the first offset of a queue that has neither expired nor been deleted.
+    pub fn queue_start(&self, topic: &str, queue_id: u32) -> u64 {
+        self.deletions.get(topic).and_then(|it| it.starts.get(&queue_id)).copied().unwrap_or(0)
+    }
+
     /// Returns [`Topics::queue_starts`] for all topics.
     pub fn all_queue_starts(&self) -> BTreeMap<String, QueueEnds> {
         self.deletions.iter().map(|(topic, it)| (topic.clone(), it.starts.clone())).collect()

@@ -9,7 +9,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use message::topic;
 use runtime::probe::{Occasion, report_state};
-use state::{Positions, State, UNKNOWN};
+use state::{Positions, State, Tier, UNKNOWN};
 use store::Store;
 
 use crate::base::BrokerConfig;
@@ -112,6 +112,10 @@ fn report_unmarked(state: &State, config: &BrokerConfig, position: u64, occasion
     let report = |part, value: String| report_state(&config.name, position, occasion, part, &value);
     report("request modes", format!("{:?}", state.request_modes));
     report("transaction checks", format!("{:?}", state.checks));
+    if (1..=position).contains(&state.tier.position) {
+        let Tier { store_id, url, inherited, segments, .. } = &state.tier;
+        report("tier manifest", format!("{store_id:?} {url} {inherited:?} {segments:?}"));
+    }
 }
 
 /// Lists the offset that each queue would assign next if this replica became the leader.

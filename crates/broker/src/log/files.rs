@@ -17,6 +17,7 @@ use crate::log::compat_files::DELAYS_FILE;
 use crate::log::lease_file::{self, LeaseFiles};
 use crate::log::lineage::Gap;
 use crate::log::mark::{self, Hashes, Mark};
+use crate::log::tier_file::{self, TIER_FILE};
 
 pub(crate) const TOPICS_FILE: &str = "topics.json";
 pub(crate) const GROUPS_FILE: &str = "subscriptionGroup.json";
@@ -34,6 +35,7 @@ pub(super) fn hashes_of(state: &State, name: &str) -> Hashes {
         "topics" => TOPICS_FILE,
         "groups" => GROUPS_FILE,
         "offsets" | "pops" => OFFSETS_FILE,
+        "tier" => TIER_FILE,
         _ => MANIFEST_FILE,
     };
     let parts = state.partial_digest(&Default::default(), |part| file_of(part) == name);
@@ -73,6 +75,9 @@ pub(super) struct Extras {
     pub(super) log_start: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) record_version: Option<u32>,
+    /// The lowest valid version of [`TIER_FILE`], if the store has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) tier_version: Option<u64>,
     /// Takes precedence over [`MODES_FILE`], whose loss could not be detected. Older versions omit it.
     pub(super) request_modes: Option<RequestModes>,
     /// Takes precedence over [`CHECKS_FILE`] in the same way.
@@ -108,6 +113,8 @@ pub(super) struct Decoded {
     pub(super) has_stale_exports: bool,
     /// True if [`DELAYS_FILE`] or its backup exists.
     pub(super) has_delays: bool,
+    /// True if [`TIER_FILE`] is missing or outdated, so that `state` has no tier.
+    pub(super) has_lost_tier: bool,
     /// The parts of the state that differ from the state from which their files were written.
     pub(super) altered: Vec<String>,
 }
@@ -150,14 +157,18 @@ impl Source<'_> {
         state.delays = delays.unwrap_or_default();
         let exported = (state.request_modes.clone(), state.checks.clone());
         if !found.contains(&Some(UNKNOWN)) {
-            let Extras { overrides, locks, log_start, request_modes, checks, record_version } =
-                manifest.extras.clone();
+            let Extras {
+                overrides, locks, log_start, request_modes, checks, record_version, ..
+            } = manifest.extras.clone();
             (state.overrides, state.locks, state.log_start) = (overrides, locks, log_start);
             state.record_version = record_version.unwrap_or(0);
             state.request_modes = request_modes.unwrap_or(state.request_modes);
             state.checks = checks.unwrap_or(state.checks);
             recorded.extend(manifest_hashes);
         }
+        let tier = self.tier(manifest.extras.tier_version, recorded).await?;
+        let has_lost_tier = tier.is_none();
+        state.tier = tier.unwrap_or_default();
         let has_stale_exports = exported.0 != state.request_modes || exported.1 != state.checks;
         Ok(Decoded {
             altered: find_altered(&state, recorded),
@@ -169,7 +180,34 @@ impl Source<'_> {
             manifest_position,
             has_stale_exports,
             has_delays,
+            has_lost_tier,
         })
+    }
+
+    /// Returns the tier, or `None` if its file is missing or older than `version_min`.
+    async fn tier(
+        &self,
+        version_min: Option<u64>,
+        recorded: &mut Hashes,
+    ) -> Result<Option<state::Tier>, StartError> {
+        let file = match self {
+            Self::Transfer(_) if version_min.is_none() => None,
+            _ => self.read(TIER_FILE, tier_file::decode).await?,
+        };
+        if file.as_ref().map(|it| it.extra.version) < version_min {
+            if matches!(self, Self::Disk(_, config) if has_replicas(config)) {
+                tracing::error!(
+                    "config/tier.json is missing or outdated; this replica needs a snapshot"
+                );
+                return Ok(None);
+            }
+            let cause = "it is missing or older than snapshot.json, so the tiered messages cannot \
+                         be found (run `hotfire store restore --take-over` on an empty store)";
+            return Err(StartError::disk(self.path(TIER_FILE))(std::io::Error::other(cause)));
+        }
+        let (tier, hashes) = file.map(|it| (it.extra, it.digest)).unwrap_or_default();
+        recorded.extend(hashes);
+        Ok(Some(tier))
     }
 
     /// Returns the offsets, the replica's own commits, the lease files and the table's position.

@@ -22,6 +22,7 @@ use crate::log::lineage::{Gap, Lineage};
 use crate::log::machine::Machine;
 use crate::log::snapshot::{Saved, Written};
 use crate::log::system_topics::system_topics;
+use crate::log::tier_file::SavedTier;
 use crate::log::{digest, mark, verify};
 
 /// Loads the snapshot of a store that has just been opened. Also returns true if there was no
@@ -50,6 +51,9 @@ pub(crate) async fn load(
         tracing::warn!(%error, "failed to save expired.json; retrying");
     }
     let mut lineage = lineage(config, store, &decoded, is_leader, has_epochs)?;
+    if decoded.has_lost_tier {
+        lineage.add_gap(Gap::LostFiles);
+    }
     if verify::has_mismatch(&decoded.altered) {
         let parts = &decoded.altered;
         tracing::error!(
@@ -85,6 +89,7 @@ pub(crate) async fn load(
         let position = found[index].unwrap_or(UNKNOWN);
         saved.marked[index] = Written { version, position, copies: u8::from(is_listed) };
     }
+    saved.tier = SavedTier::loaded(&machine.state().tier);
     let is_import = manifest_position.is_none() && lineage.gap.is_none();
     saved.has_stale_base = (manifest.base.is_some() || is_import) && lineage.base.is_none();
     saved.manifest = manifest_position.map(|position| (position, manifest));
@@ -220,7 +225,7 @@ pub(crate) fn adopt(machine: &Machine, store: &Store, applied: u64, rng: &Rng) -
     let mut lineage = machine.lineage.lock();
     // A gap stays recorded, because another replica may have a better state.
     let positions = lineage.positions.map(|position| position.max(applied));
-    if lineage.base.is_some() && positions.max() <= end {
+    if lineage.base.is_some() && positions.max().max(machine.state().tier.position) <= end {
         return false;
     }
     let base = Some(rng.stream("broker/base").next_u64().max(1));
@@ -242,6 +247,7 @@ pub(crate) fn adopt(machine: &Machine, store: &Store, applied: u64, rng: &Rng) -
         state.offsets = offsets;
         state.offsets.fences = state.offsets.fences.lowered_to(end);
         state.log_start = state.log_start.map(|start| start.min(end));
+        state.tier.lower_to(end);
         if lowered > 0 {
             tracing::warn!(
                 lowered,

@@ -29,6 +29,7 @@ use crate::log::lease_file::LeaseFiles;
 use crate::log::lineage::{Gap, Lineage};
 use crate::log::machine::{Machine, Snapshot};
 use crate::log::replica::{Replica, deref_to_replica};
+use crate::log::tier_file::{self, SavedTier, TIER_FILE};
 use crate::log::{digest, mark};
 
 /// The state of one file on disk.
@@ -47,6 +48,7 @@ pub(super) struct Written {
 pub(crate) struct Saved {
     pub(super) marked: [Written; 3],
     pub(super) leases: LeaseFiles,
+    pub(super) tier: SavedTier,
     /// The contents of the other files, by name.
     pub(super) texts: BTreeMap<&'static str, Bytes>,
     /// The log offset that the snapshot on disk includes.
@@ -110,7 +112,16 @@ impl Snapshot {
             State::clone(&self.state);
         let (request_modes, checks) = (Some(request_modes), Some(checks));
         let record_version = Some(self.state.record_version).filter(|version| *version > 0);
-        let extras = Extras { overrides, locks, log_start, record_version, request_modes, checks };
+        let tier_version = Some(self.state.tier.version).filter(|it| *it > 0);
+        let extras = Extras {
+            tier_version,
+            overrides,
+            locks,
+            log_start,
+            record_version,
+            request_modes,
+            checks,
+        };
         Manifest { base, has_gap: gap.is_some(), gap, is_mirror, files, extras }
     }
 }
@@ -242,7 +253,8 @@ impl Snapshots {
         let mut texts = Vec::from(snapshot.encode_unmarked());
         texts.push((MANIFEST_FILE, snapshot.encode_manifest(position, &manifest)));
         texts.retain(|(name, text)| saved.texts.get(name) != Some(text));
-        if tables.is_empty() && texts.is_empty() {
+        let has_new_tier = saved.tier.is_outdated(&snapshot.state.tier);
+        if tables.is_empty() && texts.is_empty() && !has_new_tier {
             return Ok(());
         }
         let included = if position < positions.rest { Positions::at(position) } else { positions };
@@ -278,6 +290,10 @@ impl Snapshots {
             if runtime::buggify!("broker: a snapshot is written slowly") {
                 self.clock.sleep(BUGGIFIED_DELAY).await;
             }
+        }
+        if has_new_tier {
+            self.write(TIER_FILE, &tier_file::encode(state)).await?;
+            saved.tier.record_write(&state.tier);
         }
         for (name, text) in texts {
             self.write(name, &text).await?;

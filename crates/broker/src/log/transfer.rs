@@ -18,6 +18,7 @@ use crate::log::files::{MANIFEST_FILE, MARKED_FILES};
 use crate::log::lineage::{Gap, Lineage};
 use crate::log::replica::Replica;
 use crate::log::snapshot::{self, Snapshots};
+use crate::log::tier_file::{self, TIER_FILE};
 use crate::log::{digest, load};
 
 /// A follower's description of its state, which it sends in its handshake.
@@ -38,6 +39,7 @@ impl Snapshots {
         let lineage @ Lineage { base, gap, is_saved, positions, .. } = *machine.lineage.lock();
         let (has_gap, has_defect) = (gap.is_some(), lineage.defect().is_some());
         let is_ahead = positions.max().max(machine.applied.reached()) > store.replicated_to();
+        let is_ahead = is_ahead || machine.state().tier.position > store.replicated_to();
         let base = base.filter(|_| is_saved && !has_gap && !is_ahead);
         serde_json::to_string(&Summary { base, has_defect }).expect("a summary contains no map")
     }
@@ -108,6 +110,9 @@ impl Snapshots {
         for (at, name) in MARKED_FILES.into_iter().enumerate() {
             files.push((name, snapshot.encode_table(at, positions.all()[at], None)));
             yield_now().await;
+        }
+        if state.tier.version > 0 {
+            files.push((TIER_FILE, tier_file::encode(&state)));
         }
         let manifest = snapshot.manifest([topics, groups, offsets]);
         files.push((MANIFEST_FILE, snapshot.encode_manifest(rest, &manifest)));

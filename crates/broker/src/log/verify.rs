@@ -35,6 +35,10 @@ fn compute(replica: &Replica, offset: u64) -> Option<Digest> {
     let mut system = BTreeSet::from([topic::AUTO_CREATE, topic::TRACE].map(str::to_owned));
     system.extend(system_topics(&replica.config()).into_iter().map(|it| it.topic_name));
     (digest.at, digest.parts) = (offset, replica.state().digest(&system));
+    if replica.state().tier.position > offset {
+        // After a crash, the tier's file can be newer than the rest of the snapshot.
+        digest.parts.remove("tier");
+    }
     Some(digest)
 }
 
