@@ -445,11 +445,13 @@ impl<'a> Batch<'a> {
         let range = entry.physical..entry.end();
         let Some(at) = self.segment_of(&entry) else {
             if Box::pin(self.is_gone(&entry, queue_offset)).await? {
+                if self.count > 0 {
+                    // The next read reports the deletion, or finds the message in a bucket.
+                    return Ok(false);
+                }
                 self.removed += 1;
                 // All earlier records, including lost and filtered ones, have been deleted as well.
-                if self.count == 0 {
-                    self.gone_to = queue_offset + 1;
-                }
+                self.gone_to = queue_offset + 1;
                 return Ok(true);
             }
             let cause = format!("no segment contains {range:?}");

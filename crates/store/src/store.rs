@@ -8,6 +8,7 @@ mod retention;
 mod role;
 mod scrub;
 mod state;
+mod tiering;
 
 pub use queue_search::{Boundary, QueueEntry};
 

@@ -2,7 +2,7 @@
 //! the segment, and followers delete the released segments.
 //!
 //! *Invariant:* a replica deletes an unreleased segment only as a last resort on a full disk, or if
-//! its leader is too old to release segments.
+//! its leader is too old to release segments. With a tier, it never does.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -87,8 +87,8 @@ impl Cleaner {
         let count_before = |offset| segments.partition_point(|it| it.end() <= offset);
         let released = count_before(self.log_start().unwrap_or(0));
         let (by_quorum, by_any) = leader.map_or((0, 0), RetentionLeader::deleted_by_voters);
-        let decides =
-            leader.is_some() || !self.awaits_releases() || is_last_resort && released == 0;
+        let decides_alone = !self.awaits_releases() || is_last_resort && released == 0;
+        let decides = leader.is_some() || decides_alone && !self.is_tiered();
         policy.forcible &= !leader.is_some_and(RetentionLeader::is_handing_over);
         if released == 0 && count_before(by_any) == 0 && !(decides && is_due(conditions, &policy)) {
             return Vec::new();
@@ -117,7 +117,9 @@ impl Cleaner {
         match leader {
             _ if self.log_start() >= Some(end) => {}
             Some(leader) => leader.release(end).await?,
-            None if self.awaits_releases() => return Err("the leader still needs it".into()),
+            None if self.awaits_releases() || self.is_tiered() => {
+                return Err("the leader still needs it".into());
+            }
             None => {}
         }
         self.release_locally(end);

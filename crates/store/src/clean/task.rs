@@ -18,6 +18,7 @@ use crate::consume_queue::Queues;
 use crate::delay::Saver;
 use crate::disk_guard::Partition;
 use crate::expired::ExpiredTable;
+use crate::hours::Hours;
 use crate::index::Index;
 use crate::layout::Layout;
 use crate::retention::Retention;
@@ -74,6 +75,9 @@ pub(crate) struct CleanerState {
     pub(super) saved_log_start: Mutex<Option<u64>>,
     /// Whether only a leader may select segments for deletion.
     pub(crate) awaits_releases: AtomicBool,
+    /// Set if unexpired messages move to a bucket. Contains the time for which segments stay on the
+    /// disk, unless the policy determines it.
+    pub(crate) tier: std::sync::OnceLock<Option<Duration>>,
     /// When the first of the consecutive passes that found the disk full began.
     pub(super) full_since: Mutex<Option<Monotonic>>,
     /// Whether the last measured disk usage required forced deletion.
@@ -86,7 +90,18 @@ pub(crate) struct CleanerState {
 
 impl Cleaner {
     pub(super) fn policy(&self) -> Retention {
-        self.policy.lock().clone()
+        let policy = self.policy.lock().clone();
+        match self.state.tier.get() {
+            Some(Some(time)) => {
+                Retention { reserved_ms: time.as_millis() as u64, hours: Hours::ALL, ..policy }
+            }
+            _ => policy,
+        }
+    }
+
+    /// Returns true if a segment may contain the only copy of messages that must move to a bucket.
+    pub(super) fn is_tiered(&self) -> bool {
+        self.state.tier.get().is_some()
     }
 
     /// Replaces the policy from the next pass on. The interval between passes is kept.
@@ -304,7 +319,7 @@ impl Cleaner {
         }
         self.copy_pending_delayed(segment.base..segment.end()).await?;
         match self.release(range.end, leader).await {
-            Err(cause) if is_last_resort => tracing::error!(
+            Err(cause) if is_last_resort && !self.is_tiered() => tracing::error!(
                 base = segment.base,
                 cause,
                 "the disk is full, so an unreleased segment is deleted; this replica is not whole \

@@ -1,0 +1,44 @@
+//! The operations with which the broker moves closed segments to a bucket.
+
+use std::io;
+use std::ops::Range;
+use std::time::Duration;
+
+use super::Store;
+use crate::consume_queue::QueueHandle;
+
+impl Store {
+    /// Makes retention delete only the segments that a leader has released, even on a full disk. With
+    /// `local_time`, segments are selected at that age and at any hour. Only the first call has an
+    /// effect.
+    pub fn set_tiered(&self, local_time: Option<Duration>) {
+        self.0.cleaner.state.tier.get_or_init(|| local_time);
+    }
+
+    /// Returns the log offsets of the segments whose records are all durable, visible and
+    /// dispatched, oldest first. A range includes any lost file that follows its segment.
+    pub fn closed_segments(&self) -> Vec<Range<u64>> {
+        let marks = [self.flushed(), self.visible(), self.dispatched()];
+        let end = marks.iter().map(|mark| mark.reached()).min().unwrap_or(0);
+        let segments = self.0.log.segments.all();
+        let ranges = segments.windows(2).map(|pair| pair[0].base..pair[1].base);
+        ranges.take_while(|range| range.end <= end).collect()
+    }
+
+    /// Returns the queue offsets of the stored messages whose records start in `range` of the log.
+    ///
+    /// # Errors
+    /// Returns an error if the ConsumeQueue cannot be read.
+    pub async fn offsets_in(
+        &self,
+        queue: &QueueHandle,
+        range: Range<u64>,
+    ) -> io::Result<Range<u64>> {
+        queue.queue().offsets_in(range).await
+    }
+
+    /// Starts a cleaning pass, because a postponed release has become possible.
+    pub fn wake_cleaner(&self) {
+        self.0.cleaner.wake();
+    }
+}
