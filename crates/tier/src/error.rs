@@ -48,4 +48,9 @@ impl TierError {
     pub fn is_not_found(&self) -> bool {
         self.kind == ErrorKind::Missing
     }
+
+    /// Returns true if the object is missing or corrupt, while the bucket itself works.
+    pub fn is_lost(&self) -> bool {
+        matches!(self.kind, ErrorKind::Missing | ErrorKind::Corrupt)
+    }
 }

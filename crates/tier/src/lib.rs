@@ -5,18 +5,25 @@
 //! written twice with different bytes, so every request can be repeated.
 
 mod bucket;
+mod cache;
 pub mod chunk;
 mod config;
 mod credentials;
 mod error;
 mod head;
 mod http;
+mod index;
 pub mod keys;
 mod limiter;
+mod pack;
+mod reader;
 mod status_code;
 
 pub use bucket::{Bucket, Object};
 pub use config::TierConfig;
 pub use error::{ConfigError, ErrorKind, TierError};
 pub use head::{EpochStart, Head, History};
+pub use index::{Block, Packing, QueueRange};
 pub use keys::{ChunkKey, HeadKey, SegmentKey, StoreId, WriterId};
+pub use pack::{PackWriter, PackedSegment, keys_of, tags_code};
+pub use reader::{Lookup, Outline, Reader, Upload};
