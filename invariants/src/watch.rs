@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::disk::{DiskImage, LogScan, NodeDisk};
+use crate::disk::{DiskImage, LogScan, NodeDisk, Record};
 use crate::history::Sent;
 use crate::history::{History, What};
 use crate::invariant::{Found, Invariant};
@@ -249,6 +249,14 @@ impl Watch {
         }
         let world = World { history: &self.history, ledger: &self.ledger, cluster: &self.cluster };
         Model::new(world, &self.trees, &self.disks).explain(sent, epoch_ms)
+    }
+
+    /// Returns the complete log of a broker name that ends on `disks`, with the true time of each
+    /// record. Returns `None` beyond the fault budget.
+    pub fn complete_log(&self, name: &str, disks: &[NodeDisk]) -> Option<Vec<(u64, Record)>> {
+        let model =
+            self.beyond_budget.is_none().then(|| Model::new(self.world(), &self.trees, disks))?;
+        Some(model.log(name).kept.iter().map(|it| (it.at_ms(), it.record.clone())).collect())
     }
 
     /// Returns the history so far.

@@ -24,6 +24,7 @@ pub mod produce;
 mod reader;
 mod recorder;
 pub mod resend;
+pub mod retention;
 pub mod scenario;
 pub mod settle;
 pub mod smaller;

@@ -311,6 +311,14 @@ pub enum Run {
         /// The operator's activity.
         task: crate::cluster::Task,
     },
+    /// An operator who sets the retention of each topic.
+    Retention {
+        /// The number of later changes.
+        changes: Span,
+        /// Whether the brokers have a bucket, so that a retention may be long.
+        #[serde(default)]
+        tiered: bool,
+    },
     /// Operators that poll the name servers for the broker list.
     Watch {
         /// The number of operators.

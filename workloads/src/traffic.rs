@@ -10,8 +10,8 @@ use crate::scenario::{Run, Scenario, Span};
 use crate::smaller::{Number, Planned};
 use crate::stage::Workload;
 use crate::{
-    admin, cluster, consume, create, delay, delete, grpc, lookup, pop, produce, resend, state,
-    transact, watch,
+    admin, cluster, consume, create, delay, delete, grpc, lookup, pop, produce, resend, retention,
+    state, transact, watch,
 };
 
 /// The number of topics if the scenario does not specify it.
@@ -77,6 +77,8 @@ traffic! {
     Grpc(grpc::Plan),
     /// An operator of a cluster with several broker names.
     Cluster(cluster::Plan),
+    /// An operator who sets the retention of each topic.
+    Retention(retention::Plan),
 }
 
 impl Traffic {
@@ -202,6 +204,12 @@ pub fn plan(scenario: &Scenario, rng: &Rng) -> Vec<Traffic> {
             Run::Cluster { task } => {
                 Traffic::Cluster(cluster::plan(&rng, number(at), task, topics))
             }
+            Run::Retention { changes, tiered } => Traffic::Retention(retention::plan(
+                &rng,
+                number(at),
+                (changes, tiered),
+                (topics, lasts_ms),
+            )),
             Run::Watch { watchers } => Traffic::Watch(watch::plan(&rng, number(at), watchers)),
             Run::Pop { groups, members } => {
                 let knobs = pop::Knobs { first: number(at), groups, members, topics };

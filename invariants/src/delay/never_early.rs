@@ -23,6 +23,8 @@ fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
         let Some(sent) = seen.id.and_then(|id| world.history.sent(id)) else { continue };
         let Kind::Delayed(delay) = sent.kind else { continue };
         let (passed_ms, least_ms) = match delay {
+            // A retry has its own store time, and a later leader's clock can be behind.
+            Delay::At(_) if seen.queue.topic != sent.topic => continue,
             Delay::At(due_ms) => (seen.store_timestamp, u64::try_from(due_ms).unwrap_or(0)),
             _ if !world.clocks_hold(event.at_ms) => continue,
             _ => (event.at_ms - sent.started_ms, delay.wait_ms().unwrap_or(0)),

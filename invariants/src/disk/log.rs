@@ -108,10 +108,31 @@ impl Record {
     }
 
     /// Returns the log offset below which this state record releases the log, if it does.
-    pub(crate) fn release(&self) -> Option<u64> {
+    pub fn release(&self) -> Option<u64> {
         let body = std::str::from_utf8(self.is_state().then(|| self.body())?).ok()?;
         let body: serde_json::Value = body.contains("\"release\"").then(|| body.parse().ok())??;
         body["release"].as_u64()
+    }
+
+    /// Returns the changes of one kind in this state record.
+    pub fn changes(&self, kind: &str) -> Vec<serde_json::Value> {
+        let body =
+            std::str::from_utf8(self.body()).ok().filter(|it| self.is_state() && it.contains(kind));
+        let body: serde_json::Value = body.and_then(|it| it.parse().ok()).unwrap_or_default();
+        let changes = body["changes"].as_array().into_iter().flatten();
+        changes.filter_map(|change| change.get(kind).cloned()).collect()
+    }
+
+    /// Returns the queues whose messages this state record expires, with their new first offsets.
+    pub fn expiries(&self) -> Vec<(super::image::QueueKey, u64)> {
+        let mut expiries = Vec::new();
+        for change in self.changes("expire") {
+            let starts = change["starts"].as_object().into_iter().flatten();
+            expiries.extend(starts.filter_map(|(id, start)| {
+                Some(((change["topic"].as_str()?.to_owned(), id.parse().ok()?), start.as_u64()?))
+            }));
+        }
+        expiries
     }
 
     /// Returns true if the checksum and the stored log offset are correct and the properties are

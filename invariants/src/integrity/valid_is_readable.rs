@@ -11,7 +11,7 @@ const CLAIM: Claim = Claim {
     sentence: "The final read returns every acknowledged message that is valid on the leader's \
                disk, unless quarantine.json reports its record.",
     source: "docs/guarantees.md: corruption is reported, and affects only the corrupt messages",
-    limits: "Covers plain messages.",
+    limits: "Covers plain messages that the leader does not list as expired, which D13 checks.",
 };
 
 fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
@@ -19,13 +19,14 @@ fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
         let What::ReadBack { queue, seen } = &event.what else { continue };
         let leader = world.served_by(queue, event.at_ms).map(|replica| &replica.node);
         let Some(disk) = disks.iter().find(|disk| Some(&disk.node) == leader) else { continue };
+        let first = disk.deleted.get(&crate::world::key_of(queue)).copied().unwrap_or(0);
         for sent in world.history.all_sent() {
             let placed = sent.placed().filter(|placed| placed.queue == *queue);
             let Some(address) = placed.and_then(|placed| placed.address()) else { continue };
             let is_hidden = !seen.iter().any(|it| it.id == Some(sent.id))
-                && disk
-                    .record_at(address.0)
-                    .is_some_and(|it| it.is_sound() && it.id == Some(sent.id))
+                && disk.record_at(address.0).is_some_and(|it| {
+                    it.is_sound() && it.id == Some(sent.id) && it.queue_offset >= first
+                })
                 && !reported(disk).iter().any(|(from, to)| (*from..*to).contains(&address.0));
             found.check(!is_hidden, [sent.started, event.index], || {
                 format!(

@@ -39,6 +39,8 @@ pub(crate) struct Log<'a> {
     /// The release records that took effect, oldest first.
     pub(crate) releases: Vec<&'a Release>,
     trims: Vec<Trimmed>,
+    /// The true time and the new first offset of each `expire` record that took effect.
+    expiries: BTreeMap<QueueKey, Vec<(u64, u64)>>,
     by_id: BTreeMap<Identity, Vec<&'a Written>>,
     ledger: &'a Ledger,
 }
@@ -91,7 +93,17 @@ impl<'a> Log<'a> {
             broker.copies.iter().any(|replica| replica.node == it.node)
                 && (broker.replication != Replication::Raft || !lost.contains_key(&it.index))
         }));
+        let mut expiries: BTreeMap<QueueKey, Vec<_>> = BTreeMap::new();
+        for it in &tree.records {
+            if broker.replication != Replication::Raft || !lost.contains_key(&it.index) {
+                for (queue, start) in it.record.expiries() {
+                    expiries.entry(queue).or_default().push((it.at_ms(), start));
+                }
+            }
+        }
         let trims = match &broker.copies[..] {
+            // With a tier, messages outlive their segments.
+            _ if kept.iter().any(|it| !it.record.changes("tierStart").is_empty()) => Vec::new(),
             [only] => ledger
                 .deletions(&only.node)
                 .map(|it| Trimmed { at_ms: it.at_ms, end: it.end })
@@ -118,6 +130,7 @@ impl<'a> Log<'a> {
             truncations,
             releases,
             trims,
+            expiries,
             by_id,
             ledger,
         }
@@ -221,8 +234,11 @@ impl<'a> Log<'a> {
 
     /// Returns true if retention had expired a record by `at_ms`.
     pub(crate) fn is_trimmed(&self, written: &Written, at_ms: u64) -> bool {
-        let period = written.at_ms()..=at_ms;
-        self.trims.iter().any(|it| written.record.address < it.end && period.contains(&it.at_ms))
+        let (period, record) = (written.at_ms()..=at_ms, &written.record);
+        let expiries = self.expiries.get(&(record.topic.clone(), record.queue_id));
+        self.trims.iter().any(|it| record.address < it.end && period.contains(&it.at_ms))
+            || (expiries.into_iter().flatten())
+                .any(|(at_ms, start)| record.queue_offset < *start && period.contains(at_ms))
     }
 
     /// Returns true if a visible record with the same queue offset was legally truncated. A consumer

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use runtime::Rng;
-use workloads::generator::{DENSE, OPERATIONS};
+use workloads::generator::{DENSE, EXPIRY, OPERATIONS, TIER};
 use workloads::scenario::{self, Group, Scenario};
 
 use crate::faults::strikes;
@@ -20,7 +20,7 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         fault_ms: scenario.phases.fault * 1_000,
         settle_ms: scenario.phases.settle * 1_000,
     };
-    let is_dense = [DENSE, OPERATIONS].contains(&scenario.name.as_str());
+    let is_dense = [DENSE, OPERATIONS, EXPIRY, TIER].contains(&scenario.name.as_str());
     let mut plan = Plan {
         scenario: scenario.name.clone(),
         title: scenario.title.clone(),
@@ -41,6 +41,7 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         brokers,
         strikes: Vec::new(),
         traffic,
+        tier: None,
     };
     plan.stay_dead = stay_dead(&plan, &rng.stream("core"));
     cut_off(&mut plan, &rng.stream("cut off"));
@@ -55,6 +56,9 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
     if is_dense {
         plan.strikes.extend(crate::dense::strikes(&plan, &rng));
         plan.strikes.sort_by_key(|strike| strike.at);
+    }
+    if scenario.name == TIER {
+        crate::tier::add(&mut plan, &rng.stream("tier"));
     }
     crate::operations::adapt(&mut plan, &rng.stream("operations"));
     // The recovery checks cannot distinguish a lost file from a file that the store failed to write.

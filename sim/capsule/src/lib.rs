@@ -14,7 +14,12 @@ mod operations;
 mod plan;
 pub mod shrink;
 mod strike;
+mod tier;
 
 pub use capsule::{Capsule, Expected, FORMAT, NotACapsule};
-pub use plan::{BrokerPlan, ClockOff, CutOff, Flush, Phases, Plan, Replication, TOGETHER};
+pub use plan::{
+    BrokerPlan, BucketStrike, ClockOff, CutOff, Flush, Phases, Plan, Replication, TOGETHER,
+    TierPlan,
+};
 pub use strike::{Danger, Strike};
+pub use tier::BUCKET;

@@ -66,6 +66,9 @@ pub struct Plan {
     pub strikes: Vec<Strike>,
     /// The client workloads.
     pub traffic: Vec<Traffic>,
+    /// The bucket, if the brokers have one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tier: Option<TierPlan>,
 }
 
 /// The name of the node that all clients share when [`Plan::together`] is set.
@@ -242,6 +245,42 @@ impl BrokerPlan {
     pub fn name(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.node)
     }
+}
+
+/// The settings of the tier, the faults of the bucket and the restores. Times are relative to the
+/// start of the fault phase.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TierPlan {
+    /// `fileReservedTime` in ms. If it is set, the brokers' `kept_ms` is their `tierLocalTime`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_retention_ms: Option<u64>,
+    /// `tierUploadInterval`.
+    pub upload_interval_ms: u64,
+    /// `tierDeleteDelay`.
+    pub delete_delay_ms: u64,
+    /// `tierCacheBytes`.
+    pub cache_bytes: u64,
+    /// The times of the restores beside the running cluster.
+    pub drills_ms: Vec<u64>,
+    /// Whether the restore at the end of the run takes over.
+    pub takes_over: bool,
+    /// The faults of the bucket.
+    pub faults: Vec<BucketStrike>,
+}
+
+/// A period in which a fault hits some of the bucket's requests.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BucketStrike {
+    /// The name of the fault.
+    pub fault: String,
+    /// The start of the period.
+    pub at_ms: u64,
+    /// The length of the period.
+    pub lasts_ms: u64,
+    /// The share of the requests.
+    pub percent: u64,
 }
 
 impl Plan {

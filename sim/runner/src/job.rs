@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use sim_capsule::{Plan, draw};
-use workloads::generator::{self, DENSE, GENERATED, GENERATED_ALL, OPERATIONS};
+use workloads::generator::{self, DENSE, EXPIRY, GENERATED, GENERATED_ALL, OPERATIONS, TIER};
 use workloads::scenario;
 
 use crate::error::RunnerError;
@@ -74,6 +74,8 @@ pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
             "rolling restarts, cluster-wide changes, join and decommission",
             named_weight / 6,
         ),
+        (EXPIRY, "like `dense`, with retention by topic", 0),
+        (TIER, "like `expiry`, with a faulty bucket and restores", 0),
         (GENERATED_ALL, "like `generated`, including combinations without a guarantee", 0),
     ];
     entries.extend(generated.map(|(name, title, weight)| ScenarioEntry {

@@ -9,6 +9,7 @@ mod draw;
 mod exclusions;
 mod feature;
 mod operations;
+mod storage;
 mod tables;
 
 use runtime::Rng;
@@ -26,14 +27,18 @@ pub const GENERATED_ALL: &str = "generated_all";
 pub const DENSE: &str = "dense";
 /// The name of the generated scenario in which an operator works on several broker names.
 pub const OPERATIONS: &str = "operations";
+/// The name of the generated scenario like [`DENSE`] in which topics have their own retention.
+pub const EXPIRY: &str = "expiry";
+/// The name of the generated scenario like [`EXPIRY`] in which the brokers have a bucket.
+pub const TIER: &str = "tier";
 
-/// Returns the scenario that `rng` draws for [`GENERATED`], [`GENERATED_ALL`], [`DENSE`] or
-/// [`OPERATIONS`], or `None` for any other name. The first two differ only if the seed draws an
-/// excluded combination.
+/// Returns the scenario that `rng` draws for one of the names above, or `None` for any other name.
+/// [`GENERATED`] and [`GENERATED_ALL`] differ only if the seed draws an excluded combination.
 pub fn generate(name: &str, rng: &Rng) -> Option<Scenario> {
     Some(match name {
         DENSE => generate_dense(name, (dense::TOPOLOGIES, dense::OPTIONS), dense::WORKLOADS, rng),
         OPERATIONS => operations::generate(name, rng),
+        EXPIRY | TIER => storage::generate(name, name == TIER, rng),
         GENERATED => generate_swarm(name, EXCLUSIONS, rng),
         GENERATED_ALL => generate_swarm(name, &[], rng),
         _ => return None,

@@ -12,6 +12,7 @@ mod deletion;
 mod diagnosis;
 mod director;
 mod divergence;
+mod expiry;
 mod inject;
 mod log;
 mod migration;

@@ -25,7 +25,7 @@ use super::director::{Client, Director};
 use super::log::Log;
 use super::observer::Observer;
 use super::servers::{Role, Server};
-use super::{migration, newcomer, notes, offline, verdict};
+use super::{expiry, migration, newcomer, notes, offline, verdict};
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 
 /// The node of the client that waits for consumers to drain and reads all queues back.
@@ -68,6 +68,9 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
         director.observer.catch_up();
         stalls.extend(director.outage().map(|outage| verdict::stall(&outage, &director)));
         if plan.cut_ms.is_none() && stalls.is_empty() && director.observer.failed().is_none() {
+            if plan.traffic.iter().any(|it| matches!(it, Traffic::Retention(_))) {
+                stalls.extend(expiry::check(&mut director, None));
+            }
             stalls.extend(offline::inspect(&director).await);
             stalls.extend(newcomer::join(&director).await);
             stalls.extend(migration::migrate(&director).await);
