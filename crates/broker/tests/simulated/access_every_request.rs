@@ -1,6 +1,7 @@
 //! Sends every request that the broker supports with an account that has no permissions.
 //!
-//! A request code that the broker supports must have an entry in [`samples`]. An administrator
+//! A request code that the broker supports must have an entry in [`samples`], and a row in
+//! `access_table.rs`. An administrator
 //! executes each sample at the end, which shows that the samples are well formed.
 
 use broker::BrokerConfig;
@@ -66,7 +67,7 @@ const INAPPLICABLE: [Code; 8] = [
 
 /// Creates the messages, offsets, clients and locks of `the-shop`. Returns header fields that refer
 /// to them under every name that a request uses.
-async fn populate(shop: &Scene) -> Value {
+pub(crate) async fn populate(shop: &Scene) -> Value {
     let plain = shop.send_as(&send_header("KEYS\u{1}k"), PRIVATE).await;
     let half = shop.send_as(&half_header("\u{2}UNIQ_KEY\u{1}H"), PRIVATE).await;
     let delayed = send_header("TIMER_DELAY_SEC\u{1}9000\u{2}UNIQ_KEY\u{1}D");
@@ -113,7 +114,7 @@ fn assignment(code: Code) -> RemotingCommand {
 }
 
 /// Returns at least one request for every supported code. Destructive requests come last.
-fn samples(fields: &Value) -> Vec<RemotingCommand> {
+pub(crate) fn samples(fields: &Value) -> Vec<RemotingCommand> {
     let plain = |code| request(code, fields);
     let with = |code, more: Value| with_fields(plain(code), &more);
     let post = |code, body: Value| plain(code).with_body(body.to_string());
@@ -207,6 +208,7 @@ fn samples(fields: &Value) -> Vec<RemotingCommand> {
         ),
         with(Code::AUTH_CREATE_USER, json!({ "username": "new-user" }))
             .with_body(r#"{"password":"12345678"}"#),
+        with(Code::EXPLAIN_ACCESS, json!({ "resource": "Topic:T" })),
         post(Code::AUTH_UPDATE_USER, json!({ "userType": "Super" })),
         post(Code::AUTH_CREATE_ACL, policies.clone()),
         post(Code::AUTH_UPDATE_ACL, policies),

@@ -17,7 +17,7 @@ use crate::grpc_cluster::start_two;
 use crate::scene::{SECOND, TOPIC, config, run, run_with_file};
 use crate::sdk::{Sdk, attempts, message};
 
-fn consumer_settings() -> Settings {
+pub(crate) fn consumer_settings() -> Settings {
     let entries = vec![SubscriptionEntry { topic: Resource::named(TOPIC), filter: None }];
     let subscription = Subscription { group: Resource::named("CG"), entries, ..Default::default() };
     Settings { subscription: Some(subscription), ..Default::default() }

@@ -21,7 +21,7 @@ fn request(code: Code, fields: &[(&str, &str)]) -> RemotingCommand {
 
 fn create_user(name: &str) -> RemotingCommand {
     let body = format!(r#"{{"password":"{SECRET}"}}"#);
-    request(Code::AUTH_CREATE_USER, &[("username", name)]).with_body(body)
+    request(Code::AUTH_CREATE_USER, &[("username", name), ("strict", "false")]).with_body(body)
 }
 
 fn delete_user(name: &str) -> RemotingCommand {

@@ -1,0 +1,183 @@
+//! Revocation ends everything that outlives its authorization, and policies protect administrators.
+
+use std::time::Duration;
+
+use grpc::proto::{Code as GrpcCode, Command, MessageType, Publishing, Settings};
+use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
+use serde_json::{Value, json};
+
+use crate::access_scene::{
+    ACCOUNTS, FILE, PRIVATE, assert_denied, config_with_acl, connect, credentials, heartbeat,
+    request, succeed,
+};
+use crate::grpc::{ADDRESS, push_request, with_grpc};
+use crate::scene::{SECOND, Scene, TOPIC, pull_header, run_with_file, send_header, send_request};
+use crate::sdk::{Sdk, attempts, message, receive_request};
+use crate::transactions::half_header;
+
+fn update_user(name: &str, user: &Value) -> RemotingCommand {
+    request(Code::AUTH_UPDATE_USER, &json!({ "username": name })).with_body(user.to_string())
+}
+
+fn put_rule(name: &str, rule: &Value) -> RemotingCommand {
+    let body = json!({ "subject": format!("User:{name}"), "policies": [{ "entries": [rule] }] });
+    request(Code::AUTH_CREATE_ACL, &json!({})).with_body(body.to_string())
+}
+
+/// Runs `scenario` once for each way in which `the-shop` can lose its access to [`TOPIC`]. The
+/// scenario receives the administrator's client, and the request that revokes the access.
+fn run_with_revocations(scenario: impl AsyncFn(Scene, RemotingCommand)) {
+    let denial = json!({ "resource": "Topic:TopicTest", "actions": ["All"], "decision": "Deny" });
+    let revocations = [
+        update_user("the-shop", &json!({ "password": "a-new-secret" })),
+        update_user("the-shop", &json!({ "userStatus": "disable" })),
+        request(Code::AUTH_DELETE_USER, &json!({ "username": "the-shop" })),
+        put_rule("the-shop", &denial),
+    ];
+    for (seed, revocation) in (790..).zip(revocations) {
+        run_with_file(seed, with_grpc(config_with_acl()), Some((FILE, ACCOUNTS)), async |scene| {
+            let (root, _) = connect(&scene, "the-root");
+            succeed(&root, request(Code::AUTO_CREATE_TOPIC, &json!({ "topic": TOPIC }))).await;
+            scenario(root, revocation).await;
+        });
+    }
+}
+
+async fn sdk(scene: &Scene, account: &str) -> Sdk {
+    Sdk::connect(&scene.control, ADDRESS, Some(credentials(account))).await
+}
+
+#[test]
+fn waiting_requests_end_without_a_message() {
+    run_with_revocations(async |root, revocation| {
+        let ((shop, _), grpc) = (connect(&root, "the-shop"), sdk(&root, "the-shop").await);
+        let pull = protocol::header::PullMessageRequestHeader { sys_flag: 6, ..pull_header(0) };
+        let poll = json!({
+            "topic": TOPIC, "consumerGroup": "CG", "queueId": -1, "maxMsgNums": 9, "initMode": 0,
+            "invisibleTime": 60_000, "pollTime": 15_000, "bornTime": 0,
+        });
+        let revoked_at = async {
+            root.control.sleep(2 * SECOND).await;
+            let at = root.control.elapsed();
+            succeed(&root, revocation).await;
+            at
+        };
+        let waiting = async {
+            let (_, _, _, (code, _)) = tokio::join!(
+                assert_denied(&shop, RemotingCommand::request(Code::PULL_MESSAGE, &pull)),
+                assert_denied(&shop, request(Code::POP_MESSAGE, &poll)),
+                assert_denied(&shop, request(Code::NOTIFICATION, &poll)),
+                grpc.try_receive(receive_request(TOPIC, 15)),
+            );
+            assert!([GrpcCode::FORBIDDEN, GrpcCode::UNAUTHORIZED].contains(&code), "{code:?}");
+            root.control.elapsed()
+        };
+        let (revoked_at, ended_at): (Duration, _) = tokio::join!(revoked_at, waiting);
+        assert!(ended_at < revoked_at + SECOND, "{ended_at:?}");
+        let other = sdk(&root, "the-root").await;
+        other.send(message("a", |_| ())).await;
+        assert_eq!(attempts(&other.receive(1).await), [("a", 1)], "no waiting pop leased it");
+    });
+}
+
+#[test]
+fn transaction_checks_stop() {
+    run_with_revocations(async |root, revocation| {
+        let (shop, inbox) = connect(&root, "the-shop");
+        succeed(&shop, heartbeat("shop-1", None)).await;
+        let (grpc, publishing) = (sdk(&root, "the-shop").await, Some(Publishing::default()));
+        let stream = grpc.telemetry(Settings { publishing, ..Default::default() }).await;
+        let (_commands, mut responses, _) = stream;
+        grpc.send(message("a", |it| it.set_message_type(MessageType::Transaction))).await;
+        let keeps_login = revocation.request_code() == Code::AUTH_CREATE_ACL;
+        succeed(&root, revocation).await;
+        succeed(&root, send_request(&half_header("\u{2}UNIQ_KEY\u{1}H"), PRIVATE)).await;
+        let clock = root.control.runtime(&root.client).clock;
+        let next = async move { clock.timeout(10 * SECOND, responses.next::<Command>()).await };
+        let status = grpc.run(|_| next).await.ok().map(|it| it.unwrap().unwrap().status);
+        let code = status.map(|it| it.expect("the command is not a check").code());
+        assert_eq!(code, (!keeps_login).then_some(GrpcCode::UNAUTHORIZED));
+        root.control.sleep(10 * SECOND).await;
+        assert_eq!(inbox.private_count(), 0);
+    });
+}
+
+#[test]
+fn replies_stop_and_a_revoked_consumer_leaves_its_group() {
+    run_with_revocations(async |root, revocation| {
+        let (shop, inbox) = connect(&root, "the-shop");
+        succeed(&shop, heartbeat("shop-1", Some(("CG", TOPIC)))).await;
+        let responder = json!({ "accessKey": "the-guest", "topicPerms": "TopicTest=PUB|SUB" });
+        succeed(&root, request(Code::UPDATE_AND_CREATE_ACL_CONFIG, &responder)).await;
+        let (guest, header) =
+            (connect(&root, "the-guest").0, send_header("REPLY_TO_CLIENT\u{1}shop-1"));
+        let reply = RemotingCommand::request(Code::SEND_REPLY_MESSAGE, &header).with_body(PRIVATE);
+        succeed(&guest, reply.clone()).await;
+        let keeps_login = revocation.request_code() == Code::AUTH_CREATE_ACL;
+        succeed(&root, revocation).await;
+        guest.ask(reply).await;
+        assert_eq!(inbox.private_count(), 1);
+        root.control.sleep(3 * SECOND).await;
+        let list = request(Code::GET_CONSUMER_CONNECTION_LIST, &json!({ "consumerGroup": "CG" }));
+        assert_eq!(root.ask(list).await.response_code() == Status::SUCCESS, keeps_login);
+    });
+}
+
+#[test]
+fn leases_are_no_longer_renewed() {
+    run_with_revocations(async |root, revocation| {
+        let (push, other) = (sdk(&root, "the-shop").await, sdk(&root, "the-root").await);
+        push.send(message("a", |_| ())).await;
+        assert_eq!(push.try_receive(push_request(1)).await.0, GrpcCode::OK);
+        assert_eq!(other.receive(45).await, [], "the lease is renewed");
+        succeed(&root, revocation).await;
+        assert_eq!(attempts(&other.receive(31).await), [("a", 2)]);
+    });
+}
+
+#[test]
+fn invalid_changes_and_changes_of_administrators_are_refused() {
+    run_with_file(799, config_with_acl(), Some((FILE, ACCOUNTS)), async |scene| {
+        let [root, guest] = ["the-root", "the-guest"].map(|name| connect(&scene, name).0);
+        let rule = json!({ "resource": "Cluster:*", "actions": ["All"], "decision": "Allow" });
+        succeed(&root, put_rule("the-guest", &rule)).await;
+        succeed(&guest, put_rule("the-shop", &rule)).await;
+        let list = async || {
+            let lists =
+                [Code::AUTH_LIST_USER, Code::AUTH_LIST_ACL].map(|it| request(it, &json!({})));
+            [
+                succeed(&root, lists[0].clone()).await.body,
+                succeed(&root, lists[1].clone()).await.body,
+            ]
+        };
+        let before = list().await;
+        for change in [
+            update_user("the-guest", &json!({ "userType": "Super" })),
+            update_user("the-root", &json!({ "password": "a-new-secret" })),
+            request(Code::AUTH_DELETE_USER, &json!({ "username": "the-root" })),
+            put_rule("the-root", &rule),
+        ] {
+            assert_denied(&guest, change).await;
+        }
+        let with = |name: &str, value: Value| {
+            let mut rule = rule.clone();
+            rule[name] = value;
+            put_rule("no-rights", &rule)
+        };
+        for (change, cause) in [
+            (with("sourceIp", json!(["10.0.0.1"])), "unknown field \"sourceIp\""),
+            (with("sourceIps", json!(["10.0.0.256"])), "10.0.0.256"),
+            (with("actions", json!(["Pub", "Own"])), "\"Own\""),
+            (with("decision", json!(null)), "not a decision"),
+            (update_user("no-rights", &json!({ "userStatus": "disabled" })), "userStatus"),
+            (update_user("no-rights", &json!({ "username": "the-shop" })), "the header names"),
+        ] {
+            let remark = root.ask(change).await.remark.unwrap_or_default();
+            assert!(remark.contains(cause), "{remark}");
+        }
+        assert_eq!(list().await, before);
+        scene.restart().await;
+        scene.control.sleep(5 * SECOND).await;
+        assert_eq!(list().await, before);
+    });
+}
