@@ -161,7 +161,7 @@ fn reason(result: &Explanation) -> Text {
 pub(crate) fn explain(cx: &Context, all: &Explanations) -> Page {
     let head = html! {
         th { (t!("Action", "操作")) } th { (t!("Result", "结果")) } th { (t!("Reason", "原因")) }
-        th { (t!("Rule", "规则")) } th { (t!("Brokers", "Broker")) }
+        th { (t!("Rule", "规则")) } th { (t!("Brokers", "Broker 地址")) }
     };
     let body = html! {
         (warnings(&all.warnings))
