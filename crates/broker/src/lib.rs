@@ -19,6 +19,8 @@ pub use base::error::{RunError, ShutdownError, StartError};
 pub use cluster_auth::{AuthFailure, AuthMode, ClusterSecret};
 pub use node::broker::Broker;
 pub use node::supervisor::{StartAttempt, Supervisor};
+pub use services::backup::restore::{RestoreError, RestoreOptions, Restored, restore};
+pub use services::backup::rollback::tiered_topics;
 pub use services::cluster::namesrv_auth::authenticate as authenticate_to_namesrv;
 pub use services::security::access::read as read_accounts;
 pub use services::takeover::{check_contents, check_store};

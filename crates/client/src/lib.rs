@@ -69,6 +69,7 @@ mod scaling;
 #[cfg(feature = "tls")]
 mod secure;
 mod subscription;
+mod tier;
 mod trace;
 mod trace_buffer;
 mod transaction;
@@ -104,7 +105,7 @@ pub use owned_topics::owned_topics;
 pub use producer::{Producer, SendAllError, SendResult, SendStatus};
 pub use protocol::body::{
     ConsumerLeases, GroupRetryPolicy, PopEvent, PopEventKind, PopHistory, PopLag, PopLagList,
-    PopStatus, UndecidedTransaction,
+    PopStatus, TierReport, UndecidedTransaction,
 };
 pub use protocol::decompress::{BodyPrefix, body_prefix};
 #[doc(inline)]

@@ -47,6 +47,11 @@ impl Epochs {
         self.0.last().copied()
     }
 
+    /// Returns the epochs, oldest first.
+    pub fn iter(&self) -> impl Iterator<Item = &Epoch> {
+        self.0.iter()
+    }
+
     /// Returns true if the log was never replicated.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

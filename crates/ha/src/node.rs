@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 
 use cluster_auth::{ClusterSecret, LogThrottle};
-use election::epochs::PROMOTION;
+use election::epochs::{Epochs, PROMOTION};
 use runtime::sync::{Mutex, Stop};
 use runtime::{Monotonic, Task};
 use store::Store;
@@ -151,6 +151,18 @@ impl Ha {
     /// Returns the number of the log's last epoch, or 0 if the log was never replicated.
     pub fn epoch(&self) -> u64 {
         self.state().epochs.last().map_or(0, |epoch| epoch.number)
+    }
+
+    /// Returns the epochs of a leader's log. A master that has never had a slave starts its first
+    /// epoch. Call it before [`Ha::begin`].
+    ///
+    /// # Errors
+    /// Returns an error if the new epoch cannot be persisted.
+    pub async fn leader_epochs(&self) -> Result<Epochs, ReplicaStateError> {
+        if self.0.config.leads && self.state().epochs.is_empty() {
+            self.begin_epoch().await?;
+        }
+        Ok(self.state().epochs.clone())
     }
 
     /// Returns the number of manual promotions in the log's history, or 0 in a replica group.

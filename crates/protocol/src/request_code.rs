@@ -204,6 +204,7 @@ request_codes! {
     DELETE_QUOTA = 330_071, "Admin to broker (hotfire only): deletes a quota.";
     GET_QUOTAS = 330_072, "Admin to broker (hotfire only): lists the quotas.";
     EXPLAIN_ACCESS = 330_080, "Admin to broker (hotfire only): explains an account's permissions.";
+    GET_TIER_STATUS = 330_090, "Admin to broker (hotfire only): reports the backup and the packs.";
 }
 
 impl fmt::Display for RequestCode {

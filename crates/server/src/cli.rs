@@ -36,6 +36,7 @@ use crate::cmd::replica::ReplicaCommand;
 use crate::cmd::replicas::ReplicasArgs;
 use crate::cmd::standalone::StandaloneArgs;
 use crate::cmd::store::StoreCommand;
+use crate::cmd::tier::TierCommand;
 use crate::cmd::top::TopArgs;
 use crate::cmd::topic::TopicCommand;
 use crate::cmd::tx::TxCommand;
@@ -140,10 +141,13 @@ pub(crate) enum Command {
     Replicas(ReplicasArgs),
     /// Promote the slave with the longest log to master
     Promote(PromoteArgs),
+    /// Inspect the backup and the tiered storage of brokers
+    #[command(subcommand)]
+    Tier(TierCommand),
     /// Benchmark the throughput and latency of a cluster
     #[command(subcommand)]
     Bench(BenchCommand),
-    /// Check, dump, repair or convert a hotfire or RocketMQ store
+    /// Check, dump, repair, restore or convert a hotfire or RocketMQ store
     #[command(subcommand)]
     Store(StoreCommand),
     /// Run a failure drill in a temporary cluster on this machine

@@ -111,6 +111,7 @@ async fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Replica(command) => cmd::replica::run(command).await,
         Command::Replicas(args) => cmd::replicas::run(args).await,
         Command::Promote(args) => cmd::promote::run(args).await,
+        Command::Tier(command) => cmd::tier::run(command).await,
         Command::Bench(command) => cmd::bench::run(command).await,
         Command::Store(command) => cmd::store::run(command).await,
         Command::Drill(command) => cmd::drill::run(command).await,

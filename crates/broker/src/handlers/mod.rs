@@ -31,5 +31,6 @@ pub(crate) mod reset_offset;
 pub(crate) mod runtime_info;
 pub(crate) mod scaling;
 pub(crate) mod send;
+pub(crate) mod tier;
 pub(crate) mod topics;
 pub(crate) mod transactions;

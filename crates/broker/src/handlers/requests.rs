@@ -15,7 +15,7 @@ use crate::handlers::overrides::{change_accounts, change_settings};
 use crate::handlers::{
     accounts, acks, assignment, clean, config, connections, delayed, groups, ha_admin, heartbeat,
     loading, locks, offsets, pop, pop_progress, progress, pull, query, queue_offsets, relay,
-    reset_offset, runtime_info, scaling, send, topics, transactions,
+    reset_offset, runtime_info, scaling, send, tier, topics, transactions,
 };
 use crate::services::cluster::forward;
 
@@ -221,6 +221,7 @@ request_table! {
     UPDATE_BROKER_CONFIG => AnyOrLeader, Audited, Other, change_settings(cx, request).await;
     VIEW_BROKER_STATS_DATA => Any, Unaudited, Other, runtime_info::view(cx, request);
     GET_BROKER_RUNTIME_INFO => Any, Unaudited, Other, runtime_info::serve(cx, request).await;
+    GET_TIER_STATUS => Leader, Unaudited, Other, tier::status(cx.leader()?, request).await;
 
     // Replication
     GET_BROKER_HA_STATUS => Any, Unaudited, Other, ha_admin::status(cx, request);

@@ -13,6 +13,7 @@ use runtime::DiskSpace;
 use crate::base::config::settings;
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
+use crate::handlers::tier;
 
 /// Returns the broker's runtime statistics.
 pub(crate) async fn serve(cx: &Context, request: &RemotingCommand) -> HandlerResult {
@@ -60,7 +61,8 @@ pub(crate) async fn runtime_stats(cx: &Context) -> BTreeMap<String, String> {
         let end = queue.map_or(0, |queue| queue.known_end().0);
         (format!("scheduleMessageOffset_{level}"), format!("{progress},{end}"))
     });
-    let stats = stats.into_iter().chain(traffic(cx));
+    let tier = cx.as_leader().map(|leader| tier::statistics(leader)).unwrap_or_default();
+    let stats = stats.into_iter().chain(traffic(cx)).chain(tier);
     let stats = stats.map(|(name, value)| (name.to_owned(), value));
     let mut table: BTreeMap<String, String> = stats.chain(levels).collect();
     let earliest = earliest.map_or("-1".to_owned(), |time| time.to_string());

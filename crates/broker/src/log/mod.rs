@@ -32,6 +32,7 @@ pub(crate) mod replica;
 pub(crate) mod snapshot;
 pub(crate) mod state_log;
 pub(crate) mod system_topics;
+pub(crate) mod tier;
 pub(crate) mod tier_file;
 pub(crate) mod transfer;
 pub(crate) mod verify;

@@ -18,6 +18,7 @@ use crate::base::counters::statistics::Statistics;
 use crate::base::pause::Pause;
 use crate::base::{BrokerConfig, Role};
 use crate::log::machine::Machine;
+use crate::log::tier::Tier;
 
 /// The role that the configuration, a promotion or an election has given this broker.
 #[derive(Clone)]
@@ -52,6 +53,8 @@ pub(crate) struct Replica {
     pub(crate) stopping: Stop,
     /// Signalled when the drain that precedes a shutdown begins.
     pub(crate) leaving: Stop,
+    /// The bucket, or `None` if `tierUrl` is not set.
+    pub(crate) tier: Option<Arc<Tier>>,
 
     // A role change replaces the following fields.
     pub(crate) role: ResolvedRole,

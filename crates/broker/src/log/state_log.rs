@@ -24,7 +24,8 @@ pub(crate) const WRITE_DELAY: Duration = Duration::from_millis(200);
 /// The maximum number of queued changes. The queue grows only while the store rejects appends.
 const QUEUED_MAX: usize = 200_000;
 /// The host in a state record, which has no producer and no message ID.
-const NO_HOST: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
+pub(crate) const NO_HOST: SocketAddr =
+    SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 
 /// Identifies a queued change and all changes before it. The default stands for the changes of
 /// earlier leaders.

@@ -20,6 +20,7 @@ use crate::base::{BrokerConfig, Limiter, Role, StartError};
 use crate::handlers::context::{Shared, Startup};
 use crate::log::applier::Cursor;
 use crate::log::deduplication::Deduplicator;
+use crate::log::tier::Tier;
 use crate::log::{Replica, load};
 use crate::node::metrics::http;
 use crate::node::role::{RoleConfig, RunningRole};
@@ -452,6 +453,7 @@ async fn open_shared(
         Some(path) => Some(Arc::new(Access::open(disk, clock.clone(), path, config).await?)),
         None => None,
     };
+    let tier = Tier::open(runtime, config).await?.map(Arc::new);
     let has_epochs = replica_state.as_ref().is_some_and(|it| !it.epochs.is_empty());
     let (machine, saved, is_new) =
         load::load(runtime, config, store, role.kind != Role::Slave, has_epochs).await?;
@@ -498,6 +500,7 @@ async fn open_shared(
         outbound: Arc::default(),
         stopping: Stop::new(),
         leaving: Stop::new(),
+        tier,
         role: role.clone(),
         config: Arc::new(ArcSwap::from_pointee(config.clone())),
         store: store.clone(),

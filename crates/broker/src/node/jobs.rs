@@ -270,6 +270,13 @@ pub(crate) async fn lead_retention(leader: Arc<Leader>) {
     }
 }
 
+/// Backs up the log until the role ends.
+pub(crate) async fn back_up(cx: Arc<Context>, leader: Arc<Leader>) {
+    if becomes_ready(&leader).await {
+        crate::services::backup::run(&leader.log, &cx.snapshots).await;
+    }
+}
+
 /// Scrubs the log until the role ends, unless `scrubInterval` is 0.
 pub(crate) async fn scrub_log(cx: Arc<Context>) {
     let (interval_ms, rate) =

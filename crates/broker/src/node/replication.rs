@@ -23,11 +23,11 @@ use crate::log::chunks::{self, Received};
 use crate::log::lineage::Gap;
 use crate::log::local_offsets::PendingCommits;
 use crate::log::replica::ResolvedRole;
+use crate::log::tier::REPLICA_STATE_FILE;
 use crate::log::{Replica, legacy};
 use crate::services::cluster::addresses;
 use crate::services::takeover::{expired, master};
 
-const REPLICA_STATE_FILE: &str = "replication.json";
 const ELECTION_FILE: &str = "election.json";
 /// The timeout for queries that locate or identify a master.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ pub(crate) async fn start_election(
         preferred: peers.preferred,
         tick: Duration::from_millis(peers.tick_ms),
         is_synced: config.store.flush == FlushMode::Sync,
-        path: path(config, ELECTION_FILE),
+        path: config.root_path(ELECTION_FILE),
     };
     // Messages in the transient store pool are lost with the process, whether or not the machine
     // reboots.
@@ -62,7 +62,7 @@ pub(crate) async fn start_election(
     started.map(Some).map_err(|error| match error {
         ElectionError::Listen(source) => StartError::Listen { address: listen, source },
         ElectionError::File(source) => {
-            StartError::Disk { path: path(config, ELECTION_FILE), source }
+            StartError::Disk { path: config.root_path(ELECTION_FILE), source }
         }
     })
 }
@@ -79,7 +79,7 @@ pub(crate) async fn resolve_role(
     if config.ha_listen.is_none() {
         return Ok(None);
     }
-    let path = path(config, REPLICA_STATE_FILE);
+    let path = config.root_path(REPLICA_STATE_FILE);
     let known = match election {
         Some(election) => ReplicaState::load_member(&runtime.disk, &path, election).await?,
         None => ReplicaState::load(&runtime.disk, &path).await?,
@@ -193,13 +193,6 @@ fn replication_address(status: &RemotingCommand) -> Option<String> {
     status["haServerAddr"].as_str().map(str::to_owned)
 }
 
-fn path(config: &BrokerConfig, file: &str) -> String {
-    match config.store.root.as_str() {
-        "" => file.to_owned(),
-        root => format!("{root}/{file}"),
-    }
-}
-
 fn handles(runtime: &Runtime) -> Handles {
     let Runtime { disk, clock, net, rng, tasks, .. } = runtime.clone();
     Handles { disk, clock, net, rng, tasks }
@@ -230,7 +223,7 @@ pub(crate) async fn start(
         ha_address,
         master: role.leader_address.clone(),
         segment_size: config.store.segment_size,
-        path: path(config, REPLICA_STATE_FILE),
+        path: config.root_path(REPLICA_STATE_FILE),
         behind_max: config.slave_behind_bytes_max,
         catch_up_rate: config.slave_catch_up_rate.filter(|_| replica.is_leader()),
         heartbeat,

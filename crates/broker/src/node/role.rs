@@ -125,6 +125,7 @@ impl RunningRole {
         let ha = replica.ha.clone();
         let cx = async {
             Box::pin(gaps::resolve_at_start(&snapshots(shared, &replica), accepts_loss)).await?;
+            replica.begin_tier_role().await?;
             new_context(runtime, shared, replica, role.changed_settings).await
         };
         let cx = match (cx.await, &ha) {
@@ -167,6 +168,9 @@ impl RunningRole {
         }
         if let Some(leader) = cx.as_leader().filter(|_| cx.config().peers.is_some()) {
             jobs.push(tasks.spawn("broker.transfer", drain::pause_for_transfers(leader.clone())));
+        }
+        if let Some(leader) = cx.as_leader().filter(|_| cx.tier.is_some()) {
+            jobs.push(tasks.spawn("broker.backup", jobs::back_up(cx.clone(), leader.clone())));
         }
         if cx.shared.access.is_some() {
             jobs.push(tasks.spawn("broker.accounts", jobs::reload_accounts(cx.clone())));

@@ -157,6 +157,11 @@ fn broker_alerts(broker: &Broker) -> Vec<Alert> {
         );
         add(Severity::Critical, "storeFailed", message);
     }
+    if let Some(cause) = broker.stat("tierError") {
+        let message =
+            t!("{name} cannot use its bucket: {cause}", "{name} 无法正常使用存储桶：{cause}");
+        add(Severity::Warning, "tier", message);
+    }
     let usage = broker.number::<f64>("commitLogDiskRatio").filter(|it| *it >= DISK_USAGE_WARNING);
     if broker.stat("diskFull").is_none()
         && let Some(percent) = usage.map(|usage| usage * 100.0)

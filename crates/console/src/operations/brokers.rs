@@ -83,8 +83,23 @@ pub(crate) struct BrokerDetails {
     pub(crate) connections: Option<i64>,
     pub(crate) pending_transactions: Option<i64>,
     pub(crate) replication: Option<Replication>,
+    /// The backup and tiered storage, if this replica leads and has a bucket.
+    pub(crate) tier: Option<Tier>,
     pub(crate) statistics: BTreeMap<String, String>,
     pub(crate) settings: BTreeMap<String, String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Tier {
+    pub(crate) url: String,
+    pub(crate) store_id: Option<String>,
+    pub(crate) backed_up_to: Option<u64>,
+    pub(crate) backup_lag_bytes: Option<u64>,
+    pub(crate) packed_to: Option<u64>,
+    pub(crate) bytes: Option<u64>,
+    pub(crate) fenced: bool,
+    pub(crate) error: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -233,8 +248,23 @@ pub(crate) async fn show(cx: &Context) -> Result<BrokerDetails> {
         connections: signed("connections"),
         pending_transactions: signed("transactionsUndecided"),
         replication: replica.and_then(|it| it.status.as_ref()).map(replication),
+        tier: broker.and_then(tier),
         statistics: broker.and_then(|it| it.stats.clone().ok()).unwrap_or_default(),
         settings: settings.unwrap_or_default(),
+    })
+}
+
+fn tier(broker: &Broker) -> Option<Tier> {
+    let text = |name| broker.stat(name).map(str::to_owned);
+    Some(Tier {
+        url: text("tierUrl")?,
+        store_id: text("tierStoreId"),
+        backed_up_to: broker.number("tierBackedUpTo"),
+        backup_lag_bytes: broker.number("tierBackupLagBytes"),
+        packed_to: broker.number("tierPackedTo"),
+        bytes: broker.number("tierStoredBytes"),
+        fenced: broker.stat("tierFenced") == Some("true"),
+        error: text("tierError"),
     })
 }
 

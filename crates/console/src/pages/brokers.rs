@@ -9,7 +9,9 @@ use crate::context::Context;
 use crate::fields::link;
 use crate::format::{self, NONE};
 use crate::locale::Text;
-use crate::operations::brokers::{BrokerDetails, BrokerList, BrokerSummary, Replication, Role};
+use crate::operations::brokers::{
+    BrokerDetails, BrokerList, BrokerSummary, Replication, Role, Tier,
+};
 use crate::view::components::{
     Tone, alerts, badge, card, card_with, empty, pairs, table, tile, time, warnings, yes_or_no,
 };
@@ -159,6 +161,7 @@ pub(crate) fn show(cx: &Context, broker: &BrokerDetails) -> Page {
             } }))
         }
         @if let Some(status) = &broker.replication { (card(t!("Replication", "复制"), replication(status, &broker.members))) }
+        @if let Some(status) = &broker.tier { (card(t!("Backup and tiered storage", "备份与分层存储"), tier(status))) }
         (key_list(t!("Configuration", "配置"), settings))
         (key_list(t!("Runtime statistics", "运行时统计"), statistics))
     };
@@ -205,6 +208,25 @@ fn replication(status: &Replication, members: &[BrokerSummary]) -> Markup {
             } } }))
         }
     }
+}
+
+fn tier(status: &Tier) -> Markup {
+    let state = match (status.fenced, &status.error, status.backed_up_to) {
+        (true, ..) => badge(Tone::Bad, t!("Fenced", "已隔离")),
+        (_, Some(_), _) => badge(Tone::Bad, t!("Failing", "异常")),
+        (_, None, None) => badge(Tone::Warning, t!("Starting", "启动中")),
+        (_, None, Some(_)) => badge(Tone::Good, t!("Healthy", "正常")),
+    };
+    html! { dl {
+        dt { (t!("State", "状态")) } dd { (state) }
+        dt { (t!("Location", "存储位置")) } dd .name { code { (status.url) } }
+        dt { (t!("Store ID", "存储 ID")) } dd { code { (format::short(status.store_id.as_deref())) } }
+        dt { (t!("Backed up to offset", "已备份位点")) } dd { (format::count(status.backed_up_to)) }
+        dt { (t!("Not yet backed up", "待备份")) } dd { (size(status.backup_lag_bytes)) }
+        dt { (t!("Packed to offset", "已打包位点")) } dd { (format::count(status.packed_to)) }
+        dt { (t!("Size in the bucket", "存储桶用量")) } dd { (size(status.bytes)) }
+        @if let Some(error) = &status.error { dt { (t!("Error", "错误")) } dd .name { (error) } }
+    } }
 }
 
 /// Renders a collapsed list of raw keys and values, which the script can filter.

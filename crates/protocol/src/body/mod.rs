@@ -32,6 +32,7 @@ mod statistics;
 mod stats;
 mod subscription;
 mod subscription_group;
+mod tier;
 mod time_span;
 mod topic_config;
 mod topic_list;
@@ -88,6 +89,7 @@ pub use subscription::{QuerySubscriptionResponseBody, SubscriptionData};
 pub use subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupList, SubscriptionGroupWrapper,
 };
+pub use tier::{TierReport, TierStatusRequestBody};
 pub use time_span::{QueryConsumeTimeSpanBody, QueueTimeSpan};
 pub use topic_config::{CreateTopicListRequestBody, TopicConfig, TopicConfigSerializeWrapper};
 pub use topic_list::{GroupList, TopicList};

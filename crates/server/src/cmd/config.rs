@@ -1,8 +1,10 @@
 //! `hotfire config`: lists the configuration keys, or validates a configuration file.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use broker::BrokerConfig;
 use clap::{Args, Subcommand};
+use runtime_tokio::TokioRuntime;
 
 use crate::config::auth;
 use crate::config::broker::{Endpoints, broker_config};
@@ -96,7 +98,7 @@ async fn check(args: &ConfigCheckArgs) -> Result<(), Failure> {
         lines.extend(warnings.iter().map(|warning| format!("  {warning}")));
     }
     if role == Role::Broker {
-        lines.push(format!("store: {}", check_broker(&settings)?.display()));
+        lines.push(format!("store: {}", check_broker(&settings).await?.display()));
     } else {
         config::cluster::secret(&settings)?;
     }
@@ -127,7 +129,7 @@ fn setting_lines(settings: &Settings) -> Vec<String> {
 }
 
 /// Runs the checks of a broker's startup, and returns its store directory.
-fn check_broker(settings: &Settings) -> Result<PathBuf, Failure> {
+async fn check_broker(settings: &Settings) -> Result<PathBuf, Failure> {
     let configured = settings.text("namesrvAddr");
     let namesrv = address::list(&configured)
         .map_err(|wrong| settings.refuse("namesrvAddr", &format!("{configured}: {wrong}")))?;
@@ -135,10 +137,22 @@ fn check_broker(settings: &Settings) -> Result<PathBuf, Failure> {
     let endpoints = Endpoints { listen: None, host_default: "0.0.0.0", namesrv };
     let mut broker = broker_config(settings, endpoints)?;
     replicas::check(settings, &broker)?;
+    check_tier(settings, &broker).await?;
     let data = data_dir(None, settings)?;
     if auth::is_enabled(settings) {
         auth::configure(&mut broker, settings, None, &data)?;
     }
     store_paths(settings, &data)?;
     Ok(data)
+}
+
+/// Loads the tier's credentials and certificates as a broker does, without contacting the bucket.
+async fn check_tier(settings: &Settings, broker: &BrokerConfig) -> Result<(), Failure> {
+    let Ok(Some(tier)) = broker.tier() else { return Ok(()) };
+    let runtime = TokioRuntime::open_with(Path::new("."), &config::tier::directories(broker));
+    let runtime = runtime.map_err(|error| {
+        Failure::from_error("failed to read the files of the tier", &error).usage_error()
+    })?;
+    let opened = tier::Bucket::open(&runtime, &tier, &broker.cluster, &broker.name).await;
+    opened.map(drop).map_err(|error| config::tier::refuse(settings, &error).into())
 }

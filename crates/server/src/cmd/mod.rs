@@ -31,6 +31,7 @@ pub(crate) mod replica;
 pub(crate) mod replicas;
 pub(crate) mod standalone;
 pub(crate) mod store;
+pub(crate) mod tier;
 pub(crate) mod top;
 pub(crate) mod topic;
 pub(crate) mod tx;

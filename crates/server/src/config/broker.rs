@@ -8,7 +8,7 @@ use message::delay::Levels;
 use store::{FlushMode, HoursError, PoolConfig, Retention, StoreConfig};
 
 use crate::config::address::{Address, check_host};
-use crate::config::{ConfigError, Settings, cluster, machine, replicas};
+use crate::config::{ConfigError, Settings, cluster, machine, replicas, tier};
 
 /// Addresses from the command line, which take precedence over the configuration keys.
 pub(crate) struct Endpoints {
@@ -96,7 +96,7 @@ pub(crate) fn broker_config(
         trace_topic: settings.flag("traceTopicEnable"),
         store_replies: settings.flag("storeReplyMessageEnable"),
         property_filter: settings.flag("enablePropertyFilter"),
-        properties: settings.all(),
+        properties: tier::resolved_properties(settings)?,
         long_polling: settings.flag("longPollingEnable"),
         short_polling_ms: settings.number("shortPollingTimeMills"),
         notify_consumer_ids_changed: settings.flag("notifyConsumerIdsChangedEnable"),

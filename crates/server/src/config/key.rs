@@ -150,6 +150,7 @@ impl Key {
             .iter()
             .any(|name| self.name.starts_with(name))
             || ["aclFile", "clusterSecretFile", "tls.config.file"].contains(&self.name)
+            || ["tierCredentialsFile", "tierCaFile"].contains(&self.name)
             || self.name.starts_with("tls.") && self.name.ends_with("Path")
     }
 

@@ -19,6 +19,7 @@ mod properties;
 mod raw;
 pub(crate) mod replicas;
 mod settings;
+pub(crate) mod tier;
 pub(crate) mod tls;
 mod toml_file;
 mod unknown;

@@ -9,5 +9,6 @@ mod open_files;
 pub(crate) mod proxy_protocol;
 pub(crate) mod standalone;
 pub(crate) mod startup;
+pub(crate) mod tier;
 pub(crate) mod tls;
 pub(crate) mod topology;

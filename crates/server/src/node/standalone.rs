@@ -7,13 +7,12 @@ use std::time::Duration;
 use broker::{Broker, BrokerConfig};
 use namesrv::{Namesrv, NamesrvConfig};
 use runtime::{Monotonic, Runtime};
-use store::StorePaths;
 
 use super::broker::RunningBroker;
 use super::control::Control;
-use super::startup::{check_free, open_runtime, start_namesrv, warn_about_open_ports};
+use super::startup::{check_free, open_broker_runtime, start_namesrv, warn_about_open_ports};
 use super::topology::Topology;
-use super::{proxy_protocol, tls};
+use super::{proxy_protocol, tier, tls};
 use crate::config::address::{Address, reachable};
 use crate::config::auth;
 use crate::config::broker::{Endpoints, broker_config};
@@ -66,11 +65,13 @@ pub(crate) async fn start(options: Options, control: &Control) -> Result<Option<
     }
     let addresses: Vec<&str> = wanted.iter().map(String::as_str).collect();
     check_free(&addresses).await?;
-    let runtime = open_runtime(&data, &config.store.paths, &config.acl_file)?;
+    let runtime = open_broker_runtime(&data, &config)?;
+    let plain = runtime.net.clone();
     auth::create_accounts(&runtime, &config, &settings, sources.file.as_deref()).await?;
     let tls = tls::start(&runtime, &settings, &sources)?;
     let runtime = proxy_protocol::over(&settings, runtime)?;
     let runtime = tls::over(&tls, runtime, &[&config.metrics_listen, &console]);
+    let runtime = tier::exempt_bucket(runtime, plain, &config);
     let began = runtime.clock.monotonic();
     let shared = ["aclEnable", "clusterAuthMode"];
     let mut properties = Settings::check(Role::Namesrv, Vec::new())?.all();
@@ -94,9 +95,11 @@ pub(crate) async fn start(options: Options, control: &Control) -> Result<Option<
     config.namesrv = vec![reachable(&address)];
     let all = [(runtime.clone(), config.clone())].into_iter().map(Ok);
     let all = all.chain(others.into_iter().map(|(directory, other)| {
-        let runtime = open_runtime(&data.join(directory), &StorePaths::default(), &other.acl_file)?;
+        let runtime = open_broker_runtime(&data.join(directory), &other)?;
+        let plain = runtime.net.clone();
         let runtime = proxy_protocol::over(&settings, runtime)?;
         let runtime = tls::over(&tls, runtime, &[&other.metrics_listen]);
+        let runtime = tier::exempt_bucket(runtime, plain, &other);
         Ok((runtime, BrokerConfig { namesrv: config.namesrv.clone(), ..other }))
     }));
     let all = all.collect::<Result<Vec<_>, Failure>>();

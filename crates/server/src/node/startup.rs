@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use broker::BrokerConfig;
 use namesrv::{Namesrv, NamesrvConfig};
@@ -31,10 +31,20 @@ pub(crate) fn open_runtime(
     paths: &StorePaths,
     acl_file: &Option<String>,
 ) -> Result<Runtime, Failure> {
+    open_with(root, &directories(paths, acl_file))
+}
+
+/// Like [`open_runtime`], with all files and directories of a broker.
+pub(crate) fn open_broker_runtime(root: &Path, broker: &BrokerConfig) -> Result<Runtime, Failure> {
+    let own = directories(&broker.store.paths, &broker.acl_file);
+    open_with(root, &[own, config::tier::directories(broker)].concat())
+}
+
+fn open_with(root: &Path, directories: &[PathBuf]) -> Result<Runtime, Failure> {
     if let Err(error) = raise_open_files() {
         tracing::warn!(%error, "failed to raise the open-file limit");
     }
-    TokioRuntime::open_with(root, &directories(paths, acl_file)).map_err(|error| {
+    TokioRuntime::open_with(root, directories).map_err(|error| {
         Failure::from_error("failed to open the data directory", &error)
             .remedy("pass --data DIR with a directory that this user can write to")
     })

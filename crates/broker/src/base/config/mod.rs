@@ -9,6 +9,9 @@ use std::time::Duration;
 
 use cluster_auth::ClusterSecret;
 use store::StoreConfig;
+use tier::TierConfig;
+
+use crate::base::StartError;
 
 /// The static replication role of a broker (`brokerRole`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -240,6 +243,21 @@ impl BrokerConfig {
         Duration::from_millis(self.number("shutdownDrainTime").unwrap_or(0))
     }
 
+    /// Returns the `tier*` settings in `properties`, or `None` if `tierUrl` is not set.
+    ///
+    /// # Errors
+    /// Returns an error that names the invalid setting.
+    pub fn tier(&self) -> Result<Option<TierConfig>, StartError> {
+        TierConfig::from_properties(&self.properties).map_err(|error| self.tier_error(error))
+    }
+
+    /// Adds the value of the setting to an error of the tier.
+    pub(crate) fn tier_error(&self, error: tier::ConfigError) -> StartError {
+        let value = self.properties.iter().rfind(|(key, _)| key == error.setting);
+        let value = value.map(|(_, value)| value.clone()).unwrap_or_default();
+        StartError::Config { setting: error.setting, value, cause: error.cause }
+    }
+
     /// Returns the value of a numeric setting that has no field.
     fn number(&self, name: &str) -> Option<u64> {
         self.properties.iter().rfind(|(key, _)| key == name)?.1.trim().parse().ok()
@@ -329,8 +347,13 @@ impl BrokerConfig {
 
     /// Returns the directory of the metadata files.
     pub(crate) fn table_dir(&self) -> String {
+        self.root_path("config")
+    }
+
+    /// Returns the path of a file or directory in the store's root.
+    pub(crate) fn root_path(&self, name: &str) -> String {
         let root = &self.store.root;
-        if root.is_empty() { "config".to_owned() } else { format!("{root}/config") }
+        if root.is_empty() { name.to_owned() } else { format!("{root}/{name}") }
     }
 
     /// Returns the interval of replication heartbeats, and the silence that disconnects a replica.

@@ -13,7 +13,7 @@ use crate::base::counters::send_times::{SEND_TIMES, Sample};
 use crate::handlers::context::Context;
 use crate::handlers::runtime_info::runtime_stats;
 use crate::node::metrics::page::{Page, flag, node_labels};
-use crate::node::metrics::{consumers, names, timers, traffic};
+use crate::node::metrics::{consumers, names, tier, timers, traffic};
 use crate::services::consume::commit;
 
 /// Renders all metrics. `without_exporter` omits those of rocketmq-exporter, whose names and labels
@@ -26,6 +26,7 @@ pub(crate) async fn page(cx: &Context, without_exporter: bool) -> String {
     runtime(cx, &mut page).await;
     traffic::collect(cx, &mut page);
     replica_metrics(cx, &mut page);
+    tier::collect(cx, &mut page);
     if cx.is_leader() {
         topic_metrics(cx, &mut page);
         producer_metrics(cx, &mut page);

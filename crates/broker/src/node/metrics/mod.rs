@@ -5,5 +5,6 @@ pub(crate) mod consumers;
 pub(crate) mod http;
 pub(crate) mod names;
 pub(crate) mod page;
+pub(crate) mod tier;
 pub(crate) mod timers;
 pub(crate) mod traffic;

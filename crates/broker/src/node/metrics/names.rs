@@ -134,6 +134,11 @@ const HELP: &[(&str, &str)] = &[
         "hotfire_store_scrubbed_bytes_total",
         "CommitLog bytes that the scrub has verified since startup.",
     ),
+    ("hotfire_tier_backup_lag_bytes", "Committed CommitLog bytes that a restore would lack."),
+    ("hotfire_tier_errors_total", "Bucket requests that failed or returned a corrupt object."),
+    ("hotfire_tier_fenced", "1 if another broker has replaced this leader in the bucket."),
+    ("hotfire_tier_stored_bytes", "Size of the backup and the packs in the bucket."),
+    ("hotfire_tier_unpacked_bytes", "CommitLog bytes after the last packed segment."),
     (
         "hotfire_unconsumed_deleted_total",
         "Messages of a topic that retention deleted before a group consumed them.",

@@ -18,8 +18,8 @@ use crate::config::{ConfigArgs, Role, address, replicas};
 use crate::failure::Failure;
 use crate::node::broker::RunningBroker;
 use crate::node::control::Control;
-use crate::node::startup::{check_free, load_settings, open_runtime, warn_about_open_ports};
-use crate::node::{proxy_protocol, tls};
+use crate::node::startup::{check_free, load_settings, open_broker_runtime, warn_about_open_ports};
+use crate::node::{proxy_protocol, tier, tls};
 use crate::term::output::announce;
 use config::BrokerSettingsArgs;
 
@@ -92,11 +92,13 @@ pub(crate) async fn run(args: BrokerArgs, control: &Control) -> Result<(), Failu
     auth::configure(&mut config, &settings, args.config.file.as_deref(), &data)?;
     warn_about_open_ports(&config);
     check_free(&[&config.listen]).await?;
-    let runtime = open_runtime(&data, &config.store.paths, &config.acl_file)?;
+    let runtime = open_broker_runtime(&data, &config)?;
+    let plain = runtime.net.clone();
     auth::create_accounts(&runtime, &config, &settings, args.config.file.as_deref()).await?;
     let tls = tls::start(&runtime, &settings, &args.config)?;
     let runtime = proxy_protocol::over(&settings, runtime)?;
     let runtime = tls::over(&tls, runtime, &[&config.metrics_listen]);
+    let runtime = tier::exempt_bucket(runtime, plain, &config);
     let Some(running) = RunningBroker::start(runtime, config, control).await? else {
         return Ok(());
     };

@@ -18,6 +18,7 @@ use runtime::Boxed;
 use runtime_tokio::TokioRuntime;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::bucket::EmptyBucket;
 use super::markdown::{code, code_list, escape, table};
 use crate::failure::Failure;
 use crate::node::embedded::Standalone;
@@ -28,9 +29,10 @@ const GROUP: &str = "reference";
 const TOPICS: [&str; 3] = ["Reference", "%RETRY%reference", "%DLQ%reference"];
 
 /// One metric for each condition under which the broker exports additional metrics.
-const CONDITIONAL: [&str; 13] = [
+const CONDITIONAL: [&str; 14] = [
     "hotfire_grpc_call_seconds",
     "hotfire_replica_behind_bytes",
+    "hotfire_tier_stored_bytes",
     "rocketmq_brokeruntime_earliest_message_timestamp",
     "rocketmq_commit_messages_total",
     "rocketmq_consumer_lag_latency",
@@ -58,7 +60,8 @@ and `metricsPromExporterPort` (default `127.0.0.1:5557`). `hotfire namesrv` uses
 (default `127.0.0.1:5556`) for the [name server metrics](#name-server-metrics).
 
 A metric whose value is unknown is omitted instead of being reported as 0. Replication, topic and
-consumer group metrics appear only when the broker has replicas, topics and groups.
+consumer group metrics appear only when the broker has replicas, topics and groups, and
+`hotfire_tier_*` metrics only with `tierUrl`.
 
 Broker metrics without a `node_id` label follow the conventions of rocketmq-exporter. Request
 `/metrics?exporter=false` to omit them.
@@ -109,7 +112,12 @@ fn section(name: &str, metric: &Metric) -> &'static str {
 
 /// Runs a temporary master and slave, and returns every metric that the master exports.
 async fn collect() -> Result<Metrics, Failure> {
+    let bucket = EmptyBucket::start().await;
+    let bucket = bucket.map_err(|error| Failure::from_error("failed to start a bucket", &error))?;
     let server = Standalone::builder()
+        .set("tierUrl", "s3://reference")
+        .set("tierEndpoint", format!("http://{}", bucket.address))
+        .set("tierCredentialsFile", bucket.credentials.path().display())
         .topology(Topology::MasterSlave)
         // Accept sends even if this machine's disk is almost full.
         .set("diskSpaceWarningLevelRatio", "0.99")

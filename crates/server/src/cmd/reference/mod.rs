@@ -2,6 +2,7 @@
 //!
 //! The output must be identical on every machine, because a test compares it with those files.
 
+mod bucket;
 mod cli;
 mod configuration;
 mod markdown;

@@ -1,4 +1,4 @@
-//! `hotfire store`: inspects, repairs and converts a store's files without a broker.
+//! `hotfire store`: inspects, repairs, restores and converts a store's files without a broker.
 
 mod check;
 mod directory;
@@ -7,6 +7,7 @@ mod import;
 mod progress;
 mod render;
 mod repair;
+mod restore;
 mod rollback;
 
 use clap::Subcommand;
@@ -16,6 +17,7 @@ use check::StoreCheckArgs;
 use dump::StoreDumpArgs;
 use import::StoreImportArgs;
 use repair::StoreRepairArgs;
+use restore::StoreRestoreArgs;
 use rollback::StoreRollbackArgs;
 
 /// Subcommands of `store`.
@@ -30,6 +32,8 @@ pub(crate) enum StoreCommand {
     /// Rebuild or remove files that are inconsistent with the CommitLog, after confirmation. The
     /// CommitLog is never modified
     Repair(StoreRepairArgs),
+    /// Rebuild an empty store from the backup in the broker's bucket (tierUrl)
+    Restore(StoreRestoreArgs),
     /// Convert a store of RocketMQ's DLedger mode into a new store for hotfire. The source is never
     /// modified, and an interrupted import can be run again
     Import(StoreImportArgs),
@@ -43,6 +47,7 @@ pub(crate) async fn run(command: StoreCommand) -> Result<(), Failure> {
         StoreCommand::Check(args) => check::run(args).await,
         StoreCommand::Dump(args) => dump::run(args).await,
         StoreCommand::Repair(args) => repair::run(args).await,
+        StoreCommand::Restore(args) => restore::run(args).await,
         StoreCommand::Import(args) => import::run(args).await,
         StoreCommand::PrepareRollback(args) => rollback::run(args).await,
     }

@@ -1,5 +1,6 @@
 //! `hotfire store prepare-rollback`: prepares a store for RocketMQ to run on it again.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
@@ -54,7 +55,8 @@ pub(crate) async fn run(args: StoreRollbackArgs) -> Result<(), Failure> {
     }
     let settings = config::load(Role::Broker, args.config.file.as_deref(), &args.config.set)?;
     let endpoints = Endpoints { listen: None, host_default: "127.0.0.1", namesrv: Vec::new() };
-    let configured = broker_config(&settings, endpoints)?.store;
+    let broker = broker_config(&settings, endpoints)?;
+    let configured = broker.store.clone();
     let opened = open(&args.dir, &args.config)?;
     refuse_unsupported(&opened, &args.dir).await?;
     // Opening a directory that is not a store would create one.
@@ -63,7 +65,8 @@ pub(crate) async fn run(args: StoreRollbackArgs) -> Result<(), Failure> {
     let retention =
         Retention { reserved_ms: RETAIN_ALL_MS, forcible: false, ..configured.retention.clone() };
     let config = StoreConfig { paths, retention, ..configured };
-    let handles = StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
+    let disk = runtime.disk;
+    let handles = StoreHandles { disk: disk.clone(), clock: runtime.clock, tasks: runtime.tasks };
     let (target, name) = match args.to {
         Version::Four => (RollbackTarget::Rocketmq4, "RocketMQ 4.9"),
         Version::Five => (RollbackTarget::Rocketmq5, "RocketMQ 5"),
@@ -72,13 +75,30 @@ pub(crate) async fn run(args: StoreRollbackArgs) -> Result<(), Failure> {
     let what = format!("failed to prepare {dir} for {name}");
     let store = Store::open(handles, config).await;
     let store = store.map_err(|error| Failure::from_error(&what, &error).usage_error())?;
-    let prepared = store.prepare_rollback(target).await;
+    let prepared = match broker::tiered_topics(&disk, &broker, &store).await {
+        Ok(None) => {
+            store.prepare_rollback(target).await.map_err(|error| Failure::from_error(&what, &error))
+        }
+        Ok(Some(topics)) => Err(has_tiered_messages(&what, topics)),
+        Err(error) => Err(Failure::from_error(&what, &error)),
+    };
     let closed = store.shutdown().await;
-    let timers = prepared.map_err(|error| Failure::from_error(&what, &error))?;
+    let timers = prepared?;
     closed.map_err(|error| Failure::from_error(&what, &error))?;
     let text = match args.json {
         true => json!({ "pendingTimers": timers }).to_string(),
         false => format!("{dir} is ready for {name}, with {timers} pending timer messages"),
     };
     output::write(format!("{text}\n").as_bytes()).map(drop)
+}
+
+fn has_tiered_messages(what: &str, topics: BTreeSet<String>) -> Failure {
+    let failure = Failure::new(what)
+        .because("the store has packs in its bucket, which RocketMQ cannot read")
+        .remedy(
+            "start the broker, and shorten the retention of the tiered topics or purge them, until \
+             config/tier.json lists no segments",
+        );
+    let describe = |topic| format!("topic {topic} has messages that are only in the bucket");
+    topics.into_iter().map(describe).fold(failure, Failure::because)
 }

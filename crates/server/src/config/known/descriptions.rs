@@ -652,6 +652,60 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "scrubBytesPerSecondMax",
         "Maximum rate, in bytes per second, of the background verification. Specific to hotfire.",
     ),
+    // Keys of the tier.
+    (
+        "tierUrl",
+        "Location of the backup and of tiered messages, as s3://BUCKET/PREFIX. All replicas of a \
+         broker name need the same value. Empty disables the tier. Specific to hotfire.",
+    ),
+    (
+        "tierEndpoint",
+        "The http or https URL of the S3 server. Required with tierUrl. Specific to hotfire.",
+    ),
+    (
+        "tierCredentialsFile",
+        "Path of a properties file with accessKey, secretKey and an optional sessionToken. \
+         Changes take effect without a restart. Required with tierUrl. Specific to hotfire.",
+    ),
+    ("tierRegion", "Region with which bucket requests are signed. Specific to hotfire."),
+    (
+        "tierVirtualHost",
+        "Whether the bucket's name is sent in the host name instead of the path. Specific to \
+         hotfire.",
+    ),
+    (
+        "tierCaFile",
+        "Path of the PEM certificates that verify an https tierEndpoint. Default: the system's CA \
+         bundle. Specific to hotfire.",
+    ),
+    (
+        "tierLocalTime",
+        "Time, in milliseconds, for which the CommitLog stays on disk. If it is set, deleteWhen \
+         does not apply. Default: fileReservedTime. Specific to hotfire.",
+    ),
+    (
+        "tierUploadInterval",
+        "Maximum interval, in milliseconds, between backup uploads. Specific to hotfire.",
+    ),
+    (
+        "tierDeleteDelay",
+        "Time, in milliseconds, before an unused object is deleted from the bucket. Specific to \
+         hotfire.",
+    ),
+    (
+        "tierCacheBytes",
+        "Size, in bytes, of the memory cache for tiered reads. Specific to hotfire.",
+    ),
+    (
+        "tierReadBytesPerSecondMax",
+        "Maximum rate, in bytes per second, of tiered reads. 0 means unlimited. Specific to \
+         hotfire.",
+    ),
+    (
+        "tierUploadBytesPerSecondMax",
+        "Maximum rate, in bytes per second, of uploads to the bucket. 0 means unlimited. Specific \
+         to hotfire.",
+    ),
     // Name server keys.
     (
         "kvConfigPath",

@@ -6,6 +6,7 @@ pub(crate) mod harmless;
 mod namesrv;
 mod network;
 mod store;
+mod tier;
 mod unsupported;
 
 use super::key::{Key, Role};
@@ -16,7 +17,9 @@ pub(crate) use unsupported::alternative;
 /// Returns the keys of the given server role, except those in the [`harmless`] groups.
 pub(crate) fn keys(role: Role) -> impl Iterator<Item = &'static Key> {
     let tables: &[&[Key]] = match role {
-        Role::Broker => &[broker::KEYS, store::KEYS, network::KEYS, unsupported::BROKER],
+        Role::Broker => {
+            &[broker::KEYS, store::KEYS, tier::KEYS, network::KEYS, unsupported::BROKER]
+        }
         Role::Namesrv => &[namesrv::KEYS, network::KEYS, unsupported::NAMESRV],
     };
     tables.iter().flat_map(|table| table.iter())

@@ -1,0 +1,319 @@
+//! Rebuilds an empty store from the bucket, as a follower would from its leader.
+//!
+//! The restored log ends with a record that sets a new store id, so that no replica of the restored
+//! store ever writes under the id of its source. A marker file prevents startup until then.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use bytes::Bytes;
+use message::record::View;
+use runtime::{Disk, Runtime};
+use state::{Change, change};
+use store::{
+    AppendError, Busy, ExpiredOffsets, FlushMode, Part, ReplicateError, ReplicationMode, Store,
+    StoreConfig, StoreHandles,
+};
+use tier::{Bucket, ChunkKey, StoreId, TierError};
+use tokio::sync::oneshot;
+
+use super::new_store_id;
+use super::source::{Backup, Source};
+use crate::base::{BrokerConfig, StartError, table_file};
+use crate::log::chunks::Received;
+use crate::log::state_log::NO_HOST;
+use crate::log::tier::RESTORE_MARKER;
+
+/// The number of chunks that are downloaded at the same time.
+const DOWNLOADS: usize = 6;
+/// The backoff while the store flushes its backlog.
+const BACKOFF_WHILE_BUSY: Duration = Duration::from_millis(10);
+
+/// The options of [`restore`].
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct RestoreOptions {
+    /// The store to restore. By default, it is the only store that is not superseded.
+    pub store_id: Option<StoreId>,
+    /// Whether the restored store fences its source, and deletes the source's objects when they
+    /// expire. Otherwise it only reads them.
+    pub take_over: bool,
+}
+
+/// The result of [`restore`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Restored {
+    /// The id of the store whose backup was restored.
+    pub source: StoreId,
+    /// The id of the new store.
+    pub store_id: StoreId,
+    /// The offset of the first segment.
+    pub log_start: u64,
+    /// The end of the restored records. The record with the new store id follows.
+    pub log_end: u64,
+    /// The store time of the last restored record, in ms since the Unix epoch.
+    pub last_record_ms: Option<u64>,
+    /// The end of the backup, if a missing chunk has ended the restore earlier.
+    pub end_after_gap: Option<u64>,
+}
+
+/// The reason why [`restore`] failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RestoreError {
+    /// A setting is missing or invalid, or does not match the backup.
+    #[error(transparent)]
+    Config(#[from] StartError),
+    /// A directory of the store contains files.
+    #[error("the store is not empty: it contains {path}")]
+    NotEmpty {
+        /// The first file or directory that was found.
+        path: String,
+    },
+    /// The bucket has no head for this broker name.
+    #[error("{url} contains no backup; check tierUrl, brokerClusterName and brokerName")]
+    NoBackup {
+        /// The broker name's prefix.
+        url: String,
+    },
+    /// The options do not select exactly one store.
+    #[error("select one of the stores in {url} by its id")]
+    StoreIdRequired {
+        /// The broker name's prefix.
+        url: String,
+        /// A description of each store, which starts with its id.
+        choices: Vec<String>,
+    },
+    /// The log has a gap before the snapshot's position.
+    #[error("the chunk {url} is missing, but the snapshot needs the log up to offset {needed_to}")]
+    Incomplete {
+        /// The pattern of the missing chunk's URL.
+        url: String,
+        /// The snapshot's position.
+        needed_to: u64,
+    },
+    /// A request failed, or an object is corrupt.
+    #[error(transparent)]
+    Bucket(#[from] TierError),
+    /// The store could not be written.
+    #[error("failed to write the store: {0}")]
+    Store(String),
+}
+
+fn failed(error: impl ToString) -> RestoreError {
+    RestoreError::Store(error.to_string())
+}
+
+/// Restores the newest backup of `config`'s broker name into its empty store. `progress` receives the
+/// number of restored log bytes and their total. Only `take_over` writes to the bucket.
+///
+/// # Errors
+/// Returns a [`RestoreError`]. A broker refuses to start on a partly restored store, and the store
+/// must be emptied before the next attempt.
+pub async fn restore(
+    runtime: &Runtime,
+    config: &BrokerConfig,
+    options: RestoreOptions,
+    mut progress: impl FnMut(u64, u64) + Send,
+) -> Result<Restored, RestoreError> {
+    let refuse =
+        |setting, value: String, cause: String| StartError::Config { setting, value, cause };
+    let unset = || refuse("tierUrl", String::new(), "a restore needs the backup's URL".into());
+    let (tier, disk) = (config.tier()?.ok_or_else(unset)?, &runtime.disk);
+    let bucket = Bucket::open(runtime, &tier, &config.cluster, &config.name).await;
+    let bucket = bucket.map_err(|error| config.tier_error(error))?;
+    let kept = [Some(&tier.credentials_file), tier.ca_file.as_ref(), config.acl_file.as_ref()];
+    check_empty(disk, config, &kept).await?;
+    let source = Source { bucket, clock: runtime.clock.clone() };
+    let backup = source.find(options.store_id).await?;
+    let Backup { key, head, .. } = &backup;
+    if head.segment_size != config.store.segment_size {
+        let cause = format!("the backup has segments of {} bytes", head.segment_size);
+        let value = config.store.segment_size.to_string();
+        return Err(refuse("mappedFileSizeCommitLog", value, cause).into());
+    }
+    let files = snapshot_files(&head.snapshot).await;
+    let files = files.map_err(|cause| source.bucket.corrupt(&key.to_string(), cause))?;
+
+    let marker = config.root_path(RESTORE_MARKER);
+    if !config.store.root.is_empty() {
+        disk.create_dir(&config.store.root).await.map_err(failed)?;
+    }
+    disk.replace(&marker, key.to_string().as_bytes()).await.map_err(failed)?;
+    if head.log_start > 0 {
+        let store = open(runtime, config, ReplicationMode::Followed).await?;
+        close(&store, store.begin_at_next_open(head.log_start).await.map_err(failed)).await?;
+    }
+    let store = open(runtime, config, ReplicationMode::Followed).await?;
+    let copied = copy_log(runtime, &source, &backup, &store, &mut progress).await;
+    let last_record_ms = close(&store, copied).await?;
+
+    let store_id = new_store_id(&runtime.rng, &runtime.clock);
+    let start =
+        Change::TierStart { store_id: store_id.0, url: tier.url, takes_over: options.take_over };
+    let store = open(runtime, config, ReplicationMode::Ignored).await?;
+    close(&store, append_change(&store, start).await).await?;
+    disk.create_dir(&config.table_dir()).await.map_err(failed)?;
+    for (name, text) in files {
+        let path = config.table_path(&name);
+        table_file::replace(disk, &path, text.as_bytes()).await.map_err(failed)?;
+    }
+    disk.sync_dir(&config.store.root).await.map_err(failed)?;
+    if options.take_over {
+        source.supersede(key.store).await?;
+    }
+    disk.remove_file(&marker).await.map_err(failed)?;
+    disk.sync_dir(&config.store.root).await.map_err(failed)?;
+    runtime::sometimes!("tier: a store was restored");
+    Ok(Restored {
+        source: key.store,
+        store_id,
+        log_start: head.log_start,
+        log_end: backup.end,
+        last_record_ms,
+        end_after_gap: backup.end_after_gap,
+    })
+}
+
+/// Fails if a directory of the store contains anything except the files in `kept`.
+async fn check_empty(
+    disk: &Disk,
+    config: &BrokerConfig,
+    kept: &[Option<&String>],
+) -> Result<(), RestoreError> {
+    let paths = &config.store.paths;
+    let elsewhere = [&paths.commit_log, &paths.queues, &paths.index].into_iter().flatten();
+    let directories: Vec<&String> = elsewhere.chain([&config.store.root]).collect();
+    let names = kept.iter().flatten().filter_map(|path| path.rsplit('/').next());
+    let names: Vec<&str> = names.chain(["lost+found"]).collect();
+    for directory in directories {
+        let entries = match disk.list(directory).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            entries => entries.map_err(failed)?,
+        };
+        if let Some(entry) = entries.iter().find(|entry| !names.contains(&entry.name.as_str())) {
+            let separator = if directory.is_empty() { "" } else { "/" };
+            let path = format!("{directory}{separator}{}", entry.name);
+            return Err(RestoreError::NotEmpty { path });
+        }
+    }
+    Ok(())
+}
+
+/// Validates a snapshot, and returns the contents of the files in `config/` by name.
+async fn snapshot_files(snapshot: &[u8]) -> Result<BTreeMap<String, String>, String> {
+    Received::from_whole(snapshot).await?;
+    let files: BTreeMap<String, String> =
+        serde_json::from_slice(snapshot).map_err(|error| error.to_string())?;
+    match files.keys().find(|name| !name.ends_with(".json") || name.contains(['/', '\\'])) {
+        Some(name) => Err(format!("its snapshot has a file named {name:?}")),
+        None => Ok(files),
+    }
+}
+
+/// Opens the store without retention.
+async fn open(
+    runtime: &Runtime,
+    config: &BrokerConfig,
+    copies: ReplicationMode,
+) -> Result<Store, RestoreError> {
+    let Runtime { disk, clock, tasks, .. } = runtime.clone();
+    let config =
+        StoreConfig { copies, flush: FlushMode::Async, pool: None, ..config.store.clone() };
+    let store = Box::pin(Store::open(StoreHandles { disk, clock, tasks }, config)).await;
+    let store = store.map_err(failed)?;
+    store.retain_from(0);
+    store.set_awaits_releases(true);
+    Ok(store)
+}
+
+/// Shuts the store down, and returns the first error.
+async fn close<T>(store: &Store, result: Result<T, RestoreError>) -> Result<T, RestoreError> {
+    let closed = store.shutdown().await;
+    result.and_then(|value| closed.map(|()| value).map_err(failed))
+}
+
+/// Appends the chunks, and returns the store time of the last record.
+async fn copy_log(
+    runtime: &Runtime,
+    source: &Source,
+    Backup { head, chunks, end, .. }: &Backup,
+    store: &Store,
+    progress: &mut (impl FnMut(u64, u64) + Send),
+) -> Result<Option<u64>, RestoreError> {
+    let offsets = ExpiredOffsets::new(head.log_start, head.queue_offsets.clone());
+    store.adopt_expired_offsets(&offsets).await.map_err(failed)?;
+    let (mut waiting, mut downloads) = (chunks.iter(), VecDeque::new());
+    let mut last_records = Bytes::new();
+    progress(0, end - head.log_start);
+    loop {
+        for key in waiting.by_ref().take(DOWNLOADS - downloads.len()) {
+            downloads.push_back(download(runtime, source.clone(), *key));
+        }
+        let Some(next) = downloads.pop_front() else { break };
+        let part = next.await.map_err(failed)??;
+        if let Part::Records { bytes, .. } = &part
+            && View::parse(bytes).is_ok()
+        {
+            last_records = bytes.clone();
+        }
+        append(runtime, store, part).await?;
+        store.advance_commit_point(store.replicated_to());
+        progress(store.replicated_to() - head.log_start, end - head.log_start);
+    }
+    if store.replicated_to() != *end {
+        return Err(failed(format!("the log ends at {} instead of {end}", store.replicated_to())));
+    }
+    let (mut rest, mut time_ms) = (&last_records[..], None);
+    while let Ok(view) = View::parse(rest) {
+        (rest, time_ms) = (&rest[view.store_size as usize..], Some(view.store_timestamp));
+    }
+    Ok(time_ms)
+}
+
+/// Starts a download, which ends when its receiver is dropped.
+fn download(
+    runtime: &Runtime,
+    source: Source,
+    key: ChunkKey,
+) -> oneshot::Receiver<Result<Part, TierError>> {
+    let (mut sender, receiver) = oneshot::channel();
+    runtime.tasks.detach("broker.restore", async move {
+        let part = tokio::select! {
+            biased;
+            () = sender.closed() => return,
+            part = source.part(key) => part,
+        };
+        let _ = sender.send(part);
+    });
+    receiver
+}
+
+/// Appends the rest of a part, which can overlap the log.
+async fn append(runtime: &Runtime, store: &Store, mut part: Part) -> Result<(), RestoreError> {
+    loop {
+        part = match part.behind(store.replicated_to()) {
+            Part::Damaged { to, .. } => Part::Damaged { from: store.replicated_to(), to },
+            records => records,
+        };
+        match store.append_replicated(&part).await {
+            Err(ReplicateError::Append(AppendError::Busy { cause, .. })) if cause != Busy::Disk => {
+                runtime.clock.sleep(BACKOFF_WHILE_BUSY).await;
+            }
+            appended => return appended.map_err(failed),
+        }
+    }
+}
+
+async fn append_change(store: &Store, change: Change) -> Result<(), RestoreError> {
+    let (body, _) = change::encode([&change], store.state_len_max());
+    loop {
+        let appended = store.state_appender().append_state(&body, NO_HOST);
+        match appended {
+            Err(AppendError::SegmentNotReady) => store.segment_ready().await.map_err(failed)?,
+            appended => return appended.map(drop).map_err(failed),
+        }
+    }
+}
