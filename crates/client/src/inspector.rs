@@ -8,8 +8,7 @@ use protocol::body::{
 use protocol::header::{
     GetConsumerRunningInfoRequestHeader, GetPopHistoryRequestHeader, GetPopLagRequestHeader,
     PullMessageRequestHeader, PullMessageResponseHeader, QueryConsumeQueueRequestHeader,
-    QueryMessageRequestHeader, SearchOffsetRequestHeader, SearchOffsetResponseHeader,
-    ViewMessageRequestHeader,
+    SearchOffsetRequestHeader, SearchOffsetResponseHeader, ViewMessageRequestHeader,
 };
 use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode};
 
@@ -154,19 +153,8 @@ impl Inspector {
     /// # Errors
     /// See [`Inspector::read`].
     pub async fn find(&self, query: &KeyQuery) -> Result<Vec<MessageExt>, ClientError> {
-        let header = QueryMessageRequestHeader {
-            topic: query.topic.clone(),
-            key: query.key.clone(),
-            max_num: i32::try_from(query.count_max).unwrap_or(i32::MAX),
-            begin_timestamp: signed(query.begin_ms),
-            end_timestamp: signed(query.end_ms),
-            unique_key_query: Some(query.is_unique),
-            ..QueryMessageRequestHeader::default()
-        };
-        let mut found = match self.request(RequestCode::QUERY_MESSAGE, &header).await {
-            Err(ClientError::Refused { code: ResponseCode::QUERY_NOT_FOUND, .. }) => Vec::new(),
-            response => self.messages(response?)?,
-        };
+        let response = self.client.request_key_pages(&self.address, query).await?;
+        let mut found = response.map_or(Ok(Vec::new()), |response| self.messages(response))?;
         // A RocketMQ broker also returns messages whose key has the same hash.
         found.retain(|MessageExt { message, .. }| {
             let mut keys = message.keys().unwrap_or_default().split(' ');

@@ -8,7 +8,10 @@ use crate::client::Client;
 use crate::decompress::decompress;
 use crate::error::ClientError;
 use crate::route::MASTER_ID;
-use crate::transport::{check_success, invalid_response};
+use crate::transport::invalid_response;
+
+/// The field with which a broker requests another page, because it has not searched all packs.
+const BEFORE: &str = "hotfireBefore";
 
 /// The criteria for looking up messages by key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,12 +84,8 @@ impl Client {
             broker_name: broker_name.to_owned(),
             topic: query.topic.clone(),
         })?;
-        let command = RemotingCommand::request(RequestCode::QUERY_MESSAGE, &header(query));
-        let response = match self.0.transport.request(address, command).await {
-            Err(ClientError::Refused { code: ResponseCode::QUERY_NOT_FOUND, .. }) => {
-                return Ok(KeyAnswer::default());
-            }
-            responded => check_success(address, responded?)?,
+        let Some(response) = self.request_key_pages(address, query).await? else {
+            return Ok(KeyAnswer::default());
         };
         let header: QueryMessageResponseHeader =
             response.header().map_err(|error| invalid_response(address, error))?;
@@ -101,6 +100,39 @@ impl Client {
             index_timestamp: u64::try_from(header.index_last_update_timestamp).unwrap_or(0),
             index_physical: u64::try_from(header.index_last_update_phyoffset).unwrap_or(0),
         })
+    }
+
+    /// Requests the matches of `query` page by page, and returns them as one response. Returns `None`
+    /// if there is no match.
+    pub(crate) async fn request_key_pages(
+        &self,
+        address: &str,
+        query: &KeyQuery,
+    ) -> Result<Option<RemotingCommand>, ClientError> {
+        let (mut header, mut before) = (header(query), None::<u64>);
+        let mut found: Option<RemotingCommand> = None;
+        loop {
+            let mut command = RemotingCommand::request(RequestCode::QUERY_MESSAGE, &header);
+            if let Some(before) = before {
+                command.ext_fields.insert(BEFORE, before.to_string());
+            }
+            let page = match self.0.transport.request(address, command).await {
+                Err(ClientError::Refused { code: ResponseCode::QUERY_NOT_FOUND, .. }) => break,
+                responded => responded?,
+            };
+            let next = page.ext_fields.get(BEFORE).and_then(|next| next.parse().ok());
+            before = next.filter(|next| before.is_none_or(|before| *next < before));
+            let count = i32::try_from(record::views(&page.body).count()).unwrap_or(i32::MAX);
+            header.max_num = header.max_num.saturating_sub(count);
+            match &mut found {
+                Some(newer) => newer.body = [&page.body[..], &newer.body[..]].concat().into(),
+                None => found = Some(page),
+            }
+            if before.is_none() || header.max_num <= 0 && !query.is_unique {
+                break;
+            }
+        }
+        Ok(found.filter(|response| !response.body.is_empty()))
     }
 
     /// Looks up a message by its unique ID or its offset message ID. Returns `None` if no broker of
