@@ -180,7 +180,7 @@ fn find_queue<'a>(
 /// Checks that the offset is within the queue's stored range.
 fn stored_offset(pops: &Pops, of: &GroupQueue<'_>, offset: i64) -> Result<u64, Refusal> {
     let queue = pops.store.queue(of.topic, of.queue_id);
-    let (min, end) = (queue.min_offset().0, queue.known_end().0);
+    let (min, end) = (pops.history().first_offset(&queue), queue.known_end().0);
     u64::try_from(offset).ok().filter(|offset| (min..end).contains(offset)).ok_or_else(|| {
         let (topic, id) = (of.topic, of.queue_id);
         let remark =

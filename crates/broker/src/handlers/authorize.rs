@@ -309,7 +309,9 @@ async fn read_message(cx: &Context, offset: PhysicalOffset) -> Result<Bytes, Ref
     let dispatched = store.dispatched().wait(offset.0.saturating_add(1));
     let _ = cx.clock.timeout(MESSAGE_WAIT_MAX, dispatched).await;
     let missing = || no_message(offset);
-    let record = store.message_at(offset).await.map_err(Refusal::system)?.ok_or_else(missing)?;
+    let Some(record) = store.message_at(offset).await? else {
+        return cx.history().tiered_message_at(offset).await?.ok_or_else(missing);
+    };
     let message = View::parse(&record).map_err(|_| missing())?;
     let queue = store.find_queue(message.topic, message.queue_id).ok_or_else(missing)?;
     let entries = store.queue_entries(&queue, message.queue_offset, 1).await;

@@ -37,7 +37,8 @@ pub(crate) async fn unused_topics(
     unused.retain(|topic| !is_used(topic) && !is_system_topic(topic));
     let has_messages = |topic: &String| {
         let ends = cx.store.next_offsets(topic);
-        ends.into_iter().any(|(id, end)| end > cx.store.queue(topic, id).min_offset().0)
+        ends.into_iter()
+            .any(|(id, end)| end > cx.history().first_offset(&cx.store.queue(topic, id)))
     };
     unused.retain(has_messages);
     if !unused.is_empty() {

@@ -85,9 +85,9 @@ async fn starting_offset(
     };
     let queue = found.map_err(|refusal| Refusal { suppress_response: true, ..refusal })?;
     let Some(queue) = queue else { return Ok(Some(0)) };
-    let from_first = must_read_all(&cx.store, &queue, skippable).await
+    let from_first = must_read_all(cx, &queue, skippable).await
         || !is_exact && is_first_message_recent(cx, &queue).await;
-    let first = from_first.then(|| first_offset(&cx.store, &queue).map(|first| first as i64));
+    let first = from_first.then(|| first_offset(cx, &queue).map(|first| first as i64));
     first.transpose().map_err(|refusal| Refusal { suppress_response: true, ..refusal })
 }
 

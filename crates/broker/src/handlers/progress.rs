@@ -5,8 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
-use message::{MessageQueue, QueueOffset};
+use message::MessageQueue;
 use protocol::RemotingCommand;
 use protocol::body::{
     ConsumeStats, ConsumeStatsList, OffsetWrapper, QueryConsumeTimeSpanBody,
@@ -18,25 +19,30 @@ use protocol::header::{
 };
 use runtime::sync::yield_now;
 use state::queue_key;
-use store::{QueueHandle, Store};
+use store::QueueHandle;
 
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
+use crate::log::history::History;
 use crate::services::consume::positions;
+
+/// How long one request waits for the store times of tiered messages, which are otherwise unknown.
+const TIERED_TIMES_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Returns the offset range and last update time of each queue of a topic.
 pub(crate) async fn topic(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let header: TopicRequestHeader = request.header()?;
     let config = cx.tables.known_topic(&header.topic)?;
-    let mut stats = TopicStatsTable::default();
+    let (mut stats, history) =
+        (TopicStatsTable::default(), cx.history().within(TIERED_TIMES_WAIT_MAX));
     for id in 0..config.write_queue_nums.max(config.read_queue_nums) {
         let mut offset = TopicOffset::default();
         if let Some(queue) = cx.store.find_queue(&header.topic, id) {
             let max = queue.max_offset();
-            offset.min_offset = queue.min_offset().0 as i64;
+            offset.min_offset = history.first_offset(&queue) as i64;
             offset.max_offset = max.0 as i64;
             offset.last_update_timestamp =
-                stored_before(&cx.store, &queue, max.0).await?.unwrap_or(0);
+                stored_before(history, &queue, max.0).await?.unwrap_or(0);
         }
         stats.offset_table.insert(MessageQueue::new(&header.topic, &cx.name, id), offset);
     }
@@ -56,10 +62,10 @@ pub(crate) async fn group(cx: &Context, request: &RemotingCommand) -> HandlerRes
         let listed: BTreeSet<&str> = list.split(';').collect();
         topics.retain(|topic| listed.contains(topic.as_str()));
     }
-    let mut all = ConsumeStats::default();
+    let (mut all, history) = (ConsumeStats::default(), cx.history().within(TIERED_TIMES_WAIT_MAX));
     for topic in topics {
         let Some(config) = consumed(cx, group, &topic) else { continue };
-        let stats = progress(cx, group, &topic, config.read_queue_nums).await?;
+        let stats = progress(cx, history, group, &topic, config.read_queue_nums).await?;
         all.consume_tps += stats.consume_tps;
         all.offset_table.extend(stats.offset_table);
     }
@@ -72,6 +78,7 @@ pub(crate) async fn all_groups(cx: &Context, request: &RemotingCommand) -> Handl
     let address = cx.advertised.get().map(ToString::to_string).unwrap_or_default();
     let mut all = ConsumeStatsList { broker_addr: address, ..ConsumeStatsList::default() };
     let mut topics = cx.state().offsets.topics_by_group();
+    let history = cx.history().within(TIERED_TIMES_WAIT_MAX);
     for group in cx.state().groups.names() {
         let mut by_topic = Vec::new();
         for topic in topics.remove(&group).unwrap_or_default() {
@@ -79,7 +86,7 @@ pub(crate) async fn all_groups(cx: &Context, request: &RemotingCommand) -> Handl
             if header.is_order && !config.order {
                 continue;
             }
-            let stats = progress(cx, &group, &topic, config.read_queue_nums).await?;
+            let stats = progress(cx, history, &group, &topic, config.read_queue_nums).await?;
             all.total_diff += stats.total_diff();
             by_topic.push(stats);
         }
@@ -95,7 +102,8 @@ pub(crate) async fn time_span(cx: &Context, request: &RemotingCommand) -> Handle
     let header: QueryConsumeTimeSpanRequestHeader = request.header()?;
     let config = cx.tables.known_topic(&header.topic)?;
     let now_ms = cx.clock.now_ms() as i64;
-    let mut body = QueryConsumeTimeSpanBody::default();
+    let (mut body, history) =
+        (QueryConsumeTimeSpanBody::default(), cx.history().within(TIERED_TIMES_WAIT_MAX));
     for id in 0..config.read_queue_nums {
         let message_queue = MessageQueue::new(&header.topic, &cx.name, id);
         let unknown = QueueTimeSpan {
@@ -111,17 +119,20 @@ pub(crate) async fn time_span(cx: &Context, request: &RemotingCommand) -> Handle
         };
         let next = unconsumed(cx, &header.group, &header.topic, id).start;
         let max = queue.max_offset().0;
-        let first = cx.store.earliest_time(&queue).await?;
+        let first = match history.starts_in_tier(&queue).await {
+            true => history.store_time_if_available(&queue, history.first_offset(&queue)).await?,
+            false => cx.store.earliest_time(&queue).await?,
+        };
         let min_time_stamp = first.map_or(-1, |time| time as i64);
-        let consumed = match next > queue.min_offset().0 {
-            true => stored_before(&cx.store, &queue, next).await?,
+        let consumed = match next > history.first_offset(&queue) {
+            true => stored_before(history, &queue, next).await?,
             false => Some(min_time_stamp),
         };
         let waiting =
-            if next < max { stored_before(&cx.store, &queue, next + 1).await? } else { None };
+            if next < max { stored_before(history, &queue, next + 1).await? } else { None };
         body.consume_time_span_set.push(QueueTimeSpan {
             min_time_stamp,
-            max_time_stamp: stored_before(&cx.store, &queue, max).await?.unwrap_or(-1),
+            max_time_stamp: stored_before(history, &queue, max).await?.unwrap_or(-1),
             consume_time_stamp: consumed.unwrap_or(-1),
             delay_time: waiting.map_or(0, |since| (now_ms - since).max(0)),
             ..unknown
@@ -170,6 +181,7 @@ pub(crate) fn consumed(cx: &Context, group: &str, topic: &str) -> Option<Arc<Top
 /// Returns a group's progress in the first `queues` queues of a topic.
 async fn progress(
     cx: &Context,
+    history: History<'_>,
     group: &str,
     topic: &str,
     queues: u32,
@@ -183,7 +195,7 @@ async fn progress(
             OffsetWrapper { consumer_offset: consumer_offset as i64, ..OffsetWrapper::default() };
         if let Some(queue) = cx.store.find_queue(topic, id) {
             offset.broker_offset = queue.max_offset().0 as i64;
-            let last = stored_before(&cx.store, &queue, consumer_offset).await?;
+            let last = stored_before(history, &queue, consumer_offset).await?;
             offset.last_timestamp = last.unwrap_or(0);
         }
         if let Some(state) = cx.state().offsets.pop_state(topic, group, id) {
@@ -205,17 +217,18 @@ pub(crate) fn unconsumed(cx: &Context, group: &str, topic: &str, queue_id: u32) 
     let offset = cx.machine.offset(topic, group, i32::try_from(queue_id).unwrap_or(i32::MAX));
     let committed = offset.and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0);
     let queue = cx.store.find_queue(topic, queue_id);
-    let (first, end) = queue.map_or((0, 0), |it| (it.min_offset().0, it.max_offset().0));
+    let (first, end) =
+        queue.map_or((0, 0), |it| (cx.history().first_offset(&it), it.max_offset().0));
     committed.max(first)..end
 }
 
 /// Returns the store time of the message before `offset`, if that message still exists.
 async fn stored_before(
-    store: &Store,
+    history: History<'_>,
     queue: &QueueHandle,
     offset: u64,
 ) -> Result<Option<i64>, Refusal> {
     let Some(before) = offset.checked_sub(1) else { return Ok(None) };
-    let time = store.store_time(queue, QueueOffset(before)).await?;
+    let time = history.store_time_if_available(queue, before).await?;
     Ok(time.map(|time| time as i64))
 }

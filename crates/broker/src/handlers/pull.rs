@@ -80,7 +80,9 @@ fn redirect_to_leader(
     let unchanged = PullMessageResponseHeader {
         suggest_which_broker_id: leader_id_in_route(&cx.pulls, header),
         next_begin_offset: from,
-        min_offset: queue.as_ref().map_or(from, |it| from.min(it.min_offset().0 as i64)),
+        min_offset: queue
+            .as_ref()
+            .map_or(from, |it| from.min(cx.history().first_offset(it) as i64)),
         max_offset: queue.as_ref().map_or(from, |it| from.max(it.max_offset().0 as i64)),
     };
     let remark = "this broker is a slave and its master is available; see slaveReadEnable";
@@ -113,7 +115,7 @@ fn redirect_after_reset(
     let moved = PullMessageResponseHeader {
         suggest_which_broker_id: 0,
         next_begin_offset: target,
-        min_offset: queue.min_offset().0 as i64,
+        min_offset: cx.history().first_offset(queue) as i64,
         max_offset: queue.max_offset().0 as i64,
     };
     let response = RemotingCommand::response_to(request, ResponseCode::PULL_OFFSET_MOVED);

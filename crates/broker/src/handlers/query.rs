@@ -13,6 +13,7 @@ use store::{QueryRequest, QueueEntry};
 
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
+use crate::log::history::READ_WAIT_MAX;
 use crate::services::queues::visible_message;
 
 /// The maximum number of entries in a response.
@@ -21,6 +22,9 @@ const COUNT_MAX: u64 = 10_000;
 const RECORDS_LEN_MAX: usize = protocol::frame::FRAME_SIZE_MAX - 1_024;
 /// The response field with the number of matching records that did not fit in the frame.
 const OMITTED: &str = "hotfireOmitted";
+/// The field with the log offset before which packs remain to be searched. A client repeats its
+/// request with the value from the response.
+const BEFORE: &str = "hotfireBefore";
 
 /// Returns the requested range of queue entries.
 pub(crate) async fn queue_entries(cx: &Context, request: &RemotingCommand) -> HandlerResult {
@@ -30,7 +34,7 @@ pub(crate) async fn queue_entries(cx: &Context, request: &RemotingCommand) -> Ha
     let queue = queue.ok_or_else(|| Refusal::system(format!("{id}@{topic} is not exist!")))?;
     let mut body = QueryConsumeQueueResponseBody {
         max_queue_index: queue.max_offset().0 as i64,
-        min_queue_index: queue.min_offset().0 as i64,
+        min_queue_index: cx.history().first_offset(&queue) as i64,
         ..QueryConsumeQueueResponseBody::default()
     };
     if let Some(group) = &header.consumer_group {
@@ -47,8 +51,7 @@ pub(crate) async fn queue_entries(cx: &Context, request: &RemotingCommand) -> Ha
         let remark = format!("Index {index} of {id}@{topic} is not exist!");
         return Ok(success(request).with_remark(remark).with_body(body.encode()).into());
     };
-    let entries = cx.store.queue_entries(&queue, QueueOffset(from), count).await;
-    let entries = entries.map_err(Refusal::system)?;
+    let entries = cx.history().queue_entries(&queue, QueueOffset(from), count).await?;
     let entry = |entry: QueueEntry| ConsumeQueueData {
         physic_offset: entry.physical.0 as i64,
         physic_size: entry.len as i32,
@@ -75,18 +78,24 @@ pub(crate) async fn by_key(cx: &Context, request: &RemotingCommand) -> HandlerRe
         begin_ms: u64::try_from(header.begin_timestamp).unwrap_or(0),
         end_ms: u64::try_from(header.end_timestamp).unwrap_or(0),
     };
-    let mut found = cx.store.query(&query).await;
+    let before = request.ext_fields.get(BEFORE).map(str::parse).transpose();
+    let before = before.map_err(|_| Refusal::system(format!("{BEFORE} is not a log offset")))?;
+    let (history, is_unique) =
+        (cx.history().within(READ_WAIT_MAX), header.unique_key_query == Some(true));
+    let mut found = history.query(&query, is_unique, before).await;
     let unbounded = QueryRequest { begin_ms: 0, end_ms: i64::MAX as u64, ..query };
-    if header.unique_key_query == Some(true)
+    if is_unique
         && (query.begin_ms, query.end_ms) != (unbounded.begin_ms, unbounded.end_ms)
-        && found.as_ref().is_ok_and(|found| found.messages.is_empty())
+        && found.as_ref().is_ok_and(|(found, next)| found.messages.is_empty() && next.is_none())
     {
         // Clients derive the range from the ID, which depends on the producer's clock and time zone.
-        found = cx.store.query(&unbounded).await;
+        found = history.query(&unbounded, is_unique, before).await;
     }
-    let mut found = found.map_err(Refusal::system)?;
-    if found.messages.is_empty() {
+    let (mut found, next) = found?;
+    // Only hotfire's client accepts an empty page.
+    if found.messages.is_empty() && (next.is_none() || !request.has_parts_flag()) {
         let remark = match found.cut_short && wanted > 0 {
+            _ if next.is_some() => "older segments were not searched; query an earlier time range",
             false => "can not find message, maybe time range not correct",
             true => "too many index entries match this key; query a later time range",
         };
@@ -96,6 +105,9 @@ pub(crate) async fn by_key(cx: &Context, request: &RemotingCommand) -> HandlerRe
         index_last_update_timestamp: found.index_timestamp as i64,
         index_last_update_phyoffset: found.index_physical as i64,
     });
+    if let Some(next) = next {
+        reply.ext_fields.insert(BEFORE, next.to_string());
+    }
     let omitted = if request.has_parts_flag() { 0 } else { trim_to_frame(&mut found.messages) };
     if omitted > 0 {
         reply.ext_fields.insert(OMITTED, omitted.to_string());
@@ -120,7 +132,7 @@ fn trim_to_frame(records: &mut Vec<bytes::Bytes>) -> usize {
 pub(crate) async fn by_offset(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let header: ViewMessageRequestHeader = request.header()?;
     let found = match u64::try_from(header.offset) {
-        Ok(offset) => visible_message(&cx.store, PhysicalOffset(offset)).await?,
+        Ok(offset) => visible_message(cx, PhysicalOffset(offset)).await?,
         Err(_) => None,
     };
     match found {

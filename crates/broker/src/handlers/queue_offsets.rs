@@ -21,9 +21,9 @@ pub(crate) async fn search(cx: &Context, request: &RemotingCommand) -> HandlerRe
     let boundary = if upper { Boundary::Upper } else { Boundary::Lower };
     let timestamp = u64::try_from(header.timestamp).unwrap_or(0);
     let offset = match find_current(cx, &header.topic, header.queue_id).await? {
-        Some(queue) => match cx.store.search_offset(&queue, timestamp, boundary).await? {
-            found if found == queue.min_offset() => first_offset(&cx.store, &queue)? as i64,
-            found => found.0 as i64,
+        Some(queue) => match cx.history().search_offset(&queue, timestamp, boundary).await? {
+            found if found == cx.history().first_offset(&queue) => first_offset(cx, &queue)? as i64,
+            found => found as i64,
         },
         None => 0,
     };
@@ -43,7 +43,7 @@ pub(crate) async fn max(cx: &Context, request: &RemotingCommand) -> HandlerResul
 pub(crate) fn min(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let header: GetMinOffsetRequestHeader = request.header()?;
     let offset = find_queue(&cx.store, &header.topic, header.queue_id)
-        .map_or(Ok(0), |queue| first_offset(&cx.store, &queue))? as i64;
+        .map_or(Ok(0), |queue| first_offset(cx, &queue))? as i64;
     Ok(success(request).with_header(&GetMinOffsetResponseHeader { offset }).into())
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn min(cx: &Context, request: &RemotingCommand) -> HandlerResult {
 pub(crate) async fn earliest_time(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let header: GetEarliestMsgStoreTimeRequestHeader = request.header()?;
     let earliest = match find_current(cx, &header.topic, header.queue_id).await? {
-        Some(queue) => cx.store.earliest_time(&queue).await?,
+        Some(queue) => cx.history().earliest_time(&queue).await?,
         None => None,
     };
     let timestamp = earliest.map_or(-1, |time| time as i64);

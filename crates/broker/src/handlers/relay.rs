@@ -50,7 +50,7 @@ pub(crate) async fn consume_directly(
         Refusal::system(remark)
     };
     let (_, offset) = message_id::decode(&id).map_err(|_| no_message())?;
-    let record = visible_message(&cx.store, offset).await?.ok_or_else(no_message)?;
+    let record = visible_message(cx, offset).await?.ok_or_else(no_message)?;
     let mut relayed = RemotingCommand {
         ext_fields: request.ext_fields.clone(),
         body: record,

@@ -67,7 +67,8 @@ async fn target_offset(
 ) -> Result<i64, Refusal> {
     let topic = &header.topic;
     let queue = find_current(cx, topic, queue_id).await?;
-    let range = queue.as_ref().map(|queue| (queue.min_offset().0, queue.max_offset().0));
+    let range =
+        queue.as_ref().map(|queue| (cx.history().first_offset(queue), queue.max_offset().0));
     let (min, max) = range.map_or((0, 0), |(min, max)| (min as i64, max as i64));
     // `isForce` does not apply here, because mqadmin never sets it together with an offset.
     if let Some(offset) = header.offset.filter(|offset| *offset >= 0) {
@@ -80,8 +81,7 @@ async fn target_offset(
     }
     let found = match (&queue, u64::try_from(header.timestamp)) {
         (Some(queue), Ok(time)) => {
-            let found = cx.store.search_offset(queue, time, Boundary::Lower).await;
-            found.map_err(Refusal::system)?.0 as i64
+            cx.history().search_offset(queue, time, Boundary::Lower).await? as i64
         }
         _ => max,
     };

@@ -134,7 +134,7 @@ pub(crate) async fn resume(service: &Transactions, request: &RemotingCommand) ->
     let (_, offset) = message_id::decode(&header.msg_id).map_err(|error| {
         Refusal::system(format!("{:?} is not an offset message ID: {error}", header.msg_id))
     })?;
-    let found = service.store.message_at(offset).await.map_err(Refusal::system)?;
+    let found = service.history().message_at(offset).await?;
     let is_aside = |view: &View<'_>| view.topic == topic::TRANS_CHECK_MAX_TIME;
     let record = found.filter(|record| View::parse(record).is_ok_and(|view| is_aside(&view)));
     let Some(record) = record else {

@@ -21,6 +21,7 @@ pub(crate) mod digest;
 pub(crate) mod digest_writer;
 pub(crate) mod files;
 pub(crate) mod gaps;
+pub(crate) mod history;
 pub(crate) mod lease_file;
 pub(crate) mod legacy;
 pub(crate) mod lineage;

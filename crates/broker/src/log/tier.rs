@@ -1,13 +1,16 @@
 //! The bucket of a broker with `tierUrl`, the identity under which its leader writes, and fencing.
 
 use std::io::ErrorKind;
+use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 use ha::{Epochs, ReplicaState};
 use runtime::sync::Mutex;
 use runtime::{Disk, Runtime};
 use state::State;
-use tier::{Bucket, EpochStart, HeadKey, History, StoreId, TierConfig, TierError, WriterId};
+use tier::{
+    Bucket, EpochStart, HeadKey, History, Reader, StoreId, TierConfig, TierError, WriterId,
+};
 
 use crate::base::{BrokerConfig, StartError};
 use crate::log::files::Source;
@@ -24,6 +27,9 @@ pub(crate) const REPLICA_STATE_FILE: &str = "replication.json";
 pub(crate) struct Tier {
     pub(crate) config: TierConfig,
     pub(crate) bucket: Bucket,
+    pub(crate) reader: Reader,
+    /// The end of the last segment that this broker has examined as the leader.
+    pub(crate) packed_to: AtomicU64,
     pub(crate) status: Mutex<TierStatus>,
 }
 
@@ -70,7 +76,9 @@ impl Tier {
         }
         let bucket = Bucket::open(runtime, &config, &broker.cluster, &broker.name).await;
         let bucket = bucket.map_err(|error| broker.tier_error(error))?;
-        Ok(Some(Self { config, bucket, status: Mutex::default() }))
+        let reader = Reader::new(runtime, bucket.clone(), config.cache_bytes);
+        let (packed_to, status) = Default::default();
+        Ok(Some(Self { config, bucket, reader, packed_to, status }))
     }
 }
 

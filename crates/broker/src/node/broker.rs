@@ -454,6 +454,7 @@ async fn open_shared(
         None => None,
     };
     let tier = Tier::open(runtime, config).await?.map(Arc::new);
+    tier.iter().for_each(|tier| store.set_tiered(tier.config.local_time));
     let has_epochs = replica_state.as_ref().is_some_and(|it| !it.epochs.is_empty());
     let (machine, saved, is_new) =
         load::load(runtime, config, store, role.kind != Role::Slave, has_epochs).await?;

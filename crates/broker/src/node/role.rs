@@ -40,6 +40,7 @@ use crate::services::retention::yield_to_free_space;
 use crate::services::send::ordinary::Sends;
 use crate::services::send_back::SendBacks;
 use crate::services::send_back::recent::RecentSendBacks;
+use crate::services::tier::check_url;
 use crate::services::transactions::service::Transactions;
 
 /// The settings of one role.
@@ -213,6 +214,7 @@ async fn prepare_state(snapshots: &Snapshots, runtime: &Runtime) -> Result<(), S
     let applied = applier.catch_up(&mut cursor).await.map_err(std::io::Error::other);
     applied.map_err(StartError::disk("commitlog"))?;
     drop(cursor);
+    check_url(snapshots)?;
     if snapshots.is_leader() {
         machine.lineage.lock().keep_base_during_gap(base);
         // A snapshot can contain deletions that the store has not performed yet.

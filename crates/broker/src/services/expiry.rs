@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use message::{group, topic};
@@ -16,6 +15,7 @@ use state::Change;
 
 use crate::base::Refusal;
 use crate::base::trusted_time::JUMP_WAIT;
+use crate::log::history::is_tiered_topic;
 use crate::log::{Replica, StateLog};
 
 /// The number of times that a topic is checked within its retention.
@@ -44,8 +44,54 @@ impl Replica {
 }
 
 /// Returns true if messages can outlive their segments, so that only `expire` records delete them.
-fn expires_all_topics(_: &Replica) -> bool {
-    false
+fn expires_all_topics(replica: &Replica) -> bool {
+    replica.tier.is_some()
+}
+
+/// Returns the sorted names of the topics whose messages expire by `expire` records.
+fn expiring_topics(replica: &Replica) -> Vec<String> {
+    if expires_all_topics(replica) {
+        // The store can also have messages of topics that no longer exist.
+        let mut queues = replica.store.queues();
+        queues.dedup_by(|next, previous| next.topic() == previous.topic());
+        let topics = queues.iter().map(|queue| queue.topic()).filter(|it| is_tiered_topic(it));
+        return topics.map(str::to_owned).collect();
+    }
+    let mut topics = replica.state().topics.all();
+    topics.retain(|it| !topic::is_system(&it.topic_name) && it.retention().is_some());
+    let mut names: Vec<String> = topics.iter().map(|it| it.topic_name.clone()).collect();
+    names.sort();
+    names
+}
+
+/// Returns false shortly after a leader `began`, because the clock may have jumped while the broker
+/// was down.
+fn trusts_clock(replica: &Replica, topic: &str, began: Monotonic) -> bool {
+    let interval = replica.retention_of(topic) / CHECKS_PER_RETENTION;
+    replica.clock.monotonic().since(began) >= interval.min(JUMP_WAIT)
+}
+
+/// Returns the changes that raise the first offsets of a topic's queues. Each fits into a record.
+pub(crate) fn raise_starts(replica: &Replica, topic: &str, starts: &[(u32, u64)]) -> Vec<Change> {
+    let queues_max = replica.store.state_len_max().saturating_sub(FIXED_LEN_MAX) / QUEUE_LEN_MAX;
+    let expire = |starts: &[(u32, u64)]| Change::Expire {
+        topic: topic.to_owned(),
+        starts: starts.iter().copied().collect(),
+    };
+    starts.chunks(queues_max.max(1)).map(expire).collect()
+}
+
+/// Expires the old messages of `topics` without waiting for their next check.
+///
+/// # Errors
+/// Returns an error if the record could not be committed.
+pub(crate) async fn expire_now(
+    log: &StateLog,
+    mut topics: Vec<String>,
+    leader_since: Monotonic,
+) -> Result<(), Refusal> {
+    topics.retain(|topic| trusts_clock(log, topic, leader_since));
+    expire(log, &topics).await.map(drop)
 }
 
 /// Checks that this broker can keep messages for a topic's new retention.
@@ -72,25 +118,16 @@ pub(crate) async fn keep_expiring(log: &StateLog) {
     let (began, mut checked) = (log.clock.monotonic(), BTreeMap::<String, Monotonic>::new());
     loop {
         let version = log.machine.topics_changed.reached();
-        let mut topics = log.state().topics.all();
-        topics.retain(|it| {
-            !topic::is_system(&it.topic_name)
-                && (it.retention().is_some() || expires_all_topics(log))
-        });
-        topics.sort_by(|left, right| left.topic_name.cmp(&right.topic_name));
-        checked.retain(|name, _| log.state().topics.get(name).is_some());
-        if topics.is_empty() {
+        let mut topics = expiring_topics(log);
+        checked.retain(|name, _| topics.binary_search(name).is_ok());
+        if topics.is_empty() && !expires_all_topics(log) {
             // The watermark is never closed.
             let _ = log.machine.topics_changed.wait(version + 1).await;
         }
         let now = log.clock.monotonic();
-        topics.retain(|it| {
-            let interval = log.retention_of(&it.topic_name) / CHECKS_PER_RETENTION;
-            match checked.get(&it.topic_name) {
-                Some(last) => now.since(*last) >= interval,
-                // The clock may have jumped while the broker was down.
-                None => now.since(began) >= interval.min(JUMP_WAIT),
-            }
+        topics.retain(|topic| match checked.get(topic) {
+            Some(last) => now.since(*last) >= log.retention_of(topic) / CHECKS_PER_RETENTION,
+            None => trusts_clock(log, topic, began),
         });
         if !topics.is_empty() && log.supports_version(EXPIRY_SINCE) {
             match expire(log, &topics).await {
@@ -105,12 +142,9 @@ pub(crate) async fn keep_expiring(log: &StateLog) {
 }
 
 /// Expires the old messages of `topics`. Returns the topics that were checked completely.
-async fn expire<'a>(
-    log: &StateLog,
-    topics: &'a [Arc<TopicConfig>],
-) -> Result<Vec<&'a str>, Refusal> {
+async fn expire<'a>(log: &StateLog, topics: &'a [String]) -> Result<Vec<&'a str>, Refusal> {
     let (mut found, mut done) = (Vec::new(), Vec::new());
-    for topic in topics.iter().map(|it| it.topic_name.as_str()) {
+    for topic in topics.iter().map(String::as_str) {
         let retention = log.retention_of(topic);
         let (expired, is_complete) = find_expired(log, topic, retention).await;
         done.extend(is_complete.then_some(topic));
@@ -123,14 +157,10 @@ async fn expire<'a>(
     if found.is_empty() {
         return Ok(done);
     }
-    let queues_max = log.store.state_len_max().saturating_sub(FIXED_LEN_MAX) / QUEUE_LEN_MAX;
     let (mut changes, mut unconsumed) = (Vec::new(), BTreeMap::new());
     for (topic, _, expired) in &found {
         let starts: Vec<(u32, u64)> = expired.iter().map(|(id, it)| (*id, it.end)).collect();
-        changes.extend(starts.chunks(queues_max.max(1)).map(|starts| Change::Expire {
-            topic: (*topic).to_owned(),
-            starts: starts.iter().copied().collect(),
-        }));
+        changes.extend(raise_starts(log, topic, &starts));
         unconsumed.extend(count_unconsumed(log, topic, expired));
     }
     log.submit(changes).await?;
@@ -171,9 +201,9 @@ async fn expired_offsets(
     if replica.store.is_trimmed() {
         return Err("this replica has deleted segments that other replicas still have".into());
     }
-    let first = queue.min_offset().0;
-    let end = replica.store.first_unexpired(&queue, cutoff_ms).await;
-    Ok(first..end.map_err(|error| error.to_string())?.0)
+    let first = replica.history().first_offset(&queue);
+    let end = replica.history().first_unexpired(&queue, cutoff_ms).await;
+    Ok(first..end.map_err(|refusal| refusal.remark)?)
 }
 
 /// Counts the expired messages at or after each group's committed offset, by group and topic.

@@ -19,4 +19,5 @@ pub(crate) mod send;
 pub(crate) mod send_back;
 pub(crate) mod subscription;
 pub(crate) mod takeover;
+pub(crate) mod tier;
 pub(crate) mod transactions;

@@ -74,9 +74,10 @@ pub(crate) async fn find_recovered_within(
 }
 
 /// Returns the offset of the queue's oldest message, unless another replica may have older ones.
-pub(crate) fn first_offset(store: &Store, queue: &QueueHandle) -> Result<u64, Refusal> {
-    let first = queue.min_offset().0;
-    if first > 0 && store.is_trimmed() {
+pub(crate) fn first_offset(replica: &Replica, queue: &QueueHandle) -> Result<u64, Refusal> {
+    replica.history().check_manifest(queue)?;
+    let first = replica.history().first_offset(queue);
+    if first > 0 && replica.store.is_trimmed() {
         let remark = "this replica has deleted messages that other replicas still have; try again";
         return Err(Refusal::new(ResponseCode::SYSTEM_BUSY, remark));
     }
@@ -108,10 +109,10 @@ pub(crate) fn bytes_behind(store: &Store, offset: PhysicalOffset) -> u64 {
 /// Returns the record at `offset` if it is visible to consumers, so that guessing an offset cannot
 /// expose a message early.
 pub(crate) async fn visible_message(
-    store: &Store,
+    replica: &Replica,
     offset: PhysicalOffset,
 ) -> Result<Option<Bytes>, Refusal> {
-    let found = store.message_at(offset).await?;
+    let (store, found) = (&replica.store, replica.history().message_at(offset).await?);
     let visible = |record: &Bytes| ack::is_reached(offset.0 + record.len() as u64, store.visible());
     Ok(found.filter(visible))
 }

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ha::{Ha, Voter};
-use runtime::sync::Mutex;
+use runtime::sync::{Mutex, race};
 use runtime::{Boxed, Monotonic};
 use state::Change;
 use store::RetentionLeader;
 
 use crate::base::Refusal;
+use crate::log::history::is_tiered_topic;
 use crate::log::{Replica, StateLog, deref_to_replica};
+use crate::services::tier::{Packer, keep_collecting};
 use crate::services::transactions::service::Transactions;
 use crate::services::transactions::set_aside::set_aside_before;
 
@@ -24,6 +26,8 @@ const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Retention {
     log: Arc<StateLog>,
     transactions: Arc<Transactions>,
+    /// `None` without `tierUrl`.
+    packer: Option<Packer>,
     /// When forced deletion began to wait for a handover.
     handover_since: Mutex<Option<Monotonic>>,
 }
@@ -33,20 +37,24 @@ deref_to_replica!(Retention.transactions);
 impl Retention {
     /// Serves the store's cleaner until the role ends.
     pub(crate) async fn run(log: Arc<StateLog>, transactions: Arc<Transactions>) {
-        let service = Arc::new(Self { log, transactions, handover_since: Mutex::default() });
+        let packer = Packer::new(&log);
+        let service =
+            Arc::new(Self { log, transactions, packer, handover_since: Mutex::default() });
+        let Some(packer) = &service.packer else { return Self::serve(&service).await };
+        let tiering = race(Box::pin(packer.keep_packing()), Box::pin(keep_collecting(packer)));
+        race(Self::serve(&service), tiering).await;
+    }
+
+    async fn serve(service: &Arc<Self>) {
         service.store.set_awaits_releases(true);
         if service.store.is_trimmed() && !service.is_replicated() {
             // The store is no longer replicated, so the deleted segments cannot return.
             service.store.release_to(service.store.min_offset().0);
         }
-        service.store.set_retention_leader(Arc::<Self>::downgrade(&service));
+        service.store.set_retention_leader(Arc::<Self>::downgrade(service));
         // Commit the first log start before a follower can delete a segment.
         let segment_size = service.config().store.segment_size;
-        runtime::sync::race(
-            service.draining.stopped(),
-            service.store.appended().wait(segment_size),
-        )
-        .await;
+        race(service.draining.stopped(), service.store.appended().wait(segment_size)).await;
         if let Some(start) = service.unreleased_start() {
             // The cleaner's next pass repeats a failed release, and logs its error.
             let _ = service.release(start).await;
@@ -54,9 +62,9 @@ impl Retention {
         service.draining.stopped().await;
     }
 
-    /// Returns true if this log has ever had another replica.
+    /// Returns true if this log has a backup, or has ever had another replica.
     fn is_replicated(&self) -> bool {
-        self.ha.as_ref().is_some_and(|ha| ha.epoch() > 0)
+        self.tier.is_some() || self.ha.as_ref().is_some_and(|ha| ha.epoch() > 0)
     }
 
     /// Runs `step` until it completes, the role ends or the acknowledgement timeout expires.
@@ -76,7 +84,7 @@ impl RetentionLeader for Retention {
     }
 
     fn release(&self, to: u64) -> Boxed<'_, Result<(), String>> {
-        Box::pin(self.bounded(async move {
+        let commit = self.bounded(async move {
             if let Some(cause) = self.lacks_majority() {
                 return Err(Refusal::unavailable(cause));
             }
@@ -88,7 +96,15 @@ impl RetentionLeader for Retention {
                 }
             }
             Ok(())
-        }))
+        });
+        Box::pin(async move {
+            match &self.packer {
+                Some(packer) => packer.approve_release(to).await?,
+                None if self.state().tier.segments.is_empty() => {}
+                None => return Err("tierUrl is not set, although the store has a tier".into()),
+            }
+            commit.await
+        })
     }
 
     fn unreleased_start(&self) -> Option<u64> {
@@ -118,6 +134,10 @@ impl RetentionLeader for Retention {
     }
 
     fn consumer_offsets(&self, topic: &str, queue_id: u32) -> Vec<(String, u64)> {
+        if self.tier.is_some() && is_tiered_topic(topic) {
+            // These messages outlive their segments, and are counted when they expire.
+            return Vec::new();
+        }
         let offsets = &self.state().offsets;
         let groups =
             offsets.groups_of(topic).into_iter().filter(|it| it != message::group::TRANSACTION);

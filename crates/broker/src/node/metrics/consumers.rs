@@ -150,7 +150,7 @@ async fn progress(cx: &Context, group: &str, topic: &str, queues: u32) -> Progre
         let Some(queue) = cx.store.find_queue(topic, id) else { continue };
         let end = queue.known_end().0;
         // Messages deleted by retention are not lag.
-        let next = committed.max(queue.min_offset().0).min(end);
+        let next = committed.max(cx.history().first_offset(&queue)).min(end);
         let pulled = positions::pulled(&cx.machine, &queue_key(topic, group, id as i32));
         let pulled = pulled.map_or(next, |offset| (offset as u64).clamp(next, end));
         let done = cx.state().offsets.pop_state(topic, group, id).map(|it| it.done_from(next));

@@ -2,8 +2,8 @@
 
 use crate::handlers::context::Context;
 use crate::node::metrics::page::{Page, node_labels};
-use crate::services::backup::manifest::pack_summary;
 use crate::services::backup::status;
+use crate::services::tier::pack_summary;
 
 /// Adds the metrics of a broker with `tierUrl`. A follower reports only its own errors.
 pub(super) fn collect(cx: &Context, page: &mut Page) {

@@ -6,7 +6,6 @@
 
 mod cleanup;
 mod coverage;
-pub(crate) mod manifest;
 pub(crate) mod restore;
 pub(crate) mod rollback;
 mod source;

@@ -8,7 +8,7 @@ use tier::{ChunkKey, HeadKey, SegmentKey, TierError};
 use super::coverage::Coverage;
 use crate::log::Replica;
 use crate::log::tier::{Tier, TierStatus};
-use crate::services::backup::manifest::{needed_objects, pack_summary};
+use crate::services::tier::{needed_objects, pack_summary};
 
 /// The maximum number of missing objects that a report names.
 const MISSING_NAMED_MAX: usize = 1_000;

@@ -14,8 +14,10 @@ use filter::Expression;
 use message::property;
 use message::record::View;
 use runtime::sync::yield_now;
-use store::{GetRequest, GetResult, GetStatus, OnLoss, Store};
+use store::{GetRequest, GetResult, GetStatus, OnLoss};
 
+use crate::base::Refusal;
+use crate::log::history::History;
 use crate::services::subscription::Filter;
 
 /// The work after which a read stops evaluating messages, in bytes of property values.
@@ -27,28 +29,28 @@ const SCANS_MAX: usize = 8;
 
 /// Reads the messages that match both the request's tags code filter and `filter`.
 pub(crate) async fn read(
-    store: &Store,
+    history: History<'_>,
     request: &GetRequest<'_>,
     filter: &Filter,
     on_loss: OnLoss,
-) -> GetResult {
+) -> Result<GetResult, Refusal> {
     match filter {
         Filter::Properties(expression) => {
-            read_by_properties(store, request, expression, on_loss).await
+            read_by_properties(history, request, expression, on_loss).await
         }
         Filter::Tags(tags) if tags.needs_record() => {
-            store.get_with(request, Some(&|record| tags.matches_record(record)), on_loss).await
+            history.get(request, Some(&|record| tags.matches_record(record)), on_loss).await
         }
-        Filter::Tags(_) => store.get_with(request, None, on_loss).await,
+        Filter::Tags(_) => history.get(request, None, on_loss).await,
     }
 }
 
 async fn read_by_properties(
-    store: &Store,
+    history: History<'_>,
     request: &GetRequest<'_>,
     expression: &Expression,
     on_loss: OnLoss,
-) -> GetResult {
+) -> Result<GetResult, Refusal> {
     let (work, first_skipped) = (AtomicUsize::new(0), AtomicU64::new(u64::MAX));
     let matches = |record: &View<'_>| {
         if work.load(Relaxed) >= WORK_MAX {
@@ -62,7 +64,7 @@ async fn read_by_properties(
         work.fetch_add(cost, Relaxed);
         is_match
     };
-    let mut result = store.get_with(request, Some(&matches), on_loss).await;
+    let mut result = history.get(request, Some(&matches), on_loss).await?;
     if work.into_inner() >= WORK_MAX {
         if result.status != GetStatus::OffsetTooSmall {
             result.next_begin.0 = result.next_begin.0.min(first_skipped.into_inner());
@@ -70,7 +72,7 @@ async fn read_by_properties(
         // A long poll or a pop reads again immediately, so let other tasks run first.
         yield_now().await;
     }
-    result
+    Ok(result)
 }
 
 /// Returns whether the encoded properties match the expression, and the cost of the evaluation.

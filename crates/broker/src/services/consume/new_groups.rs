@@ -50,13 +50,20 @@ impl NewGroups {
 /// Returns true if the group must start at the queue's first message, given the result of
 /// [`NewGroups::skippable_before`].
 pub(crate) async fn must_read_all(
-    store: &Store,
+    replica: &Replica,
     queue: &QueueHandle,
     skippable_before: u64,
 ) -> bool {
+    let store = &replica.store;
     match skippable_before {
         0 => true,
         u64::MAX => false,
+        // A tiered message precedes the local log.
+        before
+            if store.min_offset().0 <= before && replica.history().starts_in_tier(queue).await =>
+        {
+            false
+        }
         before => first_record(store, queue).await.is_none_or(|first| first.0 >= before),
     }
 }

@@ -139,7 +139,7 @@ pub(crate) struct Pull {
 }
 
 impl Pull {
-    async fn read(&self, pulls: &Pulls, from: QueueOffset) -> GetResult {
+    async fn read(&self, pulls: &Pulls, from: QueueOffset) -> Result<GetResult, Refusal> {
         let request = GetRequest {
             queue: &self.queue,
             from,
@@ -149,7 +149,7 @@ impl Pull {
         };
         // A consumer never returns to a skipped message, and the master may have a valid copy.
         let on_loss = if !pulls.is_leader() { OnLoss::Stop } else { OnLoss::Skip };
-        filtered_read::read(&pulls.store, &request, &self.filter, on_loss).await
+        filtered_read::read(pulls.history(), &request, &self.filter, on_loss).await
     }
 }
 
@@ -176,7 +176,7 @@ pub(crate) async fn read_or_wait(
         // the restart.
         let hidden_to = (!pull.queue.is_caught_up()).then(|| pull.queue.known_end());
         let reading = if has_waited { pulls.clock.monotonic() } else { begun };
-        let mut result = pull.read(pulls, from).await;
+        let mut result = pull.read(pulls, from).await?;
         record_read_time(&pulls.statistics, pulls.clock.monotonic().since(reading));
         if let Some(end) = hidden_to.filter(|_| pulls.store.is_recovered_log_visible()) {
             result.max_offset = result.max_offset.max(end);

@@ -53,7 +53,10 @@ impl Decommission {
             lags.entry(group).or_insert((offsets.end - offsets.start).saturating_sub(acknowledged));
         }
         let is_internal = topic::is_system(name) || name.ends_with(topic::REPLY_SUFFIX);
-        if lags.is_empty() && !is_internal && queue.min_offset() < queue.max_offset() {
+        if lags.is_empty()
+            && !is_internal
+            && self.history().first_offset(queue) < queue.max_offset().0
+        {
             status.unread_topics.insert(name.to_owned());
         }
         for (group, lag) in lags {

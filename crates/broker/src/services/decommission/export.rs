@@ -65,7 +65,7 @@ impl Decommission {
             bytes_max,
             filter: &|_| true,
         };
-        let read = self.store.get_with(&request, None, OnLoss::Skip).await;
+        let read = self.history().get(&request, None, OnLoss::Skip).await?;
         if read.status == GetStatus::ReadFailed {
             return Err(explain_failed_read(
                 &self.store,
@@ -93,7 +93,9 @@ impl Decommission {
         self.cancel_delayed(batch).await?;
         if let Some(last) = batch.last().filter(|it| is_copied(it.view().topic)) {
             let view = last.view();
-            if self.store.message_at(view.physical_offset).await?.as_ref() == Some(last.record()) {
+            if self.history().message_at(view.physical_offset).await?.as_ref()
+                == Some(last.record())
+            {
                 let end = view.queue_offset.0 + 1;
                 // An operator would otherwise list and retry each dead letter twice.
                 self.log.queue(Change::DeleteMessages {

@@ -82,8 +82,8 @@ impl Decommission {
         from: Option<i64>,
     ) -> Result<Range<u64>, Refusal> {
         let mut start = from.map_or(0, |offset| offset.max(0).unsigned_abs());
-        if start < queue.min_offset().0 {
-            start = first_offset(&self.store, queue)?;
+        if start < self.history().first_offset(queue) {
+            start = first_offset(self, queue)?;
         }
         Ok(start..queue.appended_end().0.max(start))
     }

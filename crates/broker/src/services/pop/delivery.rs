@@ -259,13 +259,15 @@ async fn starting_offset(pops: &Pops, pop: &PopRequest<'_>, queue_id: u32) -> Re
         None => 0,
         Some(queue)
             if pop.from_first
-                || must_read_all(&pops.store, queue, skippable).await
+                || must_read_all(pops, queue, skippable).await
                 || is_first_message_recent(pops, queue).await =>
         {
-            first_offset(&pops.store, queue)?
+            first_offset(pops, queue)?
         }
         // As in RocketMQ, start at the last existing message.
-        Some(queue) => queue.max_offset().0.saturating_sub(1).max(queue.min_offset().0),
+        Some(queue) => {
+            queue.max_offset().0.saturating_sub(1).max(pops.history().first_offset(queue))
+        }
     })
 }
 
@@ -498,7 +500,7 @@ async fn read(
         bytes_max: bytes_max.min(u64::from(pops.config().pull_bytes_max)),
         filter: &|code| filter.matches_code(code),
     };
-    let result = filtered_read::read(&pops.store, &request, filter, OnLoss::Skip).await;
+    let result = filtered_read::read(pops.history(), &request, filter, OnLoss::Skip).await?;
     if result.status == GetStatus::ReadFailed || runtime::buggify!("broker: a POP read fails") {
         let remark = format!("failed to read the messages at offset {from} from the disk");
         return Err(explain_failed_read(&pops.store, Refusal::system(remark)));

@@ -284,7 +284,10 @@ async fn peek(
             Some(leases) => leases,
             None => {
                 let committed = replica.machine.offset(topic, group, *id as i32);
-                let next = committed.map_or(queue.min_offset().0, |offset| offset.max(0) as u64);
+                let next = committed.map_or_else(
+                    || replica.history().first_offset(&queue),
+                    |offset| offset.max(0) as u64,
+                );
                 let state = state.cloned().unwrap_or_else(|| PopState::new(0, next));
                 temporary = Leases::restore(state, now_ms, now, leader_since);
                 &temporary

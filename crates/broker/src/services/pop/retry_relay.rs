@@ -87,7 +87,7 @@ fn pending_queues(pops: &Pops, topic: &str, group: &str) -> Vec<u32> {
     let is_pending = |id: &u32| {
         pops.store.find_queue(topic, *id).is_some_and(|queue| {
             let committed = pops.machine.offset(topic, group, *id as i32).unwrap_or(0);
-            queue.min_offset().0.max(committed as u64) < queue.appended_end().0
+            pops.history().first_offset(&queue).max(committed as u64) < queue.appended_end().0
         })
     };
     (0..pops.tables.topic(topic).map_or(0, |it| it.read_queue_nums)).filter(is_pending).collect()

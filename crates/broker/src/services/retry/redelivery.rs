@@ -61,7 +61,8 @@ pub(crate) async fn tracked_queue(
     let queue = log.store.queue(&topic.topic_name, 0);
     let committed = log.machine.offset(queue.topic(), group, 0);
     if committed.is_none() {
-        let first = GroupOffset::new(queue.topic(), group, 0, queue.min_offset().0 as i64);
+        let first = log.history().first_offset(&queue) as i64;
+        let first = GroupOffset::new(queue.topic(), group, 0, first);
         log.wait(log.queue(Change::Raise(first))?).await?;
     }
     Ok(queue)

@@ -11,7 +11,7 @@ use message::{PhysicalOffset, topic};
 use protocol::ResponseCode;
 use protocol::body::SubscriptionGroupConfig;
 use protocol::header::ConsumerSendMsgBackRequestHeader;
-use store::{Append, Store};
+use store::Append;
 
 use crate::base::{Refusal, properties};
 use crate::log::append::{self, copy_of};
@@ -56,7 +56,7 @@ pub(crate) async fn store(
         match service.recent.claim(&header.group, offset, service.clock.monotonic()) {
             Claimed::Granted(claim) => {
                 is_repeated = false;
-                let record = find(&service.store, &header, offset).await?;
+                let record = find(service, &header, offset).await?;
                 let view = View::parse(&record).map_err(|_| no_message(header.offset))?;
                 let stored = match is_redelivery {
                     true => store_redelivery(service, &group, &view).await?,
@@ -165,11 +165,11 @@ async fn store_redelivery(
 
 /// Returns the record at `offset`. Fails unless the record is the message that the request names.
 async fn find(
-    store: &Store,
+    service: &SendBacks,
     header: &ConsumerSendMsgBackRequestHeader,
     offset: u64,
 ) -> Result<Bytes, Refusal> {
-    let found = store.message_at(PhysicalOffset(offset)).await;
+    let found = service.history().message_at(PhysicalOffset(offset)).await;
     let record = found?.ok_or_else(|| no_message(header.offset))?;
     let view = View::parse(&record).map_err(|_| no_message(header.offset))?;
     if !view.is_called(header.origin_msg_id.as_deref().unwrap_or_default()) {
