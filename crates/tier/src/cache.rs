@@ -1,6 +1,6 @@
 //! A cache in memory that evicts the least recently used entries.
 //!
-//! *Invariant:* the entries, including those that are still loading, never exceed the capacity.
+//! *Invariant:* loaded and loading entries together never exceed the capacity.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -40,7 +40,7 @@ pub(crate) enum Table {
 pub enum Packing {
     /// None, because they expire before the segment is released.
     Omitted,
-    /// All except those that were corrupt in the CommitLog.
+    /// All except the messages that were corrupt in the CommitLog.
     Partial,
     /// All.
     Complete,

@@ -24,7 +24,7 @@ type Witness = (String, u32, u64);
 /// A manifest entry, and its newly unused packs with their lengths.
 pub(super) type Unused = (TierSegment, Vec<(u32, u64)>);
 
-/// What this leader knows about the use of each upload, by base.
+/// The upload and the witnesses of each segment, by base.
 #[derive(Default)]
 pub(super) struct Witnesses(BTreeMap<u64, ((u64, u64, u32), Vec<Witness>)>);
 
