@@ -196,6 +196,7 @@ pub(crate) fn samples(fields: &Value) -> Vec<RemotingCommand> {
         plain(Code::UPDATE_BROKER_CONFIG).with_body("brokerPermission=4"),
         post(Code::PREPARE_QUEUES, json!({ "offsets": [["CG", "New", 0]] })),
         post(Code::GET_DECOMMISSION_STATUS, json!({ "broker": "broker-a" })),
+        post(Code::GET_TIER_STATUS, json!({ "verify": true })),
         post(Code::SET_DECOMMISSION_STATE, json!({ "broker": "broker-a", "state": "draining" })),
         post(
             Code::UPDATE_AND_CREATE_TOPIC_LIST,

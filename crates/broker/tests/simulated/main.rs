@@ -11,6 +11,7 @@ mod added_queue;
 mod addresses;
 mod admin;
 mod aged;
+mod backup;
 mod clean;
 mod client_library;
 mod clients;
