@@ -43,6 +43,10 @@ CASES = {
     "hotfire_unconsumed_messages_deleted_total": (ONE, RISING, "UnconsumedDeleted"),
     "hotfire_delayed_set_aside": (ZERO, ONE, "DelayedStuck"),
     "rocketmq_timer_dequeue_latency_milliseconds": (ONE, "0+60000x60", "DelayedStuck"),
+    "hotfire_tier_backup_lag_bytes": ("2e9+0x5 1e7+0x54", "2e9+0x60", "BackupBehind"),
+    "hotfire_tier_unpacked_bytes": ("1073741824+0x60", "0+1e9x60", "BackupBehind"),
+    "hotfire_tier_errors_total": ("0+0x20 5+0x39", RISING, "BucketErrors"),
+    "hotfire_tier_fenced": ("0 1 0+0x58", ONE, "TierFenced"),
 }
 
 

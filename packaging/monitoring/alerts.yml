@@ -117,3 +117,27 @@ groups:
         annotations:
           summary: "Delayed messages are overdue on {{ $labels.instance }}."
           runbook: docs/runbooks.md#hotfiredelayedstuck
+
+      - alert: HotfireBackupBehind
+        expr: hotfire_tier_backup_lag_bytes > 1073741824 or hotfire_tier_unpacked_bytes > 4294967296
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The uploads of {{ $labels.node_id }} do not keep up with its log."
+          runbook: docs/runbooks.md#hotfirebackupbehind
+
+      - alert: HotfireBucketErrors
+        expr: increase(hotfire_tier_errors_total[5m]) > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The bucket requests of {{ $labels.instance }} keep failing."
+          runbook: docs/runbooks.md#hotfirebucketerrors
+
+      - alert: HotfireTierFenced
+        expr: hotfire_tier_fenced > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Another broker has replaced {{ $labels.instance }} in its bucket."
+          runbook: docs/runbooks.md#hotfiretierfenced

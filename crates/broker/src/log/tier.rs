@@ -148,7 +148,6 @@ impl Replica {
         let mut status = tier.status.lock();
         // The fence lasts until the role ends, because a later listing may be stale.
         if let Some(cause) = fence.filter(|_| status.fence.is_none()) {
-            runtime::sometimes!("tier: a leader was fenced");
             tracing::error!(cause, "this leader is fenced; it no longer deletes objects");
             (status.fence, status.backed_up_to) = (Some(cause), None);
         }
