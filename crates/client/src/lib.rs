@@ -59,6 +59,7 @@ pub mod pipeline;
 mod producer;
 mod purge;
 mod query;
+mod quotas;
 pub mod rebalance;
 mod registry;
 mod replies;
@@ -105,12 +106,13 @@ pub use owned_topics::owned_topics;
 pub use producer::{Producer, SendAllError, SendResult, SendStatus};
 pub use protocol::body::{
     ConsumerLeases, GroupRetryPolicy, PopEvent, PopEventKind, PopHistory, PopLag, PopLagList,
-    PopStatus, TierReport, UndecidedTransaction,
+    PopStatus, Quota, QuotaKind, TierReport, UndecidedTransaction,
 };
 pub use protocol::decompress::{BodyPrefix, body_prefix};
 #[doc(inline)]
 pub use protocol::route;
 pub use query::{KeyAnswer, KeyQuery};
+pub use quotas::distinct_quotas;
 pub use rebalance::{Allocation, MachineRooms};
 pub use scaling::{
     DecommissionOptions, DecommissionState, DecommissionStatus, JoinAction, JoinPlan, JoinStep,

@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::fields::link;
 use crate::operations::{
     Outcome, accounts, brokers, dead_letters, delayed, group_changes, groups, lifecycle, lookup,
-    overview, producers, reset, search, send, topic_changes, topics, transactions,
+    overview, producers, quotas, reset, search, send, topic_changes, topics, transactions,
 };
 use crate::pages;
 use crate::response::{HttpResponse, download, html, json, redirect};
@@ -77,6 +77,7 @@ routes! {
         "/dead-letters" "group q page limit" => dead_letters::list, pages::dead_letters::list;
         "/delayed" "q" => delayed::list, pages::delayed::list;
         "/transactions" "q" => transactions::list, pages::transactions::list;
+        "/quotas" "" => quotas::list, pages::quotas::list;
         "/accounts" "" => accounts::list, pages::accounts::list;
         "/account" "name" => accounts::show, pages::accounts::edit;
         "/account/explain" "name resource from" => accounts::explain, pages::accounts::explain;
@@ -90,6 +91,7 @@ routes! {
         "/group/create" => brokers::list, pages::group_forms::create;
         "/group/update" => groups::show, pages::group_forms::update;
         "/group/delete" => groups::show, pages::group_forms::delete;
+        "/quota/set" => quotas::list, pages::quotas::set;
         "/account/create" => accounts::list, pages::accounts::create;
         "/account/update" => accounts::show, pages::accounts::edit;
         "/account/delete" => accounts::show, pages::accounts::delete;
@@ -117,6 +119,8 @@ routes! {
         "/delayed/cancel" "handle" => delayed::cancel;
         "/transactions/decide" "broker id state" => transactions::resolve;
         "/transactions/resume" "id" => transactions::resume;
+        "/quota/set" "kind name sendMessages sendBytes readBytes" => quotas::set;
+        "/quota/delete" "kind name" => quotas::delete;
         "/account/create" "name secret admin disabled topics groups policies" => accounts::create;
         "/account/update" "name secret admin disabled topics groups policies" => accounts::update;
         "/account/delete" "name confirm" => accounts::delete;

@@ -347,7 +347,9 @@ pub(crate) fn deny(
 pub(crate) fn status_of(response: &RemotingCommand) -> Status {
     let code = match response.response_code() {
         ResponseCode::SUCCESS => Code::OK,
-        ResponseCode::SYSTEM_BUSY | ResponseCode::POLLING_FULL => Code::TOO_MANY_REQUESTS,
+        ResponseCode::SYSTEM_BUSY | ResponseCode::POLLING_FULL | ResponseCode::FLOW_CONTROL => {
+            Code::TOO_MANY_REQUESTS
+        }
         ResponseCode::FLUSH_DISK_TIMEOUT => Code::MASTER_PERSISTENCE_TIMEOUT,
         ResponseCode::FLUSH_SLAVE_TIMEOUT => Code::SLAVE_PERSISTENCE_TIMEOUT,
         ResponseCode::SLAVE_NOT_AVAILABLE => Code::HA_NOT_AVAILABLE,

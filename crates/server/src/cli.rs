@@ -31,6 +31,7 @@ use crate::cmd::namesrv::NamesrvArgs;
 use crate::cmd::produce::ProduceArgs;
 use crate::cmd::promote::PromoteArgs;
 use crate::cmd::query::QueryArgs;
+use crate::cmd::quota::QuotaCommand;
 use crate::cmd::reference::ReferenceArgs;
 use crate::cmd::replica::ReplicaCommand;
 use crate::cmd::replicas::ReplicasArgs;
@@ -133,6 +134,9 @@ pub(crate) enum Command {
     /// Test account permissions against an ACL file (plain_acl.yml)
     #[command(subcommand)]
     Acl(AclCommand),
+    /// List, set or delete the rate limits of topics, accounts and groups
+    #[command(subcommand)]
+    Quota(QuotaCommand),
     /// Inspect replicas, or change the leader or membership of a replica group (DLedger)
     #[command(subcommand)]
     Replica(ReplicaCommand),

@@ -108,6 +108,7 @@ async fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Dlq(command) => cmd::dlq::run(command).await,
         Command::Account(command) => cmd::account::run(command).await,
         Command::Acl(command) => cmd::acl::run(command).await,
+        Command::Quota(command) => cmd::quota::run(command).await,
         Command::Replica(command) => cmd::replica::run(command).await,
         Command::Replicas(args) => cmd::replicas::run(args).await,
         Command::Promote(args) => cmd::promote::run(args).await,

@@ -3,8 +3,8 @@
 use protocol::body::TopicConfig;
 
 use crate::{
-    Change, Delays, Effect, Effects, Groups, LockOwners, Offsets, Overrides, Record, RequestModes,
-    Scope, Table, Tier, Topics,
+    Change, Delays, Effect, Effects, Groups, LockOwners, Offsets, Overrides, Quotas, Record,
+    RequestModes, Scope, Table, Tier, Topics,
 };
 
 /// The replicated state at one position of the log. Cloning it takes constant time.
@@ -21,6 +21,7 @@ pub struct State {
     pub delays: Delays,
     pub locks: LockOwners,
     pub overrides: Overrides,
+    pub quotas: Quotas,
     pub tier: Tier,
     /// The log offset before which replicas may delete segments. `None` before the first release.
     pub log_start: Option<u64>,
@@ -120,6 +121,8 @@ impl State {
             Change::Override { values, via } => {
                 self.overrides.set_all(values, via, offset, time_ms)
             }
+            Change::PutQuota(quota) => self.quotas.put(quota),
+            Change::DeleteQuota { kind, name } => self.quotas.remove(*kind, name),
             Change::Lock { group, client, queues } => self.locks.lock(group, client, queues),
             Change::Unlock { group, queues } => self.locks.unlock(group, queues),
             Change::LocksExpired { promotions } => self.locks.promotions = *promotions,

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use protocol::body::{SetMessageRequestModeRequestBody, SubscriptionGroupConfig, TopicConfig};
+use protocol::body::{
+    Quota, QuotaKind, SetMessageRequestModeRequestBody, SubscriptionGroupConfig, TopicConfig,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{Override, PopChange, QueueKey, TierSegment, queue_key};
@@ -99,6 +101,10 @@ pub enum Change {
     Pop(PopChange),
     /// Changes accounts or settings. `via` is the address of the replica that received the request.
     Override { values: Vec<Override>, via: String },
+    /// Creates or replaces a quota.
+    PutQuota(Quota),
+    /// Deletes a quota.
+    DeleteQuota { kind: QuotaKind, name: String },
     /// Makes a client the owner of queues.
     Lock { group: String, client: String, queues: Vec<LockedQueue> },
     /// Frees queues.
@@ -137,6 +143,7 @@ impl Change {
             Self::Expire { .. } => 3,
             Self::TierStart { .. } | Self::TierAdd(_) | Self::TierDrop { .. } => 3,
             Self::Override { values, .. } if values.iter().any(Override::uses_acl2) => 3,
+            Self::PutQuota(_) | Self::DeleteQuota { .. } => 3,
             _ => FIRST_VERSION,
         }
     }

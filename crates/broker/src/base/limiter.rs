@@ -5,6 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::base::response::{RETRY_AFTER_OVERLOAD_MS, Refusal};
 
+/// The number of connections that it takes to use all permits through [`Limiter::acquire_share`].
+const CONNECTION_SHARES: usize = 10;
+
 /// Limits the number of in-flight requests of one kind.
 #[derive(Clone)]
 pub(crate) struct Limiter {
@@ -30,16 +33,29 @@ impl Limiter {
 
     /// Acquires a permit, or returns SYSTEM_BUSY. `activity` describes the limited requests.
     pub(crate) fn acquire(&self, activity: &str) -> Result<Permit, Refusal> {
-        self.try_acquire().ok_or_else(|| {
-            let prefix = "[OVERLOAD]system busy, start flow control for a while";
-            Refusal::busy(format!("{prefix}: {} {activity}", self.max), RETRY_AFTER_OVERLOAD_MS)
-        })
+        self.try_acquire().ok_or_else(|| overloaded(self.max, activity))
+    }
+
+    /// Like [`Limiter::acquire`], for a connection that has `held` permits and may have at most a
+    /// tenth of all permits.
+    pub(crate) fn acquire_share(&self, held: usize, activity: &str) -> Result<Permit, Refusal> {
+        match self.max.div_ceil(CONNECTION_SHARES) {
+            share if held >= share => {
+                Err(overloaded(share, &format!("{activity} for this connection")))
+            }
+            _ => self.acquire(activity),
+        }
     }
 
     /// Returns the number of permits in use.
     pub(crate) fn in_use(&self) -> usize {
         self.in_use.load(Ordering::Relaxed)
     }
+}
+
+fn overloaded(max: usize, activity: &str) -> Refusal {
+    let prefix = "[OVERLOAD]system busy, start flow control for a while";
+    Refusal::busy(format!("{prefix}: {max} {activity}"), RETRY_AFTER_OVERLOAD_MS)
 }
 
 /// A temporarily released permit. Dropping this guard reacquires the permit, even if that exceeds

@@ -1,5 +1,6 @@
 //! The results of request handlers, and their conversion to responses.
 
+use protocol::body::Quota;
 use protocol::fast::peek;
 use protocol::frame::Frame;
 use protocol::limits::LimitError;
@@ -20,8 +21,6 @@ pub(crate) struct Refusal {
     pub(crate) suppress_response: bool,
 }
 
-/// The response field that carries the suggested retry delay in ms.
-const RETRY_AFTER: &str = "retryAfterMs";
 /// The suggested retry delay in ms after an in-flight limit was reached. It spans a few group
 /// commits.
 pub(crate) const RETRY_AFTER_OVERLOAD_MS: u64 = 100;
@@ -61,7 +60,7 @@ impl Refusal {
         let mut reply = RemotingCommand::response_to(request, self.code).with_remark(&*self.remark);
         self.cause.iter().for_each(|cause| cause.add_to(&mut reply));
         if let Some(ms) = self.retry_after_ms {
-            reply.ext_fields.insert(RETRY_AFTER, ms.to_string());
+            reply.ext_fields.insert(Quota::RETRY_AFTER_FIELD, ms.to_string());
         }
         reply
     }

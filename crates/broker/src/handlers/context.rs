@@ -20,6 +20,7 @@ use crate::services::decommission::Decommission;
 use crate::services::metadata::Tables;
 use crate::services::overrides::reconcile::{Reconciler, WrittenOverrides};
 use crate::services::pop::service::Pops;
+use crate::services::quotas::throttle::Throttle;
 use crate::services::security::access::Access;
 use crate::services::security::accounts;
 use crate::services::security::audit::Audit;
@@ -101,6 +102,7 @@ pub(crate) struct Context {
     pub(crate) tables: Arc<Tables>,
     pub(crate) clients: Arc<ClientRegistry>,
     pub(crate) pulls: Pulls,
+    pub(crate) throttle: Arc<Throttle>,
     pub(crate) registrar: Arc<Registrar>,
     pub(crate) reconciler: Reconciler,
     pub(crate) snapshots: Snapshots,

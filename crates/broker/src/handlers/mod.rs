@@ -25,6 +25,7 @@ pub(crate) mod progress;
 pub(crate) mod pull;
 pub(crate) mod query;
 pub(crate) mod queue_offsets;
+pub(crate) mod quotas;
 pub(crate) mod relay;
 pub(crate) mod requests;
 pub(crate) mod reset_offset;

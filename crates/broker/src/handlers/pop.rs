@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use protocol::body::Quota;
 use protocol::header::{
     NotificationRequestHeader, NotificationResponseHeader, PollingInfoRequestHeader,
     PollingInfoResponseHeader, PopMessageRequestHeader, PopMessageResponseHeader,
@@ -18,6 +19,7 @@ use crate::services::cluster::forward::{Upstream, forward_long_poll};
 use crate::services::pop::delivery::Found;
 use crate::services::pop::polling::{HOLD_MAX, LongPoll, receive, wait_for_message};
 use crate::services::pop::request::{ORDERED, PopRequest, millis};
+use crate::services::quotas::throttle::{Tenant, WaitingRead};
 
 /// The maximum length of the consumer name in a lease, in characters.
 const CONSUMER_LEN_MAX: usize = 128;
@@ -33,7 +35,25 @@ pub(crate) async fn serve(
     let permit = cx.acquire_pull_permit()?;
     let header: PopMessageRequestHeader = request.header()?;
     let pop = PopRequest::parse(&cx.tables, &header)?;
-    let deadline = cx.clock.monotonic() + millis(header.poll_time).min(HOLD_MAX);
+    let begun = cx.clock.monotonic();
+    let deadline = begun + millis(header.poll_time).min(HOLD_MAX);
+    let (tenant, wait) = (Tenant::of(request, pop.topic, pop.group), quota_wait(request));
+    let read = WaitingRead {
+        connection,
+        permit: &permit,
+        deadline: deadline.max(begun + wait.unwrap_or_default()),
+        is_final: wait != Some(Duration::ZERO),
+    };
+    match grant {
+        // After a revocation, the pop ends below without waiting.
+        Some(grant) => tokio::select! {
+            biased;
+            admitted = cx.throttle.admit_read(tenant, read) => admitted?,
+            _ = grant.revoked(cx) => {}
+        },
+        None => cx.throttle.admit_read(tenant, read).await?,
+    }
+    let deadline = deadline.max(cx.clock.monotonic());
     let bytes_max = request.ext_fields.get(PopMessageRequestHeader::BYTES_MAX);
     let bytes_max = bytes_max.and_then(|it| it.parse().ok()).unwrap_or(u64::MAX);
     let client = request.ext_fields.get(PopMessageRequestHeader::CLIENT_ID);
@@ -62,8 +82,14 @@ pub(crate) async fn serve(
         biased;
         never = watch => match never {},
         found = receive(&leader.pops, &poll, &pop, timeout) => found,
-    };
-    Ok(reply(request, &pop, found?))
+    }?;
+    cx.throttle.charge_read(tenant, found.records.iter().map(|it| it.len() as u64).sum());
+    Ok(reply(request, &pop, found))
+}
+
+/// Returns the value of [`Quota::WAIT_FIELD`].
+fn quota_wait(request: &RemotingCommand) -> Option<Duration> {
+    Some(millis(request.ext_fields.get(Quota::WAIT_FIELD)?.parse().ok()?).min(HOLD_MAX))
 }
 
 /// Forwards a pop to the leader, which may hold it for its poll time.
@@ -74,6 +100,7 @@ pub(crate) async fn forward(
 ) -> Option<Reply> {
     let header = request.header::<PopMessageRequestHeader>();
     let hold = header.map_or(Duration::ZERO, |it| millis(it.poll_time).min(HOLD_MAX));
+    let hold = hold.max(quota_wait(request).unwrap_or_default());
     let _held = connection.suspend();
     forward_long_poll(upstream, request.clone(), hold).await
 }

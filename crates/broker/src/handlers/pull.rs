@@ -12,11 +12,12 @@ use crate::base::{HandlerResult, success};
 use crate::handlers::context::Context;
 use crate::services::consume::positions;
 use crate::services::consume::pull::{
-    admit, delay_redirect, has_leader, leader_id_in_route, read_or_wait, serves_as_former_leader,
-    wait_for_heartbeat,
+    admit, delay_redirect, has_leader, hold, leader_id_in_route, read_or_wait,
+    serves_as_former_leader, wait_for_heartbeat,
 };
 use crate::services::pop::retry_relay;
 use crate::services::queues::{bytes_behind, find_queue};
+use crate::services::quotas::throttle::{Tenant, WaitingRead};
 use crate::services::subscription::{Filter, is_tag_type, unsupported};
 
 /// Serves one pull. The connection's task has already applied any offset commit that the pull
@@ -30,7 +31,7 @@ pub(crate) async fn serve(
         retry_relay::before_pull(&leader.pops, request).await;
     }
     let permit = cx.acquire_pull_permit()?;
-    let header: PullMessageRequestHeader = request.header()?;
+    let mut header: PullMessageRequestHeader = request.header()?;
     if !cx.is_leader()
         && !cx.config().slave_read
         && has_leader(cx.ha.as_ref())
@@ -43,6 +44,15 @@ pub(crate) async fn serve(
     if cx.is_leader() && cx.ha.as_ref().is_some_and(|ha| ha.election().is_some()) {
         wait_for_heartbeat(&cx.pulls, connection, &header, &permit, cx.shared.startup.at).await;
     }
+    if !cx.state().quotas.is_empty() {
+        let (begun, wait_max) = (cx.clock.monotonic(), hold(&cx.config(), &header));
+        let deadline = begun + wait_max.unwrap_or_default();
+        let read = WaitingRead { connection, permit: &permit, deadline, is_final: true };
+        let tenant = Tenant::of(request, &header.topic, &header.consumer_group);
+        Box::pin(cx.throttle.admit_read(tenant, read)).await?;
+        let waited_ms = cx.clock.monotonic().since(begun).as_millis() as i64;
+        header.suspend_timeout_millis = header.suspend_timeout_millis.saturating_sub(waited_ms);
+    }
     let pull = admit(&cx.pulls, connection, &header).await?;
     if let Some(leader) = cx.as_leader() {
         leader.decommission.record_pull(connection.id(), &header);
@@ -51,6 +61,8 @@ pub(crate) async fn serve(
         return Ok(redirection);
     }
     let (result, code) = read_or_wait(&cx.pulls, connection, &header, pull, &permit).await?;
+    let tenant = Tenant::of(request, &header.topic, &header.consumer_group);
+    cx.throttle.charge_read(tenant, result.bytes);
     if result.next_begin.0 as i64 != header.queue_offset {
         let key = queue_key(&header.topic, &header.consumer_group, header.queue_id);
         positions::record_pull(&cx.machine, key, result.next_begin.0 as i64);

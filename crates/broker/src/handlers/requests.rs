@@ -14,8 +14,8 @@ use crate::handlers::context::Context;
 use crate::handlers::overrides::{change_accounts, change_settings};
 use crate::handlers::{
     accounts, acks, assignment, clean, config, connections, delayed, groups, ha_admin, heartbeat,
-    loading, locks, offsets, pop, pop_progress, progress, pull, query, queue_offsets, relay,
-    reset_offset, runtime_info, scaling, send, tier, topics, transactions,
+    loading, locks, offsets, pop, pop_progress, progress, pull, query, queue_offsets, quotas,
+    relay, reset_offset, runtime_info, scaling, send, tier, topics, transactions,
 };
 use crate::services::cluster::forward;
 
@@ -222,6 +222,11 @@ request_table! {
     VIEW_BROKER_STATS_DATA => Any, Unaudited, Other, runtime_info::view(cx, request);
     GET_BROKER_RUNTIME_INFO => Any, Unaudited, Other, runtime_info::serve(cx, request).await;
     GET_TIER_STATUS => Leader, Unaudited, Other, tier::status(cx.leader()?, request).await;
+
+    // Quotas
+    SET_QUOTA => Leader, Audited, Other, quotas::set(cx.leader()?, request).await;
+    DELETE_QUOTA => Leader, Audited, Other, quotas::delete(cx.leader()?, request).await;
+    GET_QUOTAS => Any, Unaudited, Other, quotas::list(cx, request).await;
 
     // Replication
     GET_BROKER_HA_STATUS => Any, Unaudited, Other, ha_admin::status(cx, request);

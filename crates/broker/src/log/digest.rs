@@ -105,6 +105,7 @@ pub(super) fn report_marked(
     report(at.offsets, "POP states", &offsets.pops);
     report(at.rest, "lock owners", &(locks.promotions, locks.all().collect::<Vec<_>>()));
     report(at.rest, "settings and accounts", &overrides.0);
+    report(at.rest, "quotas", &state.quotas);
 }
 
 /// Reports the parts whose files can be newer than the manifest.

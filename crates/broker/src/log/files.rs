@@ -8,8 +8,8 @@ use runtime::Disk;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use state::{
-    Delays, Fences, Groups, LockOwners, Offsets, Overrides, PopState, QueueTable, RequestModes,
-    State, Table, Topics, UNKNOWN,
+    Delays, Fences, Groups, LockOwners, Offsets, Overrides, PopState, QueueTable, Quotas,
+    RequestModes, State, Table, Topics, UNKNOWN,
 };
 
 use crate::base::{BrokerConfig, Role, StartError, table_file};
@@ -73,6 +73,8 @@ pub(super) struct Extras {
     pub(super) overrides: Overrides,
     pub(super) locks: LockOwners,
     pub(super) log_start: Option<u64>,
+    #[serde(skip_serializing_if = "Quotas::is_empty")]
+    pub(super) quotas: Quotas,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) record_version: Option<u32>,
     /// The lowest valid version of [`TIER_FILE`], if the store has one.
@@ -158,9 +160,17 @@ impl Source<'_> {
         let exported = (state.request_modes.clone(), state.checks.clone());
         if !found.contains(&Some(UNKNOWN)) {
             let Extras {
-                overrides, locks, log_start, request_modes, checks, record_version, ..
+                quotas,
+                overrides,
+                locks,
+                log_start,
+                request_modes,
+                checks,
+                record_version,
+                ..
             } = manifest.extras.clone();
             (state.overrides, state.locks, state.log_start) = (overrides, locks, log_start);
+            state.quotas = quotas;
             state.record_version = record_version.unwrap_or(0);
             state.request_modes = request_modes.unwrap_or(state.request_modes);
             state.checks = checks.unwrap_or(state.checks);

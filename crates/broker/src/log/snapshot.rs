@@ -108,12 +108,13 @@ impl Snapshot {
     pub(super) fn manifest(&self, files: [u64; 3]) -> Manifest {
         let Lineage { base, gap, is_mirror, .. } = self.lineage;
         let files = MARKED_FILES.map(str::to_owned).into_iter().zip(files).collect();
-        let State { overrides, locks, log_start, request_modes, checks, .. } =
+        let State { quotas, overrides, locks, log_start, request_modes, checks, .. } =
             State::clone(&self.state);
         let (request_modes, checks) = (Some(request_modes), Some(checks));
         let record_version = Some(self.state.record_version).filter(|version| *version > 0);
         let tier_version = Some(self.state.tier.version).filter(|it| *it > 0);
         let extras = Extras {
+            quotas,
             tier_version,
             overrides,
             locks,

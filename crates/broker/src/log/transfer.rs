@@ -185,7 +185,7 @@ impl Snapshots {
         if machine.lineage.lock().positions != positions {
             *machine.lineage.lock() = Lineage { positions, ..Lineage::default() };
             machine.replace(|state| {
-                (state.locks, state.overrides, state.log_start) = Default::default()
+                (state.locks, state.overrides, state.quotas, state.log_start) = Default::default()
             });
             *cursor = Cursor::new(store, machine);
         }

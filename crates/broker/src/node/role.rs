@@ -36,6 +36,7 @@ use crate::services::overrides::reconcile::Reconciler;
 use crate::services::overrides::update::{self, Settings};
 use crate::services::pop::service::Pops;
 use crate::services::pop::table::PopTable;
+use crate::services::quotas::throttle::Throttle;
 use crate::services::retention::yield_to_free_space;
 use crate::services::send::ordinary::Sends;
 use crate::services::send_back::SendBacks;
@@ -254,8 +255,11 @@ async fn new_context(
         are_new: std::mem::take(&mut *shared.is_new.lock()),
         case_check: runtime.disk.ignores_case().then(Default::default),
     });
+    let throttle = Arc::new(Throttle::new(replica.clone()));
     let active = match tables.log.clone() {
-        Some(log) => ActiveRole::Leader(Arc::new(new_leader(shared, &tables, log).await?)),
+        Some(log) => {
+            ActiveRole::Leader(Arc::new(new_leader(shared, &tables, &throttle, log).await?))
+        }
         None => ActiveRole::Follower(replica.config().peers.is_some().then(|| {
             let (latest, send_limiter) = (shared.latest.clone(), shared.send_limiter.clone());
             Arc::new(Upstream { replica: replica.clone(), latest, send_limiter })
@@ -272,6 +276,7 @@ async fn new_context(
         pulls: Pulls { tables: tables.clone(), clients: clients.clone(), new_groups },
         tables,
         clients,
+        throttle,
         registrar,
         reconciler: Reconciler { settings, access, written, reconciled: Stop::new() },
         snapshots: snapshots(shared, &replica),
@@ -283,6 +288,7 @@ async fn new_context(
 async fn new_leader(
     shared: &Shared,
     tables: &Arc<Tables>,
+    throttle: &Arc<Throttle>,
     log: Arc<StateLog>,
 ) -> Result<Leader, StartError> {
     let (window, mut deduplicator) =
@@ -308,8 +314,13 @@ async fn new_leader(
         leader_since: log.clock.monotonic(),
     });
     let (limiter, recent) = (shared.send_limiter.clone(), RecentSendBacks::default());
-    let sends =
-        Sends { tables: tables(), writer: writer(), transactions: transactions.clone(), limiter };
+    let sends = Sends {
+        tables: tables(),
+        writer: writer(),
+        transactions: transactions.clone(),
+        limiter,
+        throttle: throttle.clone(),
+    };
     let send_backs = SendBacks { tables: tables(), writer: writer(), pops: pops.clone(), recent };
     let lease = Duration::from_millis(log.config().queue_lock_lease_ms);
     let promotions = log.ha.as_ref().map_or(0, Ha::promotions);

@@ -12,6 +12,7 @@ pub(crate) mod metadata;
 pub(crate) mod overrides;
 pub(crate) mod pop;
 pub(crate) mod queues;
+pub(crate) mod quotas;
 pub(crate) mod retention;
 pub(crate) mod retry;
 pub(crate) mod security;

@@ -1,4 +1,4 @@
-//! Finds the accounts, topics, groups and settings in which the brokers of a cluster differ.
+//! Finds the accounts, topics, groups, quotas and settings in which the brokers of a cluster differ.
 //!
 //! Leaders are compared with each other. A follower's accounts and settings also depend on its own
 //! files, so they are compared with those of its leader.
@@ -101,6 +101,9 @@ impl Admin {
         if into.replica.is_leader() {
             into.tables.insert(Kind::TopicDiffers, self.topic_table(address, masters).await?);
             into.tables.insert(Kind::GroupDiffers, self.group_table(address).await?);
+            let quotas = self.quota_table(address).await?.into_iter();
+            let quotas = quotas.map(|(subject, quota)| (subject, quota.describe_limits()));
+            into.tables.insert(Kind::QuotaDiffers, quotas.collect());
         }
         let accounts = match self.account_table(address).await {
             Err(ClientError::Refused {
@@ -234,7 +237,7 @@ fn compare_leaders(mut leaders: Vec<&Definitions<'_>>) -> Vec<Finding> {
 /// Returns true if a missing object is a difference. Brokers can host different topics, and their
 /// versions can have different settings.
 fn requires_presence(kind: Kind) -> bool {
-    matches!(kind, Kind::AccountDiffers | Kind::GroupDiffers)
+    matches!(kind, Kind::AccountDiffers | Kind::GroupDiffers | Kind::QuotaDiffers)
 }
 
 /// Reports each broker whose value is not more common than every other value.
@@ -256,10 +259,12 @@ fn outliers(kind: Kind, name: &str, values: &[(&str, Option<&String>)]) -> Vec<F
     findings
 }
 
-/// Describes a value that is not `expected`. Only the value of a setting is shown.
+/// Describes a value that is not `expected`. Only the value of a setting or quota is shown.
 fn describe(kind: Kind, value: Option<&String>, expected: Option<&String>) -> String {
     match (value, expected) {
-        (Some(value), _) if kind == Kind::SettingDiffers => format!("is {value}"),
+        (Some(value), _) if matches!(kind, Kind::SettingDiffers | Kind::QuotaDiffers) => {
+            format!("is {value}")
+        }
         (None, _) => "is missing".to_owned(),
         (_, None) => "exists".to_owned(),
         _ => "has another definition".to_owned(),

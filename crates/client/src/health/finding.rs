@@ -42,6 +42,8 @@ pub enum Kind {
     QuorumInOneZone,
     /// One host has at least two more leaders than another.
     LeadersUneven,
+    /// A quota differs from that of most brokers.
+    QuotaDiffers,
 }
 
 impl Kind {
@@ -58,6 +60,7 @@ impl Kind {
         Self::SettingDiffers,
         Self::QuorumInOneZone,
         Self::LeadersUneven,
+        Self::QuotaDiffers,
     ];
 
     /// Returns the stable name, such as `broker-missing`.
@@ -74,6 +77,7 @@ impl Kind {
             Self::SettingDiffers => "setting-differs",
             Self::QuorumInOneZone => "quorum-in-one-zone",
             Self::LeadersUneven => "leaders-uneven",
+            Self::QuotaDiffers => "quota-differs",
         }
     }
 
@@ -107,6 +111,7 @@ impl Finding {
             Kind::TopicDiffers => format!("repeat `hotfire topic update {name}`"),
             Kind::GroupDiffers => format!("repeat the last `hotfire group` command for {name}"),
             Kind::SettingDiffers => format!("run `hotfire broker config {name}=VALUE`"),
+            Kind::QuotaDiffers => format!("repeat the last `hotfire quota` command for {name}"),
             Kind::QuorumInOneZone => "move voters to other zones, and set zoneName".to_owned(),
             Kind::LeadersUneven => "spread the leaders with preferredLeaderId".to_owned(),
         };

@@ -77,6 +77,7 @@ impl Producer {
     ///
     /// After a retriable failure, the message is retried on another broker if possible, up to
     /// [`ProducerConfig::retries_max`] times. All attempts share [`ProducerConfig::send_timeout`].
+    /// If a quota rejects the message, the retry follows the delay that the broker suggests.
     ///
     /// # Errors
     /// Returns [`SendError::Rejected`] if the message is definitely not stored, and
@@ -131,7 +132,9 @@ impl Producer {
             AttemptResult::Stored(result) => {
                 Ok(SendResult { attempts: vec![result.1], ..result.0 })
             }
-            AttemptResult::Failed(attempt) => Err(combine_failures(vec![attempt])),
+            AttemptResult::Failed(attempt) | AttemptResult::Throttled(attempt, _) => {
+                Err(combine_failures(vec![attempt]))
+            }
         }
     }
 
@@ -206,6 +209,12 @@ impl Producer {
                     attempts.push(attempt);
                     return Ok(SendResult { attempts, ..result });
                 }
+                AttemptResult::Throttled(attempt, delay) => {
+                    attempts.push(attempt);
+                    if !sender.wait_for_quota(number, delay, deadline).await {
+                        break;
+                    }
+                }
                 AttemptResult::Failed(attempt) => {
                     let again = is_retriable(&attempt.outcome);
                     attempts.push(attempt);
@@ -270,7 +279,7 @@ impl Producer {
                 self.faults().failed(&queue.broker_name, now, sender.config.avoid_pause);
                 sender.client.request_route_refresh();
             }
-            AttemptResult::Failed(_) => {}
+            AttemptResult::Failed(_) | AttemptResult::Throttled(..) => {}
         }
         tried
     }

@@ -74,6 +74,12 @@ impl Producer {
                     attempts.push(attempt);
                     return Ok(SendResult { attempts, ..result });
                 }
+                AttemptResult::Throttled(attempt, delay) => {
+                    attempts.push(attempt);
+                    if !self.0.sender.wait_for_quota(number, delay, deadline).await {
+                        break;
+                    }
+                }
                 AttemptResult::Failed(attempt) => {
                     let is_over = !is_retriable(&attempt.outcome)
                         || matches!(attempt.outcome, AttemptOutcome::Unknown { .. });

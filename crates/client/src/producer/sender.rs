@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use message::{MessageQueue, QueueOffset, property};
-use protocol::RemotingCommand;
+use protocol::body::Quota;
 use protocol::header::SendMessageResponseHeader;
+use protocol::{RemotingCommand, ResponseCode};
 use runtime::Monotonic;
 
 use super::payload::{Payload, RequestMetadata};
@@ -45,6 +46,8 @@ pub(crate) enum AttemptResult {
     Stored((SendResult, Attempt)),
     /// The message was not stored, or the outcome is unknown.
     Failed(Attempt),
+    /// A quota rejected the message. The duration is the broker's suggested retry delay.
+    Throttled(Attempt, Duration),
 }
 
 impl Sender {
@@ -55,15 +58,37 @@ impl Sender {
         payload: &mut Payload,
     ) -> AttemptResult {
         self.starting(target, payload);
+        let mut retry_after = None;
         let (outcome, stored) = match target.address {
             None => (not_sent(no_address(target.queue)), None),
-            Some(address) => self.send_request(address, target, payload).await,
+            Some(address) => self.send_request(address, target, payload, &mut retry_after).await,
         };
         let attempt = self.ended(target, outcome, stored.as_ref().map(|at| &at.1), payload);
-        match stored {
-            Some((status, at)) => AttemptResult::Stored((result(status, at, payload), attempt)),
-            None => AttemptResult::Failed(attempt),
+        match (stored, retry_after) {
+            (Some((status, at)), _) => {
+                AttemptResult::Stored((result(status, at, payload), attempt))
+            }
+            (None, Some(delay)) => AttemptResult::Throttled(attempt, delay),
+            (None, None) => AttemptResult::Failed(attempt),
         }
+    }
+
+    /// Waits for `delay` after attempt `number` was throttled. Returns false immediately if no retry
+    /// remains, or if the broker could hold the retry beyond the deadline, because the outcome would
+    /// then be unknown.
+    pub(crate) async fn wait_for_quota(
+        &self,
+        number: u32,
+        delay: Duration,
+        deadline: Monotonic,
+    ) -> bool {
+        let clock = &self.client.0.clock;
+        let retry_at = clock.monotonic() + delay;
+        let may_retry = number < self.config.retries_max && retry_at + Quota::HOLD_MAX < deadline;
+        if may_retry {
+            clock.sleep_until(retry_at).await;
+        }
+        may_retry
     }
 
     /// Sends the payload as a one-way request. Returns an error only if the request was definitely
@@ -129,6 +154,7 @@ impl Sender {
         address: &str,
         target: &AttemptTarget<'_>,
         payload: &Payload,
+        retry_after: &mut Option<Duration>,
     ) -> (AttemptOutcome, Option<(SendStatus, Stored)>) {
         let shared = &self.client.0;
         let (began, began_ms) = (shared.clock.monotonic(), shared.clock.now_ms());
@@ -141,6 +167,10 @@ impl Sender {
         };
         let (code, remark) = (response.response_code(), response.remark.clone());
         let responded = AttemptOutcome::Answered { code, remark };
+        if code == ResponseCode::FLOW_CONTROL {
+            let ms = response.ext_fields.get(Quota::RETRY_AFTER_FIELD);
+            *retry_after = ms.and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
+        }
         let Some(status) = SendStatus::of(code) else {
             return (responded, None);
         };

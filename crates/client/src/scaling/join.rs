@@ -1,8 +1,8 @@
-//! Gives a new broker the settings, accounts, groups and topics of its cluster.
+//! Gives a new broker the settings, accounts, quotas, groups and topics of its cluster.
 
 use std::collections::BTreeSet;
 
-use protocol::body::{DecommissionState, TopicConfig};
+use protocol::body::{DecommissionState, Quota, TopicConfig};
 use protocol::settings::REPLICATED;
 
 use super::accounts::AccessPlan;
@@ -27,6 +27,7 @@ pub struct JoinPlan {
     address: String,
     settings: Vec<(String, String)>,
     access: AccessPlan,
+    quotas: Vec<Quota>,
     preparation: Preparation,
 }
 
@@ -65,6 +66,7 @@ impl Admin {
         let settings =
             common_entries(&mut steps, "setting", &target.settings, &all, is_copied, String::clone);
         let access = AccessPlan::new(self, target, &sources, &mut steps).await?;
+        let quotas = self.missing_quotas(target, &sources, &mut steps).await?;
 
         let (mut preparation, mut topic_steps) = (Preparation::default(), Vec::new());
         let mut topics = shared_topics(target, &sources, include_fifo, &mut topic_steps);
@@ -79,8 +81,25 @@ impl Admin {
             address: target.master.address.clone(),
             settings: settings.into_iter().collect(),
             access,
+            quotas,
             preparation,
         })
+    }
+
+    /// Returns the quotas that all `sources` have in common and that differ on `target`.
+    async fn missing_quotas(
+        &self,
+        target: &Inventory,
+        sources: &[&Inventory],
+        steps: &mut Vec<JoinStep>,
+    ) -> Result<Vec<Quota>, ScalingError> {
+        let (own, mut others) = (self.quota_table(&target.master.address).await?, Vec::new());
+        for source in sources {
+            others.push(self.quota_table(&source.master.address).await?);
+        }
+        let all: Vec<_> = others.iter().collect();
+        let common = common_entries(steps, "quota", &own, &all, |_| true, Quota::describe_limits);
+        Ok(common.into_values().collect())
     }
 
     /// Applies a plan. The topics come last, so clients reach only a broker that is ready for them.
@@ -92,6 +111,9 @@ impl Admin {
             self.change_settings_at(&plan.address, &plan.settings).await?;
         }
         plan.access.apply(self, &plan.address).await?;
+        for quota in &plan.quotas {
+            self.set_quota_at(&plan.address, quota).await?;
+        }
         plan.preparation.apply(self, &plan.address).await?;
         for batch in plan.topics.chunks(BATCH_MAX) {
             self.put_topics_at(&plan.address, batch).await?;

@@ -31,7 +31,7 @@ impl JoinAction {
 pub struct JoinStep {
     /// The treatment of the definition.
     pub action: JoinAction,
-    /// `setting`, `account`, `white-list`, `group`, `mode`, `offset` or `topic`.
+    /// `setting`, `account`, `white-list`, `quota`, `group`, `mode`, `offset` or `topic`.
     pub kind: &'static str,
     /// The name of the definition.
     pub name: String,

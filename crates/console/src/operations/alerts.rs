@@ -113,6 +113,7 @@ fn finding_alert(finding: &health::Finding) -> Alert {
         Kind::TopicDiffers => differs(t!("Topic", "主题")),
         Kind::GroupDiffers => differs(t!("Group", "消费者组")),
         Kind::SettingDiffers => differs(t!("Setting", "配置项")),
+        Kind::QuotaDiffers => differs(t!("The quota of", "配额")),
         Kind::QuorumInOneZone => t!(
             "A failure of {name} would stop {broker}.",
             "{name} 发生故障会导致 {broker} 停止服务。"
@@ -130,6 +131,7 @@ fn finding_alert(finding: &health::Finding) -> Alert {
     let page = match kind {
         Kind::DiskFull => link("/broker", &[("name", &broker), ("member", &name)]),
         Kind::AccountDiffers => "/accounts".to_owned(),
+        Kind::QuotaDiffers => "/quotas".to_owned(),
         Kind::TopicDiffers => link("/topic", &[("name", &name)]),
         Kind::GroupDiffers => link("/group", &[("name", &name)]),
         _ => link("/broker", &[("name", &broker)]),

@@ -16,6 +16,7 @@ pub(crate) mod lookup;
 pub(crate) mod message_info;
 pub(crate) mod overview;
 pub(crate) mod producers;
+pub(crate) mod quotas;
 pub(crate) mod reset;
 mod scan;
 pub(crate) mod search;

@@ -12,6 +12,7 @@ pub(crate) mod message;
 pub(crate) mod messages;
 pub(crate) mod overview;
 pub(crate) mod producers;
+pub(crate) mod quotas;
 pub(crate) mod reset;
 mod timeline;
 pub(crate) mod topic_forms;

@@ -52,7 +52,7 @@ impl Page {
 }
 
 /// Returns the navigation entries: path, label, keyboard shortcut (pressed after `g`) and icon.
-fn navigation() -> [(&'static str, Text, &'static str, &'static str); 10] {
+fn navigation() -> [(&'static str, Text, &'static str, &'static str); 11] {
     [
         ("/", t!("Overview", "概览"), "o", "M4 4h7v9H4zM15 4h5v5h-5zM15 13h5v7h-5zM4 17h7v3H4z"),
         ("/topics", t!("Topics", "主题"), "t", "M12 3l9 5-9 5-9-5zM3 12l9 5 9-5M3 16l9 5 9-5"),
@@ -78,6 +78,7 @@ fn navigation() -> [(&'static str, Text, &'static str, &'static str); 10] {
             "b",
             "M3 4h18v7H3zM3 13h18v7H3zM7 7.5h.1M7 16.5h.1",
         ),
+        ("/quotas", t!("Quotas", "配额"), "q", "M4 18a9 9 0 1 1 16 0M12 14l4-5"),
         ("/accounts", t!("Accounts", "账号"), "a", "M5 11h14v10H5zM8 11V7a4 4 0 0 1 8 0v4"),
     ]
 }

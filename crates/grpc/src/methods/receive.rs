@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use message::record::{View, views};
-use protocol::body::SubscriptionData;
+use protocol::body::{Quota, SubscriptionData};
 use protocol::header::{
     NotificationRequestHeader, NotificationResponseHeader, PopMessageRequestHeader,
     PopMessageResponseHeader,
@@ -75,6 +75,15 @@ struct Popped {
     records: Bytes,
     /// The lease of each record.
     leases: Vec<Lease>,
+}
+
+/// The requirements of the next pop of a call.
+#[derive(Clone, Copy, Default)]
+struct Needs {
+    /// The length of the first record, if an earlier pop had too little memory for it.
+    len_min: usize,
+    /// True if the pop waits for a quota. It then reserves little memory, which all tenants share.
+    is_throttled: bool,
 }
 
 /// Streams the available messages, or MESSAGE_NOT_FOUND if none arrives in time.
@@ -230,10 +239,10 @@ impl<'a> Receive<'a> {
         responder: &mut Responder,
         charge: &mut Charge,
     ) -> Result<Result<Option<Popped>, Failure>, CallError> {
-        let mut needed = Some(0);
-        while let Some(len_min) = needed.take() {
-            let (reserved, len) = self.reserve(len_min, responder).await?;
-            match self.pop(broker, len, &mut needed).await {
+        let mut next = Some(Needs::default());
+        while let Some(needs) = next.take() {
+            let (reserved, len) = self.reserve(needs, responder).await?;
+            match self.pop(broker, len, needs, &mut next).await {
                 Ok(Some(popped)) => {
                     *charge = reserved;
                     return Ok(Ok(Some(popped)));
@@ -248,14 +257,14 @@ impl<'a> Receive<'a> {
     /// Reserves memory for records of at least `len_min` bytes. Returns it with the length that fits.
     async fn reserve(
         &self,
-        len_min: usize,
+        Needs { len_min, is_throttled }: Needs,
         responder: &mut Responder,
     ) -> Result<(Charge, usize), CallError> {
         let (call, endpoint) = (self.call, &self.call.link.endpoint);
         let (mut charge, count) =
             (call.link.budget.charge(Purpose::Delivery), self.pop.max_msg_nums as usize);
         let small = len_min.max(SMALL_POP_LEN);
-        for len in [len_min.max(POP_LEN), small] {
+        for len in [if is_throttled { small } else { len_min.max(POP_LEN) }, small] {
             if charge.try_resize(delivery_cost(len, count)) {
                 return Ok((charge, len));
             }
@@ -275,13 +284,14 @@ impl<'a> Receive<'a> {
         if is_reserved { Ok((charge, small)) } else { Err(ReadError::Overloaded.into()) }
     }
 
-    /// Pops up to `len_max` bytes of one broker's available messages, without waiting. If the first
-    /// record is larger, sets `needed` to its length instead.
+    /// Pops up to `len_max` bytes of one broker's available messages, without waiting for more.
+    /// Sets `next` instead if the first record is larger, or if the pop must wait for a quota.
     async fn pop(
         &self,
         broker: &str,
         mut len_max: usize,
-        needed: &mut Option<usize>,
+        needs: Needs,
+        next: &mut Option<Needs>,
     ) -> Result<Option<Popped>, Failure> {
         let (call, target) = (self.call.with_timeout(RESPONSE_TIMEOUT), self.target(broker));
         let order = call.group(target, &self.pop.consumer_group).await?.consume_message_orderly;
@@ -295,13 +305,25 @@ impl<'a> Receive<'a> {
             len_max = 1;
         }
         request.ext_fields.insert(PopMessageRequestHeader::BYTES_MAX, len_max.to_string());
+        let left = self.until.since(call.now());
+        let (may_wait, mut wait) = (left.as_millis() > 0, Duration::ZERO);
+        if may_wait {
+            wait = if needs.is_throttled { left } else { Duration::ZERO };
+            request.ext_fields.insert(Quota::WAIT_FIELD, wait.as_millis().to_string());
+        }
+        let call = Call { deadline: call.deadline + wait, ..call };
         let request = call.authorize(request)?;
         let response = call.attempt(target, request).await?;
         match response.response_code() {
             ResponseCode::SUCCESS => {}
+            ResponseCode::FLOW_CONTROL if may_wait && !needs.is_throttled => {
+                *next = Some(Needs { is_throttled: true, ..needs });
+                return Ok(None);
+            }
             ResponseCode::POLLING_TIMEOUT => {
                 let len = response.ext_fields.get(PopMessageResponseHeader::BYTES_NEEDED);
-                *needed = len.and_then(|it| it.parse().ok());
+                *next =
+                    len.and_then(|it| it.parse().ok()).map(|len_min| Needs { len_min, ..needs });
                 return Ok(None);
             }
             _ => return Err(failure_of(&response)),

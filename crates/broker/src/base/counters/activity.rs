@@ -9,6 +9,7 @@ use protocol::{RequestCode, ResponseCode};
 use store::{Append, Appended};
 
 use crate::base::counters::distribution::Distribution;
+use crate::base::counters::throttled::Throttled;
 
 /// The bucket bounds of request latencies, in microseconds.
 pub(crate) const REQUEST_MICROS: &[u64] =
@@ -33,6 +34,7 @@ pub(crate) struct Activity {
     pub(crate) timer_delays: Distribution,
     /// The resolved transactions by topic.
     pub(crate) transactions: BTreeMap<String, Outcomes>,
+    pub(crate) throttled: Throttled,
 }
 
 /// The resolved transactions of one topic.
@@ -51,6 +53,7 @@ impl Default for Activity {
             message_sizes: Distribution::new(MESSAGE_BYTES),
             timer_delays: Distribution::new(DELAY_MS),
             transactions: BTreeMap::new(),
+            throttled: Throttled::default(),
         }
     }
 }

@@ -4,3 +4,4 @@ pub(crate) mod activity;
 pub(crate) mod distribution;
 pub(crate) mod send_times;
 pub(crate) mod statistics;
+pub(crate) mod throttled;

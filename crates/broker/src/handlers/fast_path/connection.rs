@@ -13,6 +13,7 @@ use crate::handlers::authorize::allows_fast_path;
 use crate::handlers::context::Context;
 use crate::handlers::fast_path::commits::OffsetResponses;
 use crate::handlers::fast_path::sends::FastSendPath;
+use crate::handlers::fast_path::throttled::ThrottledResponses;
 use crate::services::cluster::forward::{Forwarder, is_send};
 use crate::services::send::prepare::Hosts;
 
@@ -34,6 +35,8 @@ pub(crate) struct ConnectionPath {
     offset_responses: OffsetResponses,
     /// Set on the leader.
     sends: Option<FastSendPath>,
+    /// The responses of earlier roles that a quota holds.
+    throttled: ThrottledResponses,
     /// Set on a follower of a replica group, which forwards sends instead of appending them.
     forwarder: Option<Forwarder>,
     /// Completes when the pause for a leadership transfer ends.
@@ -48,7 +51,19 @@ impl ConnectionPath {
         let sends = cx.as_leader().map(|leader| FastSendPath::new(leader.sends.clone(), hosts));
         let forwarder = cx.upstream().cloned().map(Forwarder::new);
         let (verifier, offset_responses, resumed, held, has_held) = Default::default();
-        Self { cx, hosts, verifier, offset_responses, sends, forwarder, resumed, held, has_held }
+        let throttled = ThrottledResponses::default();
+        Self {
+            cx,
+            hosts,
+            throttled,
+            verifier,
+            offset_responses,
+            sends,
+            forwarder,
+            resumed,
+            held,
+            has_held,
+        }
     }
 
     /// Switches to the latest role once every send of the previous role has its response.
@@ -56,10 +71,23 @@ impl ConnectionPath {
         // The store no longer confirms the sends of an ended role, so they fail immediately.
         let context = &mut task::Context::from_waker(Waker::noop());
         while self.sends.as_mut().is_some_and(|it| it.pending.poll(context, out).is_ready()) {}
-        if self.unanswered() == self.offset_responses.len() {
+        if self.pending_sends() == 0 {
             let next = Self::new(self.cx.latest().clone(), self.hosts);
-            self.offset_responses = std::mem::replace(self, next).offset_responses;
+            let previous = std::mem::replace(self, next);
+            (self.offset_responses, self.throttled) =
+                (previous.offset_responses, previous.throttled);
+            if let Some(mut sends) = previous.sends {
+                self.throttled.append(&mut sends.pending.throttled);
+            }
         }
+    }
+
+    /// Returns the number of sends whose outcome is not known yet.
+    fn pending_sends(&self) -> usize {
+        let forwarded = self.forwarder.as_ref().map_or(0, Forwarder::len);
+        let pending = self.sends.as_ref().map_or(0, |sends| sends.pending.len());
+        let held = self.held.as_ref().map_or(0, |held| held.frames.len());
+        pending + forwarded + held
     }
 
     /// Removes and returns the frames that fail the ACL check or need further checks. The ordinary
@@ -152,10 +180,13 @@ impl FastPath for ConnectionPath {
     fn poll_owed(&mut self, context: &mut task::Context<'_>, out: &mut Outbox) -> Poll<()> {
         if self.forwarder.as_mut().is_some_and(|it| it.poll(context, out).is_ready())
             || self.offset_responses.poll(context, out).is_ready()
+            || self.throttled.poll(&self.cx.clock, context, out).is_ready()
         {
             return Poll::Ready(());
         }
-        self.sends.as_mut().map_or(Poll::Pending, |sends| sends.pending.poll(context, out))
+        let Some(FastSendPath { pending, .. }) = &mut self.sends else { return Poll::Pending };
+        let released = pending.throttled.poll(&self.cx.clock, context, out);
+        if pending.poll(context, out).is_ready() { Poll::Ready(()) } else { released }
     }
 
     fn take_unfinished(&mut self) -> Option<Boxed<'static, ()>> {
@@ -173,9 +204,9 @@ impl FastPath for ConnectionPath {
     }
 
     fn unanswered(&self) -> usize {
-        let forwarded = self.forwarder.as_ref().map_or(0, Forwarder::len);
-        let pending = self.sends.as_ref().map_or(0, |sends| sends.pending.len());
-        let held = self.held.as_ref().map_or(0, |held| held.frames.len());
-        pending + self.offset_responses.len() + forwarded + held
+        // A shutdown must wait for throttled responses, but their number must not stop the reading.
+        let is_throttled = !self.throttled.is_empty()
+            || self.sends.as_ref().is_some_and(|sends| !sends.pending.throttled.is_empty());
+        self.pending_sends() + self.offset_responses.len() + usize::from(is_throttled)
     }
 }

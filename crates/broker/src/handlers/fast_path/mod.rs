@@ -3,4 +3,6 @@
 pub(crate) mod commits;
 pub(crate) mod connection;
 pub(crate) mod pending;
+pub(crate) mod senders;
 pub(crate) mod sends;
+pub(crate) mod throttled;

@@ -20,6 +20,7 @@ use store::Appended;
 
 use crate::base::counters::send_times::Stages;
 use crate::base::{BrokerConfig, Permit, Refusal};
+use crate::handlers::fast_path::throttled::ThrottledResponses;
 use crate::log::{Writer, ack, append};
 
 /// The maximum number of responses encoded in one batch, so that the socket is written in between.
@@ -72,6 +73,8 @@ pub(crate) struct PendingResponse {
     pub(crate) kind: ResponseKind,
     /// The deadline after which the send returns a timeout code such as FLUSH_DISK_TIMEOUT.
     pub(crate) due: Monotonic,
+    /// The time until which a quota holds the response.
+    pub(crate) held_until: Option<Monotonic>,
 }
 
 /// The pending responses of one connection.
@@ -89,13 +92,15 @@ pub(crate) struct PendingResponses {
     wait: Option<(u64, Wait)>,
     /// Fires at the deadline of the response that was at the front when the timer was set.
     timer: Option<Boxed<'static, ()>>,
+    /// The complete responses that a quota holds. [`PendingResponses::len`] omits them.
+    pub(super) throttled: ThrottledResponses,
 }
 
 impl PendingResponses {
     /// Creates an empty queue. Message IDs will contain `store_host`.
     pub(crate) fn new(writer: Arc<Writer>, store_host: SocketAddr) -> Self {
-        let (queue, late, reads) = Default::default();
-        Self { writer, store_host, queue, late, reads, wait: None, timer: None }
+        let (queue, late, reads, throttled) = Default::default();
+        Self { writer, store_host, queue, late, reads, wait: None, timer: None, throttled }
     }
 
     /// Returns the number of pending responses.
@@ -268,7 +273,34 @@ impl PendingResponses {
         }
     }
 
+    /// Responds to a send that a quota has rejected, once `until` has passed.
+    pub(crate) fn reject_at(
+        &mut self,
+        until: Monotonic,
+        correlation: Correlation,
+        refusal: &Refusal,
+        out: &mut Outbox,
+    ) {
+        let start = out.buffer().len();
+        respond_refused(correlation, refusal, out);
+        self.throttled.hold(out, start, until);
+    }
+
     fn respond(
+        &mut self,
+        config: &BrokerConfig,
+        pending: PendingResponse,
+        code: ResponseCode,
+        out: &mut Outbox,
+    ) {
+        let (start, held_until) = (out.buffer().len(), pending.held_until);
+        self.encode(config, pending, code, out);
+        if let Some(until) = held_until {
+            self.throttled.hold(out, start, until);
+        }
+    }
+
+    fn encode(
         &mut self,
         config: &BrokerConfig,
         pending: PendingResponse,

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use message::{property, topic};
-use protocol::body::TopicConfig;
+use protocol::body::{Quota, QuotaKind, TopicConfig};
 use protocol::fast::{LastSend, end_transaction};
 use protocol::frame::Frame;
 use remoting::Outbox;
 use runtime::Monotonic;
-use state::topics;
+use state::{Quotas, topics};
 use store::{AppendError, Appended, QueueHandle};
 
 use crate::base::counters::send_times::Stages;
@@ -24,9 +24,11 @@ use crate::base::{BrokerConfig, Refusal};
 use crate::handlers::fast_path::pending::{
     Correlation, PendingResponse, PendingResponses, ResponseKind, respond_refused,
 };
+use crate::handlers::fast_path::senders::{LastSender, cached_meters};
 use crate::handlers::transactions::decision_of;
 use crate::log::{ack, append};
 use crate::services::delay::recall::recall_handle;
+use crate::services::quotas::meters::{Excess, Meters};
 use crate::services::send::ordinary::Sends;
 use crate::services::send::prepare::{Hosts, PreparedSend, SendBuffer, SendRequest};
 use crate::services::transactions::service::QUEUE;
@@ -47,6 +49,8 @@ pub(crate) struct FastSendPath {
     targets: Vec<Target>,
     /// The version of the topic table that `targets` was built from.
     targets_at: u64,
+    /// The quotas that `targets` was built from.
+    quotas: Quotas,
     /// The half message queue, cached on first use.
     half_messages: Option<QueueHandle>,
 
@@ -105,6 +109,7 @@ struct Target {
     /// See [`topics::sys_flag`].
     sys_flag: u32,
     queues: Vec<Option<QueueHandle>>,
+    sender: Option<LastSender>,
 }
 
 /// A send that passed every check, ready to be appended.
@@ -118,6 +123,8 @@ struct FastSend {
     queue_id: u32,
     /// `None` for a oneway send.
     correlation: Option<Correlation>,
+    /// `None` if no quota applies.
+    meters: Option<Arc<Meters>>,
 }
 
 impl FastSend {
@@ -136,9 +143,9 @@ impl FastSend {
 
 impl FastSendPath {
     pub(super) fn new(service: Arc<Sends>, hosts: Hosts) -> Self {
-        let (targets, targets_at, half_messages, log_end) = Default::default();
+        let (targets, targets_at, quotas, half_messages, log_end) = Default::default();
         let pending = PendingResponses::new(service.writer.clone(), hosts.store);
-        Self { service, hosts, targets, targets_at, half_messages, log_end, pending }
+        Self { service, hosts, targets, targets_at, quotas, half_messages, log_end, pending }
     }
 
     /// Appends the sends and decisions in `frames`, which arrived at `read`, and removes them.
@@ -180,9 +187,14 @@ impl FastSendPath {
         SCRATCH.set(Some(scratch));
     }
 
-    /// Clears the topic cache if it is full or if any topic has changed.
+    /// Clears the topic cache if it is full or if any topic or quota has changed.
     fn refresh(&mut self) {
         let changes = self.service.machine.topics_changed.reached();
+        let quotas = &self.service.state().quotas;
+        if !quotas.is_same(&self.quotas) {
+            self.targets.clear();
+            self.quotas = quotas.clone();
+        }
         if changes != self.targets_at || self.targets.len() > TARGETS_MAX {
             self.targets.clear();
             self.targets_at = changes;
@@ -197,7 +209,10 @@ impl FastSendPath {
         at: usize,
         frame: &Frame,
     ) -> Option<FastSend> {
-        let view = scratch.decoder.view(frame)?;
+        let (view, account) = match self.quotas.has_kind(QuotaKind::Account) {
+            true => scratch.decoder.view_with_key(frame)?,
+            false => (scratch.decoder.view(frame)?, &[][..]),
+        };
         // The ordinary path deduplicates batches.
         if view.batch && self.service.writer.deduplicator.is_some() {
             return None;
@@ -231,7 +246,17 @@ impl FastSendPath {
             self.half_messages = Some(self.service.store.queue(topic::TRANS_HALF, QUEUE));
         }
         let correlation = Correlation::of(frame, view.opaque, view.flag);
-        Some(FastSend { frame: at, prepared, is_batch: view.batch, target, queue_id, correlation })
+        let meters =
+            if self.quotas.is_empty() { None } else { self.meters(target, account, view.group) };
+        let is_batch = view.batch;
+        Some(FastSend { frame: at, prepared, is_batch, target, queue_id, correlation, meters })
+    }
+
+    /// Returns the limits of a send to the topic at index `target`.
+    fn meters(&mut self, target: usize, account: &[u8], group: &[u8]) -> Option<Arc<Meters>> {
+        let Target { config, sender, .. } = &mut self.targets[target];
+        let names = [account, if self.quotas.has_kind(QuotaKind::Group) { group } else { &[] }];
+        cached_meters(sender, &self.service.throttle, &self.quotas, &config.topic_name, names)
     }
 
     /// Returns the index of the topic in `targets`, caching it if it exists and is writable.
@@ -263,7 +288,7 @@ impl FastSendPath {
         }
         let queues = vec![None; admission::queue_nums(&config) as usize];
         let sys_flag = topics::sys_flag(&config);
-        self.targets.push(Target { config, sys_flag, queues });
+        self.targets.push(Target { config, sys_flag, queues, sender: None });
         Some(self.targets.len() - 1)
     }
 
@@ -294,7 +319,7 @@ impl FastSendPath {
         if service.writer.is_sealed.load(Ordering::Acquire) {
             return Ok(());
         }
-        let (mut must_wake, mut unwaited) = (false, Vec::new());
+        let (mut must_wake, mut unwaited, mut rejected) = (false, Vec::new(), Vec::new());
         for send in &*sends {
             let Some(queue) = send.queue(&self.targets, &self.half_messages) else { continue };
             let body = &frames[send.frame].body;
@@ -307,6 +332,11 @@ impl FastSendPath {
             let once = service.writer.deduplicator.as_ref().zip(fingerprint);
             if once.is_some_and(|(deduplicator, key)| deduplicator.find(key).is_some()) {
                 // The ordinary path responds with the offsets of the original message.
+                continue;
+            }
+            if let Some(excess) = send.meters.as_ref().and_then(|it| it.exhausted(now)) {
+                handled.push(send.frame);
+                rejected.push((send.correlation, excess));
                 continue;
             }
             let stored = match single {
@@ -342,10 +372,12 @@ impl FastSendPath {
             if let (Ok((location, _)), Some(ms)) = (&stored, send.prepared.check_after_ms) {
                 must_wake |= transactions::register_half(&service.transactions, location, ms);
             }
+            let held_until = (send.meters.as_ref())
+                .and_then(|it| service.throttle.charge_send(it, send.prepared.usage, now));
             let Some(correlation) = send.correlation else { continue };
             match stored {
                 Ok((location, kind)) => {
-                    let pending = PendingResponse { location, correlation, kind, due };
+                    let pending = PendingResponse { location, correlation, kind, due, held_until };
                     match send.prepared.no_wait {
                         true => unwaited.push(pending),
                         false => self.pending.push(pending),
@@ -366,7 +398,23 @@ impl FastSendPath {
         if must_wake {
             service.transactions.wake();
         }
+        self.reject(rejected, now, out);
         Ok(())
+    }
+
+    /// Counts the sends that their quotas have rejected, and holds their responses.
+    fn reject(
+        &mut self,
+        sends: Vec<(Option<Correlation>, Excess<'_>)>,
+        now: Monotonic,
+        out: &mut Outbox,
+    ) {
+        for (correlation, excess) in sends {
+            let refusal = self.service.throttle.reject_send(excess);
+            if let Some(correlation) = correlation {
+                self.pending.reject_at(now + Quota::HOLD_MAX, correlation, &refusal, out);
+            }
+        }
     }
 
     /// Returns the kind of response for the message stored at `location`.
@@ -418,6 +466,7 @@ impl FastSendPath {
                     correlation,
                     kind: ResponseKind::Decision,
                     due,
+                    held_until: None,
                 });
             }
         }

@@ -5,6 +5,7 @@ pub(crate) mod consumers;
 pub(crate) mod http;
 pub(crate) mod names;
 pub(crate) mod page;
+pub(crate) mod quotas;
 pub(crate) mod tier;
 pub(crate) mod timers;
 pub(crate) mod traffic;

@@ -88,6 +88,11 @@ const HELP: &[(&str, &str)] = &[
         "hotfire_log_start_offset",
         "CommitLog start that the leader has decided, or this replica's own until then.",
     ),
+    ("hotfire_quota_delayed_total", "Sends and reads that a quota delayed, by kind and name."),
+    (
+        "hotfire_quota_rejected_total",
+        "Sends and reads that a quota rejected, by kind and name, including dropped oneway sends.",
+    ),
     ("hotfire_replica_behind_bytes", "Replication lag of a replica, in bytes."),
     ("hotfire_replica_behind_milliseconds", "Replication lag of a replica, in milliseconds."),
     ("hotfire_replica_in_sync", "1 if the replica is in sync, or 0 if it lags or is down."),

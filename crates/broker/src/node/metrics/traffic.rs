@@ -8,6 +8,7 @@ use crate::base::counters::activity::{Activity, REQUEST_MICROS};
 use crate::base::counters::distribution::Distribution;
 use crate::handlers::context::Context;
 use crate::node::metrics::page::{Page, flag, node_labels};
+use crate::node::metrics::quotas;
 
 /// The requests that the broker may hold until a message arrives.
 const LONG_POLLING: [&str; 4] =
@@ -55,6 +56,7 @@ pub(super) fn collect(cx: &Context, page: &mut Page) {
         );
     }
     producer_connections(cx, page);
+    quotas::collect(cx, activity.throttled, page);
 }
 
 fn request_metrics(node: [(&str, &str); 3], activity: &Activity, page: &mut Page) {

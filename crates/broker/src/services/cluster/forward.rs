@@ -8,13 +8,16 @@
 //! - A new connection to a leader is used only after every send on the previous one has completed.
 //! - A rejected send is retried only if no later send may have been stored. Otherwise the client
 //!   receives the rejection, as it would from the leader.
+//!
+//! Responses return in the leader's order, so a response that a quota holds delays no other send.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use protocol::frame::Frame;
 use protocol::{Cause, RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, Connection, Outbox, Reply};
@@ -50,10 +53,14 @@ pub(crate) struct Forwarder {
     upstream: Arc<Upstream>,
     /// Sends that have not been forwarded yet, oldest first.
     queued: VecDeque<PendingSend>,
-    /// Forwarded sends and their outcomes, oldest first.
-    in_flight: VecDeque<(PendingSend, Boxed<'static, Outcome>)>,
-    /// Sends that the leader did not store, oldest first. They precede all of `in_flight`.
-    rejected: Vec<PendingSend>,
+    /// Forwarded sends with their sequence numbers and outcomes.
+    in_flight: FuturesUnordered<Boxed<'static, (u64, PendingSend, Outcome)>>,
+    /// Sends that the leader did not store, by sequence number.
+    rejected: BTreeMap<u64, PendingSend>,
+    /// The sequence number of the last forwarded send.
+    last_forwarded: u64,
+    /// The highest sequence number of a send that may have been stored.
+    last_stored: u64,
     /// The connection for the next send. Always `None` while `rejected` is not empty.
     leader: Option<Leader>,
     /// The attempt to connect to a leader, on behalf of the oldest queued send.
@@ -86,8 +93,17 @@ enum Outcome {
 impl Forwarder {
     /// Creates the forwarder of a new connection.
     pub(crate) fn new(upstream: Arc<Upstream>) -> Self {
-        let (queued, in_flight, rejected) = Default::default();
-        Self { upstream, queued, in_flight, rejected, leader: None, connecting: None }
+        let (queued, in_flight, rejected, last_forwarded, last_stored) = Default::default();
+        Self {
+            upstream,
+            queued,
+            in_flight,
+            rejected,
+            last_forwarded,
+            last_stored,
+            leader: None,
+            connecting: None,
+        }
     }
 
     /// Removes the sends from `frames` and forwards or queues them. The caller has authorized the
@@ -101,7 +117,8 @@ impl Forwarder {
                 self.dispatch(context, out);
                 return !self.forward_oneway(request, context);
             }
-            match self.upstream.send_limiter.acquire("sends are being forwarded to the leader") {
+            let activity = "sends are being forwarded to the leader";
+            match self.upstream.send_limiter.acquire_share(self.len(), activity) {
                 Ok(permit) => {
                     let send = PendingSend { request, deadline, rejection: None, _permit: permit };
                     self.queued.push_back(send);
@@ -118,10 +135,9 @@ impl Forwarder {
         let before = self.len();
         while before - self.len() < COMPLETIONS_PER_POLL_MAX {
             self.dispatch(context, out);
-            let Some((_, outcome)) = self.in_flight.front_mut() else { break };
-            let Poll::Ready(outcome) = outcome.as_mut().poll(context) else { break };
-            let Some((send, _)) = self.in_flight.pop_front() else { break };
-            self.complete(send, outcome, out);
+            let next = self.in_flight.poll_next_unpin(context);
+            let Poll::Ready(Some((number, send, outcome))) = next else { break };
+            self.complete(number, send, outcome, out);
         }
         if self.len() < before { Poll::Ready(()) } else { Poll::Pending }
     }
@@ -155,7 +171,9 @@ impl Forwarder {
                 self.leader = None;
                 outcome = Box::pin(std::future::ready(failed));
             }
-            self.in_flight.push_back((send, outcome));
+            self.last_forwarded += 1;
+            let number = self.last_forwarded;
+            self.in_flight.push(Box::pin(async move { (number, send, outcome.await) }));
         }
     }
 
@@ -172,7 +190,7 @@ impl Forwarder {
         });
         if self.leader.is_none() {
             if !self.in_flight.is_empty() {
-                // `poll` registers the waker with the oldest forwarded send.
+                // `poll` registers the waker with the forwarded sends.
                 return Poll::Pending;
             }
             let start =
@@ -196,21 +214,25 @@ impl Forwarder {
         matches!(leader, Poll::Ready(Some(leader)) if leader.connection.oneway(request).is_ok())
     }
 
-    /// Handles the outcome of the oldest forwarded send.
-    fn complete(&mut self, send: PendingSend, outcome: Outcome, out: &mut Outbox) {
+    /// Handles the outcome of the forwarded send with this sequence number.
+    fn complete(&mut self, number: u64, send: PendingSend, outcome: Outcome, out: &mut Outbox) {
         match outcome {
             Outcome::Response(response) => {
-                // A retry would store these messages after this later one.
-                self.rejected.drain(..).for_each(|earlier| earlier.reject(out));
+                self.last_stored = self.last_stored.max(number);
                 respond(&send.request, response, out);
             }
             Outcome::Rejected(reason) => {
                 self.leader = None;
-                self.rejected.push(PendingSend { rejection: Some(reason), ..send });
+                self.rejected.insert(number, PendingSend { rejection: Some(reason), ..send });
             }
         }
+        // A retry would store these messages after a later one.
+        let last_stored = self.last_stored;
+        while let Some(earlier) = self.rejected.first_entry().filter(|it| *it.key() < last_stored) {
+            earlier.remove().reject(out);
+        }
         if self.in_flight.is_empty() {
-            while let Some(send) = self.rejected.pop() {
+            while let Some((_, send)) = self.rejected.pop_last() {
                 self.queued.push_front(send);
             }
         }

@@ -373,7 +373,7 @@ fn subscribed(
 
 /// Returns how long the pull may be held at the end of the queue, or `None` if it must return
 /// immediately.
-fn hold(config: &BrokerConfig, header: &PullMessageRequestHeader) -> Option<Duration> {
+pub(crate) fn hold(config: &BrokerConfig, header: &PullMessageRequestHeader) -> Option<Duration> {
     if header.sys_flag & SUSPEND == 0 {
         return None;
     }

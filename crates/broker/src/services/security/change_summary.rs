@@ -3,8 +3,8 @@
 //! Only listed fields are included, because requests can contain secret keys and passwords.
 
 use protocol::body::{
-    AclInfo, CreateTopicListRequestBody, DecommissionRequestBody, SetMessageRequestModeRequestBody,
-    SubscriptionGroupConfig, SubscriptionGroupList,
+    AclInfo, CreateTopicListRequestBody, DecommissionRequestBody, Quota,
+    SetMessageRequestModeRequestBody, SubscriptionGroupConfig, SubscriptionGroupList,
 };
 use protocol::{RemotingCommand, RequestCode};
 
@@ -73,6 +73,12 @@ fn summarize_body(request: &RemotingCommand) -> Option<String> {
         RequestCode::SET_DECOMMISSION_STATE => {
             format!("state={}", DecommissionRequestBody::decode(body).ok()?.state.name())
         }
+        RequestCode::SET_QUOTA | RequestCode::DELETE_QUOTA => {
+            let quota = Quota::decode(body).ok()?;
+            let summary =
+                format!("{}={} {}", quota.kind.name(), quota.name, quota.describe_limits());
+            summary.trim_end().to_owned()
+        }
         RequestCode::UPDATE_BROKER_CONFIG => {
             let lines = std::str::from_utf8(body).ok()?.lines().filter(|line| line.contains('='));
             let names = lines.filter_map(|line| line.trim().split(['=', ':', ' ', '\t']).next());
@@ -112,6 +118,12 @@ mod tests {
                 "username=shop",
             ),
             (RequestCode::UPDATE_BROKER_CONFIG, &[], "a=x\nb = x\nc: x==\nx", "settings=a,b,c"),
+            (
+                RequestCode::SET_QUOTA,
+                &[],
+                r#"{"kind":"topic","name":"T","sendBytes":5}"#,
+                "topic=T send-bytes=5",
+            ),
             (
                 RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,
                 &[],

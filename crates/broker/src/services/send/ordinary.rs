@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use message::{property, topic};
-use protocol::body::TopicConfig;
+use protocol::body::{Quota, TopicConfig};
 use protocol::header::{SendMessageRequestHeader, SendMessageResponseHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::Connection;
-use runtime::Rng;
+use runtime::{Monotonic, Rng};
 use state::topics;
 
 use crate::base::{Limiter, Refusal, properties};
@@ -15,6 +15,7 @@ use crate::log::append::{self, Stored};
 use crate::log::{Writer, deref_to_replica};
 use crate::services::delay::recall;
 use crate::services::metadata::Tables;
+use crate::services::quotas::throttle::{Tenant, Throttle};
 use crate::services::send::prepare::{
     BATCH_PROPERTIES_MAX, Hosts, PreparedSend, SendBuffer, SendRequest,
 };
@@ -27,6 +28,7 @@ pub(crate) struct Sends {
     pub(crate) writer: Arc<Writer>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) limiter: Limiter,
+    pub(crate) throttle: Arc<Throttle>,
 }
 
 deref_to_replica!(Sends.tables);
@@ -39,12 +41,29 @@ pub(crate) struct SendResponse {
     pub(crate) recall_handle: Option<String>,
 }
 
-/// Validates and appends a send, and waits for its acknowledgement.
+/// Validates and appends a send, and waits for its acknowledgement and for its quota.
 pub(crate) async fn store(
     sends: &Sends,
     connection: &Connection,
     header: SendMessageRequestHeader,
     request: &RemotingCommand,
+) -> Result<SendResponse, Refusal> {
+    let mut held_until = None;
+    let result = store_with_permit(sends, connection, header, request, &mut held_until).await;
+    if let Some(until) = held_until.filter(|_| !request.is_oneway()) {
+        let _held = connection.suspend();
+        Box::pin(sends.throttle.hold_until(until)).await;
+    }
+    result
+}
+
+/// Sets `held_until` if a quota holds the response, which must not occupy a permit meanwhile.
+async fn store_with_permit(
+    sends: &Sends,
+    connection: &Connection,
+    header: SendMessageRequestHeader,
+    request: &RemotingCommand,
+    held_until: &mut Option<Monotonic>,
 ) -> Result<SendResponse, Refusal> {
     let _permit = sends.limiter.acquire("sends are in flight")?;
     if sends.draining.is_stopped() {
@@ -83,6 +102,15 @@ pub(crate) async fn store(
         Hosts { born: connection.peer_addr(), store: sends.store_host(connection.local_addr()) };
     let mut buffer = SendBuffer::new(BATCH_PROPERTIES_MAX);
     let prepared = buffer.prepare(&send)?;
+    let tenant = Tenant::of(request, &header.topic, &header.producer_group);
+    if let Some(meters) = sends.throttle.send_meters(&sends.state().quotas, tenant) {
+        let now = sends.clock.monotonic();
+        if let Some(excess) = meters.exhausted(now) {
+            *held_until = Some(now + Quota::HOLD_MAX);
+            return Err(sends.throttle.reject_send(excess));
+        }
+        *held_until = sends.throttle.charge_send(&meters, prepared.usage, now);
+    }
     if let Some(queue_id) = prepared.priority_queue(&topic) {
         (send.queue_id, response_queue) = (queue_id, queue_id);
     }

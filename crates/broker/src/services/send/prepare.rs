@@ -20,6 +20,7 @@ use crate::log::deduplication::Fingerprint;
 use crate::log::{Writer, append};
 use crate::services::admission;
 use crate::services::delay::{self, Due};
+use crate::services::quotas::meters::Usage;
 use crate::services::transactions::service::immunity_ms_of;
 
 /// The maximum total size in bytes of a batch's stored properties. Each message also stores the
@@ -70,6 +71,8 @@ pub(crate) struct PreparedSend {
     pub(crate) no_wait: bool,
     /// The time in ms until the first transaction check, if the send is a half message.
     pub(crate) check_after_ms: Option<u64>,
+    /// The amount that quotas charge.
+    pub(crate) usage: Usage,
     /// The priority of all messages.
     priority: Option<u32>,
     sys_flag: SysFlag,
@@ -142,6 +145,10 @@ impl SendBuffer {
         Ok(PreparedSend {
             messages: first..self.messages.len(),
             no_wait: options.no_wait,
+            usage: Usage {
+                messages: (self.messages.len() - first) as u64,
+                bytes: (request.body.len() + request.properties.len()) as u64,
+            },
             check_after_ms,
             priority,
             sys_flag: match check_after_ms {

@@ -29,8 +29,9 @@ const GROUP: &str = "reference";
 const TOPICS: [&str; 3] = ["Reference", "%RETRY%reference", "%DLQ%reference"];
 
 /// One metric for each condition under which the broker exports additional metrics.
-const CONDITIONAL: [&str; 14] = [
+const CONDITIONAL: [&str; 15] = [
     "hotfire_grpc_call_seconds",
+    "hotfire_quota_delayed_total",
     "hotfire_replica_behind_bytes",
     "hotfire_tier_stored_bytes",
     "rocketmq_brokeruntime_earliest_message_timestamp",
@@ -148,6 +149,9 @@ async fn attempt(server: &Standalone, client: &Client) -> Result<Metrics, AnyErr
         };
         admin.put_topic_at(&broker, &config).await?;
     }
+    let mut quota = hotfire_client::Quota::new(hotfire_client::QuotaKind::Topic, TOPICS[0]);
+    quota.send_messages = Some(1_000);
+    admin.set_quota_at(&broker, &quota).await?;
     let consumer = PullConsumer::new(client, GROUP)?;
     let mut queues = Vec::new();
     for topic in TOPICS {

@@ -1,0 +1,5 @@
+//! Enforces the quotas of topics, accounts and groups with token buckets.
+
+mod bucket;
+pub(crate) mod meters;
+pub(crate) mod throttle;

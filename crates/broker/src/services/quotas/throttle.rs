@@ -1,0 +1,221 @@
+//! Finds the buckets of a request, delays or rejects the request, and counts both.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use message::{group, topic};
+use protocol::RemotingCommand;
+use protocol::body::{Quota, QuotaKind};
+use remoting::Connection;
+use runtime::Monotonic;
+use runtime::sync::Mutex;
+use state::Quotas;
+
+use crate::base::counters::throttled::Action;
+use crate::base::{Permit, Refusal};
+use crate::log::{Replica, deref_to_replica};
+use crate::services::quotas::bucket::Bucket;
+use crate::services::quotas::meters::{DEBT_MAX, Excess, Measure, Meter, Meters, Usage};
+
+/// The number of buckets from which the unused ones are removed.
+const SWEEP_MIN: usize = 1_024;
+/// The interval at which a waiting read checks whether its quota was raised or deleted.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The names that a request is charged to. An empty name has no quota.
+#[derive(Clone, Copy)]
+pub(crate) struct Tenant<'a> {
+    pub(crate) topic: &'a str,
+    /// The access key of the request. Followers and the gRPC endpoint forward it.
+    pub(crate) account: &'a str,
+    /// The producer group of a send, or the consumer group of a read.
+    pub(crate) group: &'a str,
+}
+
+impl<'a> Tenant<'a> {
+    /// Returns the tenant of a request that access control has allowed.
+    pub(crate) fn of(request: &'a RemotingCommand, topic: &'a str, group: &'a str) -> Self {
+        Self { topic, account: acl::claimed_access_key(request).unwrap_or_default(), group }
+    }
+}
+
+/// A read that may wait for its quota.
+pub(crate) struct WaitingRead<'a> {
+    pub(crate) connection: &'a Connection,
+    pub(crate) permit: &'a Permit,
+    /// The end of the long poll.
+    pub(crate) deadline: Monotonic,
+    /// False if the caller repeats the read after a rejection, so that no client sees the error.
+    pub(crate) is_final: bool,
+}
+
+/// The token buckets of one replication role.
+pub(crate) struct Throttle {
+    replica: Replica,
+    /// The start of the role. Buckets are empty then, because the previous leader may have just
+    /// spent their tokens.
+    started: Monotonic,
+    buckets: Mutex<Buckets>,
+}
+
+deref_to_replica!(Throttle.replica);
+
+#[derive(Default)]
+struct Buckets {
+    /// The buckets, each with its last rate.
+    all: BTreeMap<(QuotaKind, Measure, String), (Arc<Bucket>, u64)>,
+    /// The number of buckets that remained after the last sweep.
+    swept_len: usize,
+}
+
+impl Throttle {
+    pub(crate) fn new(replica: Replica) -> Self {
+        Self { started: replica.clock.monotonic(), replica, buckets: Mutex::default() }
+    }
+
+    /// Returns the limits of a tenant's sends, or `None` if there are none. A send to a retry topic
+    /// has none, because clients use it as a send-back.
+    pub(crate) fn send_meters(&self, quotas: &Quotas, tenant: Tenant<'_>) -> Option<Meters> {
+        if topic::is_retry(tenant.topic) {
+            return None;
+        }
+        self.meters(quotas, tenant, &[Measure::SendMessages, Measure::SendBytes])
+    }
+
+    /// Charges a send that is stored. Returns the time until which its response must be held.
+    pub(crate) fn charge_send(
+        &self,
+        meters: &Meters,
+        usage: Usage,
+        now: Monotonic,
+    ) -> Option<Monotonic> {
+        let excess = meters.charge(usage, now)?;
+        runtime::sometimes!("broker: a quota delayed a send");
+        self.count(excess, Action::Delayed);
+        Some(now + excess.debt.min(Quota::HOLD_MAX))
+    }
+
+    /// Counts a rejected send. Returns its response, which must be held for [`Quota::HOLD_MAX`],
+    /// because RocketMQ's clients would repeat the send without a backoff.
+    pub(crate) fn reject_send(&self, excess: Excess<'_>) -> Refusal {
+        runtime::sometimes!("broker: a quota rejected a send");
+        self.count(excess, Action::Rejected);
+        excess.refusal(Quota::HOLD_MAX)
+    }
+
+    /// Waits until the current debt of a reader is paid. Later debt does not extend the wait, so
+    /// the reads of one tenant cannot starve each other.
+    ///
+    /// # Errors
+    /// Returns FLOW_CONTROL if the deadline passes first.
+    pub(crate) async fn admit_read(
+        &self,
+        tenant: Tenant<'_>,
+        read: WaitingRead<'_>,
+    ) -> Result<(), Refusal> {
+        let Some(meters) = self.read_meters(tenant) else { return Ok(()) };
+        let begun = self.clock.monotonic();
+        let Some(excess) = meters.excess(begun) else { return Ok(()) };
+        let _held = (read.permit.pause(), read.connection.suspend());
+        let (mut now, mut paid_at) = (begun, begun + excess.debt);
+        while now < paid_at {
+            if now >= read.deadline || read.connection.is_closed() {
+                if read.is_final {
+                    self.count(excess, Action::Rejected);
+                }
+                return Err(excess.refusal(now.since(begun)));
+            }
+            let until = paid_at.min(read.deadline).min(now + RECHECK_INTERVAL);
+            if !Box::pin(self.hold_until(until)).await {
+                break;
+            }
+            now = self.clock.monotonic();
+            let debt = self.read_meters(tenant).and_then(|it| Some(it.excess(now)?.debt));
+            paid_at = paid_at.min(now + debt.unwrap_or_default());
+        }
+        runtime::sometimes!("broker: a quota delayed a read");
+        self.count(excess, Action::Delayed);
+        Ok(())
+    }
+
+    /// Charges the records of a response to their reader.
+    pub(crate) fn charge_read(&self, tenant: Tenant<'_>, bytes: u64) {
+        if bytes > 0
+            && let Some(meters) = self.read_meters(tenant)
+        {
+            meters.charge(Usage { messages: 0, bytes }, self.clock.monotonic());
+        }
+    }
+
+    /// Sleeps until `until`. Returns false if the role ends or a leadership transfer begins first,
+    /// because both wait for the requests in flight.
+    pub(crate) async fn hold_until(&self, until: Monotonic) -> bool {
+        tokio::select! {
+            biased;
+            () = self.draining.stopped() => false,
+            () = self.pause.begun() => false,
+            () = self.clock.sleep_until(until) => true,
+        }
+    }
+
+    fn count(&self, excess: Excess<'_>, action: Action) {
+        self.activity.lock().throttled.record(excess.meter.kind, &excess.meter.name, action);
+    }
+
+    fn read_meters(&self, tenant: Tenant<'_>) -> Option<Meters> {
+        self.meters(&self.state().quotas, tenant, &[Measure::ReadBytes])
+    }
+
+    fn meters(&self, quotas: &Quotas, tenant: Tenant<'_>, measures: &[Measure]) -> Option<Meters> {
+        let mut meters = Vec::new();
+        for (kind, name) in [
+            (QuotaKind::Topic, tenant.topic),
+            (QuotaKind::Account, tenant.account),
+            (QuotaKind::Group, tenant.group),
+        ] {
+            if name.is_empty() || !quotas.has_kind(kind) {
+                continue;
+            }
+            let own = quotas.get(kind, name);
+            let default = quotas.get(kind, Quota::DEFAULT).filter(|_| has_default(kind, name));
+            for measure in measures {
+                let rate = own.into_iter().chain(default).find_map(|it| measure.limit_in(it));
+                meters.extend(rate.map(|rate| self.meter(kind, name, *measure, rate)));
+            }
+        }
+        (!meters.is_empty()).then_some(Meters(meters))
+    }
+
+    fn meter(&self, kind: QuotaKind, name: &str, measure: Measure, rate: u64) -> Meter {
+        // A client chooses the name of its producer group, which can have any length.
+        let name: String = name.chars().take(Quota::NAME_LEN_MAX).collect();
+        let (now, mut buckets) = (self.clock.monotonic(), self.buckets.lock());
+        if buckets.all.len() >= SWEEP_MIN.max(2 * buckets.swept_len) {
+            buckets.all.retain(|_, (it, _)| Arc::strong_count(it) > 1 || !it.is_full(now));
+            buckets.swept_len = buckets.all.len();
+        }
+        let entry = buckets.all.entry((kind, measure, name.clone()));
+        let (bucket, last_rate) = entry.or_insert_with(|| (Bucket::new(self.started).into(), rate));
+        if std::mem::replace(last_rate, rate) != rate {
+            // Correcting a limit that was far too low must take effect at once.
+            bucket.limit_debt(now + DEBT_MAX / 2);
+        }
+        Meter { kind, name, measure, rate, bucket: bucket.clone() }
+    }
+}
+
+/// Returns true if the quota named `*` applies to `name`.
+fn has_default(kind: QuotaKind, name: &str) -> bool {
+    match kind {
+        QuotaKind::Topic => {
+            !(topic::is_system(name)
+                || topic::is_retry(name)
+                || topic::is_dead_letter(name)
+                || name.ends_with(topic::REPLY_SUFFIX)
+                || name == topic::TRACE)
+        }
+        QuotaKind::Group => !group::is_system(name) && !group::BUILT_IN.contains(&name),
+        _ => true,
+    }
+}
