@@ -12,6 +12,7 @@ use runtime::{DiskSpace, Runtime};
 use runtime_tokio::{TokioRuntime, clock_is_synchronised, machine, raise_open_files};
 use serde_json::json;
 
+use crate::cmd::exposed_files::{self, StoreDirectories};
 use crate::config::address::{self, namesrv_addresses};
 use crate::config::auth;
 use crate::config::broker::{Endpoints, broker_config};
@@ -136,6 +137,15 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
         clock(clock_is_synchronised()),
         advertised_address(&advertised, connects(&runtime, &advertised).await),
     ]);
+    let secrets = exposed_files::secret_files(
+        &settings,
+        args.config.file.as_deref(),
+        broker.acl_file.as_deref(),
+    );
+    findings.push(file_permissions(
+        &StoreDirectories { root: &absolute(&data), commit_log: &log },
+        &secrets,
+    ));
     // Without ACL or a secret, the operator has chosen an open cluster.
     let mut secured = None;
     if broker.acl_file.is_some() || broker.cluster_secret.is_some() {
@@ -213,6 +223,18 @@ fn kernel_number(name: &str) -> io::Result<u64> {
 
 fn unknown(what: &str, error: &io::Error) -> Finding {
     Finding::new(what, Verdict::Unknown, format!("failed to read the value: {error}"))
+}
+
+/// Checks that other users can read neither the store nor the files with secrets.
+fn file_permissions(store: &StoreDirectories<'_>, secrets: &[PathBuf]) -> Finding {
+    let what = "file permissions";
+    match exposed_files::find(store, secrets) {
+        None => Finding::new(what, Verdict::Good, "other users can read no messages or secrets"),
+        Some((paths, command)) => {
+            let found = format!("every local user can read messages or secrets in {paths}");
+            Finding::new(what, Verdict::Poor, found).cure(command)
+        }
+    }
 }
 
 /// Reports the operating system, the CPU and the page size, and whether the build is portable.
