@@ -6,6 +6,7 @@ use runtime::sometimes;
 use serde_json::json;
 
 use super::isolation::check_isolation;
+use super::revocation::check_revocation;
 use super::session::{Session, Step, post, request, with};
 
 /// Creates, restricts and deletes an account, and checks after each change what it may do.
@@ -22,6 +23,7 @@ pub(super) async fn manage_accounts(session: &Session) -> Step {
     // Accounts are not replicated, and only the leader sends transaction checks.
     if session.is_leader {
         check_isolation(session).await?;
+        check_revocation(session).await?;
     }
     Ok(())
 }

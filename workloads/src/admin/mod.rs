@@ -22,6 +22,7 @@ mod plan;
 mod pop;
 mod queues;
 mod recreation;
+mod revocation;
 pub(crate) mod session;
 mod settings;
 

@@ -306,7 +306,9 @@ impl Response {
 
     fn is_transient(&self) -> bool {
         // A forwarded request that times out, or a write without a quorum, returns SYSTEM_ERROR.
-        TRANSIENT.contains(&self.code()) || self.remark().contains("outcome is unknown")
+        // A change with a new record version is refused until every replica has connected once.
+        let causes = ["outcome is unknown", "has not reported its version"];
+        TRANSIENT.contains(&self.code()) || causes.iter().any(|it| self.remark().contains(it))
     }
 
     fn describe(&self) -> String {

@@ -4,6 +4,7 @@
 //! only after the broker has acknowledged a send and has then reported that it leads, so a deposed
 //! leader's stale responses are never recorded. The last round runs after the faults have ended.
 
+mod denials;
 mod leader;
 mod lease;
 mod locks;

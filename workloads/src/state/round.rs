@@ -8,6 +8,7 @@ use runtime::sometimes;
 use serde_json::json;
 
 use super::Round;
+use super::denials::Denials;
 use super::register::{confirm_leader, record, write, write_all, write_twice};
 use super::tables::{Tables, commit};
 use crate::admin::session::{Session, Step, request};
@@ -26,6 +27,7 @@ pub(super) struct Rounds {
     /// The number of `topics` whose deletion was requested.
     deleted: usize,
     tables: Tables,
+    denials: Denials,
 }
 
 impl Rounds {
@@ -37,8 +39,10 @@ impl Rounds {
         session.is_leader = true;
         self.read(session).await?;
         self.tables.read(session).await?;
+        self.denials.read(session).await?;
         pop(session, round.skips_ack).await?;
         self.change_topics(session, round).await?;
+        self.denials.change(session, round).await?;
         let group = pull_group(session);
         let write = (StateKey::Offset(group.clone()), Some(end));
         write_all(session, &[write], commit(session, (&session.name, &group), end)).await?;
