@@ -10,7 +10,7 @@ const ACCOUNTS: &str = "accounts:
 ";
 
 /// Logs in and returns the `Cookie` header, or the HTTP status if the login fails.
-async fn log_in(fixture: &Fixture, account: &str, secret: &str) -> Result<String, u16> {
+pub(crate) async fn log_in(fixture: &Fixture, account: &str, secret: &str) -> Result<String, u16> {
     let form = format!("account={account}&secret={secret}&then=/topics");
     let response = fixture.post("/login", "/login", &form).await;
     if response.status != 303 {
@@ -105,7 +105,7 @@ fn login_redirects_only_within_the_console() {
     });
 }
 
-fn basic(account: &str, secret: &str) -> String {
+pub(crate) fn basic(account: &str, secret: &str) -> String {
     format!("Authorization: Basic {}\r\n", text::base64(format!("{account}:{secret}").as_bytes()))
 }
 

@@ -1,6 +1,7 @@
 //! Integration tests that send HTTP requests to the console, which runs with a real broker inside
 //! the simulator.
 
+mod access_table;
 mod accounts;
 mod administration;
 mod escaping;

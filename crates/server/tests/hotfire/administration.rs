@@ -71,6 +71,46 @@ fn offsets_are_reset_to_now_or_in_one_queue() {
 }
 
 #[test]
+fn rocketmq_5_settings_create_the_first_user_who_delegates_a_prefix() {
+    let data = tempfile::tempdir().unwrap();
+    let settings = [
+        "authenticationEnabled=true",
+        "authorizationEnabled=true",
+        r#"initAuthenticationUser={"username":"admin","password":"12345678"}"#,
+    ];
+    let server = Standalone::start(data.path(), &settings.map(|it| ["--set", it]).concat());
+    let run_as = |name: &str, secret: &str, line: &str| -> Output {
+        let mut command = hotfire();
+        command.env("HOTFIRE_ACCESS_KEY", name).env("HOTFIRE_SECRET_KEY", secret);
+        command.args(["-n", &server.namesrv]).args(line.split(' ')).output().unwrap()
+    };
+    let admin = |line: &str| run_as("admin", "12345678", line);
+    assert!(!run_as("admin", "87654321", "account list").status.success());
+    assert!(!text_of(&admin("broker config")).contains("12345678"));
+    let rules = "--allow Topic:team_*=All --allow *=List --deny Topic:team_ledger=Delete";
+    let created = json_lines(&admin(&format!("account create lead {rules} --json")));
+    let lead = |line: &str| run_as("lead", created[0]["secretKey"].as_str().unwrap(), line);
+    for (line, denial) in [
+        ("topic create team_a", ""),
+        ("topic create team_ledger", ""),
+        ("produce -t team_a body", ""),
+        ("topic create other", "no CREATE permission on topic other"),
+        ("topic delete team_ledger --yes", "the rule Topic:team_ledger=DENY DELETE"),
+        ("topic delete team_a --yes", ""),
+        ("account list", "no GET permission on cluster"),
+    ] {
+        let output = lead(line);
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.success(), denial.is_empty(), "{line}: {error}");
+        assert!(error.contains(denial), "{line}: {error}");
+    }
+    let explain = || json_lines(&admin("account explain lead Topic:team_ledger delete --json"));
+    assert_eq!(explain()[0]["rule"], "Topic:team_ledger=DENY DELETE");
+    text_of(&admin("account update lead --revoke Topic:team_ledger"));
+    assert_eq!(explain()[0]["rule"], "Topic:team_*=ALLOW ALL");
+}
+
+#[test]
 fn account_changes_take_effect() {
     let (data, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let accounts = dir.path().join("plain_acl.yml");
@@ -114,7 +154,7 @@ fn account_changes_take_effect() {
 
     for (line, cause) in [
         ("account create the-shop", "already exists"),
-        ("account create short", "shorter than 7"),
+        ("account explain the-typo Topic:A", "account the-typo not found"),
         ("account update the-typo --admin", "account the-typo not found"),
         ("account update the-shop --revoke-topic A", "no rule for Topic:A"),
         ("account update the-root --admin=false", "your own account"),

@@ -1,0 +1,192 @@
+//! Calls every route of the JSON API with each kind of ACL 2.0 account. Pages and the API share each
+//! query and action, so the table covers both. A new route needs a row.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use crate::accounts::basic;
+use crate::fixture::{Fixture, SECOND, TOPIC, run};
+use crate::openapi::{DOCUMENT, assert_documented};
+
+const ACCOUNTS: &str = "accounts:
+- {accessKey: the-root, secretKey: 12345678, admin: true}
+- {accessKey: none, secretKey: 12345678, strict: true}
+- accessKey: one-topic
+  secretKey: 12345678
+  strict: true
+  policies: ['Topic:TopicTest=ALLOW PUB|SUB', 'Group:CG=ALLOW SUB']
+- {accessKey: operator, secretKey: 12345678, strict: true, policies: ['*=ALLOW GET|LIST']}
+- accessKey: team-admin
+  secretKey: 12345678
+  strict: true
+  policies:
+  - Topic:Topic*=ALLOW ALL
+  - Topic:%DLQ%CG*=ALLOW ALL
+  - Group:CG*=ALLOW ALL
+  - Group:hotfire-*=ALLOW SUB
+  - '*=ALLOW LIST'
+";
+const USERS: [&str; 4] = ["none", "one-topic", "operator", "team-admin"];
+
+async fn act(fixture: &Fixture, path: &str, body: Value) -> Value {
+    let response = fixture.try_action(path, body, &basic("the-root", "12345678")).await;
+    assert_eq!(response.status, 200, "{path}: {}", response.body);
+    response.json()
+}
+
+async fn query(fixture: &Fixture, path: &str) -> Value {
+    let response =
+        fixture.get_with(&format!("/api/v1{path}"), &basic("the-root", "12345678")).await;
+    assert_eq!(response.status, 200, "{path}: {}", response.body);
+    assert_documented("get", path, &response.json());
+    response.json()
+}
+
+/// Creates the objects that the routes refer to. Returns each route with its parameters, and the HTTP
+/// status for each of [`USERS`].
+async fn rows(fixture: &Fixture) -> Vec<(String, Option<Value>, [u16; 4])> {
+    for name in [TOPIC, "%DLQ%CG"] {
+        act(fixture, "/topic/create", json!({ "name": name, "queues": 1 })).await;
+    }
+    act(fixture, "/group/create", json!({ "name": "CG" })).await;
+    let send = async |topic: &str, delay: Option<&str>, properties: Value| {
+        let message = json!({ "topic": topic, "body": "classified", "delay": delay, "properties": properties });
+        act(fixture, "/topic/send", message).await["id"].as_str().expect("an ID").to_owned()
+    };
+    let id = send(TOPIC, None, json!({})).await;
+    let half = send(TOPIC, None, json!({ "TRAN_MSG": true, "PGROUP": "offline" })).await;
+    let delayed = send(TOPIC, Some("1h"), json!({})).await;
+    let sent = act(fixture, "/topic/send", json!({ "topic": TOPIC, "body": "x" })).await;
+    let mut dead = Vec::new();
+    for _ in 0..3 {
+        let id = send("%DLQ%CG", None, json!({ "RETRY_TOPIC": TOPIC })).await;
+        dead.push(json!({ "group": "CG", "id": id }));
+    }
+    fixture.control.sleep(SECOND).await;
+    let handle =
+        &query(fixture, &format!("/message?topic={TOPIC}&id={delayed}")).await["recallHandle"];
+
+    let get = |path: &str, statuses| (path.to_owned(), None, statuses);
+    let post = |path: &str, body, statuses| (path.to_owned(), Some(body), statuses);
+    let confirmed = |name| json!({ "name": name, "confirm": name });
+    let (everyone, viewers) = ([401, 200, 200, 200], [401, 403, 200, 200]);
+    let (operator, team, nobody) =
+        ([401, 403, 200, 403], [401, 403, 403, 200], [401, 403, 403, 403]);
+    vec![
+        get("/overview", everyone),
+        get("/brokers", everyone),
+        get("/broker?name=broker-a", everyone),
+        // Without List, these two lists are empty and have a warning.
+        get("/topics", everyone),
+        get("/groups", everyone),
+        get("/topic?name=TopicTest", viewers),
+        get("/group?name=CG", viewers),
+        get("/group/reset?group=CG&topic=TopicTest&to=first", viewers),
+        get("/producers", operator),
+        get("/messages?topic=TopicTest", team),
+        get("/messages/tail?topic=TopicTest", team),
+        get(&format!("/message?topic=TopicTest&id={id}"), everyone),
+        get(&format!("/message/body?topic=TopicTest&id={id}"), everyone),
+        get("/dead-letters?group=CG", team),
+        get("/delayed", operator),
+        get("/transactions", operator),
+        get("/accounts", operator),
+        get("/account?name=none", operator),
+        get("/account/explain?name=none&resource=Topic:TopicTest", operator),
+        post("/topic/send", json!({ "topic": TOPIC, "body": "x" }), [401, 200, 403, 200]),
+        post("/delayed/cancel", json!({ "handle": handle }), [401, 200, 403, 200]),
+        post(
+            "/transactions/decide",
+            json!({ "broker": "broker-a", "id": half, "state": "commit" }),
+            nobody,
+        ),
+        post("/transactions/resume", json!({ "id": sent["offsetId"] }), nobody),
+        // The broker has no follower, so the console sends no request.
+        post("/broker/transfer", json!({ "name": "broker-a" }), [401, 409, 409, 409]),
+        post("/dead-letters/retry", dead[0].clone(), team),
+        post("/dead-letters/resend", dead[1].clone(), team),
+        post("/dead-letters/delete", dead[2].clone(), team),
+        post("/account/create", json!({ "name": "new", "secret": "12345678" }), nobody),
+        post("/account/update", json!({ "name": "none", "policies": ["*=ALLOW ALL"] }), nobody),
+        post("/account/delete", confirmed("none"), nobody),
+        post("/group/reset", json!({ "group": "CG", "topic": TOPIC, "to": "first" }), team),
+        post("/group/create", json!({ "name": "CG2" }), team),
+        post("/group/update", json!({ "name": "CG", "maxRetries": 3 }), team),
+        post("/group/delete", confirmed("CG"), team),
+        post("/topic/create", json!({ "name": "Topic2" }), team),
+        post("/topic/update", json!({ "name": TOPIC, "queues": 2 }), team),
+        post("/topic/purge", confirmed(TOPIC), team),
+        post("/topic/delete", confirmed(TOPIC), team),
+    ]
+}
+
+#[test]
+fn every_route_returns_the_statuses_in_its_row() {
+    run(780, "127.0.0.1:8082", Some(ACCOUNTS), async |fixture| {
+        let (mut covered, mut failures) = (BTreeSet::new(), Vec::new());
+        for (url, body, expected) in rows(&fixture).await {
+            let path = url.split('?').next().expect("a path").to_owned();
+            covered.insert((path, if body.is_some() { "post" } else { "get" }));
+            for (user, expected) in USERS.into_iter().zip(expected) {
+                let headers = basic(user, "12345678");
+                let response = match body.clone() {
+                    Some(body) => fixture.try_action(&url, body, &headers).await,
+                    None => fixture.get_with(&format!("/api/v1{url}"), &headers).await,
+                };
+                if response.status != expected {
+                    failures
+                        .push(format!("{url}, {user}: {} {:.300}", response.status, response.body));
+                }
+            }
+        }
+        for list in ["/api/v1/topics?kind=all", "/api/v1/groups"] {
+            let denied = fixture.get_with(list, &basic("one-topic", "12345678")).await;
+            assert!(
+                denied.json()["items"] == json!([]) && denied.body.contains("no LIST"),
+                "{list}"
+            );
+        }
+        for (path, methods) in DOCUMENT["paths"].as_object().expect("an object") {
+            for method in ["get", "post"].into_iter().filter(|it| methods.get(it).is_some()) {
+                if !covered.contains(&(path.clone(), method)) {
+                    failures.push(format!("{method} {path} has no row"));
+                }
+            }
+        }
+        assert!(failures.is_empty(), "{}", failures.join("\n"));
+    });
+}
+
+#[test]
+fn policies_are_edited_and_explained() {
+    run(781, "127.0.0.1:8082", Some(ACCOUNTS), async |fixture| {
+        let rules =
+            ["Topic:a*=ALLOW PUB|SUB", "Topic:ab=DENY PUB@10.0.0.0/8", "*=DEFAULT ALLOW GET"];
+        let account =
+            json!({ "name": "app", "secret": "12345678", "policies": rules, "groups": ["g=SUB"] });
+        act(&fixture, "/account/create", account).await;
+        let path = "/account/explain?name=app&resource=Topic:ab&from=10.1.1.1";
+        let allowed = async || {
+            let items = query(&fixture, path).await["items"].take();
+            let items = items.as_array().expect("a list").iter().filter(|it| it["allowed"] == true);
+            json!(Vec::from_iter(items.map(|it| &it["action"])))
+        };
+        assert_eq!(allowed().await, json!(["Sub", "Get"]));
+        assert_eq!(query(&fixture, path).await["items"][0]["rule"], rules[1]);
+
+        let (root, invalid) = (basic("the-root", "12345678"), [rules[0], "Topic:b=ALLOW OWN"]);
+        let update = |rules: &[&str]| json!({ "name": "app", "policies": rules });
+        let refused = fixture.try_action("/account/update", update(&invalid), &root).await;
+        assert!(refused.status == 400 && refused.body.contains("not an action"), "{refused:?}");
+        assert_eq!(allowed().await, json!(["Sub", "Get"]));
+
+        act(&fixture, "/account/update", update(&[rules[0], "*=ALLOW LIST"])).await;
+        assert_eq!(allowed().await, json!(["Pub", "Sub", "List"]));
+        assert_eq!(query(&fixture, "/account?name=app").await["groups"], json!(["g=SUB"]));
+        let cookie =
+            crate::accounts::log_in(&fixture, "operator", "12345678").await.expect("a login");
+        let page = fixture.get_with(path, &cookie).await.body;
+        assert!(page.contains(rules[0]) && page.contains("No rule matches."), "{page}");
+    });
+}
