@@ -292,6 +292,11 @@ export async function accountSteps(v, { tour }) {
   await v.sees(`tr:has-text("${name}")`, 'orders*=PUB|SUB');
   assert.equal(await v.count('tr:has-text("secrets")'), 0);
   await v.check('accounts');
+  await v.click(`a[href="/account/explain?name=${name}"]`);
+  await v.fill({ resource: 'Topic:orders-new' });
+  await v.click('[action="/account/explain"] button');
+  await v.sees('tr:has(code:text-is("Pub"))', 'Topic:orders*=PUB|SUB');
+  await v.check('account-explain');
 
   await v.click('[action="/logout"] button');
   assert.equal(await logIn(name, 'app-secret'), 200);
