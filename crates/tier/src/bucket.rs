@@ -288,10 +288,11 @@ async fn with_tls(runtime: &Runtime, config: &TierConfig) -> Result<Net, ConfigE
     let missing =
         "an https endpoint requires trusted certificates, but this system has no CA bundle";
     let path = config.ca_file.as_deref().ok_or_else(|| refuse(missing.into()))?;
-    let failed = |error: &dyn Display| refuse(format!("failed to read {path}: {error}"));
-    let pem = runtime.disk.read(path).await.map_err(|error| failed(&error))?;
+    let pem = runtime.disk.read(path).await.map_err(|error| refuse(error.to_string()))?;
     let trusted = Some(encoding_rs::UTF_8.decode(&pem).0.into_owned());
     let options = TlsOptions::default().verify_host_name(true);
     let tls = Tls::for_client(&ClientTls { identity: None, trusted }, options);
-    Ok(tls.map_err(|error| failed(&error))?.over(runtime.net.clone(), Vec::new()))
+    Ok(tls
+        .map_err(|error| refuse(format!("{path}: {error}")))?
+        .over(runtime.net.clone(), Vec::new()))
 }

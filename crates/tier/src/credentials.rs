@@ -62,10 +62,9 @@ impl CredentialsFile {
 }
 
 async fn read(disk: &Disk, path: &str) -> Result<Credentials, ConfigError> {
-    let parsed = disk.read(path).await.map_err(|it| it.to_string()).and_then(|it| parse(&it));
-    parsed.map_err(|cause| {
-        ConfigError::new("tierCredentialsFile", format!("failed to read {path}: {cause}"))
-    })
+    let refuse = |cause: String| ConfigError::new("tierCredentialsFile", cause);
+    let bytes = disk.read(path).await.map_err(|error| refuse(error.to_string()))?;
+    parse(&bytes).map_err(|cause| refuse(format!("{path}: {cause}")))
 }
 
 /// Parses a properties file. An error never quotes the file, because any part may be a secret.

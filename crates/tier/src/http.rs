@@ -19,7 +19,7 @@ use hyper::rt::ReadBufCursor;
 use hyper::{Request, StatusCode};
 use runtime::sync::Mutex;
 use runtime::{Clock, Monotonic, Net, Stream};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A request fails if it transfers nothing during one such interval.
@@ -99,8 +99,11 @@ impl HttpClient {
 
     async fn connect(&self) -> Result<Connection, String> {
         let stream = self.net.connect(&self.address, CONNECT_TIMEOUT).await;
-        let (stream, transferred) =
-            (stream.map_err(|it| it.to_string())?, Arc::<AtomicU64>::default());
+        let mut stream = stream.map_err(|error| error.to_string())?;
+        // A flush completes the TLS handshake, whose error hyper would replace with a later error.
+        let flushed = self.clock.timeout(STALL_TIMEOUT, stream.flush()).await;
+        flushed.map_err(|_| "the TLS handshake timed out")?.map_err(|error| error.to_string())?;
+        let transferred = Arc::<AtomicU64>::default();
         let io = Io { stream, buffer: vec![0; READ_LEN], transferred: transferred.clone() };
         let (sender, driver) = http1::handshake(io).await.map_err(describe)?;
         Ok(Connection { sender, driver: Some(Box::pin(driver)), transferred })
