@@ -149,11 +149,12 @@ def many_segments(run: Run) -> None:
         def grow(segments: int) -> None:
             bucket.delay = 0
             with started(run, "many", tiered, keep=True) as server:
-                create_topic(server, "history", "--retention", "365d")
                 for reached in [*range(2000, segments, 2000), segments]:
                     fill(server, "history", (reached + 1) * SMALL_SEGMENT, SMALL_SEGMENT)
             bucket.delay = DELAY_SECONDS
 
+        with started(run, "many", tiered, keep=True) as server:
+            create_topic(server, "history", "--retention", "365d")
         grow(count // 10)
         for _ in range(run.rounds):
             with started(run, "many", tiered, keep=True) as server:
