@@ -35,6 +35,8 @@ pub(crate) mod state_log;
 pub(crate) mod system_topics;
 pub(crate) mod tier;
 pub(crate) mod tier_file;
+pub(crate) mod tier_role;
+pub(crate) mod tier_snapshot;
 pub(crate) mod transfer;
 pub(crate) mod verify;
 pub(crate) mod versions;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use runtime::Monotonic;
 use tier::{ChunkKey, HeadKey, StoreId, TierError};
 
-use super::list_interval;
+use super::policy::list_interval;
 use crate::log::Replica;
 use crate::log::tier::{Tier, TierStatus};
 

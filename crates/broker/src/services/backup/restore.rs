@@ -18,7 +18,8 @@ use store::{
 use tier::{Bucket, ChunkKey, StoreId, TierError};
 use tokio::sync::oneshot;
 
-use super::new_store_id;
+use super::error::RestoreError;
+use super::policy::new_store_id;
 use super::source::{Backup, Source};
 use crate::base::{BrokerConfig, StartError, table_file};
 use crate::log::chunks::Received;
@@ -57,49 +58,6 @@ pub struct Restored {
     pub last_record_ms: Option<u64>,
     /// The end of the backup, if a missing chunk has ended the restore earlier.
     pub end_after_gap: Option<u64>,
-}
-
-/// The reason why [`restore`] failed.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum RestoreError {
-    /// A setting is missing or invalid, or does not match the backup.
-    #[error(transparent)]
-    Config(#[from] StartError),
-    /// A directory of the store contains files.
-    #[error("the store is not empty: it contains {path}")]
-    NotEmpty {
-        /// The first file or directory that was found.
-        path: String,
-    },
-    /// The bucket has no head for this broker name.
-    #[error("{url} contains no backup; check tierUrl, brokerClusterName and brokerName")]
-    NoBackup {
-        /// The broker name's prefix.
-        url: String,
-    },
-    /// The options do not select exactly one store.
-    #[error("select one of the stores in {url} by its id")]
-    StoreIdRequired {
-        /// The broker name's prefix.
-        url: String,
-        /// A description of each store, which starts with its id.
-        choices: Vec<String>,
-    },
-    /// The log has a gap before the snapshot's position.
-    #[error("the chunk {url} is missing, but the snapshot needs the log up to offset {needed_to}")]
-    Incomplete {
-        /// The pattern of the missing chunk's URL.
-        url: String,
-        /// The snapshot's position.
-        needed_to: u64,
-    },
-    /// A request failed, or an object is corrupt.
-    #[error(transparent)]
-    Bucket(#[from] TierError),
-    /// The store could not be written.
-    #[error("failed to write the store: {0}")]
-    Store(String),
 }
 
 fn failed(error: impl ToString) -> RestoreError {

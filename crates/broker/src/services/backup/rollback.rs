@@ -6,7 +6,7 @@ use runtime::Disk;
 use store::Store;
 
 use crate::base::{BrokerConfig, StartError};
-use crate::log::tier::saved_state;
+use crate::log::tier_snapshot::saved_state;
 
 /// Returns `None` if the store of a stopped broker has no packs in a bucket. Otherwise returns the
 /// topics that have unexpired messages before the local log.

@@ -7,8 +7,8 @@ use runtime::Clock;
 use store::Part;
 use tier::{Bucket, ChunkKey, ErrorKind, Head, HeadKey, StoreId, TierError, chunk};
 
-use super::restore::RestoreError;
-use super::{BACKOFF, BACKOFF_MAX};
+use super::error::RestoreError;
+use super::policy::{BACKOFF, BACKOFF_MAX};
 
 /// The time for which a request is repeated while the bucket is unavailable.
 const RETRY_TIME: Duration = Duration::from_secs(60);

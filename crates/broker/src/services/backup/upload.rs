@@ -7,7 +7,7 @@ use store::Part;
 use tier::{ChunkKey, Head, HeadKey, History, StoreId, WriterId, chunk};
 
 use super::coverage::Coverage;
-use super::list_interval;
+use super::policy::list_interval;
 use crate::log::snapshot::Snapshots;
 use crate::log::tier::Tier;
 
