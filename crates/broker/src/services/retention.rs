@@ -119,6 +119,12 @@ impl RetentionLeader for Retention {
     }
 
     fn deleted_by_voters(&self) -> (u64, u64) {
+        let config = &self.config().store;
+        if self.tier.is_some() && config.retention.forcible && self.store.disk_full().is_some() {
+            // Full followers wait for this release instead of deleting their oldest segment.
+            let end = self.store.min_offset().0 + config.segment_size;
+            return (end, end);
+        }
         let Some(election) = self.ha.as_ref().and_then(Ha::election) else { return (0, 0) };
         let mut starts: Vec<u64> = reachable_voters(self).filter_map(|it| it.log_start).collect();
         starts.sort_unstable();
