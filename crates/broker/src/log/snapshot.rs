@@ -293,7 +293,8 @@ impl Snapshots {
             }
         }
         if has_new_tier {
-            self.write(TIER_FILE, &tier_file::encode(state)).await?;
+            self.write(TIER_FILE, &tier_file::encode(&state.tier, &hashes_of(state, TIER_FILE)))
+                .await?;
             saved.tier.record_write(&state.tier);
         }
         for (name, text) in texts {

@@ -4,10 +4,9 @@
 //! `snapshot.json` records the lowest version that is valid at its position.
 
 use bytes::Bytes;
-use state::{State, Tier};
+use state::Tier;
 
-use crate::log::files::hashes_of;
-use crate::log::mark::{self, Mark};
+use crate::log::mark::{self, Hashes, Mark};
 
 pub(crate) const TIER_FILE: &str = "tier.json";
 
@@ -36,8 +35,8 @@ impl SavedTier {
     }
 }
 
-pub(super) fn encode(state: &State) -> Bytes {
-    mark::add_with_digest(b"{}", state.tier.position, &state.tier, &hashes_of(state, TIER_FILE))
+pub(super) fn encode(tier: &Tier, digest: &Hashes) -> Bytes {
+    mark::add_with_digest(b"{}", tier.position, tier, digest)
 }
 
 pub(super) fn decode(text: &[u8]) -> Result<Mark<Tier>, String> {

@@ -14,7 +14,7 @@ use state::{Delays, Groups, Offsets, Positions, State, Topics, UNKNOWN};
 
 use crate::log::applier::Cursor;
 use crate::log::chunks::{self, Files, Received, text};
-use crate::log::files::{MANIFEST_FILE, MARKED_FILES};
+use crate::log::files::{MANIFEST_FILE, MARKED_FILES, hashes_of};
 use crate::log::lineage::{Gap, Lineage};
 use crate::log::replica::Replica;
 use crate::log::snapshot::{self, Snapshots};
@@ -112,7 +112,7 @@ impl Snapshots {
             yield_now().await;
         }
         if state.tier.version > 0 {
-            files.push((TIER_FILE, tier_file::encode(&state)));
+            files.push((TIER_FILE, tier_file::encode(&state.tier, &hashes_of(&state, TIER_FILE))));
         }
         let manifest = snapshot.manifest([topics, groups, offsets]);
         files.push((MANIFEST_FILE, snapshot.encode_manifest(rest, &manifest)));
