@@ -47,16 +47,21 @@ pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
             percent: pick(&[10, 40, 100]),
         }
     };
-    let faults = (0..pick(&[0, 3, 6, 9])).map(fault).collect();
+    let mut faults: Vec<BucketStrike> = (0..pick(&[0, 3, 6, 9])).map(fault).collect();
     for _ in 0..rng.below(3) {
         let kind = NETWORK_FAULTS[rng.below(NETWORK_FAULTS.len() as u64) as usize];
         plan.strikes.push(strike(kind, BUCKET.to_owned(), phase_ms, rng));
     }
-    // A consumer that pauses for longer than the local time continues in the bucket.
+    // A consumer that pauses for longer than the local time continues in the bucket, which then fails.
     let is_consumer = |name: &String| name.contains("-member-");
-    for node in plan.clients().into_iter().filter(is_consumer).filter(|_| rng.chance(0.5)) {
+    for node in plan.clients().into_iter().filter(is_consumer).filter(|_| rng.chance(0.7)) {
         let mut pause = strike(Kind::Pause, node, phase_ms / 3, rng);
-        pause.lasts = Duration::from_millis(25_000 + rng.below(30_000));
+        pause.lasts = Duration::from_millis(22_000 + rng.below(10_000));
+        let at_ms = (pause.at + pause.lasts).as_millis() as u64 - 1_000;
+        let fault =
+            ["Unavailable", "Hang", "FlippedBit", "Missing"][rng.below(4) as usize].to_owned();
+        let lasts_ms = phase_ms.saturating_sub(at_ms).min(10_000);
+        faults.push(BucketStrike { fault, at_ms, lasts_ms, percent: 100 });
         plan.strikes.push(pause);
     }
     plan.strikes.sort_by_key(|strike| strike.at);

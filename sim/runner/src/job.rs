@@ -74,8 +74,8 @@ pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
             "rolling restarts, cluster-wide changes, join and decommission",
             named_weight / 6,
         ),
-        (EXPIRY, "like `dense`, with retention by topic", 0),
-        (TIER, "like `expiry`, with a faulty bucket and restores", 0),
+        (EXPIRY, "like `dense`, with retention by topic", named_weight / 18),
+        (TIER, "like `expiry`, with a faulty bucket and restores", named_weight / 9),
         (GENERATED_ALL, "like `generated`, including combinations without a guarantee", 0),
     ];
     entries.extend(generated.map(|(name, title, weight)| ScenarioEntry {

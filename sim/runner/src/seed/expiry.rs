@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use invariants::disk::{NodeDisk, QueueKey, Record};
 use invariants::ledger::Fault;
 use serde_json::Value;
+use sim_capsule::Plan;
 
 use super::director::Director;
 use super::servers::Role;
@@ -125,8 +126,11 @@ pub(super) fn clocks_hold(director: &Director) -> bool {
     !faults.any(|it| it.node.starts_with("broker") && matches!(it.fault, Fault::Clock { .. }))
 }
 
-/// Checks the logs of all brokers. With a tier, `default_ms` is their `fileReservedTime`.
-pub(super) fn check(director: &mut Director, default_ms: Option<u64>) -> Option<BrokenInvariant> {
+/// Checks the logs of all brokers.
+pub(super) fn check(director: &mut Director, plan: &Plan) -> Option<BrokenInvariant> {
+    // Only with a tier do topics without the attribute have `expire` records.
+    let kept_ms = plan.brokers.first()?.kept_ms;
+    let default_ms = plan.tier.as_ref().and_then(|tier| tier.default_retention_ms.or(kept_ms));
     let names = Vec::from_iter(director.observer.watch().cluster().keys().cloned());
     let now_ms = clocks_hold(director).then(|| director.control.now_true_ms())?;
     let details = names.iter().find_map(|name| {

@@ -23,6 +23,7 @@ mod observer;
 mod offline;
 mod phases;
 mod servers;
+mod tier;
 mod verdict;
 mod wholeness;
 

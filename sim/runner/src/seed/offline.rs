@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use broker::BrokerConfig;
-use invariants::disk::LogScan;
+use invariants::disk::NodeDisk;
 use invariants::ledger::Fault;
 use runtime::sync::{Either, race};
 use runtime::{Rng, Runtime};
@@ -191,7 +191,8 @@ impl Inspector {
     /// Compares dumps with the independent decoder. Returns a record of a traffic topic and all
     /// records of its queue, or `None` if the log has no such record.
     async fn compare_dumps(&self) -> Step<Option<(Located, Vec<Located>)>> {
-        let scan = LogScan::of(&self.control.disk_image(&self.node).cache);
+        let NodeDisk { log: scan, deleted, .. } =
+            NodeDisk::new(INSPECTOR, self.control.disk_image(&self.node).cache);
         let log: Vec<Located> = (scan.records.into_iter())
             .filter(|it| it.topic != message::topic::STATE)
             .map(|it| Located {
@@ -202,9 +203,10 @@ impl Inspector {
             })
             .collect();
         self.expect_dump(&DumpRequest::default(), &log).await?;
-        // Workloads never delete these topics, so each of their records has a queue entry.
-        let traffic: Vec<&Located> =
+        // Workloads never delete these topics, so each record has a queue entry until messages expire.
+        let mut traffic: Vec<&Located> =
             log.iter().filter(|it| it.topic.starts_with("Traffic")).collect();
+        traffic.retain(|it| !deleted.contains_key(&(it.topic.clone(), it.queue_id)));
         let Some(&record) = pick(&traffic, &self.rng) else { return Ok(None) };
         let from_record = DumpRequest { offset: Some(record.address), ..queue_request(record) };
         let in_queue = |it: &&Located| it.topic == record.topic && it.queue_id == record.queue_id;

@@ -25,6 +25,7 @@ use super::director::{Client, Director};
 use super::log::Log;
 use super::observer::Observer;
 use super::servers::{Role, Server};
+use super::tier::Tier;
 use super::{expiry, migration, newcomer, notes, offline, verdict};
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 
@@ -55,9 +56,10 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
     let control = world.control();
     let log = Log::new(control.clone());
     let played = async {
-        let mut director = prepare(&control, plan);
+        let tier = Tier::start(&control, plan);
+        let mut director = prepare(&control, plan, tier.as_ref());
         let mut stalls = Vec::new();
-        let played = play(&mut director, plan, &mut stalls);
+        let played = play(&mut director, (plan, tier.as_ref()), &mut stalls);
         match plan.cut_ms {
             // Work that is still in progress when the run is stopped early is not a stall.
             Some(cut_ms) => {
@@ -69,11 +71,15 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
         stalls.extend(director.outage().map(|outage| verdict::stall(&outage, &director)));
         if plan.cut_ms.is_none() && stalls.is_empty() && director.observer.failed().is_none() {
             if plan.traffic.iter().any(|it| matches!(it, Traffic::Retention(_))) {
-                stalls.extend(expiry::check(&mut director, None));
+                stalls.extend(expiry::check(&mut director, plan));
             }
             stalls.extend(offline::inspect(&director).await);
-            stalls.extend(newcomer::join(&director).await);
-            stalls.extend(migration::migrate(&director).await);
+            if let Some(tier) = &tier {
+                stalls.extend(tier.check(&mut director).await);
+            } else {
+                stalls.extend(newcomer::join(&director).await);
+                stalls.extend(migration::migrate(&director).await);
+            }
         }
         (director, stalls)
     };
@@ -81,7 +87,11 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
     verdict::outcome(world, plan, &director, (stalls, &log))
 }
 
-async fn play(director: &mut Director, plan: &Plan, stalls: &mut Vec<BrokenInvariant>) {
+async fn play(
+    director: &mut Director,
+    (plan, tier): (&Plan, Option<&Tier>),
+    stalls: &mut Vec<BrokenInvariant>,
+) {
     notes::phase(&director.control, "prepare");
     if !director.run_for(PREPARE_MAX, Director::all_up).await {
         stalls.push(verdict::stall("the servers did not start", director));
@@ -101,6 +111,9 @@ async fn play(director: &mut Director, plan: &Plan, stalls: &mut Vec<BrokenInvar
     notes::phase(&director.control, "calm");
     director.run_for(Duration::from_millis(plan.phases.calm_ms), |_| false).await;
     director.plan(&plan.strikes);
+    if let Some(tier) = tier {
+        tier.plan_faults(director);
+    }
     notes::phase(&director.control, "faults");
     director.run_for(Duration::from_millis(plan.phases.fault_ms), |_| false).await;
     let dead: Vec<Node> =
@@ -118,7 +131,7 @@ async fn play(director: &mut Director, plan: &Plan, stalls: &mut Vec<BrokenInvar
 }
 
 /// Starts the servers and sets up the invariant checker with each broker's durability guarantee.
-fn prepare(control: &Control, plan: &Plan) -> Director {
+fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Director {
     let namesrvs: Vec<Node> = plan.namesrvs.iter().map(|name| control.node(name)).collect();
     let addresses = super::config::namesrv_addresses(&namesrvs);
     let mut cluster = Cluster::new();
@@ -169,14 +182,16 @@ fn prepare(control: &Control, plan: &Plan) -> Director {
         };
         let known = known.or_insert(Broker { replication, copies: Vec::new(), checks });
         known.copies.push(promise(&node, &config));
+        if let Some(tier) = tier {
+            tier.configure(&mut config);
+        }
         brokers.push((node, config));
     }
     let truth = control.clone();
     let recorder = Recorder::new(move || truth.now_true_ms()).overheard(notes::listener(control));
     let watch = Watch::new(cluster, invariants::all());
     // All brokers of a run have the same retention policy.
-    let policy = brokers.first().map(|(_, config)| config.store.retention.clone());
-    let policy = policy.unwrap_or_default();
+    let policy = plan.brokers.first().map(super::config::retention).unwrap_or_default();
     let observer = Observer::new(control.clone(), recorder.clone(), watch, policy);
     let mut director = Director::new(control.clone(), observer, recorder);
     director.namesrv = addresses;
