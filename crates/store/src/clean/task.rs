@@ -1,5 +1,6 @@
 //! The background task that deletes old files and monitors disk usage.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -84,8 +85,8 @@ pub(crate) struct CleanerState {
     pub(crate) is_under_pressure: AtomicBool,
     /// Whether the last measured disk usage was clearly below the level of forced deletion.
     pub(crate) has_spare_space: AtomicBool,
-    /// The number of deleted messages that a group had not consumed.
-    pub(crate) unconsumed: Mutex<super::unconsumed::Unconsumed>,
+    /// The number of deleted messages that a group had not consumed, by group and topic.
+    pub(crate) unconsumed: Mutex<BTreeMap<(String, String), u64>>,
 }
 
 impl Cleaner {
