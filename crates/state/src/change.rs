@@ -298,6 +298,25 @@ mod tests {
     }
 
     #[test]
+    fn an_account_that_older_versions_cannot_enforce_has_the_new_version() {
+        for (name, keys, version) in [
+            ("the-shop", "topicPerms: [T=DENY]", 1),
+            ("the-shop", "policies: ['*=DENY PUB']", 3),
+            ("the-shop", "strict: true", 3),
+            ("shop", "admin: true", 3),
+        ] {
+            let text = format!("accounts: [{{accessKey: {name}, secretKey: 12345678, {keys}}}]");
+            let account = acl::AclFile::parse(text.as_bytes()).unwrap().account(name).map(Box::new);
+            let values = vec![Override::Account { access_key: name.into(), account }];
+            assert_eq!(
+                Change::Override { values, via: String::new() }.version(),
+                version,
+                "{keys}"
+            );
+        }
+    }
+
+    #[test]
     fn unknown_versions_and_changes_are_errors() {
         for body in [r#"{"version":9,"changes":[]}"#, r#"{"version":9,"other":1}"#] {
             assert!(decode(body.as_bytes()).is_err_and(|cause| cause.contains("version 9")));

@@ -50,6 +50,8 @@ async fn rows(fixture: &Fixture) -> Vec<(String, Option<Value>, [u16; 4])> {
         act(fixture, "/topic/create", json!({ "name": name, "queues": 1 })).await;
     }
     act(fixture, "/group/create", json!({ "name": "CG" })).await;
+    let quota = json!({ "kind": "group", "name": "CG", "readBytes": 1_000_000 });
+    act(fixture, "/quota/set", quota.clone()).await;
     let send = async |topic: &str, delay: Option<&str>, properties: Value| {
         let message = json!({ "topic": topic, "body": "classified", "delay": delay, "properties": properties });
         act(fixture, "/topic/send", message).await["id"].as_str().expect("an ID").to_owned()
@@ -91,6 +93,7 @@ async fn rows(fixture: &Fixture) -> Vec<(String, Option<Value>, [u16; 4])> {
         get("/dead-letters?group=CG", team),
         get("/delayed", operator),
         get("/transactions", operator),
+        get("/quotas", operator),
         get("/accounts", operator),
         get("/account?name=none", operator),
         get("/account/explain?name=none&resource=Topic:TopicTest", operator),
@@ -107,6 +110,8 @@ async fn rows(fixture: &Fixture) -> Vec<(String, Option<Value>, [u16; 4])> {
         post("/dead-letters/retry", dead[0].clone(), team),
         post("/dead-letters/resend", dead[1].clone(), team),
         post("/dead-letters/delete", dead[2].clone(), team),
+        post("/quota/set", quota, nobody),
+        post("/quota/delete", json!({ "kind": "group", "name": "CG" }), nobody),
         post("/account/create", json!({ "name": "new", "secret": "12345678" }), nobody),
         post("/account/update", json!({ "name": "none", "policies": ["*=ALLOW ALL"] }), nobody),
         post("/account/delete", confirmed("none"), nobody),

@@ -40,6 +40,13 @@ pub(crate) fn configure(
 ) -> Result<(), ConfigError> {
     config.acl_file = acl_file(settings, file);
     if !is_enabled(settings) {
+        let lists = ["authenticationWhitelist", "authorizationWhitelist"];
+        let keys = lists.into_iter().chain(USER_KEYS.map(|it| it.0));
+        for key in keys.filter(|key| !settings.text(key).is_empty()) {
+            tracing::warn!(
+                "{key} is ignored without authenticationEnabled or authorizationEnabled"
+            );
+        }
         return Ok(());
     }
     let mut enforcement = Enforcement::default();

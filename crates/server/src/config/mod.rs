@@ -243,7 +243,7 @@ mod tests {
             ("a.conf", "tls.server.keyPasword=hunter2"),
             ("a.conf", "tls.server.keyPassword\u{ff1d}hunter2"),
             ("a.conf", "tls.server.keyPassword=\nhunter2"),
-            ("a.conf", "initAuthenticationUser={\"password\":\"hunter2\"}"),
+            ("a.conf", "initAuthenticationUser={\"password\":\"hunter2\"} # root"),
             ("a.conf", "socksProxyConfig={\"password\":\"hunter2\"}"),
             ("a.conf", "vendorToken=hunter2"),
             ("a.toml", "tls.server.keyPassword = hunter2"),
