@@ -102,9 +102,10 @@ impl Packer {
     /// Returns the closed and committed segments that have not been released or approved.
     fn segments(&self) -> Vec<Range<u64>> {
         let start = self.state().log_start.unwrap_or(0).max(self.approved.reached());
-        self.examined.lock().retain(|base, _| *base >= start);
         let mut segments = self.store.closed_segments();
         segments.retain(|segment| segment.end > start);
+        let first = segments.first().map_or(start, |segment| segment.start);
+        self.examined.lock().retain(|base, _| *base >= first);
         segments
     }
 
@@ -173,7 +174,7 @@ impl Packer {
     async fn packed_topics(&self, segment: &Range<u64>) -> Result<Option<Topics>, TierError> {
         let entry = self.state().tier.segments.get(&segment.start).cloned();
         let Some(entry) = entry else { return Ok(None) };
-        match self.verify(&entry).await {
+        match self.verify(&entry, true).await {
             Err(error) if error.is_lost() => {
                 runtime::sometimes!("broker: an object of a local segment was lost");
                 tracing::error!(%error, "an object is missing or corrupt; packing its segment again");
@@ -184,9 +185,9 @@ impl Packer {
         }
     }
 
-    async fn verify(&self, entry: &TierSegment) -> Result<Topics, TierError> {
+    async fn verify(&self, entry: &TierSegment, all_tables: bool) -> Result<Topics, TierError> {
         let (upload, bucket) = (upload_of(entry), &self.tier.bucket);
-        let outline = self.tier.reader.outline(upload, true).await?;
+        let outline = self.tier.reader.outline(upload, all_tables).await?;
         for (pack, len) in (0..).zip(outline.pack_lens.iter().map(|len| u64::from(*len))) {
             if !entry.unused.contains(&pack) {
                 // Unlike a listing, a read is never stale.
@@ -219,6 +220,8 @@ impl Packer {
         let result = async {
             let (entry, packed) = attempt.upload(parts, topics).await?;
             if let Some(entry) = entry {
+                // The release can follow immediately, so the objects must be known to exist.
+                self.verify(&entry, false).await.map_err(|error| error.to_string())?;
                 let mut changes = self.expire_deleted().await?;
                 changes.push(Change::TierAdd(entry));
                 self.log.submit(changes).await.map_err(|refusal| refusal.remark)?;
