@@ -113,6 +113,7 @@ pub(crate) fn administrative(request: &RemotingCommand, cluster: &str) -> Vec<Re
         Code::LIST_DELAYED
         | Code::LIST_TRANSACTIONS
         | Code::GET_DECOMMISSION_STATUS
+        | Code::GET_QUOTAS
         | Code::GET_TIER_STATUS
         | Code::AUTH_GET_USER
         | Code::AUTH_LIST_USER

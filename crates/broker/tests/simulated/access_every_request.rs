@@ -164,6 +164,7 @@ pub(crate) fn samples(fields: &Value) -> Vec<RemotingCommand> {
             Code::EXPORT_MESSAGES,
             Code::IMPORT_MESSAGES,
             Code::CONFIRM_EXPORT,
+            Code::GET_QUOTAS,
         ]
         .map(plain),
     );
@@ -213,6 +214,8 @@ pub(crate) fn samples(fields: &Value) -> Vec<RemotingCommand> {
         post(Code::AUTH_UPDATE_USER, json!({ "userType": "Super" })),
         post(Code::AUTH_CREATE_ACL, policies.clone()),
         post(Code::AUTH_UPDATE_ACL, policies),
+        post(Code::SET_QUOTA, json!({ "kind": "topic", "name": "Other", "sendMessages": 1 })),
+        post(Code::DELETE_QUOTA, json!({ "kind": "topic", "name": "Other" })),
         request(Code::PURGE_TOPIC, &json!({ "topic": TOPIC })),
         with(Code::UPDATE_AND_CREATE_ACL_CONFIG, json!({ "admin": true })),
     ]);

@@ -42,6 +42,7 @@ mod priority;
 mod proxy_protocol;
 mod pull;
 mod query;
+mod quotas;
 mod readiness;
 mod register;
 mod repair;
