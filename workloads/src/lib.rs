@@ -21,6 +21,7 @@ pub mod operator;
 pub mod pop;
 pub mod probe;
 pub mod produce;
+pub mod quota;
 mod reader;
 mod recorder;
 pub mod resend;

@@ -306,6 +306,11 @@ pub enum Run {
         /// The number of rounds of changes and reads.
         rounds: Span,
     },
+    /// A tenant that changes its quota, reads it back and exceeds it.
+    Quota {
+        /// The number of rounds of changes and traffic.
+        rounds: Span,
+    },
     /// An operator of a cluster with several broker names.
     Cluster {
         /// The operator's activity.

@@ -10,8 +10,8 @@ use crate::scenario::{Run, Scenario, Span};
 use crate::smaller::{Number, Planned};
 use crate::stage::Workload;
 use crate::{
-    admin, cluster, consume, create, delay, delete, grpc, lookup, pop, produce, resend, retention,
-    state, transact, watch,
+    admin, cluster, consume, create, delay, delete, grpc, lookup, pop, produce, quota, resend,
+    retention, state, transact, watch,
 };
 
 /// The number of topics if the scenario does not specify it.
@@ -77,6 +77,8 @@ traffic! {
     Grpc(grpc::Plan),
     /// An operator of a cluster with several broker names.
     Cluster(cluster::Plan),
+    /// A tenant that changes and exceeds its quota.
+    Quota(quota::Plan),
     /// An operator who sets the retention of each topic.
     Retention(retention::Plan),
 }
@@ -200,6 +202,9 @@ pub fn plan(scenario: &Scenario, rng: &Rng) -> Vec<Traffic> {
             }
             Run::State { rounds } => {
                 Traffic::State(state::plan(&rng, number(at), rounds, lasts_ms))
+            }
+            Run::Quota { rounds } => {
+                Traffic::Quota(quota::plan(&rng, number(at), rounds, lasts_ms))
             }
             Run::Cluster { task } => {
                 Traffic::Cluster(cluster::plan(&rng, number(at), task, topics))

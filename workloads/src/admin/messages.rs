@@ -53,7 +53,7 @@ impl Session {
     }
 
     /// Builds a pull from the start of queue 0 that subscribes to all messages.
-    pub(super) fn pull_request(&self, fields: Value) -> RemotingCommand {
+    pub(crate) fn pull_request(&self, fields: Value) -> RemotingCommand {
         let pull = json!({
             "queueOffset": 0, "maxMsgNums": 32, "sysFlag": 4, "commitOffset": 0,
             "suspendTimeoutMillis": 0, "subscription": "*", "subVersion": 0,

@@ -59,4 +59,5 @@ pub(super) const WORKLOADS: &[WorkloadRow] = &[
     (Delete, 15, &[], Run::Delete { operators: exactly(1), deletions: span(3, 6) }),
     (Lookup, 20, &[], Run::Lookup { users: exactly(1), operations: span(15, 40) }),
     (Routes, 10, RAFT, Run::Cluster { task: Task::Routes }),
+    (Quota, 20, &[], Run::Quota { rounds: span(4, 8) }),
 ];

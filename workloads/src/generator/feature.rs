@@ -44,6 +44,7 @@ pub(super) enum Feature {
     Pop,
     Grpc,
     Routes,
+    Quota,
     /// A fault that can hit a broker.
     Fault(NemesisKind),
     /// A fault that hits only clients or name servers.
