@@ -265,6 +265,10 @@ async function delayedAndTransactions(v, { tour, topic }) {
 /** Visits the console of the broker without ACL. */
 export async function clusterSteps(v, data) {
   for (const steps of [overview, topics, messages, groups, popGroup, deadLetters, delayedAndTransactions]) await steps(v, data);
+  await v.navigate('/quotas');
+  await v.check('quotas');
+  await v.click('a[href="/quota/set"]');
+  await v.check('quota-set');
   await v.navigate('/accounts');
   await v.sees('.empty', 'aclEnable=true');
   await v.check('accounts-without-acl');

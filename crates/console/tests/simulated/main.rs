@@ -13,4 +13,5 @@ mod limits;
 mod openapi;
 mod outage;
 mod proxy;
+mod quotas;
 mod search;
