@@ -243,7 +243,7 @@ impl Traffic {
                 rate as f64 * ((ms + 1) as f64 / 1e3 * DRIFT_MAX + extra_s)
             })
         };
-        // The bucket stores one second and can owe another, and the last request may exceed both.
+        // Tokens and debt cover one second each, and the last request may exceed both.
         if self.stored as f64 > allowance(quota.send_messages, self.send_ms, 2.0) + 1.0 {
             return Some(format!("{} sends were stored in {} ms", self.stored, self.send_ms));
         }
