@@ -58,5 +58,6 @@ mod send;
 mod send_paths;
 mod tables;
 mod takeover;
+mod tiered;
 mod transactions;
 mod whole_replicas;
