@@ -49,7 +49,10 @@ pub(crate) fn needed_objects(state: &State) -> Vec<String> {
 pub(crate) fn check_url(replica: &Replica) -> Result<(), StartError> {
     let (state, url) = (replica.state(), replica.tier.as_ref().map(|it| it.config.url.as_str()));
     let (count, recorded) = (state.tier.segments.size(), &state.tier.url);
-    if count == 0 || url == Some(recorded.as_str()) {
+    // A replica that has lost its snapshot replays entries without the first record, which has the
+    // URL. It receives both with the leader's snapshot.
+    let is_unknown = recorded.is_empty() && url.is_some();
+    if count == 0 || is_unknown || url == Some(recorded.as_str()) {
         return Ok(());
     }
     let cause = format!(
