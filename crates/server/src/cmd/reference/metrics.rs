@@ -29,7 +29,8 @@ const GROUP: &str = "reference";
 const TOPICS: [&str; 3] = ["Reference", "%RETRY%reference", "%DLQ%reference"];
 
 /// One metric for each condition under which the broker exports additional metrics.
-const CONDITIONAL: [&str; 15] = [
+const CONDITIONAL: [&str; 16] = [
+    "hotfire_unconsumed_deleted_total",
     "hotfire_grpc_call_seconds",
     "hotfire_quota_delayed_total",
     "hotfire_replica_behind_bytes",
@@ -68,6 +69,9 @@ Broker metrics without a `node_id` label follow the conventions of rocketmq-expo
 `/metrics?exporter=false` to omit them.
 
 ";
+
+/// The topic whose messages expire before they are consumed.
+const EXPIRING: &str = "Expiring";
 
 /// The description of a metric family.
 #[derive(Debug, Default, PartialEq)]
@@ -119,6 +123,7 @@ async fn collect() -> Result<Metrics, Failure> {
         .set("tierUrl", "s3://reference")
         .set("tierEndpoint", format!("http://{}", bucket.address))
         .set("tierCredentialsFile", bucket.credentials.path().display())
+        .set("cleanResourceInterval", "200")
         .topology(Topology::MasterSlave)
         // Accept sends even if this machine's disk is almost full.
         .set("diskSpaceWarningLevelRatio", "0.99")
@@ -140,8 +145,10 @@ async fn collect() -> Result<Metrics, Failure> {
 /// Sends and consumes on each topic, then scrapes. Fails if a conditional metric is still missing.
 async fn attempt(server: &Standalone, client: &Client) -> Result<Metrics, AnyError> {
     let (admin, broker) = (client.admin(), server.broker_addr().to_string());
-    for topic in TOPICS {
+    for topic in TOPICS.into_iter().chain([EXPIRING]) {
+        let retention = (TopicConfig::RETENTION_KEY.to_owned(), "200ms".to_owned());
         let config = TopicConfig {
+            attributes: (topic == EXPIRING).then_some(retention).into_iter().collect(),
             topic_name: topic.to_owned(),
             read_queue_nums: 1,
             write_queue_nums: 1,
@@ -154,7 +161,7 @@ async fn attempt(server: &Standalone, client: &Client) -> Result<Metrics, AnyErr
     admin.set_quota_at(&broker, &quota).await?;
     let consumer = PullConsumer::new(client, GROUP)?;
     let mut queues = Vec::new();
-    for topic in TOPICS {
+    for topic in TOPICS.into_iter().chain([EXPIRING]) {
         queues.extend(consumer.queues(topic).await?);
     }
     let producer = client.producer(GROUP).start()?;
