@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use message::topic::{SCHEDULE, TIMER, TRANS_HALF, TRANS_OP_HALF};
 use serde_json::Value;
 use sim::Bucket;
 
@@ -100,7 +101,7 @@ pub(super) async fn await_cleanup(tier: &Tier, log: &CompleteLog) -> Result<(), 
         let records = log.records.iter().map(|(_, record)| record);
         let mut messages = records.filter(|it| segment.contains(&it.address) && it.is_queued());
         messages.all(|it| {
-            message::topic::is_system(&it.topic)
+            [SCHEDULE, TIMER, TRANS_HALF, TRANS_OP_HALF].contains(&it.topic.as_str())
                 || starts.get(&(it.topic.clone(), it.queue_id)) > Some(&it.queue_offset)
         })
     };
