@@ -59,5 +59,6 @@ mod send_paths;
 mod tables;
 mod takeover;
 mod tiered;
+mod topic_retention;
 mod transactions;
 mod whole_replicas;
