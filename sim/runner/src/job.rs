@@ -67,7 +67,7 @@ pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
         .collect();
     let named_weight: u32 = entries.iter().map(|entry| entry.weight).sum();
     let generated = [
-        (GENERATED, "a random topology, workloads, faults and settings", named_weight * 23 / 36),
+        (GENERATED, "a random topology, workloads, faults and settings", named_weight * 5 / 9),
         (DENSE, "a dozen leader faults, many kinds of client, and retention", named_weight * 7 / 6),
         (
             OPERATIONS,
@@ -75,7 +75,7 @@ pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
             named_weight / 6,
         ),
         (EXPIRY, "like `dense`, with retention by topic", named_weight / 36),
-        (TIER, "like `expiry`, with a faulty bucket and restores", 0),
+        (TIER, "like `expiry`, with a faulty bucket and restores", named_weight / 12),
         (GENERATED_ALL, "like `generated`, including combinations without a guarantee", 0),
     ];
     entries.extend(generated.map(|(name, title, weight)| ScenarioEntry {
