@@ -12,6 +12,7 @@ use runtime::{Boxed, Rng};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
+pub use self::tenant::Round;
 use self::tenant::Tenant;
 use crate::admin::CHECKPOINT_TIME;
 use crate::admin::session::{Failure, Session};
@@ -22,17 +23,6 @@ use crate::stage::{Stage, Workload};
 /// The time limit for finding a leader, and for querying the role of one replica.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 const ROLE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// One round of reads, changes and traffic. A round also creates a missing quota.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Round {
-    /// The delay before the round.
-    pub pause_ms: u64,
-    /// Whether the round replaces the quota before its traffic.
-    pub replaces: bool,
-    /// Whether the round deletes the quota after its traffic.
-    pub deletes: bool,
-}
 
 /// The plan of one tenant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

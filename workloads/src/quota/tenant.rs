@@ -10,9 +10,9 @@ use invariants::history::{Administered, Basis, Mismatch, StateEvent, StateKey, S
 use protocol::body::{Quota, QuotaKind, QuotaList};
 use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
 use runtime::sometimes;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::Round;
 use crate::admin::session::{Failure, Response, Session, Step, request, with};
 
 /// The lowest read limit in bytes. Each quota adds its serial number, which identifies it.
@@ -21,6 +21,17 @@ const READ_BYTES_MIN: u64 = 1_000;
 const BURST_PAUSE_MS: u64 = 300;
 /// The factor by which a broker's clock may run faster than true time.
 const DRIFT_MAX: f64 = 1.11;
+
+/// One round of reads, changes and traffic. A round also creates a missing quota.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Round {
+    /// The delay before the round.
+    pub pause_ms: u64,
+    /// Whether the round replaces the quota before its traffic.
+    pub replaces: bool,
+    /// Whether the round deletes the quota after its traffic.
+    pub deletes: bool,
+}
 
 /// The state of a tenant.
 pub(super) struct Tenant {
