@@ -423,6 +423,22 @@ fn empty_replica_serves_the_tier_after_it_becomes_the_leader() {
 }
 
 #[test]
+fn idle_queue_stays_readable_after_a_replaced_replica_has_packed_segments() {
+    run(17, async |tiered| {
+        tiered.start_group().await;
+        tiered.set_retention(0, "Other", YEAR).await;
+        tiered.send(0, 0..5).await;
+        tiered.roll(0, BUSY, 2).await;
+        let mut files = tiered.cluster.files(1);
+        files.retain(|path, _| path == "credentials");
+        tiered.cluster.restore(1, &files, "store", tiered.configure(1, tiered.cluster.member(1)));
+        tiered.cluster.lead(1).await;
+        tiered.roll(1, "Other", 6).await;
+        assert_eq!(tiered.consume(1, pull_header(0)).await, bodies(0..5));
+    });
+}
+
+#[test]
 fn unused_packs_and_orphans_are_deleted_after_the_delay() {
     run(8, async |tiered| {
         tiered.start_single().await;

@@ -26,6 +26,7 @@ impl Store {
     }
 
     /// Returns the queue offsets of the stored messages whose records start in `range` of the log.
+    /// If there are none, returns an empty range at the offset that the queue had reached there.
     ///
     /// # Errors
     /// Returns an error if the ConsumeQueue cannot be read.
@@ -34,7 +35,9 @@ impl Store {
         queue: &QueueHandle,
         range: Range<u64>,
     ) -> io::Result<Range<u64>> {
-        queue.queue().offsets_in(range).await
+        // A queue that continues at the offset of another replica has no entry before that offset.
+        let (offsets, min) = (queue.queue().offsets_in(range).await?, queue.min_offset().0);
+        Ok(offsets.start.max(min)..offsets.end.max(min))
     }
 
     /// Starts a cleaning pass, because a postponed release has become possible.
