@@ -24,6 +24,7 @@ use remoting::{Connection, Reply};
 
 use crate::base::Refusal;
 use crate::handlers::context::Context;
+use crate::handlers::shortened_retention::shortened_topics;
 use crate::services::security::access::{Access, UNCONFIRMED};
 
 /// Maximum time that an ACL check waits for the message named by a request to become visible.
@@ -106,6 +107,11 @@ fn check_names(
     request: &RemotingCommand,
 ) -> Result<(), Denial> {
     caller.check(request)?;
+    for topic in shortened_topics(cx, request) {
+        let mut purge = RemotingCommand::request_without_header(RequestCode::PURGE_TOPIC);
+        purge.ext_fields.insert("topic", topic);
+        caller.check(&purge)?;
+    }
     let code = request.request_code();
     match Permission::for_code(code) {
         Permission::Consume | Permission::ReadTopic => {

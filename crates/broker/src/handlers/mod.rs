@@ -32,6 +32,7 @@ pub(crate) mod reset_offset;
 pub(crate) mod runtime_info;
 pub(crate) mod scaling;
 pub(crate) mod send;
+pub(crate) mod shortened_retention;
 pub(crate) mod tier;
 pub(crate) mod topics;
 pub(crate) mod transactions;

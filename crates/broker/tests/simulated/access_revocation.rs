@@ -181,3 +181,29 @@ fn invalid_changes_and_changes_of_administrators_are_refused() {
         assert_eq!(list().await, before);
     });
 }
+
+#[test]
+fn shortening_a_retention_needs_the_permission_to_delete() {
+    run_with_file(799, config_with_acl(), Some((FILE, ACCOUNTS)), async |scene| {
+        let ((root, _), (shop, _)) = (connect(&scene, "the-root"), connect(&scene, "the-shop"));
+        let allow = |action| {
+            let rule =
+                json!({ "resource": "Topic:Ledger", "actions": [action], "decision": "Allow" });
+            put_rule("the-shop", &rule)
+        };
+        let put = |attributes| {
+            let fields = json!({
+                "topic": "Ledger", "defaultTopic": "TBW102", "readQueueNums": 1, "writeQueueNums": 1,
+                "perm": 6, "topicFilterType": "SINGLE_TAG", "attributes": attributes,
+            });
+            request(Code::UPDATE_AND_CREATE_TOPIC, &fields)
+        };
+        succeed(&root, allow("Create")).await;
+        for attributes in ["+reserve.time=1", "+reserve.time=1", "+reserve.time=2", ""] {
+            succeed(&shop, put(attributes)).await;
+        }
+        assert_denied(&shop, put("+reserve.time=1s")).await;
+        succeed(&root, allow("All")).await;
+        succeed(&shop, put("+reserve.time=1s")).await;
+    });
+}
