@@ -3,7 +3,7 @@
 use broker::{AuthMode, BrokerConfig, ClusterSecret, Peers};
 use hotfire_client::Credentials;
 use runtime::Rng;
-use sim::Node;
+use sim::{Bucket, Control, Node};
 use sim_capsule::{BrokerPlan, Flush, Plan, Replication};
 use store::{FlushMode, Hours, PoolConfig, ReplicationMode, Retention, StoreConfig};
 use workloads::admin::{METRICS_PORT, POP_LEASES_MIN};
@@ -13,6 +13,9 @@ use workloads::cluster::{DRAIN_MS, Task};
 pub(crate) const NAMESRV_PORT: u16 = 9876;
 /// The port of every broker.
 pub(crate) const BROKER_PORT: u16 = 10_911;
+
+/// The file with the credentials of the simulated bucket.
+pub(super) const CREDENTIALS_FILE: &str = "tier-credentials";
 
 /// The replication port of every broker.
 pub(crate) const SLAVES_PORT: u16 = 10_912;
@@ -205,4 +208,14 @@ pub(crate) fn elect(config: &mut BrokerConfig, own: &Node, all: &[Node], preferr
         write_names: true,
         tick_ms: ELECTION_TICK_MS,
     });
+}
+
+/// Writes the credentials file that `config` needs, unless the node's disk has it.
+pub(super) fn lay_credentials(control: &Control, node: &Node, config: &BrokerConfig) {
+    if config.properties.iter().any(|(key, _)| key == "tierUrl")
+        && !control.disk_image(node).cache.contains_key(CREDENTIALS_FILE)
+    {
+        let laid = control.lay_file(node, CREDENTIALS_FILE, Bucket::CREDENTIALS.as_bytes());
+        laid.expect("the path is a constant below the root");
+    }
 }

@@ -223,7 +223,7 @@ async fn start_broker(
     (inspections, stop): (Inspections, Stop),
     to: UnboundedSender<News>,
 ) {
-    super::tier::lay_credentials(control, &node, &config);
+    super::config::lay_credentials(control, &node, &config);
     let before = control.disk_image(&node);
     let mut recovery = None;
     // A planned truncation must not be mistaken for data loss in a crash.

@@ -5,28 +5,25 @@
 
 mod objects;
 mod restore;
+mod site;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use broker::BrokerConfig;
-use hotfire_client::{Client, ClientConfig};
 use protocol::body::TierReport;
-use runtime::Runtime;
-use runtime::sync::Mutex;
-use sim::{Bucket, BucketFault, Control, Node};
-use sim_capsule::{BUCKET, Plan, TierPlan};
+use sim::{Bucket, BucketFault, Control};
+use sim_capsule::{BUCKET, Plan};
 
-use self::restore::Drill;
+pub(super) use self::site::Tier;
+use self::site::{POLL_INTERVAL, Site, status};
+use super::config::CREDENTIALS_FILE;
 use super::director::Director;
 use super::expiry::CompleteLog;
-use super::servers::Role;
 use crate::outcome::BrokenInvariant;
 
-const CREDENTIALS_FILE: &str = "tier-credentials";
 /// The time limit for the backup to reach the end of the log when there are no faults.
 const CATCH_UP_MAX: Duration = Duration::from_secs(60);
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 const NEEDED: (&str, &str) =
     ("OBJECTS", "No object is deleted while the log references it, and no key gets other bytes.");
@@ -37,38 +34,6 @@ const RESTORE: (&str, &str) = (
 );
 const CONVERGES: (&str, &str) =
     ("BACKUP", "After the faults end, the backup catches up, and unused objects are deleted.");
-
-/// The bucket of a run.
-#[derive(Clone)]
-pub(super) struct Tier {
-    control: Control,
-    plan: TierPlan,
-    bucket: Bucket,
-    /// The completed restores beside the running cluster.
-    drills: Arc<Mutex<Vec<Drill>>>,
-}
-
-/// Writes the credentials file that `config` needs, unless the node's disk has it.
-pub(super) fn lay_credentials(control: &Control, node: &Node, config: &BrokerConfig) {
-    if config.properties.iter().any(|(key, _)| key == "tierUrl")
-        && !control.disk_image(node).cache.contains_key(CREDENTIALS_FILE)
-    {
-        let laid = control.lay_file(node, CREDENTIALS_FILE, Bucket::CREDENTIALS.as_bytes());
-        laid.expect("the path is a constant below the root");
-    }
-}
-
-/// Returns the status of the leader that reports the longest backup.
-async fn status(runtime: &Runtime, site: &Site) -> Option<TierReport> {
-    let client = Client::start(runtime, ClientConfig::new(site.config.namesrv.clone()));
-    let mut reports = Vec::new();
-    // A name server can stay partitioned from the brokers, so query every replica.
-    for address in &site.replicas {
-        reports.extend(client.admin().tier_status(address, false).await);
-    }
-    client.shutdown().await;
-    reports.into_iter().max_by_key(|report| report.backed_up_to)
-}
 
 impl Tier {
     /// Starts the bucket, if the plan has one.
@@ -157,24 +122,5 @@ impl Tier {
                 _ => self.control.sleep(POLL_INTERVAL).await,
             }
         }
-    }
-}
-
-/// The cluster that writes to the bucket. It has one broker name.
-#[derive(Clone)]
-struct Site {
-    /// The addresses of the replicas.
-    replicas: Vec<String>,
-    config: BrokerConfig,
-}
-
-impl Site {
-    fn of(director: &Director) -> Self {
-        let configs = Vec::from_iter(director.servers().filter_map(|server| match &server.role {
-            Role::Broker(config) => Some(&**config),
-            Role::Namesrv(_) => None,
-        }));
-        let replicas = configs.iter().map(|config| config.listen.clone()).collect();
-        Self { replicas, config: configs[0].clone() }
     }
 }

@@ -8,7 +8,7 @@ use message::topic::{SCHEDULE, TIMER, TRANS_HALF, TRANS_OP_HALF};
 use serde_json::Value;
 use sim::Bucket;
 
-use super::{POLL_INTERVAL, Tier};
+use super::site::{POLL_INTERVAL, Tier};
 use crate::seed::expiry::CompleteLog;
 
 /// The time limit for a deletion, in addition to three times `tierDeleteDelay`.

@@ -17,8 +17,8 @@ use sim::Node;
 use store::{ReplicationMode, StoreConfig};
 
 use super::objects::relative;
-use super::{POLL_INTERVAL, Site, Tier, lay_credentials, status};
-use crate::seed::config::{BROKER_PORT, namesrv_addresses};
+use super::site::{Drill, POLL_INTERVAL, Site, Tier, status};
+use crate::seed::config::{BROKER_PORT, lay_credentials, namesrv_addresses};
 use crate::seed::director::Director;
 use crate::seed::expiry::{CompleteLog, Retentions, clocks_hold};
 
@@ -26,18 +26,6 @@ use crate::seed::expiry::{CompleteLog, Retentions, clocks_hold};
 const DRILL_TIME: Duration = Duration::from_secs(50);
 /// The number of attempts to read a restored queue, whose first messages can expire meanwhile.
 const READ_ATTEMPTS: u32 = 10;
-
-/// A restore on an empty node.
-#[derive(Clone)]
-pub(super) struct Drill {
-    node: Node,
-    /// The backup that the leader had reported before the restore.
-    reported: u64,
-    /// The restored part of the log and its records, or the error of an incomplete backup.
-    result: Result<(Range<u64>, Vec<Record>), String>,
-    /// The id of the new store.
-    store_id: Option<String>,
-}
 
 /// Returns the configuration of a single broker on `node` with the names and settings of `site`.
 fn single_broker(node: &Node, site: &BrokerConfig) -> BrokerConfig {
