@@ -43,6 +43,10 @@ impl Received {
         Ok(Self { decoded, files })
     }
 
+    pub(crate) fn state(&self) -> &state::State {
+        &self.decoded.state
+    }
+
     pub(super) fn positions(&self) -> Positions {
         let [topics, groups, offsets] = self.decoded.found.map(|at| at.unwrap_or(UNKNOWN));
         let rest = self.decoded.manifest_position.unwrap_or(UNKNOWN);

@@ -21,6 +21,7 @@ impl Survey {
             findings.extend(quorum_in_one_zone(&broker.name, &replicas));
         }
         findings.extend(self.replicas.iter().filter_map(full_disk));
+        findings.extend(self.replicas.iter().filter_map(failing_tier));
         findings.extend(uneven_leaders(&self.replicas));
         findings.sort();
         findings
@@ -98,6 +99,11 @@ fn full_disk(replica: &Replica) -> Option<Finding> {
     Some(Finding::new(Kind::DiskFull, &replica.broker, replica.label(), cause))
 }
 
+fn failing_tier(replica: &Replica) -> Option<Finding> {
+    let cause = replica.stat("tierError")?;
+    Some(Finding::new(Kind::TierFailing, &replica.broker, replica.label(), cause))
+}
+
 fn is_voter(replica: &Replica) -> bool {
     replica.member.is_some() && replica.standing.is_none_or(|it| it == Standing::Member)
 }
@@ -164,6 +170,15 @@ mod tests {
         let findings = Survey { replicas, ..Survey::default() }.findings();
         assert_eq!(findings, [Finding::new(Kind::DiskFull, "", "n1", "no space")]);
         assert!(findings[0].kind.is_error());
+    }
+
+    #[test]
+    fn a_failing_tier_is_a_warning() {
+        let stats = Ok([("tierError".to_owned(), "access denied".to_owned())].into());
+        let replicas = vec![Replica { stats, ..voter(0, "a:1", "") }];
+        let findings = Survey { replicas, ..Survey::default() }.findings();
+        assert_eq!(findings, [Finding::new(Kind::TierFailing, "", "n0", "access denied")]);
+        assert!(!findings[0].kind.is_error());
     }
 
     #[test]

@@ -44,6 +44,8 @@ pub enum Kind {
     LeadersUneven,
     /// A quota differs from that of most brokers.
     QuotaDiffers,
+    /// A leader fails to upload to its bucket or to delete from it, or is fenced.
+    TierFailing,
 }
 
 impl Kind {
@@ -61,6 +63,7 @@ impl Kind {
         Self::QuorumInOneZone,
         Self::LeadersUneven,
         Self::QuotaDiffers,
+        Self::TierFailing,
     ];
 
     /// Returns the stable name, such as `broker-missing`.
@@ -78,6 +81,7 @@ impl Kind {
             Self::QuorumInOneZone => "quorum-in-one-zone",
             Self::LeadersUneven => "leaders-uneven",
             Self::QuotaDiffers => "quota-differs",
+            Self::TierFailing => "tier-failing",
         }
     }
 
@@ -112,6 +116,9 @@ impl Finding {
             Kind::GroupDiffers => format!("repeat the last `hotfire group` command for {name}"),
             Kind::SettingDiffers => format!("run `hotfire broker config {name}=VALUE`"),
             Kind::QuotaDiffers => format!("repeat the last `hotfire quota` command for {name}"),
+            Kind::TierFailing => {
+                format!("check the bucket, and see `hotfire tier status {broker}`")
+            }
             Kind::QuorumInOneZone => "move voters to other zones, and set zoneName".to_owned(),
             Kind::LeadersUneven => "spread the leaders with preferredLeaderId".to_owned(),
         };

@@ -105,6 +105,7 @@ fn finding_alert(finding: &health::Finding) -> Alert {
             "The disk of {broker} ({name}) is too full for new messages.",
             "{broker}（{name}）的磁盘已满，无法存储新消息。"
         ),
+        Kind::TierFailing => t!("{broker} cannot use its bucket.", "{broker} 无法正常使用存储桶。"),
         Kind::DecommissionPending => t!("{broker} is being decommissioned.", "{broker} 正在下线。"),
         Kind::BrokerNotJoined => {
             t!("{broker} has not joined the cluster.", "{broker} 尚未加入集群。")
@@ -125,6 +126,7 @@ fn finding_alert(finding: &health::Finding) -> Alert {
         Kind::BrokerMissing => "unavailable",
         Kind::ReplicaOutOfSync => "replication",
         Kind::DiskFull => "disk",
+        Kind::TierFailing => "tier",
         Kind::QuorumInOneZone | Kind::LeadersUneven => "placement",
         _ => "configuration",
     };
@@ -158,11 +160,6 @@ fn broker_alerts(broker: &Broker) -> Vec<Alert> {
             "{name} 的存储发生故障，已停止接收消息：{cause}"
         );
         add(Severity::Critical, "storeFailed", message);
-    }
-    if let Some(cause) = broker.stat("tierError") {
-        let message =
-            t!("{name} cannot use its bucket: {cause}", "{name} 无法正常使用存储桶：{cause}");
-        add(Severity::Warning, "tier", message);
     }
     let usage = broker.number::<f64>("commitLogDiskRatio").filter(|it| *it >= DISK_USAGE_WARNING);
     if broker.stat("diskFull").is_none()

@@ -126,6 +126,9 @@ impl Quota {
             QuotaKind::Account if name.trim().is_empty() || name.contains(char::is_control) => {
                 Err("the account name is blank or contains a control character".to_owned())
             }
+            QuotaKind::Account if name.trim() != name => {
+                Err("the account name starts or ends with a space".to_owned())
+            }
             QuotaKind::Account => Ok(()),
         }
     }

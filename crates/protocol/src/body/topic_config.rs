@@ -76,6 +76,10 @@ impl TopicConfig {
     /// Returns a message that describes the expected format.
     pub fn retention_attribute(entered: &str) -> Result<String, String> {
         let entered = entered.trim().to_ascii_lowercase();
+        if entered == Self::DEFAULT_RETENTION {
+            // In Kafka, this value means forever.
+            return Err("expected `default`, or a time such as 5s, 90m or 365d".to_owned());
+        }
         let time = if entered == "default" { None } else { Self::parse_retention(&entered)? };
         Ok(match time.map(|time| time.as_millis()) {
             None => Self::DEFAULT_RETENTION.to_owned(),

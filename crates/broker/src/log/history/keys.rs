@@ -17,6 +17,8 @@ use crate::base::Refusal;
 const INDEXES_MAX: usize = 32;
 /// The time after which a request starts no further index, so that it ends before clients time out.
 const SEARCH_TIME_MAX: Duration = Duration::from_millis(1_500);
+/// How long a request waits for the bucket, so that the error arrives within a client's 3 s.
+const WAIT_MAX: Duration = Duration::from_millis(2_700);
 
 /// The matching records and their store times, by log offset.
 type Matches = BTreeMap<u64, (u64, Bytes)>;
@@ -39,7 +41,7 @@ impl History<'_> {
         if result.messages.len() >= enough || !self.has_tiered_messages(request.topic).await {
             return Ok((result, None));
         }
-        let (clock, lookup) = (&self.replica.clock, self.lookup()?);
+        let (clock, lookup) = (&self.replica.clock, self.within(WAIT_MAX).lookup()?);
         let (began, segments) = (clock.monotonic(), self.replica.state().tier.segments.clone());
         // The store may have been deleting its first segment during its own search.
         let mut before = before.unwrap_or(self.replica.store.min_offset().0 + 1);

@@ -9,6 +9,7 @@ use tier::{Bucket, ChunkKey, ErrorKind, Head, HeadKey, StoreId, TierError, chunk
 
 use super::error::RestoreError;
 use super::policy::{BACKOFF, BACKOFF_MAX};
+use crate::log::chunks::Received;
 
 /// The time for which a request is repeated while the bucket is unavailable.
 const RETRY_TIME: Duration = Duration::from_secs(60);
@@ -32,6 +33,15 @@ pub(super) struct Backup {
     pub(super) end: u64,
     /// The end of the last chunk, if it follows a gap.
     pub(super) end_after_gap: Option<u64>,
+}
+
+/// Returns true if a store was restored without taking over from its source.
+async fn is_drill(head: &Head) -> bool {
+    let received = Received::from_whole(&head.snapshot).await;
+    received.is_ok_and(|it| {
+        let inherited = &it.state().tier.inherited;
+        !inherited.is_empty() && !inherited.values().any(|is_owned| *is_owned)
+    })
 }
 
 impl Source {
@@ -60,7 +70,12 @@ impl Source {
         for (key, is_superseded) in stores {
             let state = match self.plan(key).await {
                 Ok(Backup { head, end, .. }) => format!(
-                    "log offsets {} to {end}, newest head from {}",
+                    "{}log offsets {} to {end}, newest snapshot from {}",
+                    if is_drill(&head).await {
+                        "a drill (restored without a takeover); "
+                    } else {
+                        ""
+                    },
                     head.log_start,
                     text::utc(head.created_ms)
                 ),

@@ -19,7 +19,7 @@ use super::common::timers::require_timers;
 use super::common::tool::Tool;
 use crate::failure::Failure;
 use crate::term::input::{Line, read_lines};
-use crate::term::output;
+use crate::term::{escape, output};
 use args::OrderedBy;
 use compose::compose;
 
@@ -50,7 +50,14 @@ pub(crate) async fn run(args: ProduceArgs) -> Result<(), Failure> {
             require_timers(&tool, &args.selection.topic).await?;
         }
         let target = Target::choose(&tool, &producer, &args).await?;
-        let mut sender = Sender { tool: &tool, producer: &producer, args: &args, target, sent: 0 };
+        let mut sender = Sender {
+            tool: &tool,
+            producer: &producer,
+            args: &args,
+            target,
+            sent: 0,
+            is_throttled: false,
+        };
         match &args.body_file {
             Some(path) => {
                 let body = std::fs::read(path).map_err(|error| {
@@ -160,6 +167,8 @@ struct Sender<'a> {
     args: &'a ProduceArgs,
     target: Target,
     sent: u64,
+    /// Whether the warning about a quota has been printed.
+    is_throttled: bool,
 }
 
 impl Sender<'_> {
@@ -242,6 +251,16 @@ impl Sender<'_> {
                 }
                 Err(error) => error,
             };
+            if let SendError::Rejected { code: ResponseCode::FLOW_CONTROL, remark, .. } = &error
+                && remark.starts_with("[QUOTA]")
+            {
+                // The broker has stored nothing, and has delayed its response by a second.
+                if !std::mem::replace(&mut self.is_throttled, true) {
+                    output::warn(&format!("a quota limits the rate: {}", escape::line(remark)));
+                }
+                batches.push_front(batch);
+                continue;
+            }
             // The broker's size limit applies per request, so split a rejected batch and retry each
             // half.
             if let SendError::Rejected { code: ResponseCode::MESSAGE_ILLEGAL, .. } = error
