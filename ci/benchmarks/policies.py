@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from contextlib import AbstractContextManager
 from pathlib import Path
 
 from .servers import Server, Size, bench, warm_up
@@ -29,7 +30,7 @@ def rules(table: Table, scratch: Path, size: Size) -> None:
     file.write_text("accounts:\n" + "".join(map(account, COUNTS)))
     server = Server("hotfire", directory / "broker", "ASYNC", "", ["aclEnable=true", f"aclFile={file}"])
 
-    def signed_by(count: int):
+    def signed_by(count: int) -> AbstractContextManager[None]:
         return environment(HOTFIRE_ACCESS_KEY=f"rules-{count}", HOTFIRE_SECRET_KEY="the-secret")
 
     try:

@@ -21,17 +21,28 @@ PACED = ["--rate", 20_000, "--connections", 8]
 # The smallest segment size. The bucket needs 7 GB of memory for 100,000 segments.
 SMALL_SEGMENT = 64 << 10
 # The leader releases each segment as soon as it is packed.
-RELEASING = ["tierLocalTime=0", "cleanResourceInterval=100", "flushConsumerOffsetInterval=500", "deleteCommitLogFilesInterval=0"]
+RELEASING = [
+    "tierLocalTime=0",
+    "cleanResourceInterval=100",
+    "flushConsumerOffsetInterval=500",
+    "deleteCommitLogFilesInterval=0",
+]
 
 
 def settings(run: Run, bucket: Bucket) -> list[str]:
     credentials = run.scratch / "credentials"
     credentials.write_text("accessKey=bench\nsecretKey=bench\n")
-    return ["tierUrl=s3://bench", f"tierEndpoint=http://127.0.0.1:{bucket.server_port}", f"tierCredentialsFile={credentials}"]
+    return [
+        "tierUrl=s3://bench",
+        f"tierEndpoint=http://127.0.0.1:{bucket.server_port}",
+        f"tierCredentialsFile={credentials}",
+    ]
 
 
 @contextlib.contextmanager
-def started(run: Run, name: str, more: Sequence[str], *, keep: bool = False, master: Server | None = None) -> Iterator[Server]:
+def started(
+    run: Run, name: str, more: Sequence[str], *, keep: bool = False, master: Server | None = None
+) -> Iterator[Server]:
     server = Server("hotfire", run.scratch / name, "ASYNC", "", ["brokerName=bench", *more], master)
     try:
         if not master:
@@ -85,7 +96,9 @@ def tailing(run: Run, name: str, more: Sequence[str], bucket: Bucket | None) -> 
         figures["memory"], end = server.memory_mb(), status(server)["logEnd"]
         if bucket:
             closed = end - end % run.size["segment"]
-            wait_until("the uploads", lambda: (it := status(server))["packedTo"] >= closed and (it["backedUpTo"] or 0) >= end)
+            wait_until(
+                "the uploads", lambda: (it := status(server))["packedTo"] >= closed and (it["backedUpTo"] or 0) >= end
+            )
             run.add("tier: PUTs per GiB (at most 120)", bucket.puts * GIB / end)
         figures["seconds per GiB"] = (server.cpu_seconds() - before) * GIB / end
     return figures
@@ -97,13 +110,20 @@ def sends_and_restore(run: Run) -> None:
         with running_bucket() as bucket:
             tiered = [*plain, *settings(run, bucket)]
             off, on = tailing(run, "off", plain, None), tailing(run, "on", tiered, bucket)
-            run.add("tier: P99 of sends, on / off (at most 1.2)", on["latencyMicros"]["p99"], off["latencyMicros"]["p99"])
+            run.add(
+                "tier: P99 of sends, on / off (at most 1.2)", on["latencyMicros"]["p99"], off["latencyMicros"]["p99"]
+            )
             run.add("tier: added CPU seconds per GiB (at most 3)", on["seconds per GiB"] - off["seconds per GiB"])
             run.add("tier: added MiB of memory without reads (at most 128)", on["memory"] - off["memory"])
             target = run.scratch / "restored"
-            restored = command("store", "restore", "--data", target, *(f"--set={it}" for it in ["brokerName=bench", *tiered]))[0]
+            restored = command(
+                "store", "restore", "--data", target, *(f"--set={it}" for it in ["brokerName=bench", *tiered])
+            )[0]
             shutil.rmtree(target)
-            run.add("tier: restore, MiB/s (at least 150)", (restored["logEnd"] - restored["logStart"]) / MIB / restored["seconds"])
+            run.add(
+                "tier: restore, MiB/s (at least 150)",
+                (restored["logEnd"] - restored["logStart"]) / MIB / restored["seconds"],
+            )
 
 
 def replay(run: Run) -> None:
@@ -118,10 +138,18 @@ def replay(run: Run) -> None:
             with started(run, "replay", tiered, keep=number + 1 < run.rounds) as server, ThreadPoolExecutor() as pool:
                 load = ["produce", "--topic", "steady", *PACED, "--duration", f"{run.size['send']}s"]
                 alone, memory = bench(server, *load), server.memory_mb()
-                replaying = pool.submit(bench, server, "consume", "--topic", "history", "--connections", 8, "--count", count)
+                replaying = pool.submit(
+                    bench, server, "consume", "--topic", "history", "--connections", 8, "--count", count
+                )
                 meanwhile = bench(server, *load)
-                run.add("tier: replay, MiB/s of bodies (at least 150)", replaying.result()["messagesPerSecond"] * 4096 / MIB)
-                run.add("tier: P99 of sends, replay / alone (at most 2)", meanwhile["latencyMicros"]["p99"], alone["latencyMicros"]["p99"])
+                run.add(
+                    "tier: replay, MiB/s of bodies (at least 150)", replaying.result()["messagesPerSecond"] * 4096 / MIB
+                )
+                run.add(
+                    "tier: P99 of sends, replay / alone (at most 2)",
+                    meanwhile["latencyMicros"]["p99"],
+                    alone["latencyMicros"]["p99"],
+                )
                 run.add("tier: added MiB of memory after a replay (at most 384)", server.memory_mb() - memory)
 
 
