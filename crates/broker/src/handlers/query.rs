@@ -13,7 +13,6 @@ use store::{QueryRequest, QueueEntry};
 
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
-use crate::log::history::READ_WAIT_MAX;
 use crate::services::queues::visible_message;
 
 /// The maximum number of entries in a response.
@@ -25,6 +24,8 @@ const OMITTED: &str = "hotfireOmitted";
 /// The field with the log offset before which packs remain to be searched. A client repeats its
 /// request with the value from the response.
 const BEFORE: &str = "hotfireBefore";
+/// How long a query waits for the bucket, so that the error arrives within a client's 3 s.
+const BUCKET_WAIT_MAX: std::time::Duration = std::time::Duration::from_millis(2_700);
 
 /// Returns the requested range of queue entries.
 pub(crate) async fn queue_entries(cx: &Context, request: &RemotingCommand) -> HandlerResult {
@@ -81,7 +82,7 @@ pub(crate) async fn by_key(cx: &Context, request: &RemotingCommand) -> HandlerRe
     let before = request.ext_fields.get(BEFORE).map(str::parse).transpose();
     let before = before.map_err(|_| Refusal::system(format!("{BEFORE} is not a log offset")))?;
     let (history, is_unique) =
-        (cx.history().within(READ_WAIT_MAX), header.unique_key_query == Some(true));
+        (cx.history().within(BUCKET_WAIT_MAX), header.unique_key_query == Some(true));
     let mut found = history.query(&query, is_unique, before).await;
     let unbounded = QueryRequest { begin_ms: 0, end_ms: i64::MAX as u64, ..query };
     if is_unique

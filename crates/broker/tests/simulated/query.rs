@@ -83,3 +83,17 @@ fn only_a_query_by_unique_key_finds_a_message_outside_its_time_range() {
         }
     });
 }
+
+#[test]
+fn a_purged_message_is_not_found() {
+    run(79, config(FlushMode::Sync), async |scene| {
+        scene.send_as(&send_header("KEYS\x01key"), "purged").await;
+        let mut purge = protocol::header::PurgeTopicRequestHeader::default();
+        purge.topic = TOPIC.into();
+        let purged = scene.request(RequestCode::PURGE_TOPIC, &purge).await;
+        assert_eq!(purged.response_code(), ResponseCode::SUCCESS);
+        scene.send_as(&send_header("KEYS\x01key"), "kept").await;
+        scene.control.sleep(SECOND).await;
+        assert_eq!(query(&scene, "key", 9, false).await, Ok(vec!["kept".to_owned()]));
+    });
+}

@@ -17,8 +17,6 @@ use crate::base::Refusal;
 const INDEXES_MAX: usize = 32;
 /// The time after which a request starts no further index, so that it ends before clients time out.
 const SEARCH_TIME_MAX: Duration = Duration::from_millis(1_500);
-/// How long a request waits for the bucket, so that the error arrives within a client's 3 s.
-const WAIT_MAX: Duration = Duration::from_millis(2_700);
 
 /// The matching records and their store times, by log offset.
 type Matches = BTreeMap<u64, (u64, Bytes)>;
@@ -36,12 +34,14 @@ impl History<'_> {
             None => self.replica.store.query(request).await?,
             Some(_) => QueryResult::default(),
         };
+        // The key index keeps purged and expired messages until their segment is deleted.
+        result.messages.retain(|it| View::parse(it).is_ok_and(|view| self.is_unexpired(&view)));
         let count_max = request.count_max.min(QUERY_COUNT_MAX);
         let enough = if is_unique { count_max.min(1) } else { count_max };
         if result.messages.len() >= enough || !self.has_tiered_messages(request.topic).await {
             return Ok((result, None));
         }
-        let (clock, lookup) = (&self.replica.clock, self.within(WAIT_MAX).lookup()?);
+        let (clock, lookup) = (&self.replica.clock, self.lookup()?);
         let (began, segments) = (clock.monotonic(), self.replica.state().tier.segments.clone());
         // The store may have been deleting its first segment during its own search.
         let mut before = before.unwrap_or(self.replica.store.min_offset().0 + 1);

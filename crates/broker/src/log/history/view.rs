@@ -12,7 +12,7 @@ use crate::base::Refusal;
 use crate::log::replica::Replica;
 
 /// How long one read waits for the bucket.
-pub(crate) const READ_WAIT_MAX: Duration = Duration::from_secs(4);
+const READ_WAIT_MAX: Duration = Duration::from_secs(4);
 
 /// Returns false for the queues that only the broker reads, whose pending messages are copied
 /// forward, and for RocketMQ's light queues, which have no records of their own.

@@ -21,12 +21,15 @@ const SEGMENTS_PER_YIELD: usize = 1_024;
 /// A topic, a queue id and an offset. A pack is in use while the queue starts before that offset.
 type Witness = (String, u32, u64);
 
+/// The epoch, the writer and the attempt of an upload.
+type UploadId = (u64, u64, u32);
+
 /// A manifest entry, and its newly unused packs with their lengths.
 pub(super) type Unused = (TierSegment, Vec<(u32, u64)>);
 
 /// The upload and the witnesses of each segment, by base.
 #[derive(Default)]
-pub(super) struct Witnesses(BTreeMap<u64, ((u64, u64, u32), Vec<Witness>)>);
+pub(super) struct Witnesses(BTreeMap<u64, (UploadId, Vec<Witness>)>);
 
 /// Returns the newly unused packs of a segment, and a witness for each topic that keeps a pack in use.
 fn classify(

@@ -1,7 +1,6 @@
 //! Restores the bucket's backup beside the running cluster and at the end of the run.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::time::Duration;
 
 use broker::{Broker, BrokerConfig, RestoreError, RestoreOptions};
