@@ -100,7 +100,7 @@ async fn resolve_start_offset(
 /// Pulls and dispatches messages until the future is dropped.
 pub(crate) async fn pull(member: &Arc<Member>, assigned: &Arc<AssignedQueue>) {
     let (client, config) = (&member.client, &member.config);
-    let mut broker_id = MASTER_ID;
+    let (mut broker_id, mut reported) = (MASTER_ID, None);
     loop {
         let (from, epoch) = wait_for_capacity(member, assigned).await;
         let request = PullRequest {
@@ -125,6 +125,9 @@ pub(crate) async fn pull(member: &Arc<Member>, assigned: &Arc<AssignedQueue>) {
             Ok(pulled) => reaction::to_answer(pulled.code, from, pulled.next_begin, waited),
             Err(error @ ClientError::Refused { code, .. }) => {
                 member.denial.record(error);
+                if *code == ResponseCode::SYSTEM_ERROR && reported.replace(from) != Some(from) {
+                    tracing::warn!(queue = %assigned.queue, %error, "failed to pull; retrying");
+                }
                 reaction::to_answer(*code, from, from, waited)
             }
             Err(error) => {

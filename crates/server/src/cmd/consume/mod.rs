@@ -85,7 +85,8 @@ async fn prepare(tool: &Tool, args: &mut ConsumeArgs) -> Result<(), Failure> {
 async fn read_queues(tool: &Tool, args: &ConsumeArgs, sink: &Arc<Sink>) -> Result<(), Failure> {
     let topic = &args.selection.topic;
     let failed = |error| failed(tool, topic, &error);
-    let source = Source::new(&tool.client, args.subscription()).map_err(failed)?;
+    let source = Source::new(&tool.client, tool.runtime.clock.clone(), args.subscription())
+        .map_err(failed)?;
     let mut queues = source.queues().await.map_err(failed)?;
     if queues.is_empty() {
         return Err(unreadable(topic, format!("failed to read topic {topic}")));

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use hotfire_client::{Client, ClientError, PullConsumer, PullOptions, PullResult, Subscription};
 use message::{MessageQueue, QueueOffset};
+use protocol::ResponseCode;
+use runtime::Clock;
 use text::Position;
 
 /// The consumer group sent in pull requests. Its offsets are never read or committed.
@@ -13,18 +15,25 @@ pub(super) const GROUP: &str = "hotfire-consume";
 const PULL_COUNT_MAX: u32 = 32;
 /// The timeout of each pull, in addition to its long-poll time.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The backoff after a quota has rejected a pull.
+const QUOTA_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A topic and the filter with which it is read.
 #[derive(Clone)]
 pub(super) struct Source {
     consumer: PullConsumer,
     subscription: Subscription,
+    clock: Clock,
 }
 
 impl Source {
     /// Creates a source for the subscription's topic.
-    pub(super) fn new(client: &Client, subscription: Subscription) -> Result<Self, ClientError> {
-        Ok(Self { consumer: PullConsumer::new(client, GROUP)?, subscription })
+    pub(super) fn new(
+        client: &Client,
+        clock: Clock,
+        subscription: Subscription,
+    ) -> Result<Self, ClientError> {
+        Ok(Self { consumer: PullConsumer::new(client, GROUP)?, subscription, clock })
     }
 
     /// Returns the topic's readable queues.
@@ -58,6 +67,15 @@ impl Source {
         hold: Duration,
     ) -> Result<PullResult, ClientError> {
         let options = PullOptions { hold, timeout: TIMEOUT, ..PullOptions::default() };
-        self.consumer.pull_matching(queue, from, PULL_COUNT_MAX, &self.subscription, &options).await
+        let Self { consumer, subscription, clock } = self;
+        loop {
+            match consumer.pull_matching(queue, from, PULL_COUNT_MAX, subscription, &options).await
+            {
+                Err(ClientError::Refused { code: ResponseCode::FLOW_CONTROL, .. }) => {
+                    clock.sleep(QUOTA_BACKOFF).await;
+                }
+                result => return result,
+            }
+        }
     }
 }
