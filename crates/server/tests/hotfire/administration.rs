@@ -90,6 +90,12 @@ fn rocketmq_5_settings_create_the_first_user_who_delegates_a_prefix() {
     let rules = "--allow Topic:team_*=All --allow *=List --deny Topic:team_ledger=Delete";
     let created = json_lines(&admin(&format!("account create lead {rules} --json")));
     let lead = |line: &str| run_as("lead", created[0]["secretKey"].as_str().unwrap(), line);
+    // The name server checks deletions, and learns of the account when it reloads the file.
+    let may_delete = |number: u32| {
+        text_of(&admin(&format!("topic create team_{number}")));
+        lead(&format!("topic delete team_{number} --yes")).status.success()
+    };
+    assert!((0..500).any(may_delete), "the name server never accepted the account");
     for (line, denial) in [
         ("topic create team_a", ""),
         ("topic create team_ledger", ""),
