@@ -174,7 +174,7 @@ impl Bucket {
         self.state.lock().faults.get(&fault).is_some_and(|it| *it > 0.0 && self.rng.chance(*it))
     }
 
-    /// Like [`Bucket::strikes`], for a fault that gives `client` a wrong view of the objects.
+    /// Returns true if this request gets a fault that gives `client` a wrong view of the objects.
     fn misleads(&self, client: IpAddr, fault: BucketFault) -> bool {
         let is_exempt = self.state.lock().consistent.contains(&client);
         !is_exempt && self.strikes(fault)
