@@ -211,10 +211,12 @@ impl<'a> Log<'a> {
         *self.lost.get(&written.index)?
     }
 
-    /// Returns true if a fault gave a replica a reason to truncate a record.
+    /// Returns true if a fault gave a replica a reason to truncate a record with these bytes.
     pub(crate) fn was_truncatable(&self, written: &Written) -> bool {
-        truncation::of_record(written, self.broker, self.ledger).is_some()
-            || truncation::has_two_writers(written, self.broker, self.ledger)
+        self.tree.equal_to(&written.record).any(|it| {
+            truncation::of_record(it, self.broker, self.ledger).is_some()
+                || truncation::has_two_writers(it, self.broker, self.ledger)
+        })
     }
 
     /// Returns true if a record is in the final log, or its loss is legal for this guarantee.

@@ -118,7 +118,8 @@ impl LogTree {
         self.equal_to(record).max_by_key(|it| it.copies.len())
     }
 
-    fn equal_to<'a>(&'a self, record: &Record) -> impl Iterator<Item = &'a Written> {
+    /// Returns the records with the log offset and the bytes of `record`. Two leaders can each write one.
+    pub(super) fn equal_to<'a>(&'a self, record: &Record) -> impl Iterator<Item = &'a Written> {
         let indexes = self.by_address.get(&record.address).into_iter().flatten();
         indexes.map(|it| &self.records[*it]).filter(|it| it.record.bytes == record.bytes)
     }
