@@ -114,8 +114,8 @@ impl Invariant for AbortFileTracksState {
                 let is_new =
                     |entry: &&Entry| matches!(entry.fault, Fault::Stopped | Fault::DiskLost);
                 let begun_ms = world.ledger.of(node).filter(is_new).map(|entry| entry.at_ms).max();
-                let served = served_ms > Some(begun_ms.unwrap_or(0));
-                if served {
+                // A startup that opens the store and then fails is reported twice.
+                if served_ms.is_some_and(|ms| ms > begun_ms.unwrap_or(0) && ms <= end.at_ms) {
                     found.check(before.abort && before.abort_is_durable(), [], || {
                         "the node crashed while serving, but has no durable abort file".to_owned()
                     });
@@ -214,6 +214,17 @@ mod tests {
         let end = RecoveryEnd::Refused { error: "a table could not be written".to_owned() };
         run.recover(Fault::PowerLoss, Recovery { end, before, after, again: None });
         run.restart(Fault::ProcessKill, disk(&[a]), raised(&[a]));
+        run.assert_green();
+    }
+
+    #[test]
+    fn startup_that_opens_the_store_and_fails_does_not_make_the_previous_process_serve() {
+        let (mut run, a) = run();
+        [Fault::Stopped, Fault::Started, Fault::GaveUp].into_iter().for_each(|it| run.fault(it));
+        run.restart(Fault::ProcessKill, disk(&[a]), raised(&[a]));
+        let end = RecoveryEnd::Refused { error: "a table could not be read".to_owned() };
+        let (before, after) = (disk(&[a]), disk(&[a]));
+        run.recover(Fault::Started, Recovery { end, before, after, again: None });
         run.assert_green();
     }
 
