@@ -14,8 +14,7 @@ const CLAIM: Claim = Claim {
                client reads it before its delay has passed.",
     source: "internals.md §10; RocketMQ #10872: a delay that overflows expires immediately",
     limits: "Checks the log by store timestamps. Client reads are compared with true time until \
-             the first clock fault. An absolute delivery time is compared with the store timestamp \
-             of the delivered message.",
+             the first clock fault.",
 };
 
 fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
@@ -23,10 +22,8 @@ fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
         let Some(sent) = seen.id.and_then(|id| world.history.sent(id)) else { continue };
         let Kind::Delayed(delay) = sent.kind else { continue };
         let (passed_ms, least_ms) = match delay {
-            // A retry has its own store time, and a later leader's clock can be behind.
-            Delay::At(_) if seen.queue.topic != sent.topic => continue,
-            Delay::At(due_ms) => (seen.store_timestamp, u64::try_from(due_ms).unwrap_or(0)),
             _ if !world.clocks_hold(event.at_ms) => continue,
+            Delay::At(due_ms) => (event.at_ms, u64::try_from(due_ms).unwrap_or(0)),
             _ => (event.at_ms - sent.started_ms, delay.wait_ms().unwrap_or(0)),
         };
         found.check(passed_ms >= least_ms, [sent.started, event.index], || {
