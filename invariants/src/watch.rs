@@ -212,17 +212,17 @@ impl Watch {
         })
     }
 
-    /// Returns true if `node` and a majority of its broker's replicas have written a record that
-    /// was created during `period`. A replica writes in log order, so it then has all older records.
-    pub fn has_replicated(&self, node: &str, period: (u64, u64)) -> bool {
-        self.replica(node).is_some_and(|(name, replica)| {
-            let mut recent =
-                self.trees[name].records.iter().rev().take_while(|it| it.at_ms() > period.0);
-            recent.any(|it| {
-                it.copies.len() > self.cluster[name].copies.len() / 2
-                    && it.copy_on(replica).is_some_and(|copy| copy.written_ms <= period.1)
-            })
-        })
+    /// Returns the end of the last record that `node` and a majority of its broker's replicas have
+    /// written, if it was created during `period`. A replica writes in log order, so it then has all
+    /// older records.
+    pub fn replicated_to(&self, node: &str, period: (u64, u64)) -> Option<u64> {
+        let (name, replica) = self.replica(node)?;
+        let records = self.trees[name].records.iter().rev();
+        let last = records.take_while(|it| it.at_ms() > period.0).find(|it| {
+            it.copies.len() > self.cluster[name].copies.len() / 2
+                && it.copy_on(replica).is_some_and(|copy| copy.written_ms <= period.1)
+        });
+        last.map(|it| it.record.span().end)
     }
 
     /// Records that the faults exceed what the configuration tolerates. The reference model then

@@ -122,16 +122,21 @@ impl Observer {
             return;
         }
 
-        let is_valid = |node: &str| {
+        // Recovery truncates a corrupt tail, which leaves a valid log without acknowledged records.
+        let is_valid_to = |node: &str, end: u64| {
             let images = self.control.disk_image(&self.control.node(node));
-            LogScan::of(&images.cache).is_valid()
+            let log = LogScan::of(&images.cache);
+            log.is_valid()
+                && log.end >= end
                 && LogScan::of(&images.durable).is_valid()
                 && !divergence::is_on(&images.cache)
         };
         self.budget.release(|node, token| {
-            self.watch.has_replicated(node, (token.since_ms, now_ms - REJOIN_MS))
-                && !has_trimmed(&self.watch.world(), node, now_ms - REJOIN_MS)
-                && (!token.is_corrupt || is_valid(node))
+            let period = (token.since_ms, now_ms - REJOIN_MS);
+            self.watch.replicated_to(node, period).is_some_and(|end| {
+                !has_trimmed(&self.watch.world(), node, period.1)
+                    && (!token.is_corrupt || is_valid_to(node, end))
+            })
         });
     }
 
