@@ -35,6 +35,15 @@ const RESTORE: (&str, &str) = (
 const CONVERGES: (&str, &str) =
     ("BACKUP", "After the faults end, the backup catches up, and unused objects are deleted.");
 
+fn violation((id, sentence): (&str, &str), details: String) -> BrokenInvariant {
+    BrokenInvariant {
+        id: id.to_owned(),
+        sentence: sentence.to_owned(),
+        details,
+        events: Vec::new(),
+    }
+}
+
 impl Tier {
     /// Starts the bucket, if the plan has one.
     pub(super) fn start(control: &Control, plan: &Plan) -> Option<Self> {
@@ -83,11 +92,18 @@ impl Tier {
         }
     }
 
-    /// Runs the checks at the end of a run, and returns the first violation.
+    /// Checks the writes and deletions so far. This also runs after another violation, because a
+    /// wrong deletion is the cause of failed reads.
+    pub(super) fn check_objects(&self, director: &mut Director) -> Option<BrokenInvariant> {
+        let log = CompleteLog::of(director, &Site::of(director).config.name);
+        let deletions = log.map_or(Ok(()), |log| objects::check_deletions(&self.bucket, &log));
+        Some(violation(NEEDED, objects::check_immutable(&self.bucket).and(deletions).err()?))
+    }
+
+    /// Checks the backup and a restore at the end of a run, and returns the first violation.
     pub(super) async fn check(&self, director: &mut Director) -> Option<BrokenInvariant> {
-        let ((id, sentence), details) = self.check_all(director).await.err()?;
-        let (id, sentence) = (id.to_owned(), sentence.to_owned());
-        Some(BrokenInvariant { id, sentence, details, events: Vec::new() })
+        let (claim, details) = self.check_all(director).await.err()?;
+        Some(violation(claim, details))
     }
 
     async fn check_all(
@@ -95,10 +111,8 @@ impl Tier {
         director: &mut Director,
     ) -> Result<(), ((&'static str, &'static str), String)> {
         let site = Site::of(director);
-        objects::check_immutable(&self.bucket).map_err(|it| (NEEDED, it))?;
         restore::check_harmless(self).map_err(|it| (RESTORE, it))?;
         let Some(log) = CompleteLog::of(director, &site.config.name) else { return Ok(()) };
-        objects::check_deletions(&self.bucket, &log).map_err(|it| (NEEDED, it))?;
         let report = self.await_backup(&site).await.map_err(|it| (CONVERGES, it))?;
         objects::await_cleanup(self, &log).await.map_err(|it| (CONVERGES, it))?;
         restore::check(self, director, site, report).await.map_err(|it| (RESTORE, it))
