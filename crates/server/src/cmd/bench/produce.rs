@@ -1,6 +1,8 @@
 //! `hotfire bench produce`: measures sends. The other sending benchmarks reuse its load generator.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -11,6 +13,7 @@ use hotfire_client::route::Route;
 use hotfire_client::{Producer, ProducerConfig};
 use message::{Message, Properties, batch, property};
 use protocol::{ResponseCode, SerializeType};
+use runtime::sync::{Either, race};
 use runtime::{Clock, Monotonic, Runtime};
 use serde_json::json;
 use tokio::sync::oneshot;
@@ -28,6 +31,8 @@ pub(super) const GROUP: &str = "hotfire-bench";
 pub(super) const QUEUES_MAX: u32 = 8;
 /// The default duration of a run.
 const DURATION_DEFAULT: Duration = Duration::from_secs(10);
+/// The shortest interval at which a paced sender wakes up while it waits for responses.
+const WAKE_INTERVAL_MIN: Duration = Duration::from_millis(1);
 
 /// Arguments of `bench produce`, which the other sending benchmarks also accept.
 #[derive(Debug, Args)]
@@ -362,16 +367,16 @@ impl Sender {
         lane: &mut Lane,
         requests: &mut u64,
     ) -> Result<(), PipelineError> {
-        let Self { end, requests_max, pace, load, first, step, done, tally, .. } = self;
+        let Self { clock, end, requests_max, pace, load, first, step, done, tally } = self;
         let (load, end, pace, requests_max) = (&**load, *end, *pace, *requests_max);
         let due = |number: u64| pace.map(|pace| pace.due(number));
-        let (queues, mut ended) = (&lane.queues, false);
+        let (queues, mut ended, encoded) = (&lane.queues, false, AtomicU64::new(*requests));
         let next = |number: u64, now: Monotonic| {
             ended |= number >= requests_max || end.is_some_and(|end| now >= end);
             if ended || due(number).is_some_and(|due| now < due) {
                 return None;
             }
-            *requests = number + 1;
+            encoded.store(number + 1, Ordering::Relaxed);
             let queue_id = queues[number as usize % queues.len()];
             let sequence = *first + number * *step;
             if let Some(sent) = &load.sent {
@@ -394,9 +399,22 @@ impl Sender {
                 code => tally.refuse(code.to_string(), load.messages),
             }
         };
-        let Some(commits) = &load.commits else { return lane.pipeline.run(next, report).await };
-        let commits = |number| commits(*first + number * *step);
-        lane.pipeline.run_transactions(next, commits, report).await
+        let sending = async {
+            let Some(commits) = &load.commits else { return lane.pipeline.run(next, report).await };
+            let commits = |number| commits(*first + number * *step);
+            lane.pipeline.run_transactions(next, commits, report).await
+        };
+        // The pipeline sends only when its task is woken. Without this timer, a slow response would
+        // turn the following requests into a burst.
+        let waking = async {
+            while let Some(due) = due(encoded.load(Ordering::Relaxed)) {
+                clock.sleep_until(due.max(clock.monotonic() + WAKE_INTERVAL_MIN)).await;
+            }
+            std::future::pending::<Infallible>().await
+        };
+        let Either::Left(result) = race(sending, waking).await;
+        *requests = encoded.into_inner();
+        result
     }
 }
 
