@@ -219,6 +219,13 @@ fn full_replicas_reject_sends_but_serve_consumers_and_deletions() {
             cluster.control.sleep(20 * SECOND).await;
             let rejected = cluster.try_send(0, 0, "rejected").await;
             assert!(rejected.remark.contains("[DISK]"), "{rejected:?}");
+            if count == 3 {
+                // A producer tries both followers within its timeout of 3 s.
+                let begun = cluster.control.elapsed();
+                let forwarded = cluster.try_send(1, 0, "forwarded").await;
+                assert!(forwarded.remark.contains("[DISK]"), "{forwarded:?}");
+                assert!(cluster.control.elapsed() - begun < SECOND);
+            }
             let pop = RemotingCommand::request(RequestCode::POP_MESSAGE, &header());
             let messages = popped(&cluster.request(0, pop).await.expect("a response"));
             assert_eq!(deliveries(&messages), [("backlog", 0)]);

@@ -319,7 +319,7 @@ async fn forward(
     let timeout = deadline.since(upstream.clock.monotonic());
     let response = leader.client.request(&leader.address, request.clone(), timeout);
     let cause = match race(response, leader_lost(&upstream)).await {
-        Either::Left(Ok(response)) if needs_another_leader(&response) => {
+        Either::Left(Ok(response)) if needs_another_leader(&upstream, &response) => {
             return Outcome::Rejected(response.remark.unwrap_or_default());
         }
         Either::Left(Ok(response)) => {
@@ -338,9 +338,16 @@ async fn forward(
 }
 
 /// Returns true if a request had no effect, and the next leader may accept it.
-fn needs_another_leader(response: &RemotingCommand) -> bool {
+fn needs_another_leader(upstream: &Upstream, response: &RemotingCommand) -> bool {
+    // A full leader yields only to a follower with free space. Any other wait would use up the
+    // client's timeout, and turn the rejection into an unknown outcome.
+    let stays_full = || {
+        response.remark.as_ref().is_some_and(|remark| remark.starts_with("[DISK]"))
+            && (upstream.store.disk_full().is_some() || upstream.latest.load().is_leader())
+    };
     response.response_code() == ResponseCode::SERVICE_NOT_AVAILABLE
         && !Cause::Decommissioned.is_in(response)
+        && !stays_full()
 }
 
 /// Returns when a different replica becomes the leader.
@@ -431,7 +438,7 @@ async fn forward_with_hold(
                 return unknown("the leader was replaced");
             };
             match response {
-                Ok(response) if !needs_another_leader(&response) => {
+                Ok(response) if !needs_another_leader(upstream, &response) => {
                     runtime::sometimes!("broker: a follower passed a request on");
                     return Some(RemotingCommand { opaque, ..response }.into());
                 }
