@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::Connection;
-use state::{Change, Override};
+use state::{Change, Latest, Override};
 
 use crate::base::config::settings;
 use crate::base::{HandlerResult, Refusal, success};
@@ -55,7 +55,8 @@ pub(crate) async fn change_settings(cx: &Context, request: &RemotingCommand) -> 
     };
     let setting =
         |(name, value): (&str, &str)| Override::Setting { name: name.into(), value: value.into() };
-    let committed = commit(cx, leader, request, shared.into_iter().map(setting).collect()).await?;
+    let values = shared.into_iter().map(setting).collect();
+    let committed = commit(cx, leader, request, values, receiver(cx, request)).await?;
     if forwarded_by(request).is_none() {
         update::apply(own, &local).await?;
     }
@@ -95,11 +96,17 @@ pub(crate) async fn change_accounts(
         })?;
     }
     cx.reconciler.reconcile().await;
-    if let Some(offset) = repeated_change(cx, request, &edit).await? {
-        return Ok(success_at(request, offset).into());
-    }
+    let repeated = repeated_change(cx, request, &edit).await?;
     if let Route::Commit(leader) = route {
-        return commit(cx, leader, request, vec![accounts::prepare(access, &edit).await?]).await?;
+        // A repetition is committed too, because only a new record replaces an edit of a follower's files.
+        let (value, via) = match repeated {
+            Some(Latest { value, via, .. }) => (value, via),
+            None => (accounts::prepare(access, &edit).await?, receiver(cx, request)),
+        };
+        return commit(cx, leader, request, vec![value], via).await?;
+    }
+    if let Some(latest) = repeated {
+        return Ok(success_at(request, latest.stamp.offset).into());
     }
     accounts::edit_locally(access, &edit).await?;
     cx.reconciler.reconcile().await;
@@ -142,21 +149,21 @@ fn success_at(request: &RemotingCommand, offset: u64) -> RemotingCommand {
     response
 }
 
-/// Returns the log offset of the change that `edit` repeats, if another replica received the
+/// Returns the change that `edit` repeats, if another replica received the
 /// original request. Admin tools send a creation or deletion to every replica, and it must succeed
 /// at each.
 async fn repeated_change(
     cx: &Context,
     request: &RemotingCommand,
     edit: &Edit,
-) -> Result<Option<u64>, Refusal> {
+) -> Result<Option<Latest>, Refusal> {
     let Some(result) = edit.unrepeatable_result() else { return Ok(None) };
     let latest = cx.state().overrides.0.get(&result.key()).filter(|it| it.via != VIA_FILE).cloned();
     let Some(latest) = latest.filter(|it| it.value == result && it.via != receiver(cx, request))
     else {
         return Ok(None);
     };
-    Ok(accounts::is_written(cx.access()?, &result).await?.then_some(latest.stamp.offset))
+    Ok(accounts::is_written(cx.access()?, &result).await?.then_some(latest))
 }
 
 /// Appends `values` to the log, and writes them to this broker's files. The outer error means that
@@ -166,9 +173,10 @@ async fn commit(
     leader: &Leader,
     request: &RemotingCommand,
     values: Vec<Override>,
+    via: String,
 ) -> Result<HandlerResult, Refusal> {
     let keys: Vec<String> = values.iter().map(Override::key).collect();
-    let change = Change::Override { values, via: receiver(cx, request) };
+    let change = Change::Override { values, via };
     let ticket = leader.log.submit(vec![change]).await?;
     let failures = cx.reconciler.reconcile().await.failures;
     if let Some(cause) = keys.iter().find_map(|key| failures.get(key)) {
@@ -200,7 +208,7 @@ async fn forward_to_leader(
         // The change is committed, so a lagging follower still reports success.
         let applied = cx.machine.applied.wait(offset.saturating_add(1));
         let is_applied = cx.clock.timeout(LOCAL_WAIT_MAX, applied).await.is_ok();
-        // The response to a repeated account request can have an old offset.
+        // An older leader responds to a repeated account request with an old offset.
         if is_applied && request.request_code() == RequestCode::UPDATE_BROKER_CONFIG {
             cx.reconciler.mark_caught_up().await;
         }

@@ -223,6 +223,21 @@ fn a_follower_deletes_an_account_that_only_its_own_file_contains() {
 }
 
 #[test]
+fn repeated_deletion_removes_an_account_that_returned_to_a_followers_file() {
+    run(3317, async |on| {
+        let group = Secured::start(on, 3).await;
+        group.ok(0, create_user("the-shop")).await;
+        group.ok(0, delete_user("the-shop")).await;
+        group.on.sleep(2).await;
+        group.write_file(1, &with_shop(SECRET));
+        group.on.sleep(2).await;
+        assert_eq!(group.users(1).await, ["the-shop"]);
+        group.ok(1, delete_user("the-shop")).await;
+        group.assert_stays_revoked(1).await;
+    });
+}
+
+#[test]
 fn a_restart_does_not_undo_a_manual_edit() {
     run(3308, async |on| {
         let pair = Secured::start(on, 2).await;
