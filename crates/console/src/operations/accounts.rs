@@ -278,18 +278,22 @@ async fn store(
     mut progress: Change,
     states: Vec<(Master, Option<Account>)>,
 ) -> Result<()> {
-    let mut changes = Vec::new();
+    let (mut creations, mut updates) = (Vec::new(), Vec::new());
     for (broker, before) in states {
-        changes.push((broker, (before.is_some(), change(cx, before.as_ref())?)));
+        let changes = if before.is_some() { &mut updates } else { &mut creations };
+        changes.push((broker, change(cx, before.as_ref())?));
     }
+    // A replica accepts a repeated creation only until the account has received its rules.
     let admin = &cx.cluster.client.admin();
-    let apply = |Master { address, .. }, (exists, change)| async move {
-        match exists {
-            true => admin.update_account_at(&address, name, &change).await,
-            false => admin.create_account_at(&address, name, &change).await,
-        }
+    let create = |broker: Master, change: AccountChange| async move {
+        admin.create_user_at(&broker.address, name, &change).await?;
+        Ok((broker, AccountChange { grant: change.grant, ..AccountChange::default() }))
     };
-    progress.apply(cx, changes, apply).await;
+    updates.extend(progress.apply(cx, creations, create).await);
+    let update = |Master { address, .. }, change| async move {
+        admin.update_account_at(&address, name, &change).await
+    };
+    progress.apply(cx, updates, update).await;
     progress.finish()
 }
 

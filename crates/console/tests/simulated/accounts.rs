@@ -150,6 +150,22 @@ fn the_api_applies_the_permissions_of_the_account() {
 }
 
 #[test]
+fn account_with_rules_is_created_on_every_member_of_a_group() {
+    run(50, "127.0.0.1:8082", Some(ACCOUNTS), async |fixture| {
+        fixture.start_group(ACCOUNTS).await;
+        let root = basic("the-root", "87654321");
+        let account =
+            json!({ "name": "auditor", "secret": "app-secret", "policies": ["*=ALLOW GET|LIST"] });
+        let created = fixture.try_action("/account/create", account, &root).await;
+        assert_eq!(created.status, 200, "{}", created.body);
+        let brokers = fixture.get_with("/api/v1/brokers", &root).await.body;
+        assert!(brokers.contains("broker-b"), "{brokers}");
+        let shown = fixture.get_with("/api/v1/account?name=auditor", &root).await.body;
+        assert!(shown.contains("ALLOW GET|LIST") && shown.contains(r#""differsOn":[]"#), "{shown}");
+    });
+}
+
+#[test]
 fn accounts_are_created_changed_and_deleted() {
     run(43, "127.0.0.1:8082", Some(ACCOUNTS), async |fixture| {
         let (root, app) = (basic("the-root", "87654321"), basic("new-app", "app-secret"));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{Broker, BrokerConfig};
+use broker::{Broker, BrokerConfig, Peers, Role};
 use hotfire_client::{Client, ClientConfig, Producer, ProducerConfig, SendResult};
 use hotfire_console::{Console, ConsoleConfig};
 use message::Message;
@@ -135,6 +135,31 @@ impl Fixture {
         let broker = started.await.expect("the node is running").expect("the broker starts");
         self.control.sleep(5 * SECOND).await;
         broker
+    }
+
+    /// Starts `broker-b` as a replica group of three with `accounts`, and waits for its election.
+    pub(crate) async fn start_group(&self, accounts: &str) {
+        let nodes = [1, 2, 3].map(|id| (id, self.control.node(&format!("member-{id}"))));
+        for (own, node) in &nodes {
+            let peer = |node: &Node| format!("{}:10912", node.ip());
+            let addresses = nodes.iter().map(|(id, node)| (*id, peer(node))).collect();
+            let (group, own) = ("group".into(), *own);
+            let peers =
+                Peers { group, own, addresses, preferred: None, write_names: false, tick_ms: 200 };
+            let config = BrokerConfig {
+                peers: Some(peers),
+                role: Role::Slave,
+                ha_listen: Some(peer(node)),
+                acl_file: Some(ACL_FILE.to_owned()),
+                ..broker_config("broker-b", &node.ip().to_string())
+            };
+            self.control.lay_file(node, ACL_FILE, accounts.as_bytes()).expect("a valid path");
+            let runtime = self.control.runtime(node);
+            self.control.spawn_on(node, async move {
+                Broker::run(&runtime, &config, &()).await.expect("the broker keeps running");
+            });
+        }
+        self.control.sleep(30 * SECOND).await;
     }
 
     /// Changes the address that the HTTP client connects to and sends in the `Host` header.
