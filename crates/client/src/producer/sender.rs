@@ -84,7 +84,9 @@ impl Sender {
     ) -> bool {
         let clock = &self.client.0.clock;
         let retry_at = clock.monotonic() + delay;
-        let may_retry = number < self.config.retries_max && retry_at + Quota::HOLD_MAX < deadline;
+        // The extra half is for sending and storing a large message.
+        let needed = Quota::HOLD_MAX + Quota::HOLD_MAX / 2;
+        let may_retry = number < self.config.retries_max && retry_at + needed < deadline;
         if may_retry {
             clock.sleep_until(retry_at).await;
         }

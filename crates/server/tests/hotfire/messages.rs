@@ -27,6 +27,20 @@ fn arguments_are_sent_with_properties_and_their_ids_find_them() {
 }
 
 #[test]
+fn lines_stay_in_one_queue_while_a_quota_rejects_them() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    server.text("topic create T --queues 4");
+    // The first batch of 64 lines leaves a debt of over three seconds.
+    server.text("quota set -t T --send-messages 15");
+    let lines: Vec<String> = (0..70).map(|line| line.to_string()).collect();
+    text_of(&server.command("produce -t T", &lines.join("\n")));
+    let stored = server.json("consume -t T --until-end");
+    assert!(stored.iter().all(|it| it["queue"] == stored[0]["queue"]));
+    assert_eq!(Vec::from_iter(stored.iter().map(|it| it["body"].as_str().unwrap())), lines);
+}
+
+#[test]
 fn each_line_has_its_own_key_and_a_key_stays_in_one_queue() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);

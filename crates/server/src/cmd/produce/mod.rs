@@ -251,9 +251,7 @@ impl Sender<'_> {
                 }
                 Err(error) => error,
             };
-            if let SendError::Rejected { code: ResponseCode::FLOW_CONTROL, remark, .. } = &error
-                && remark.starts_with("[QUOTA]")
-            {
+            if let Some(remark) = exceeded_quota(&error) {
                 // The broker has stored nothing, and has delayed its response by a second.
                 if !std::mem::replace(&mut self.is_throttled, true) {
                     output::warn(&format!("a quota limits the rate: {}", escape::line(remark)));
@@ -305,7 +303,9 @@ impl Sender<'_> {
             Some(queue) => match send_to(self.producer, queue, messages()).await {
                 // The queue's broker may be down, so fail over to another broker as a regular
                 // producer does.
-                Err(error) if matches!(self.target, Target::Same(_)) && is_retriable(&error) => {
+                Err(error)
+                    if matches!(self.target, Target::Same(_)) && needs_another_queue(&error) =>
+                {
                     let result = send_anywhere(self.producer, messages()).await?;
                     if result.queue != *queue {
                         tracing::warn!(
@@ -353,9 +353,18 @@ async fn send_to(
     }
 }
 
-/// Returns true if a retry, on another broker or later on the same broker, could succeed.
-fn is_retriable(error: &SendError) -> bool {
+/// Returns the broker's remark if a quota rejected the send.
+fn exceeded_quota(error: &SendError) -> Option<&str> {
+    let SendError::Rejected { code: ResponseCode::FLOW_CONTROL, remark, .. } = error else {
+        return None;
+    };
+    remark.starts_with("[QUOTA]").then_some(remark)
+}
+
+/// Returns true if a failed send should move to another queue. A quota is waited for instead.
+fn needs_another_queue(error: &SendError) -> bool {
     match error {
+        _ if exceeded_quota(error).is_some() => false,
         SendError::Rejected { code, .. } => *code != ResponseCode::MESSAGE_ILLEGAL,
         SendError::Unknown { .. } => true,
         SendError::Message { .. } | SendError::Route(_) => false,
