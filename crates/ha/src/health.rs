@@ -128,7 +128,8 @@ impl Ha {
         let link = self.link().clone();
         if !link.is_connected {
             let cause = link.last_error.as_deref().unwrap_or("not yet connected to the master");
-            return Some(format!("this broker is not replicating: {cause}"));
+            let defect = self.defect().map(|it| format!("; {it}")).unwrap_or_default();
+            return Some(format!("this broker is not replicating: {cause}{defect}"));
         }
         if let Some(defect) = self.defect() {
             return Some(defect);
