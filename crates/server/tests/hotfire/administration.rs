@@ -158,6 +158,11 @@ fn account_changes_take_effect() {
     text_of(&admin("account update the-shop --enabled=false"));
     assert!(!may_send("from-a-file", "B"));
 
+    let warnings = |options: &str| error_of(&admin(&format!("account update the-shop {options}")));
+    assert_eq!(warnings("--deny Topic:C=Delete"), "");
+    assert!(warnings("--deny Topic:C=Pub").contains("replace Topic:C=DENY DELETE"));
+    assert!(warnings("--admin --deny Topic:D=Pub").contains("no effect"));
+
     for (line, cause) in [
         ("account create the-shop", "already exists"),
         ("account explain the-typo Topic:A", "account the-typo not found"),

@@ -65,7 +65,8 @@ pub(crate) struct AccountSettings {
     /// All, optionally followed by @ and client addresses. Can be repeated
     #[arg(long, value_name = "RESOURCE=ACTIONS", value_parser = |it: &str| policy(it, "ALLOW"))]
     pub(super) allow: Vec<AccessRule>,
-    /// Deny actions on a resource, in the syntax of --allow. Can be repeated
+    /// Deny actions on a resource, in the syntax of --allow. Both options replace the account's
+    /// earlier rules for that resource. Can be repeated
     #[arg(long, value_name = "RESOURCE=ACTIONS", value_parser = |it: &str| policy(it, "DENY"))]
     pub(super) deny: Vec<AccessRule>,
     /// Allow administrative operations, such as creating topics and accounts

@@ -9,16 +9,16 @@ pub(crate) mod secret;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hotfire_client::{Account, AccountChange, ClientError};
+use hotfire_client::{AccessRule, Account, AccountChange, ClientError};
 use protocol::ResponseCode;
 use serde_json::json;
 
 use super::common::admin::AdminSession;
 use super::common::tool::credentials;
 use crate::failure::Failure;
-use crate::term::escape;
 use crate::term::prompt::confirm;
 use crate::term::table::table;
+use crate::term::{escape, output};
 use args::{
     AccountCreateArgs, AccountDeleteArgs, AccountExplainArgs, AccountListArgs, AccountSelection,
     AccountSettings, AccountUpdateArgs,
@@ -165,11 +165,26 @@ async fn create(session: &AdminSession, args: &AccountCreateArgs) -> Result<Stri
     for address in without {
         results.push((address, session.admin.create_user_at(address, name, &change).await));
     }
+    let mut created = Vec::new();
     for (address, result) in results.iter_mut().filter(|(_, result)| result.is_ok()) {
+        created.push(*address);
         *result = session.admin.update_account_at(address, name, &grants).await;
     }
+    // An older broker accepts the account and then rejects its rules, which must not leave a valid key.
+    if with.is_empty() && is_rejected(&results) {
+        for address in created {
+            if let Err(error) = session.admin.delete_account_at(address, name).await {
+                let replica = describe(&survey, address);
+                output::warn(&escape::line(&format!(
+                    "failed to delete the incomplete account on {replica}: {error}"
+                )));
+            }
+        }
+    }
     let secret = change.secret.as_deref().filter(|_| is_generated);
-    report(session, &survey, &args.account, "create", &results, secret)
+    let text = report(session, &survey, &args.account, "create", &results, secret)?;
+    warn_about_denials(&[], &change);
+    Ok(text)
 }
 
 async fn update(session: &AdminSession, args: &AccountUpdateArgs) -> Result<String, Failure> {
@@ -187,9 +202,9 @@ async fn update(session: &AdminSession, args: &AccountUpdateArgs) -> Result<Stri
     if with.is_empty() {
         return Err(not_found(name));
     }
-    let variants = all.values().flatten().filter(|account| account.name == *name);
+    let before: Vec<_> = all.values().flatten().filter(|account| account.name == *name).collect();
     let resources: BTreeSet<&String> =
-        variants.flat_map(|account| &account.rules).map(|rule| &rule.resource).collect();
+        before.iter().flat_map(|account| &account.rules).map(|rule| &rule.resource).collect();
     if let Some(resource) = change.revoke.iter().find(|resource| !resources.contains(resource)) {
         return Err(Failure::new(format!(
             "{name} has no rule for {resource}; nothing was changed"
@@ -205,7 +220,9 @@ async fn update(session: &AdminSession, args: &AccountUpdateArgs) -> Result<Stri
         results.push((address, session.admin.update_account_at(address, name, &change).await));
     }
     let secret = change.secret.as_deref().filter(|_| args.rotate_secret);
-    report(session, &survey, &args.account, "update", &results, secret)
+    let text = report(session, &survey, &args.account, "update", &results, secret)?;
+    warn_about_denials(&before, &change);
+    Ok(text)
 }
 
 async fn delete(session: &AdminSession, args: &AccountDeleteArgs) -> Result<String, Failure> {
@@ -248,6 +265,30 @@ fn is_own(name: &str) -> Result<bool, Failure> {
     Ok(credentials()?.is_some_and(|credentials| credentials.access_key == name))
 }
 
+/// Returns true if every broker has rejected a change.
+fn is_rejected(results: &[(&str, Result<(), ClientError>)]) -> bool {
+    results.iter().all(|(_, it)| matches!(it, Err(ClientError::Refused { .. })))
+}
+
+/// Warns about the denials that a change has removed or that have no effect. `before` contains the
+/// account's state on each broker.
+fn warn_about_denials(before: &[&Account], change: &AccountChange) {
+    let is_denial = |rule: &&AccessRule| rule.is_policy() && rule.permission.starts_with("DENY");
+    let is_replaced = |rule: &&AccessRule| {
+        !change.grant.contains(rule) && change.grant.iter().any(|it| it.resource == rule.resource)
+    };
+    let rules = before.iter().flat_map(|account| &account.rules);
+    for rule in rules.filter(is_denial).filter(is_replaced).collect::<BTreeSet<_>>() {
+        output::warn(&escape::line(&format!(
+            "the new rules replace {rule}; to keep a denial, repeat it with --deny"
+        )));
+    }
+    let is_admin = change.admin.unwrap_or_else(|| before.iter().any(|account| account.admin));
+    if is_admin && change.grant.iter().any(|rule| is_denial(&rule)) {
+        output::warn("--deny has no effect while the account is an administrator");
+    }
+}
+
 /// Formats the outcome of a change, with the secret key if it was generated. Fails if every broker
 /// rejected the change. Otherwise each failed broker makes the result incomplete.
 fn report(
@@ -260,7 +301,7 @@ fn report(
 ) -> Result<String, Failure> {
     let name = &account.name;
     // A broker that did not respond may have stored the secret key, so the key must be printed.
-    let is_rejected = results.iter().all(|(_, it)| matches!(it, Err(ClientError::Refused { .. })));
+    let is_rejected = is_rejected(results);
     let mut brokers = Vec::new();
     for (address, result) in results {
         match result {
