@@ -3,6 +3,8 @@ import assert from 'node:assert/strict';
 
 /** The Latin-script words that may appear in the Chinese interface, apart from acronyms. */
 const UNTRANSLATED = ['hotfire', 'Broker', 'English', 'Key', 'Tag', 'broker'];
+/** The values that users type into forms, which are the same in every language. */
+const KEYWORDS = ['true', 'default'];
 
 /** Runs in the browser, and returns the page's defects. */
 function inspect(allowed) {
@@ -21,9 +23,9 @@ function inspect(allowed) {
     const isData = walker.currentNode.parentElement.closest('code, pre, textarea, noscript, .name, .clipped, .notice.bad, small[lang=en]');
     if (!isData) strings.push(walker.currentNode.data);
   }
-  // Test data contains hyphens, and identifiers contain several capital letters.
-  const words = strings.join(' ').match(/[A-Za-z][\w-]*/g) ?? [];
-  const english = words.filter((word) => /^[A-Za-z][a-z]{2,}$/.test(word) && !allowed.includes(word) && word !== 'true');
+  // Test data contains hyphens, resources contain a colon, and identifiers contain several capital letters.
+  const words = strings.join(' ').match(/[A-Za-z][\w-]*(:\w+)?/g) ?? [];
+  const english = words.filter((word) => /^[A-Za-z][a-z]{2,}$/.test(word) && !allowed.includes(word));
   return [...defects, ...[...new Set(english)].map((word) => `"${word}" is not translated`)];
 }
 
@@ -80,6 +82,6 @@ export class Visitor {
       const path = `${process.env.SCREENSHOTS}/${this.name}/${String(this.checked).padStart(2, '0')}-${step}.png`;
       await this.page.screenshot({ path, fullPage: true });
     }
-    assert.deepEqual([...this.errors, ...await this.page.evaluate(inspect, UNTRANSLATED)], [], step);
+    assert.deepEqual([...this.errors, ...await this.page.evaluate(inspect, [...UNTRANSLATED, ...KEYWORDS])], [], step);
   }
 }
