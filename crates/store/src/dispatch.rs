@@ -10,13 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use message::record::{Checksum, RecordError, View};
+use message::record::{RecordError, View};
 use message::{PhysicalOffset, TransactionType, delay, property, tags_code_of, topic};
 use runtime::sync::{Either, Mutex, Stop, Watermark, race, yield_now};
 use runtime::{Clock, Monotonic};
 
 use crate::checkpoint::IndexMark;
-use crate::commit_log::{CommitLog, has_queue_offset, next_at, next_valid_offset};
+use crate::commit_log::{
+    CommitLog, check_stored_fields, has_queue_offset, next_at, next_valid_offset,
+};
 use crate::concurrent::run_all;
 use crate::consume_queue::{Entry, Put, Queue, QueueCache, Queues};
 use crate::delay::{self as delayed, DelayIndex, RocketmqTimers};
@@ -491,17 +493,16 @@ impl Dispatcher {
         let chunk = segment.readable_prefix(from..end.min(from + CHUNK_LEN_MAX), BLANK_HEAD_LEN);
         let mut chunk = chunk.map_err(DispatchError::Unreadable)?;
         let mut at = 0;
-        // Other records may come from the device, and a corrupt field would select the wrong queue.
-        let is_in_memory = from >= self.log.recent().start;
         while !self.is_buffer_full() {
             if self.log.quarantine.end_of(self.at.position).is_some() {
                 return Ok(());
             }
             match View::parse(&chunk[at..]) {
-                Ok(view) if !is_in_memory && view.checksum(&chunk[at..]) == Checksum::Mismatch => {
-                    return Err(self.corrupt("record checksum mismatch"));
-                }
                 Ok(view) => {
+                    // Even a recent page may have been reloaded from the device. A corrupt field
+                    // would leave a wrong queue, tag or due time in an index, also after a repair.
+                    let verified = check_stored_fields(&segment, &view, &chunk[at..]);
+                    verified.map_err(|bad| self.corrupt(&bad.to_string()))?;
                     let len = u64::from(view.store_size);
                     prefetch_ahead(&segment, self.at.position, len, end);
                     let [tags, dequeued, keys @ ..] =

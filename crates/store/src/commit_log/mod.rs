@@ -36,7 +36,9 @@ pub use corruption::Corruption;
 pub(crate) use flush::keep_flushing;
 pub(crate) use log::{CommitLog, Opened};
 pub(crate) use prepare::keep_prepared;
-pub(crate) use read::{BadRecord, Found, check_stored, next_at, record_at, valid_record_at};
+pub(crate) use read::{
+    BadRecord, Found, check_stored, check_stored_fields, next_at, record_at, valid_record_at,
+};
 pub use replicate::Part;
 pub(crate) use scan::{next_readable_offset, next_valid_offset};
 pub use state_feed::StateEntry;

@@ -76,7 +76,17 @@ pub(crate) fn check_stored(
     record: &[u8],
     offset: u64,
 ) -> Result<(), BadRecord> {
-    match check(view, record, offset)? {
+    check_position_and_body(view, offset)?;
+    check_stored_fields(segment, view, record)
+}
+
+/// Like [`check_stored`], but validates neither the offset field nor the body.
+pub(crate) fn check_stored_fields(
+    segment: &Segment,
+    view: &View<'_>,
+    record: &[u8],
+) -> Result<(), BadRecord> {
+    match check_fields(view, record)? {
         Checksum::Absent if ends_in_foreign_page(segment, view) => Err(BadRecord::Crc),
         _ => Ok(()),
     }
@@ -109,12 +119,18 @@ fn ends_in_foreign_page(segment: &Segment, view: &View<'_>) -> bool {
 /// Validates the offset field, checksums and properties of `view`, which was parsed from `record`
 /// at `offset`. Returns whether the record has a record checksum.
 pub(crate) fn check(view: &View<'_>, record: &[u8], offset: u64) -> Result<Checksum, BadRecord> {
+    check_position_and_body(view, offset)?;
+    check_fields(view, record)
+}
+
+fn check_position_and_body(view: &View<'_>, offset: u64) -> Result<(), BadRecord> {
     if view.physical_offset.0 != offset {
         return Err(BadRecord::Position(view.physical_offset));
     }
-    if !view.crc_holds() {
-        return Err(BadRecord::Crc);
-    }
+    if view.crc_holds() { Ok(()) } else { Err(BadRecord::Crc) }
+}
+
+fn check_fields(view: &View<'_>, record: &[u8]) -> Result<Checksum, BadRecord> {
     match view.checksum(record) {
         Checksum::Valid => return Ok(Checksum::Valid),
         Checksum::Absent => {}

@@ -530,6 +530,26 @@ fn dispatch_repairs_a_corrupt_record_instead_of_skipping_it() {
     });
 }
 
+/// Regression test for scenario `dense`, seed 140002471. Dispatch trusted recent records, so corrupt
+/// properties gave a delayed message the wrong due time.
+#[test]
+fn dispatch_repairs_the_properties_of_a_recent_record_before_it_indexes_them() {
+    let world = World::new(10);
+    let node = world.node("one");
+    world.block_on(async {
+        let config = StoreConfig { copies: ReplicationMode::Counted, ..small(FlushMode::Sync) };
+        let master = open(&world, &node, config).await.unwrap();
+        append(&master, &master.queue("Orders", 0), b"one").await.unwrap();
+        master.flush().await.unwrap();
+        let (path, valid) = log(&world, &node).pop_first().unwrap();
+        let last = master.appended().reached() - 2;
+        assert!(sim::fault::bit_rot::flip(&world.control(), &node, &path, (last, 0)));
+        serve_repairs(&world, &node, &master, valid.clone());
+        dispatch_all(&master).await;
+        assert!(log(&world, &node)[&path] == valid, "dispatch indexed a corrupt record");
+    });
+}
+
 #[test]
 fn range_is_repaired_as_far_as_a_replica_has_it() {
     for is_quarantined in [false, true] {
