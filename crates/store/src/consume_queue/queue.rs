@@ -423,6 +423,20 @@ impl Queue {
         Ok(())
     }
 
+    /// Overwrites all entries with themselves, so that the next fsync writes them to the device.
+    pub(crate) async fn rewrite_files(&self) -> io::Result<()> {
+        const STEP: u64 = 64 << 10;
+        for span in self.spans() {
+            let file = self.file(span).await?;
+            let data_end = file.data_end()?.min(span.len);
+            for from in (0..data_end).step_by(STEP as usize) {
+                file.write_at(from, &[&file.slice(from, STEP.min(data_end - from))?])?;
+            }
+            self.common.open_files.wrote((self.number, span.base));
+        }
+        Ok(())
+    }
+
     /// Creates the file for the entry at `at`.
     async fn add_file(&self, at: u64) -> io::Result<Span> {
         let len = self.common.file_entries * ENTRY_LEN;

@@ -125,12 +125,16 @@ pub(super) async fn remove_deleted(
     Ok(())
 }
 
-/// Removes the files of each queue in which an interrupted rebuild has left a hole.
+/// Removes the files of each queue in which an interrupted rebuild has left a hole, and rewrites
+/// the others. After a failed fsync, their entries may be in the page cache but not on the device.
 pub(super) async fn remove_torn(queues: &Queues) -> Result<(), OpenError> {
     for queue in queues.all() {
         let failed = |error| OpenError::disk(&queue.directory(), error);
         if has_hole(&queue).await.map_err(failed)? {
             queue.remove_from(0).await.map_err(failed)?;
+        } else {
+            queue.rewrite_files().await.map_err(failed)?;
+            queues.note_dirty(&queue);
         }
     }
     Ok(())

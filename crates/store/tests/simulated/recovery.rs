@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use runtime::Rng;
-use sim::fault::lost_files;
+use sim::fault::{lost_files, sync_error};
 use sim::{Node, World};
 use store::{FlushMode, OpenError, Store};
 
@@ -166,6 +166,31 @@ fn interrupted_rebuild_is_repeated_for_a_queue_after_a_lost_segment() {
             store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
         }
         assert_eq!(read_all(&store, &store.queue("Late", 0)).await.len(), 30);
+    });
+}
+
+/// Regression test for scenario `dense`, seed 140002821.
+#[test]
+fn entries_of_a_rebuild_whose_fsync_failed_become_durable_after_a_restart() {
+    let world = World::new(8);
+    let node = world.node("broker");
+    world.block_on(async {
+        filled(&world, &node, 200).await;
+        world.kill(&node);
+        lost_files::remove(&world, &node, |path| path.contains("Orders/"));
+        world.restart(&node);
+        let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
+        sync_error::chance(&world.control(), &node, 1.0);
+        world.sleep(Duration::from_secs(60)).await;
+        assert!(store.shutdown().await.is_err());
+        world.kill(&node);
+        sync_error::chance(&world.control(), &node, 0.0);
+        world.restart(&node);
+        open(&world, &node, small(FlushMode::Sync)).await.unwrap().shutdown().await.unwrap();
+        let image = world.disk_image(&node);
+        for (path, cached) in image.cache.iter().filter(|(path, _)| path.contains("Orders/")) {
+            assert!(image.durable.get(path) == Some(cached), "{path} is not durable");
+        }
     });
 }
 
