@@ -235,8 +235,11 @@ impl Session<'_> {
     /// Pops and processes messages until all groups have drained.
     async fn pop(&self, topics: &[String]) {
         let clock = &self.stage.runtime.clock;
+        // A wait on an empty topic between any two batches would not drain a backlog in time.
+        let mut draining = None;
         while !self.stage.leave.is_stopped() {
-            let topic = &topics[self.rng.below(topics.len() as u64) as usize];
+            let random = || &topics[self.rng.below(topics.len() as u64) as usize];
+            let topic = draining.take().unwrap_or_else(random);
             let options = PopOptions {
                 count_max: self.plan.count_max as u32,
                 lasts: Duration::from_millis(self.plan.lasts_ms),
@@ -254,6 +257,8 @@ impl Session<'_> {
                 Ok(popped) => {
                     if popped.is_empty() {
                         clock.sleep(PAUSE).await;
+                    } else if self.stage.quiet.is_stopped() {
+                        draining = Some(topic);
                     }
                     popped.iter().for_each(|it| self.note(it, asked_ms));
                     for one in popped {

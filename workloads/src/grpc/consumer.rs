@@ -43,7 +43,8 @@ pub(super) async fn run(stage: &Stage, plan: &Plan, mine: &MemberPlan) {
     let consuming = async {
         loop {
             let index = consumer.connection.rng.below(plan.topics.len() as u64) as usize;
-            consumer.consume(&plan.topics[index]).await;
+            // A wait on an empty topic between any two batches would not drain a backlog in time.
+            while consumer.consume(&plan.topics[index]).await && stage.quiet.is_stopped() {}
         }
     };
     race(stage.leave.stopped(), consuming).await;
@@ -68,8 +69,15 @@ impl Consumer<'_> {
         }
     }
 
-    /// Receives once, and processes the messages.
-    async fn consume(&mut self, topic: &str) {
+    /// Receives once, and processes the messages. Returns true if there were any.
+    async fn consume(&mut self, topic: &str) -> bool {
+        let Some((asked_ms, messages)) = self.receive(topic).await else { return false };
+        self.handle(topic, &messages, asked_ms).await;
+        !messages.is_empty()
+    }
+
+    /// Returns the time of a receive call and its messages, or `None` if the call has none.
+    async fn receive(&mut self, topic: &str) -> Option<(u64, Vec<Message>)> {
         let (client, stage) = (self.connection.client().await, self.connection.stage);
         let (clock, rng) = (&stage.runtime.clock, &self.connection.rng);
         let wait_ms = 1_000 + rng.below(9_000);
@@ -93,22 +101,27 @@ impl Consumer<'_> {
         let (asked_ms, timeout) =
             (stage.recorder.now_ms(), Duration::from_millis(wait_ms) + TIMEOUT);
         let receiving = clock.timeout(patience.min(2 * timeout), client.receive(&request, timeout));
-        let messages = match receiving.await {
-            Err(_) => return self.abandon(),
-            Ok(Ok((status, messages))) if status.is_ok() => messages,
+        match receiving.await {
+            Err(_) => self.abandon(),
+            Ok(Ok((status, messages))) if status.is_ok() => return Some((asked_ms, messages)),
             Ok(Ok((status, _))) => {
                 if status.code() != Code::MESSAGE_NOT_FOUND {
                     stage.recorder.refused(format!("{topic}: {status}"));
                     self.connection.disconnect();
                 }
-                return clock.sleep(BACKOFF).await;
+                clock.sleep(BACKOFF).await;
             }
             Ok(Err(error)) => {
                 self.connection.fail(Method::ReceiveMessage, &error);
-                return self.abandon();
+                self.abandon();
             }
-        };
-        drop(client);
+        }
+        None
+    }
+
+    /// Records and processes the messages of a receive call.
+    async fn handle(&mut self, topic: &str, messages: &[Message], asked_ms: u64) {
+        let stage = self.connection.stage;
         let received: Vec<Received> = messages.iter().map(parse).collect();
         for Received { seen, .. } in &received {
             self.record_lease(seen, asked_ms, self.invisible_ms());
