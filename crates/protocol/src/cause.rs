@@ -15,6 +15,8 @@ pub enum Cause {
     UnsupportedFilter = 2,
     /// The broker is being decommissioned, so no other replica accepts the request either.
     Decommissioned = 3,
+    /// The disk of the broker that has rejected the send is full.
+    DiskFull = 4,
 }
 
 impl Cause {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use message::record::View;
 use message::{PhysicalOffset, TransactionType, message_id};
-use protocol::ResponseCode;
+use protocol::{Cause, ResponseCode};
 use store::{Append, AppendError, Appended, Appender, Busy, QueueHandle};
 
 use crate::base::Refusal;
@@ -240,6 +240,7 @@ pub(crate) fn refuse(error: &AppendError) -> Refusal {
             runtime::sometimes!("broker: a full disk refused a send");
             return Refusal {
                 code: ResponseCode::SERVICE_NOT_AVAILABLE,
+                cause: Some(Cause::DiskFull),
                 ..Refusal::busy(error.to_string(), cause.retry_after_ms())
             };
         }

@@ -342,7 +342,7 @@ fn needs_another_leader(upstream: &Upstream, response: &RemotingCommand) -> bool
     // A full leader yields only to a follower with free space. Any other wait would use up the
     // client's timeout, and turn the rejection into an unknown outcome.
     let stays_full = || {
-        response.remark.as_ref().is_some_and(|remark| remark.starts_with("[DISK]"))
+        Cause::DiskFull.is_in(response)
             && (upstream.store.disk_full().is_some() || upstream.latest.load().is_leader())
     };
     response.response_code() == ResponseCode::SERVICE_NOT_AVAILABLE
