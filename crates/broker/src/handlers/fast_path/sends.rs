@@ -24,7 +24,7 @@ use crate::base::{BrokerConfig, Refusal};
 use crate::handlers::fast_path::pending::{
     Correlation, PendingResponse, PendingResponses, ResponseKind, respond_refused,
 };
-use crate::handlers::fast_path::senders::{LastSender, cached_meters};
+use crate::handlers::fast_path::senders::{Charges, LastSender, SenderId, cached_meters};
 use crate::handlers::transactions::decision_of;
 use crate::log::{ack, append};
 use crate::services::delay::recall::recall_handle;
@@ -67,6 +67,7 @@ struct Scratch {
     decoder: LastSend,
     /// The sends that are ready to be appended.
     sends: Vec<FastSend>,
+    charges: Charges,
     /// The indexes in `frames` of the requests that the fast path has appended or rejected.
     handled: Vec<usize>,
 }
@@ -78,7 +79,8 @@ thread_local! {
 impl Scratch {
     fn new() -> Box<Self> {
         let (buffer, decoder) = (SendBuffer::new(BUFFER_MAX), LastSend::default());
-        Box::new(Self { buffer, decoder, sends: Vec::new(), handled: Vec::new() })
+        let (sends, charges, handled) = Default::default();
+        Box::new(Self { buffer, decoder, sends, charges, handled })
     }
 
     /// Rejects all prepared sends immediately, for flow control.
@@ -124,7 +126,7 @@ struct FastSend {
     /// `None` for a oneway send.
     correlation: Option<Correlation>,
     /// `None` if no quota applies.
-    meters: Option<Arc<Meters>>,
+    sender: Option<SenderId>,
 }
 
 impl FastSend {
@@ -175,6 +177,7 @@ impl FastSendPath {
             let stages = Stages { read: Some(read), decoded, appended };
             self.pending.time(self.pending.len() - before, stages);
             scratch.sends.clear();
+            scratch.charges.clear();
             scratch.remove_handled(frames);
             self.pending.respond_acknowledged(out);
         }
@@ -248,12 +251,13 @@ impl FastSendPath {
         let correlation = Correlation::of(frame, view.opaque, view.flag);
         let meters =
             if self.quotas.is_empty() { None } else { self.meters(target, account, view.group) };
+        let sender = meters.map(|meters| scratch.charges.add(meters, prepared.usage));
         let is_batch = view.batch;
-        Some(FastSend { frame: at, prepared, is_batch, target, queue_id, correlation, meters })
+        Some(FastSend { frame: at, prepared, is_batch, target, queue_id, correlation, sender })
     }
 
     /// Returns the limits of a send to the topic at index `target`.
-    fn meters(&mut self, target: usize, account: &[u8], group: &[u8]) -> Option<Arc<Meters>> {
+    fn meters(&mut self, target: usize, account: &[u8], group: &[u8]) -> Option<&Arc<Meters>> {
         let Target { config, sender, .. } = &mut self.targets[target];
         let names = [account, if self.quotas.has_kind(QuotaKind::Group) { group } else { &[] }];
         cached_meters(sender, &self.service.throttle, &self.quotas, &config.topic_name, names)
@@ -304,7 +308,7 @@ impl FastSendPath {
         now: Monotonic,
         out: &mut Outbox,
     ) -> Result<(), Refusal> {
-        let Scratch { buffer, sends, handled, .. } = scratch;
+        let Scratch { buffer, sends, charges, handled, .. } = scratch;
         let service = &*self.service;
         let due = now + service.ack_timeout();
         let queues = sends.iter().filter_map(|it| it.queue(&self.targets, &self.half_messages));
@@ -320,6 +324,7 @@ impl FastSendPath {
             return Ok(());
         }
         let (mut must_wake, mut unwaited, mut rejected) = (false, Vec::new(), Vec::new());
+        charges.begin(now);
         for send in &*sends {
             let Some(queue) = send.queue(&self.targets, &self.half_messages) else { continue };
             let body = &frames[send.frame].body;
@@ -334,7 +339,7 @@ impl FastSendPath {
                 // The ordinary path responds with the offsets of the original message.
                 continue;
             }
-            if let Some(excess) = send.meters.as_ref().and_then(|it| it.exhausted(now)) {
+            if let Some(excess) = send.sender.and_then(|it| charges.exhausted(it, now)) {
                 handled.push(send.frame);
                 rejected.push((send.correlation, excess));
                 continue;
@@ -372,8 +377,8 @@ impl FastSendPath {
             if let (Ok((location, _)), Some(ms)) = (&stored, send.prepared.check_after_ms) {
                 must_wake |= transactions::register_half(&service.transactions, location, ms);
             }
-            let held_until = (send.meters.as_ref())
-                .and_then(|it| service.throttle.charge_send(it, send.prepared.usage, now));
+            let held_until = (send.sender)
+                .and_then(|it| charges.charge(&service.throttle, (it, send.prepared.usage), now));
             let Some(correlation) = send.correlation else { continue };
             match stored {
                 Ok((location, kind)) => {
@@ -389,6 +394,7 @@ impl FastSendPath {
                 }
             }
         }
+        charges.settle(now);
         // A `WAIT=false` response and a deduplication check both need the record to be written.
         match unwaited.is_empty() && service.writer.deduplicator.is_none() {
             true => self.log_end = service.store.release_combining(appender, self.log_end),

@@ -16,6 +16,12 @@ fn nanos(at: Monotonic) -> u64 {
     u64::try_from(at.0.as_nanos()).unwrap_or(u64::MAX)
 }
 
+/// Returns the state of a bucket after a charge at `now`, given its state `at` before.
+fn charged(at: u64, (amount, rate): (u64, u64), now: u64) -> u64 {
+    let cost = amount.saturating_mul(CAPACITY).div_ceil(rate.max(1));
+    at.max(now.saturating_sub(CAPACITY)).saturating_add(cost)
+}
+
 impl Bucket {
     /// Creates a bucket that has collected tokens since `empty_at`.
     pub(super) fn new(empty_at: Monotonic) -> Self {
@@ -32,10 +38,15 @@ impl Bucket {
         self.0.load(Ordering::Relaxed).saturating_add(CAPACITY) <= nanos(now)
     }
 
+    /// Returns true if [`Bucket::charge`] would leave no debt.
+    pub(super) fn has_tokens(&self, amount: u64, rate: u64, now: Monotonic) -> bool {
+        charged(self.0.load(Ordering::Relaxed), (amount, rate), nanos(now)) <= nanos(now)
+    }
+
     /// Takes `amount` tokens from a bucket that gains `rate` tokens per second. Returns the debt.
     pub(super) fn charge(&self, amount: u64, rate: u64, now: Monotonic) -> Duration {
-        let (cost, now) = (amount.saturating_mul(CAPACITY).div_ceil(rate.max(1)), nanos(now));
-        let charged = |at: u64| at.max(now.saturating_sub(CAPACITY)).saturating_add(cost);
+        let now = nanos(now);
+        let charged = |at| charged(at, (amount, rate), now);
         let (Ok(before) | Err(before)) =
             self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |at| Some(charged(at)));
         Duration::from_nanos(charged(before).saturating_sub(now))
@@ -58,6 +69,7 @@ mod tests {
         assert_eq!(bucket.charge(10, 100, at(5_000)), ms(100));
         assert_eq!([5_040, 5_200].map(|it| bucket.debt(at(it))), [ms(60), ms(0)]);
         assert!(!bucket.is_full(at(6_099)) && bucket.is_full(at(6_100)));
+        assert_eq!([100, 101].map(|it| bucket.has_tokens(it, 100, at(60_000))), [true, false]);
         assert_eq!(bucket.charge(100, 100, at(60_000)), ms(0));
         assert_eq!(bucket.charge(500, 100, at(60_000)), ms(5_000));
         bucket.limit_debt(at(61_000));

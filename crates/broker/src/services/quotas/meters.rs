@@ -31,6 +31,10 @@ impl Measure {
         }
     }
 
+    fn amount_in(self, usage: Usage) -> u64 {
+        if self == Self::SendMessages { usage.messages } else { usage.bytes }
+    }
+
     fn unit(self) -> &'static str {
         match self {
             Self::SendMessages => "sent messages",
@@ -41,10 +45,18 @@ impl Measure {
 }
 
 /// The size of a send or a read.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Usage {
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
+}
+
+impl std::ops::Add for Usage {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self { messages: self.messages + other.messages, bytes: self.bytes + other.bytes }
+    }
 }
 
 /// One limit of one tenant.
@@ -92,16 +104,14 @@ impl Meters {
         self.excess(now).filter(|excess| excess.debt >= DEBT_MAX)
     }
 
+    /// Returns true if every bucket has the tokens for `usage`.
+    pub(crate) fn covers(&self, usage: Usage, now: Monotonic) -> bool {
+        self.0.iter().all(|it| it.bucket.has_tokens(it.measure.amount_in(usage), it.rate, now))
+    }
+
     /// Charges every bucket. Returns the limit with the highest debt, if any has debt.
-    pub(super) fn charge(&self, usage: Usage, now: Monotonic) -> Option<Excess<'_>> {
-        self.strictest(|meter| {
-            let is_count = meter.measure == Measure::SendMessages;
-            meter.bucket.charge(
-                if is_count { usage.messages } else { usage.bytes },
-                meter.rate,
-                now,
-            )
-        })
+    pub(crate) fn charge(&self, usage: Usage, now: Monotonic) -> Option<Excess<'_>> {
+        self.strictest(|it| it.bucket.charge(it.measure.amount_in(usage), it.rate, now))
     }
 
     fn strictest(&self, debt_of: impl Fn(&Meter) -> Duration) -> Option<Excess<'_>> {
