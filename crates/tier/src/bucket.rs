@@ -11,7 +11,6 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hyper::{Request, StatusCode};
 use md5::{Digest, Md5};
-use runtime::sync::yield_now;
 use runtime::{Clock, Net, Runtime};
 use rusty_s3::S3Action;
 use rusty_s3::actions::ListObjectsV2;
@@ -23,6 +22,7 @@ use crate::credentials::CredentialsFile;
 use crate::error::{ConfigError, ErrorKind, TierError};
 use crate::http::{HttpClient, Parts, Response};
 use crate::limiter::RateLimiter;
+use crate::pace::Pace;
 use crate::{keys, status_code};
 
 /// The validity of a signature, which is also the tolerated lag of this host's clock.
@@ -31,8 +31,6 @@ const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
 const OBJECT_LEN_MAX: u64 = 1 << 30;
 /// The maximum size of any other response, such as a page of a listing.
 const RESPONSE_LEN_MAX: u64 = 16 << 20;
-/// The number of bytes that are hashed between yields, which takes about 0.1 ms.
-const HASH_STEP: usize = 64 << 10;
 
 /// An entry of a listing.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -98,20 +96,20 @@ impl Bucket {
     ///
     /// # Errors
     /// Returns a [`TierError`]. The object may have been stored anyway.
-    pub async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), TierError> {
+    pub async fn put(&self, key: &str, parts: Vec<Bytes>, mut pace: Pace) -> Result<(), TierError> {
         let Shared { clock, signer, credentials, uploads, .. } = &*self.0;
         uploads.admit(clock, parts.iter().map(|part| part.len() as u64).sum()).await;
         let mut md5 = Md5::new();
         for part in &parts {
-            for step in part.chunks(HASH_STEP) {
+            for step in part.chunks(Pace::STEP_LEN) {
                 md5.update(step);
-                yield_now().await;
+                pace.step(step.len()).await;
             }
         }
         let (credentials, name) = (credentials.current().await, self.full_key(key));
         let mut action = signer.put_object(Some(&credentials), &name);
         action.headers_mut().insert("content-md5", STANDARD.encode(md5.finalize()));
-        let body = Parts(parts.into_iter().filter(|part| !part.is_empty()).collect());
+        let body = Parts::new(parts, pace);
         let sent = self.send(action, Some(body), RESPONSE_LEN_MAX).await;
         sent.map(drop).map_err(|cause| self.error("write", key, cause))
     }
@@ -269,8 +267,8 @@ impl Bucket {
         for (name, value) in action.headers_mut().iter() {
             request = request.header(name, value);
         }
-        if let Some(Parts(parts)) = &body {
-            request = request.header("content-length", parts.iter().map(Bytes::len).sum::<usize>());
+        if let Some(body) = &body {
+            request = request.header("content-length", body.len());
         }
         let request = request.body(body.unwrap_or_default());
         let request = request.map_err(|error| unavailable(error.to_string()))?;

@@ -18,8 +18,10 @@ use hyper::client::conn::http1;
 use hyper::rt::ReadBufCursor;
 use hyper::{Request, StatusCode};
 use runtime::sync::Mutex;
-use runtime::{Clock, Monotonic, Net, Stream};
+use runtime::{Boxed, Clock, Monotonic, Net, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+
+use crate::pace::Pace;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A request fails if it transfers nothing during one such interval.
@@ -190,8 +192,31 @@ fn describe(error: hyper::Error) -> String {
 }
 
 /// A request body that is sent without copying its parts.
-#[derive(Clone, Default)]
-pub(crate) struct Parts(pub(crate) VecDeque<Bytes>);
+#[derive(Default)]
+pub(crate) struct Parts {
+    parts: VecDeque<Bytes>,
+    pace: Pace,
+    /// The pause before the next frame. The lock only makes a request `Sync`.
+    pause: Mutex<Option<Boxed<'static, ()>>>,
+}
+
+impl Parts {
+    pub(crate) fn new(parts: Vec<Bytes>, pace: Pace) -> Self {
+        let parts = parts.into_iter().filter(|part| !part.is_empty()).collect();
+        Self { parts, pace, pause: Mutex::default() }
+    }
+
+    /// Returns the number of bytes that remain.
+    pub(crate) fn len(&self) -> u64 {
+        self.parts.iter().map(|part| part.len() as u64).sum()
+    }
+}
+
+impl Clone for Parts {
+    fn clone(&self) -> Self {
+        Self { parts: self.parts.clone(), pace: self.pace.clone(), pause: Mutex::default() }
+    }
+}
 
 impl Body for Parts {
     type Data = Bytes;
@@ -199,17 +224,28 @@ impl Body for Parts {
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
-        _: &mut Context<'_>,
+        context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        Poll::Ready(self.0.pop_front().map(|part| Ok(Frame::data(part))))
+        let Self { parts, pace, pause } = &mut *self;
+        let Some(part) = parts.front_mut() else { return Poll::Ready(None) };
+        let mut pause = pause.lock();
+        if let Some(pause) = &mut *pause {
+            ready!(pause.as_mut().poll(context));
+        }
+        let step = part.split_to(part.len().min(Pace::STEP_LEN));
+        if part.is_empty() {
+            parts.pop_front();
+        }
+        *pause = pace.pause_after(step.len());
+        Poll::Ready(Some(Ok(Frame::data(step))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.is_empty()
+        self.parts.is_empty()
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.0.iter().map(|part| part.len() as u64).sum())
+        SizeHint::with_exact(self.len())
     }
 }
 

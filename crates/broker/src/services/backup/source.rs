@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use runtime::Clock;
 use store::Part;
-use tier::{Bucket, ChunkKey, ErrorKind, Head, HeadKey, StoreId, TierError, chunk};
+use tier::{Bucket, ChunkKey, ErrorKind, Head, HeadKey, Pace, StoreId, TierError, chunk};
 
 use super::error::RestoreError;
 use super::policy::{BACKOFF, BACKOFF_MAX};
@@ -114,7 +114,7 @@ impl Source {
     /// Writes the object that fences the leaders of `store`.
     pub(super) async fn supersede(&self, store: StoreId) -> Result<(), TierError> {
         let (key, text) = (store.superseded(), Bytes::from_static(b"{\"version\":1}\n"));
-        self.retry(|| self.bucket.put(&key, vec![text.clone()])).await
+        self.retry(|| self.bucket.put(&key, vec![text.clone()], Pace::default())).await
     }
 
     async fn download<T>(

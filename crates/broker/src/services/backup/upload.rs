@@ -2,17 +2,19 @@
 
 use bytes::Bytes;
 use runtime::Monotonic;
-use runtime::sync::{race, yield_now};
+use runtime::sync::race;
 use store::Part;
-use tier::{ChunkKey, Head, HeadKey, History, StoreId, WriterId, chunk};
+use tier::{ChunkKey, Head, HeadKey, History, Pace, StoreId, WriterId, chunk};
 
 use super::coverage::Coverage;
 use super::policy::list_interval;
 use crate::log::snapshot::Snapshots;
 use crate::log::tier::Tier;
 
-/// The number of log bytes that are read between yields, so that sends are not delayed.
-const READ_LEN: u64 = 256 << 10;
+/// The number of log bytes that are read in one step.
+const READ_LEN: u64 = Pace::STEP_LEN as u64;
+/// The backlog from which the log is uploaded at full speed.
+const BACKLOG_MAX: u64 = 4 * chunk::LEN_MAX;
 /// The length of the marker that ends a segment.
 const BLANK_LEN: u64 = 8;
 
@@ -132,6 +134,12 @@ impl<'a> Uploader<'a> {
         store.visible().reached().min(store.flushed().reached())
     }
 
+    /// Returns the pace of the next upload.
+    fn pace(&self) -> Pace {
+        let backlog = self.durable_end().saturating_sub(self.next_offset());
+        Pace::new(&self.snapshots.clock, backlog, BACKLOG_MAX)
+    }
+
     /// Uploads the log up to `end`, which must be visible.
     async fn upload_to(&mut self, end: u64) -> Result<(), String> {
         if self.snapshots.store.flushed().reached() < end {
@@ -165,8 +173,9 @@ impl<'a> Uploader<'a> {
     async fn read_chunk(&mut self, from: u64) -> Result<(ChunkKey, Vec<Bytes>), String> {
         let (size, durable_end) = (self.snapshots.config().store.segment_size, self.durable_end());
         let end = durable_end.min(from - from % size + size).min(from + chunk::LEN_MAX);
-        let (mut builder, mut to) = (chunk::Builder::default(), from);
+        let (mut builder, mut to, mut pace) = (chunk::Builder::default(), from, self.pace());
         while to < end {
+            let before = to;
             let part = self.snapshots.store.checked_part(to, READ_LEN.min(end - to)).await;
             match part.map_err(text)? {
                 Some(Part::Records { bytes, next, .. })
@@ -188,7 +197,7 @@ impl<'a> Uploader<'a> {
                 }
                 _ => break,
             }
-            yield_now().await;
+            pace.step((to - before) as usize).await;
         }
         if to == from {
             return Err("the next record is not durable yet".into());
@@ -252,7 +261,7 @@ impl<'a> Uploader<'a> {
 
     async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), String> {
         let len: usize = parts.iter().map(Bytes::len).sum();
-        self.tier.bucket.put(key, parts).await.map_err(text)?;
+        self.tier.bucket.put(key, parts, self.pace()).await.map_err(text)?;
         *self.tier.status.lock().backup_bytes.get_or_insert(0) += len as u64;
         Ok(())
     }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use runtime::Monotonic;
 use runtime::sync::{Mutex, Watermark, race};
 use state::{Change, TIER_SEGMENTS_MAX, TierSegment};
-use tier::{Packing, SegmentKey, TierError};
+use tier::{Pace, Packing, SegmentKey, TierError};
 
 use super::upload::{Attempt, QueuePart, find_parts, start_of};
 use crate::log::history::upload_of;
@@ -26,6 +26,8 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 pub(super) const BACKOFF: Range<Duration> = Duration::from_millis(500)..Duration::from_secs(8);
 /// How long the cleaner waits for the approval of a release.
 const APPROVAL_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The time without appends after which segments are packed at full speed.
+const IDLE_TIME: Duration = Duration::from_secs(1);
 
 /// The topics whose messages in one segment are all in its packs.
 type Topics = BTreeSet<String>;
@@ -215,8 +217,9 @@ impl Packer {
         }
         let key = self.new_key(segment.start)?;
         *self.uploading.lock() = Some(key);
-        let attempt =
-            Attempt { replica: self, bucket: &self.tier.bucket, key, segment: segment.clone() };
+        let log_end = Mutex::new((self.store.visible().reached(), self.clock.monotonic()));
+        let (bucket, pace) = (&self.tier.bucket, &|| self.pace(segment, &log_end));
+        let attempt = Attempt { replica: self, bucket, key, segment: segment.clone(), pace };
         let result = async {
             let (entry, packed) = attempt.upload(parts, topics).await?;
             if let Some(entry) = entry {
@@ -232,6 +235,21 @@ impl Packer {
         let result = result.await;
         *self.uploading.lock() = None;
         result
+    }
+
+    /// Returns a pace that packs `segment` before the next segment is closed. That is full speed if a
+    /// release is waiting, or if the log is idle. `log_end` is the last end of the log, with its time.
+    fn pace(&self, segment: &Range<u64>, log_end: &Mutex<(u64, Monotonic)>) -> Pace {
+        let (end, now) = (self.store.visible().reached(), self.clock.monotonic());
+        let mut log_end = log_end.lock();
+        if log_end.0 != end {
+            *log_end = (end, now);
+        }
+        let is_idle = now.since(log_end.1) >= IDLE_TIME;
+        if is_idle || self.requested.reached() > self.approved.reached() {
+            return Pace::default();
+        }
+        Pace::new(&self.clock, end.saturating_sub(segment.end), segment.end - segment.start)
     }
 
     fn new_key(&self, base: u64) -> Result<SegmentKey, String> {

@@ -10,14 +10,14 @@ use message::record::views;
 use runtime::sync::yield_now;
 use state::TierSegment;
 use store::{GetRequest, GetStatus, QueueHandle};
-use tier::{Bucket, ErrorKind, PackWriter, Packing, SegmentKey};
+use tier::{Bucket, ErrorKind, Pace, PackWriter, Packing, SegmentKey};
 
 use crate::log::Replica;
 use crate::log::history::is_tiered_topic;
 
 /// The limits of one read, after which the packer lets other tasks run.
 const READ_COUNT_MAX: u64 = 512;
-const READ_BYTES_MAX: u64 = 128 << 10;
+const READ_BYTES_MAX: u64 = Pace::STEP_LEN as u64;
 /// The number of attempts to upload one object, and the backoff between them.
 const PUT_ATTEMPTS: u32 = 3;
 const PUT_BACKOFF: Duration = Duration::from_millis(200);
@@ -58,6 +58,8 @@ pub(super) struct Attempt<'a> {
     pub(super) bucket: &'a Bucket,
     pub(super) key: SegmentKey,
     pub(super) segment: Range<u64>,
+    /// Returns the pace of the next read or upload.
+    pub(super) pace: &'a (dyn Fn() -> Pace + Sync),
 }
 
 impl Attempt<'_> {
@@ -72,10 +74,11 @@ impl Attempt<'_> {
         let mut parts: Vec<_> = parts.iter().map(|part| (retention_of(part), part)).collect();
         parts.sort_by_key(|(retention, _)| *retention);
         let (mut writer, mut partial) = (PackWriter::new(self.segment.clone()), BTreeSet::new());
+        let mut pace = (self.pace)();
         for class in parts.chunk_by(|a, b| a.0 == b.0) {
             for (_, (queue, offsets)) in class {
                 let packing = match topics.contains(queue.topic()) {
-                    true => self.pack_queue(&mut writer, queue, offsets).await?,
+                    true => self.pack_queue(&mut writer, &mut pace, queue, offsets).await?,
                     false => Packing::Omitted,
                 };
                 if packing == Packing::Partial {
@@ -103,6 +106,7 @@ impl Attempt<'_> {
     async fn pack_queue(
         &self,
         writer: &mut PackWriter,
+        pace: &mut Pace,
         queue: &QueueHandle,
         offsets: &Range<u64>,
     ) -> Result<Packing, String> {
@@ -134,24 +138,29 @@ impl Attempt<'_> {
                 }
             }
             next = after;
-            self.put_packs(writer).await?;
-            yield_now().await;
+            if self.put_packs(writer).await? {
+                *pace = (self.pace)();
+            }
+            pace.step(read.bytes as usize).await;
         }
         Ok(if missing == 0 { Packing::Complete } else { Packing::Partial })
     }
 
-    async fn put_packs(&self, writer: &mut PackWriter) -> Result<(), String> {
+    /// Uploads the complete packs. Returns true if there were any.
+    async fn put_packs(&self, writer: &mut PackWriter) -> Result<bool, String> {
+        let mut has_uploaded = false;
         while let Some((number, parts)) = writer.take_pack() {
             self.put(&self.key.pack(number), parts).await?;
+            has_uploaded = true;
         }
-        Ok(())
+        Ok(has_uploaded)
     }
 
     /// Uploads an object. A failure abandons the whole attempt, so brief errors are retried here.
     async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), String> {
         let mut attempts = 1;
         loop {
-            match self.bucket.put(key, parts.clone()).await {
+            match self.bucket.put(key, parts.clone(), (self.pace)()).await {
                 Err(error) if error.kind == ErrorKind::Unavailable && attempts < PUT_ATTEMPTS => {}
                 result => return result.map_err(|error| error.to_string()),
             }
