@@ -149,6 +149,17 @@ async fn deliver(
     result.map(|()| Code::OK)
 }
 
+/// Adds the cause of a call's first failed pop, because its last pop often only runs out of time.
+fn with_first_cause(last: Status, first: Option<Status>) -> Status {
+    match first.filter(|first| first.message != last.message) {
+        Some(first) => {
+            let message = format!("{}; the first attempt failed: {}", last.message, first.message);
+            Status::new(last.code(), message)
+        }
+        None => last,
+    }
+}
+
 impl<'a> Receive<'a> {
     fn parse(call: &'a Call<'a>, request: &ReceiveMessageRequest) -> Result<Self, Status> {
         let queue = request.queue.as_ref();
@@ -202,7 +213,7 @@ impl<'a> Receive<'a> {
         let endpoint = &self.call.link.endpoint;
         // The first broker rotates, so that a backlog on one broker does not starve the others.
         let mut broker = brokers[self.call.link.receives.next() as usize % brokers.len()];
-        let mut is_notified = false;
+        let (mut is_notified, mut first_failure) = (false, None::<Status>);
         loop {
             // A pop is never abandoned, because its leases could not be returned.
             let failure = match self.reserve_and_pop(broker, responder, charge).await? {
@@ -217,9 +228,9 @@ impl<'a> Receive<'a> {
                 None if is_notified => endpoint.clock.sleep(LOST_RACE_BACKOFF).await,
                 None => {}
                 Some(failure) if is_over || !self.call.back_off(&self.pop.topic).await => {
-                    return Err(Status::from(failure).into());
+                    return Err(with_first_cause(failure.into(), first_failure).into());
                 }
-                Some(_) => {}
+                Some(failure) => _ = first_failure.get_or_insert_with(|| failure.into()),
             }
             let notified = tokio::select! {
                 biased;
@@ -516,5 +527,22 @@ fn failure_of(response: &RemotingCommand) -> Failure {
         }
         (ResponseCode::SYSTEM_ERROR, cause) => Failure::Unknown(cause),
         _ => status_of(response).into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeout_keeps_its_code_and_names_an_earlier_cause_once() {
+        let timeout = Status::new(Code::PROXY_TIMEOUT, "no response");
+        let bucket = Status::new(Code::INTERNAL_SERVER_ERROR, "failed to read s3://b/pack");
+        let both = "no response; the first attempt failed: failed to read s3://b/pack";
+        assert_eq!(
+            with_first_cause(timeout.clone(), Some(bucket)),
+            Status::new(Code::PROXY_TIMEOUT, both)
+        );
+        assert_eq!(with_first_cause(timeout.clone(), Some(timeout.clone())), timeout);
     }
 }
