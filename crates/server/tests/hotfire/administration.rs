@@ -161,6 +161,7 @@ fn account_changes_take_effect() {
     let warnings = |options: &str| error_of(&admin(&format!("account update the-shop {options}")));
     assert_eq!(warnings("--deny Topic:C=Delete"), "");
     assert!(warnings("--deny Topic:C=Pub").contains("replace Topic:C=DENY DELETE"));
+    assert!(warnings("--deny Cluster:*=Pub").contains("Pub and Sub have no effect"));
     assert!(warnings("--admin --deny Topic:D=Pub").contains("no effect"));
 
     for (line, cause) in [

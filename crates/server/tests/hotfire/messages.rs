@@ -41,6 +41,29 @@ fn lines_stay_in_one_queue_while_a_quota_rejects_them() {
 }
 
 #[test]
+fn readers_report_a_quota_and_continue() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    server.text("produce -t T only");
+    // The first read leaves a debt of several minutes.
+    server.text("quota set -t T --read-bytes 1");
+    server.text("consume -t T --from first --max 1");
+    let report = server.command("bench pop -t T -g g --duration 1s", "");
+    let report = String::from_utf8([report.stdout, report.stderr].concat()).unwrap();
+    assert!(report.contains("FLOW_CONTROL") && !report.contains("still running"), "{report}");
+    let mut consumer = crate::hotfire()
+        .args(["consume", "-n", &server.namesrv, "-t", "T", "--until-end"])
+        .stdout(std::process::Stdio::piped())
+        .stderr(std::process::Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut warnings = BufReader::new(consumer.stderr.take().unwrap()).lines();
+    assert!(warnings.any(|line| line.unwrap().contains("waiting for a quota: [QUOTA] topic T")));
+    server.text("quota delete -t T");
+    assert_eq!(consumer.wait_with_output().unwrap().stdout, b"only\n");
+}
+
+#[test]
 fn each_line_has_its_own_key_and_a_key_stays_in_one_queue() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);

@@ -30,6 +30,10 @@ pub(crate) use args::AccountCommand;
 /// The accounts of each broker, keyed by the broker's address.
 type Accounts = BTreeMap<String, Vec<Account>>;
 
+/// The suggested fix when a leader has stored a change. Repeating a rotation would replace its key.
+const REPLICA_DOWN: &str = "follow the advice of `hotfire cluster check`; repeat the command only \
+                            if a whole broker name has missed the change";
+
 /// Runs an `account` subcommand.
 pub(crate) async fn run(command: AccountCommand) -> Result<(), Failure> {
     let session = AdminSession::start(match &command {
@@ -270,7 +274,7 @@ fn is_rejected(results: &[(&str, Result<(), ClientError>)]) -> bool {
     results.iter().all(|(_, it)| matches!(it, Err(ClientError::Refused { .. })))
 }
 
-/// Warns about the denials that a change has removed or that have no effect. `before` contains the
+/// Warns about the denials that a change has removed, and about rules without effect. `before` contains the
 /// account's state on each broker.
 fn warn_about_denials(before: &[&Account], change: &AccountChange) {
     let is_denial = |rule: &&AccessRule| rule.is_policy() && rule.permission.starts_with("DENY");
@@ -282,6 +286,13 @@ fn warn_about_denials(before: &[&Account], change: &AccountChange) {
         output::warn(&escape::line(&format!(
             "the new rules replace {rule}; to keep a denial, repeat it with --deny"
         )));
+    }
+    for rule in change.grant.iter().filter(|it| it.resource.starts_with("Cluster:")) {
+        if rule.permission.split([' ', '|']).any(|action| matches!(action, "PUB" | "SUB")) {
+            output::warn(&escape::line(&format!(
+                "Pub and Sub have no effect in {rule}, because they apply to topics and groups"
+            )));
+        }
     }
     let is_admin = change.admin.unwrap_or_else(|| before.iter().any(|account| account.admin));
     if is_admin && change.grant.iter().any(|rule| is_denial(&rule)) {
@@ -322,6 +333,7 @@ fn report(
             session.record_gap(format!(
                 "{broker}: each replica applies the change when it has caught up"
             ));
+            session.set_remedy(REPLICA_DOWN);
         }
     }
     let result = if brokers.is_empty() { "unknown".to_owned() } else { format!("{verb}d") };

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use futures_util::future::join_all;
 use hotfire_client::{ClientError, PopConsumer, PopOptions, Subscription};
+use protocol::ResponseCode;
 use runtime::{Clock, Monotonic};
 use serde_json::json;
 use tokio::sync::oneshot;
@@ -102,6 +103,10 @@ impl Receiver {
             let batch = match self.consumer.pop(&self.wanted, &options).await {
                 Ok(batch) if batch.is_empty() => return tally,
                 Ok(batch) => batch,
+                Err(ClientError::Refused { code: ResponseCode::FLOW_CONTROL, .. }) => {
+                    tally.refuse("FLOW_CONTROL".to_owned(), 1);
+                    continue;
+                }
                 Err(error) => {
                     tally.broken.push(error.to_string());
                     return tally;

@@ -21,6 +21,8 @@ pub(crate) struct AdminSession {
     gaps: Mutex<BTreeSet<String>>,
     /// The failures on single brokers, after which the command has continued.
     failures: Mutex<Vec<Failure>>,
+    /// The suggested fix for an incomplete result.
+    remedy: Mutex<&'static str>,
 }
 
 impl AdminSession {
@@ -35,6 +37,7 @@ impl AdminSession {
             tool,
             gaps: Mutex::default(),
             failures: Mutex::default(),
+            remedy: Mutex::new(INCOMPLETE),
         }
     }
 
@@ -70,7 +73,7 @@ impl AdminSession {
         let first = match failures.next() {
             Some(failure) => failure,
             None if gaps.is_empty() => return Ok(()),
-            None => Failure::new("the result is incomplete").remedy(INCOMPLETE),
+            None => Failure::new("the result is incomplete").remedy(*self.remedy.lock()),
         };
         Err(failures.map(|it| it.summary()).chain(gaps).fold(first, Failure::because))
     }
@@ -78,6 +81,11 @@ impl AdminSession {
     /// Records why the result is incomplete, so that the command fails after printing its output.
     pub(crate) fn record_gap(&self, cause: String) {
         self.gaps().insert(cause);
+    }
+
+    /// Replaces the suggested fix for an incomplete result.
+    pub(crate) fn set_remedy(&self, remedy: &'static str) {
+        *self.remedy.lock() = remedy;
     }
 
     /// Returns true if no broker has been skipped.

@@ -1,6 +1,7 @@
 //! Filtered pulls from the queues of one topic, without a consumer group's offsets.
 
 use std::ops::Range;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use hotfire_client::{Client, ClientError, PullConsumer, PullOptions, PullResult, Subscription};
@@ -8,6 +9,8 @@ use message::{MessageQueue, QueueOffset};
 use protocol::ResponseCode;
 use runtime::Clock;
 use text::Position;
+
+use crate::term::{escape, output};
 
 /// The consumer group sent in pull requests. Its offsets are never read or committed.
 pub(super) const GROUP: &str = "hotfire-consume";
@@ -24,6 +27,8 @@ pub(super) struct Source {
     consumer: PullConsumer,
     subscription: Subscription,
     clock: Clock,
+    /// Limits the warnings about a quota to one.
+    quota_warning: Arc<Once>,
 }
 
 impl Source {
@@ -33,7 +38,8 @@ impl Source {
         clock: Clock,
         subscription: Subscription,
     ) -> Result<Self, ClientError> {
-        Ok(Self { consumer: PullConsumer::new(client, GROUP)?, subscription, clock })
+        let (consumer, quota_warning) = (PullConsumer::new(client, GROUP)?, Arc::new(Once::new()));
+        Ok(Self { consumer, subscription, clock, quota_warning })
     }
 
     /// Returns the topic's readable queues.
@@ -67,11 +73,14 @@ impl Source {
         hold: Duration,
     ) -> Result<PullResult, ClientError> {
         let options = PullOptions { hold, timeout: TIMEOUT, ..PullOptions::default() };
-        let Self { consumer, subscription, clock } = self;
+        let Self { consumer, subscription, clock, quota_warning } = self;
         loop {
             match consumer.pull_matching(queue, from, PULL_COUNT_MAX, subscription, &options).await
             {
-                Err(ClientError::Refused { code: ResponseCode::FLOW_CONTROL, .. }) => {
+                Err(ClientError::Refused { code: ResponseCode::FLOW_CONTROL, remark, .. }) => {
+                    quota_warning.call_once(|| {
+                        output::warn(&escape::line(&format!("waiting for a quota: {remark}")));
+                    });
                     clock.sleep(QUOTA_BACKOFF).await;
                 }
                 result => return result,
