@@ -95,7 +95,7 @@ def tailing(run: Run, name: str, more: Sequence[str], bucket: Bucket | None) -> 
         figures = bench(server, "latency", "--topic", "tailing", *PACED, "--duration", f"{run.size['tailing']}s")
         figures["memory"], end = server.memory_mb(), status(server)["logEnd"]
         if bucket:
-            closed = end - end % run.size["segment"]
+            closed = end - end % run.size["tailing segment"]
             wait_until(
                 "the uploads", lambda: (it := status(server))["packedTo"] >= closed and (it["backedUpTo"] or 0) >= end
             )
@@ -106,7 +106,7 @@ def tailing(run: Run, name: str, more: Sequence[str], bucket: Bucket | None) -> 
 
 def sends_and_restore(run: Run) -> None:
     for _ in range(run.rounds):
-        plain = [f"mappedFileSizeCommitLog={run.size['segment']}"]
+        plain = [f"mappedFileSizeCommitLog={run.size['tailing segment']}"]
         with running_bucket() as bucket:
             tiered = [*plain, *settings(run, bucket)]
             off, on = tailing(run, "off", plain, None), tailing(run, "on", tiered, bucket)
