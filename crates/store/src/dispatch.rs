@@ -501,7 +501,8 @@ impl Dispatcher {
                 Ok(view) => {
                     // Even a recent page may have been reloaded from the device. A corrupt field
                     // would leave a wrong queue, tag or due time in an index, also after a repair.
-                    let verified = check_stored_fields(&segment, &view, &chunk[at..]);
+                    let verified =
+                        check_stored_fields(&segment, &view, &chunk[at..], self.at.position);
                     verified.map_err(|bad| self.corrupt(&bad.to_string()))?;
                     let len = u64::from(view.store_size);
                     prefetch_ahead(&segment, self.at.position, len, end);
@@ -559,11 +560,6 @@ impl Dispatcher {
             self.at.position < self.log.visible().reached(),
             "an invisible record was dispatched"
         );
-        if view.physical_offset.0 != self.at.position {
-            return Err(
-                self.corrupt(&format!("the record's offset field is {}", view.physical_offset))
-            );
-        }
         if !has_queue_offset(view.sys_flag) {
             return Ok(());
         }

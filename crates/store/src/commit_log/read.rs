@@ -77,15 +77,17 @@ pub(crate) fn check_stored(
     offset: u64,
 ) -> Result<(), BadRecord> {
     check_position_and_body(view, offset)?;
-    check_stored_fields(segment, view, record)
+    check_stored_fields(segment, view, record, offset)
 }
 
-/// Like [`check_stored`], but validates neither the offset field nor the body.
+/// Like [`check_stored`], but does not validate the body.
 pub(crate) fn check_stored_fields(
     segment: &Segment,
     view: &View<'_>,
     record: &[u8],
+    offset: u64,
 ) -> Result<(), BadRecord> {
+    check_position(view, offset)?;
     match check_fields(view, record)? {
         Checksum::Absent if ends_in_foreign_page(segment, view) => Err(BadRecord::Crc),
         _ => Ok(()),
@@ -123,10 +125,15 @@ pub(crate) fn check(view: &View<'_>, record: &[u8], offset: u64) -> Result<Check
     check_fields(view, record)
 }
 
-fn check_position_and_body(view: &View<'_>, offset: u64) -> Result<(), BadRecord> {
+fn check_position(view: &View<'_>, offset: u64) -> Result<(), BadRecord> {
     if view.physical_offset.0 != offset {
         return Err(BadRecord::Position(view.physical_offset));
     }
+    Ok(())
+}
+
+fn check_position_and_body(view: &View<'_>, offset: u64) -> Result<(), BadRecord> {
+    check_position(view, offset)?;
     if view.crc_holds() { Ok(()) } else { Err(BadRecord::Crc) }
 }
 
