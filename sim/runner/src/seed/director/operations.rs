@@ -107,13 +107,15 @@ impl Director {
         }
         let addresses: Vec<String> =
             others.iter().filter_map(|it| self.broker_of(it)).map(|(_, listen)| listen).collect();
+        // The former master can follow a promoted slave before that slave reports that it leads.
+        let is_promoted = others.iter().any(|other| self.yielded.contains_key(other));
         if let Some(Role::Broker(config)) = self.servers.get_mut(node).map(|it| &mut it.role)
             && config.role != broker::Role::Slave
         {
             let id = others.len() as i64 + 1;
             (config.role, config.id, config.configured_id) = (broker::Role::Slave, id, id);
             config.store.copies = store::ReplicationMode::Followed;
-        } else if !self.leading.contains_key(node) {
+        } else if !self.leading.contains_key(node) && !is_promoted {
             return;
         }
         self.leading.remove(node);
