@@ -61,7 +61,7 @@ pub(crate) async fn show(cx: &Context) -> Result<Overview> {
             alerts.extend(difference_alerts(&report.findings));
             // Only an administrator may compare the accounts.
             let missed = report.missed.iter().filter(|it| !it.error.is_denied());
-            missed.map(|it| Error::from(it).context(&it.broker)).collect()
+            missed.map(|it| quoted(Error::from(it)).context(&it.broker)).collect()
         }
         None => vec![Error::timeout()],
     };
@@ -167,4 +167,12 @@ fn transaction_alerts(backlog: &Backlog, now_ms: u64) -> Vec<Alert> {
         alerts.push(alert(severity, "abandonedTransactions", message, page));
     }
     alerts
+}
+
+/// Formats the untranslated message of a client error as code on a Chinese page.
+fn quoted(mut error: Error) -> Error {
+    let message = &error.message;
+    error.message =
+        crate::locale::Text::new(format_args!("{message}"), format_args!("`{message}`"));
+    error
 }
