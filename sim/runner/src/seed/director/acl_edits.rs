@@ -9,6 +9,8 @@ use super::Director;
 
 /// The start of the name of each added account.
 const PREFIX: &str = "edited";
+/// The file without which a broker cannot distinguish an edit from its initial file.
+const HISTORY_FILE: &str = "store/config/accountHistory.json";
 const LIST: &str = "accounts:\n";
 
 impl Director {
@@ -27,7 +29,7 @@ impl Director {
     pub(super) fn edit_accounts(&self, member: &Node) -> Option<()> {
         let is_edited = |it: &&Node| self.has_accounts && !self.has_static_role(it);
         let leader = self.leader_beside(member.name()).filter(is_edited)?;
-        self.control.disk_image(leader).durable.get("store/config/accountHistory.json")?;
+        self.control.disk_image(leader).durable.get(HISTORY_FILE)?;
         let text = self.acl_file(leader)?;
         let (head, accounts) = text.split_once(LIST)?;
         let name = format!("{PREFIX}{}x{}x", self.control.elapsed().as_millis(), text.len());
@@ -44,14 +46,32 @@ impl Director {
     pub(super) fn unreplicated_edit(&self, group: &[&Server]) -> Option<String> {
         let leader =
             self.leader_beside(group.first()?.node.name()).filter(|_| self.has_accounts)?;
-        let text = self.acl_file(leader)?;
-        let words = text.split(|it: char| !it.is_alphanumeric());
-        let names = Vec::from_iter(words.filter(|it| it.starts_with(PREFIX)));
+        let mut names = self.added_accounts(leader);
+        names.retain(|name| !self.operations.lost_edits.contains(name));
         group.iter().find_map(|Server { node, .. }| {
             let own = self.acl_file(node).unwrap_or_default();
-            let name = names.iter().find(|name| !own.contains(**name))?;
+            let name = names.iter().find(|name| !own.contains(*name))?;
             Some(format!("{} lacks the account {name} of its leader's ACL file", node.name()))
         })
+    }
+
+    /// Records the edits that are lost after `node` has lost files. An edit that no other broker has
+    /// is only known as an edit through the history of `node`.
+    pub(super) fn record_lost_edits(&mut self, node: &Node) {
+        if self.control.disk_image(node).cache.keys().any(|path| path.starts_with(HISTORY_FILE)) {
+            return;
+        }
+        let others = self.group_of(node.name()).into_iter().filter(|other| other != node);
+        let replicated = Vec::from_iter(others.flat_map(|other| self.added_accounts(&other)));
+        let own = self.added_accounts(node).into_iter();
+        self.operations.lost_edits.extend(own.filter(|name| !replicated.contains(name)));
+    }
+
+    /// Returns the names of the accounts that the operator has added to the file on `node`.
+    fn added_accounts(&self, node: &Node) -> Vec<String> {
+        let text = self.acl_file(node).unwrap_or_default();
+        let words = text.split(|it: char| !it.is_alphanumeric());
+        words.filter(|it| it.starts_with(PREFIX)).map(str::to_owned).collect()
     }
 
     fn acl_file(&self, node: &Node) -> Option<String> {

@@ -44,6 +44,7 @@ impl Director {
             self.observer.count("lose_config");
         }
         lost_files::remove(&self.control, node, is_lost);
+        self.record_lost_edits(node);
         self.ended(node);
     }
 

@@ -50,6 +50,8 @@ pub(crate) struct Client {
 /// The state of multi-step faults that are in progress.
 #[derive(Default)]
 struct Operations {
+    /// The accounts whose edit was lost with the history of its broker before it was replicated.
+    lost_edits: Vec<String>,
     /// The files of each backup, and their identities.
     backups: BTreeMap<Node, (DiskImages, BTreeMap<String, u64>)>,
     /// The time until which a member that was restored from a disk snapshot needs all of its peers.
