@@ -203,7 +203,15 @@ async fn expired_offsets(
     }
     let first = replica.history().first_offset(&queue);
     let end = replica.history().first_unexpired(&queue, cutoff_ms).await;
-    Ok(first..end.map_err(|refusal| refusal.remark)?)
+    let end = end.map_err(|refusal| refusal.remark)?;
+    if end <= first || expires_all_topics(replica) {
+        return Ok(first..end);
+    }
+    // The search also skips the messages of a segment that was just deleted, before the queue's
+    // first offset is raised. They have not expired, and the deletion has already counted them.
+    let log_start = replica.store.min_offset().0;
+    let deleted = replica.store.offsets_in(&queue, log_start..log_start).await;
+    Ok(first.max(deleted.map_err(|error| error.to_string())?.end)..end)
 }
 
 /// Counts the expired messages at or after each group's committed offset, by group and topic.
