@@ -27,7 +27,9 @@ const ROUTE_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 impl Ha {
     /// Prepares a master to accept messages; see [`Ha::take_the_lead`].
     pub(crate) async fn lead_pair(&self) -> Result<bool, ReplicaStateError> {
-        if !self.state().epochs.is_empty() {
+        // A slave of RocketMQ or an empty slave has no epochs, but its promotion must be recorded.
+        let is_promoted = self.state().promoting;
+        if is_promoted || !self.state().epochs.is_empty() {
             let end = self.0.store.replicated_to();
             self.recover_tail().await;
             // The broker derives its pending transactions and queue ends from the store's recovery,

@@ -16,7 +16,7 @@ use crate::handlers::context::Context;
 pub(crate) fn status(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let Some(ha) = &cx.ha else { return Err(replication_disabled()) };
     let mut status = FullStatus::from(ha.status());
-    status.defect = ha.defect();
+    status.defect = defect(cx, ha);
     status.zone = settings::zone(&cx.config());
     let connections = status.replicas.iter().map(|replica| {
         json!({
@@ -57,7 +57,8 @@ pub(crate) async fn promote(cx: &Context, request: &RemotingCommand) -> HandlerR
     }
     let is_pair = ha.election().is_none();
     let accepts_loss = is_pair && request.ext_fields.get(ACCEPT_LOSS_FIELD) == Some("true");
-    if let Some(defect) = ha.defect().or_else(|| lost_history(cx, ha)).filter(|_| !accepts_loss) {
+    if let Some(defect) = defect(cx, ha).or_else(|| lost_history(cx, ha)).filter(|_| !accepts_loss)
+    {
         let remedy = match is_pair {
             true => ". If no better replica is left, run `hotfire promote --accept-loss`",
             false => "",
@@ -67,6 +68,22 @@ pub(crate) async fn promote(cx: &Context, request: &RemotingCommand) -> HandlerR
     let promoted = ha.promote().await;
     promoted.map_err(Refusal::system)?;
     Ok(success(request).into())
+}
+
+/// Returns the cause and the remedy if this replica lacks data that a leader must have. A slave that has
+/// never replicated cannot know whether its empty log is complete.
+fn defect(cx: &Context, ha: &Ha) -> Option<String> {
+    let is_slave = ha.election().is_none() && !cx.is_leader();
+    // An empty log can start after offset 0, at the offset that the master's first response named.
+    let is_empty = ha.epoch() == 0 && !ha.has_unknown_history();
+    let is_new = is_slave && is_empty && !cx.machine.lineage.lock().is_mirror;
+    ha.defect().or_else(|| {
+        is_new.then(|| {
+            "this slave's store is empty, and it has never replicated; start the master, or \
+             promote another slave"
+                .to_owned()
+        })
+    })
 }
 
 /// Returns the cause and the remedy if this slave has lost its epochs. As a master, it would refuse

@@ -293,6 +293,29 @@ fn a_master_on_an_empty_disk_does_not_start_until_its_slave_is_promoted() {
 }
 
 #[test]
+fn a_slave_on_an_empty_disk_is_promoted_only_if_the_loss_is_accepted() {
+    run(5, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.control.sleep(10 * SECOND).await;
+        cluster.send(0, "first").await;
+        (0..2).for_each(|at| cluster.control.kill(&cluster.node(at)));
+        wiped_disk::wipe(&cluster.control, &cluster.node(1));
+        cluster.restart(1);
+        assert_eq!(cluster.status(1).await.end, 0);
+        let mut promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
+        let refused = cluster.request(1, promote.clone()).await.and_then(|it| it.remark);
+        assert!(refused.as_ref().is_some_and(|it| it.contains("--accept-loss")), "{refused:?}");
+
+        promote.ext_fields.insert(protocol::replication::ACCEPT_LOSS_FIELD, "true");
+        assert_eq!(cluster.code(1, promote).await, Some(ResponseCode::SUCCESS));
+        cluster.control.sleep(3 * SECOND).await;
+        // The epoch records the promotion, which delays new queue locks.
+        let status = cluster.status(1).await;
+        assert!(status.leads && status.epoch > 0, "{status:?}");
+    });
+}
+
+#[test]
 fn a_slave_finds_a_promoted_slave_that_it_has_never_met() {
     run(6, async |cluster| {
         for at in 0..3 {
