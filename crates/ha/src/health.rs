@@ -119,11 +119,14 @@ impl Ha {
         ))
     }
 
-    /// Returns the reason if this broker's replica group has no quorum, or if this broker is a
-    /// slave or follower that is not replicating or has a [defect](Ha::defect).
+    /// Returns the reason if this broker's replica group has no quorum, if this broker is an elected
+    /// leader that lacks unreleased segments, or if it is a slave or follower that is not replicating
+    /// or has a [defect](Ha::defect).
     pub fn not_ready_reason(&self) -> Option<String> {
         if self.0.config.leads {
-            return self.lacks_majority();
+            // A member can delete unreleased segments while it takes over, or when its disk is full.
+            let is_trimmed = self.election().is_some() && self.trimmed_range().is_some();
+            return self.lacks_majority().or_else(|| is_trimmed.then(|| self.defect())?);
         }
         let link = self.link().clone();
         if !link.is_connected {
