@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::Boxed;
-use crate::sync::{Either, race};
+use crate::timeout::{Limit, Timeout};
 
 /// An instant on this node's monotonic clock, measured from an origin that is private to this
 /// process.
@@ -69,6 +69,7 @@ impl Clock {
 
     /// Returns the wall clock time in milliseconds since the Unix epoch, for timestamps that are
     /// stored or displayed. It can jump, so it must not be used for timeouts.
+    #[inline]
     pub fn now_ms(&self) -> u64 {
         self.0.now_ms()
     }
@@ -80,6 +81,7 @@ impl Clock {
     }
 
     /// Returns the monotonic time, for timeouts, leases and intervals.
+    #[inline]
     pub fn monotonic(&self) -> Monotonic {
         self.0.monotonic()
     }
@@ -106,26 +108,23 @@ impl Clock {
     ///
     /// # Errors
     /// Returns [`Elapsed`] and drops the future if the timeout expires.
-    pub async fn timeout<F: Future>(
+    pub fn timeout<F: Future>(
         &self,
         duration: Duration,
         future: F,
-    ) -> Result<F::Output, Elapsed> {
-        self.timeout_at(self.monotonic() + duration, future).await
+    ) -> impl Future<Output = Result<F::Output, Elapsed>> {
+        Timeout::Running { clock: self, limit: Limit::After(duration), future }
     }
 
     /// Returns the output of `future`, unless the monotonic clock reaches `deadline` first.
     ///
     /// # Errors
     /// Returns [`Elapsed`] and drops the future if the deadline passes.
-    pub async fn timeout_at<F: Future>(
+    pub fn timeout_at<F: Future>(
         &self,
         deadline: Monotonic,
         future: F,
-    ) -> Result<F::Output, Elapsed> {
-        match race(future, self.sleep_until(deadline)).await {
-            Either::Left(output) => Ok(output),
-            Either::Right(()) => Err(Elapsed),
-        }
+    ) -> impl Future<Output = Result<F::Output, Elapsed>> {
+        Timeout::Running { clock: self, limit: Limit::At(deadline), future }
     }
 }

@@ -15,6 +15,7 @@ mod rng;
 pub mod sync;
 mod task;
 pub mod testing;
+mod timeout;
 
 pub use clock::{Clock, ClockBackend, Elapsed, Monotonic};
 pub use disk::{

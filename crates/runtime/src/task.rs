@@ -94,6 +94,11 @@ impl Tasks {
         name: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> Task {
+        self.spawn_boxed(name, Box::pin(task))
+    }
+
+    /// This function is not generic, so it is compiled once and does not copy a large future.
+    fn spawn_boxed(&self, name: &'static str, task: Boxed<'static, ()>) -> Task {
         let (cancel, done) = (Stop::new(), Stop::new());
         let (cancelled, ended) = (cancel.clone(), Ended(done.clone()));
         self.detach(name, async move {

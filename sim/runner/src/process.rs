@@ -47,7 +47,8 @@ pub(crate) fn run_within(
 ) -> SeedOutcome {
     let mut command = Command::new(program);
     command.arg("one").args(job.arguments()).args(arguments);
-    command.envs(environment.iter().copied());
+    // A run is short, so memory that it returned to the system would only be requested again.
+    command.env("MIMALLOC_PURGE_DELAY", "-1").envs(environment.iter().copied());
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     match command.spawn() {
         Ok(child) => finish(child, job, limit),

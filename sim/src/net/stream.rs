@@ -165,7 +165,7 @@ impl AsyncRead for SimStream {
             let mut wire = this.connection.wire();
             let read_max = slow.map_or(shape.read_max, |slow| slow.most.min(shape.read_max));
             // Initialize only the part of the buffer that can be filled.
-            let most = into.remaining().min(read_max).min(wire.unread_bytes(this.end).0);
+            let most = into.remaining().min(read_max).min(wire.arrived_bytes(this.end, now));
             let buffer = into.initialize_unfilled_to(most);
             match wire.read(this.end, now, shape.give_up, buffer) {
                 Read::Bytes(count) => {

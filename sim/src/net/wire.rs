@@ -234,6 +234,13 @@ impl Wire {
         (pipe.queue.iter().map(|(_, piece)| piece.len()).sum(), pipe.cut_at.is_some())
     }
 
+    /// Returns the number of bytes that `end` can read at `now`.
+    pub(crate) fn arrived_bytes(&self, end: usize, now: Duration) -> usize {
+        let pipe = &self.pipes[1 - end];
+        let arrived = pipe.queue.iter().take_while(|(at, _)| pipe.arrived(*at, now));
+        arrived.map(|(_, piece)| piece.len()).sum()
+    }
+
     /// Closes `end`. Pending and future data for it is discarded.
     pub(crate) fn leave(&mut self, end: usize) {
         self.ends[end].gone = true;

@@ -21,6 +21,7 @@ impl Stop {
     }
 
     /// Returns true if the flag is set.
+    #[inline]
     pub fn is_stopped(&self) -> bool {
         self.0.reached() == 1
     }

@@ -55,6 +55,7 @@ impl Watermark {
     }
 
     /// Returns the highest offset reached so far.
+    #[inline]
     pub fn reached(&self) -> u64 {
         self.0.reached.load(Ordering::Acquire)
     }
@@ -128,6 +129,9 @@ impl Future for Wait {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let Self { watermark, target, ticket } = &mut *self;
+        if ticket.is_none() && watermark.reached() >= *target {
+            return Poll::Ready(Ok(()));
+        }
         let mut state = watermark.state();
         if state.reached >= *target {
             // The raise has already unregistered this waiter.

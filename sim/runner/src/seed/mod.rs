@@ -56,8 +56,9 @@ pub(crate) fn one(options: &OneOptions) -> Result<bool, RunnerError> {
             listener.watch(&world);
         }
         let outcome = phases::run(&world, &plan).with_probes_of(&world);
-        // Events from tearing down the world are not part of the run.
         world.trace().unwatch();
+        // The process exits after this run, which is faster than freeing the world.
+        std::mem::forget(world);
         SeedOutcome { cpu_ns: meter::cpu_ns_of_this_thread(), ..outcome }
     });
     let (outcome, panic) = match run.join() {
