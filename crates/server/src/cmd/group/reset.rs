@@ -131,6 +131,7 @@ fn plan(moves: &[Move], ranges: &TopicStatsTable) -> String {
         let from = it.from.map_or("-".to_owned(), count);
         let step = it.distance(ranges);
         let what = match step {
+            0 if it.from.is_none() => "starts at the first message".to_owned(),
             0 => "no change".to_owned(),
             skipped if skipped > 0 => format!("skips {}", count(skipped)),
             again => format!("redelivers {}", count(-again)),
@@ -169,7 +170,7 @@ mod tests {
         let wanted = "BROKER:QUEUE  COMMITTED  NEXT  EFFECT\n\
                       b:0           5          2     redelivers 3\n\
                       b:1           5          9     skips 4\n\
-                      b:2           -          0     no change\n";
+                      b:2           -          0     starts at the first message\n";
         assert_eq!(text, wanted);
     }
 }
