@@ -97,6 +97,9 @@ impl Ha {
         let saved = self.update_state(|state| {
             state.epochs.replace_with(&welcome.epochs, hello.first);
             state.sync = welcome.sync;
+            let is_new = term.is_none() && hello.first == hello.end;
+            let target = state.catch_up_to.or(is_new.then_some(u64::MAX));
+            state.catch_up_to = target.min(welcome.end).filter(|end| *end > hello.end);
             for peer in welcome.peers.iter().filter(|peer| **peer != shared.config.ha_address) {
                 state.add_peer(peer);
             }

@@ -63,6 +63,13 @@ impl Ha {
                  the replica with an empty store, but only while the others have a leader"
             ));
         }
+        let (end, target) = (self.0.store.replicated_to(), self.state().catch_up_to);
+        if let Some(target) = target.filter(|target| *target > end && self.election().is_none()) {
+            return Some(format!(
+                "this slave began with an empty log and has reached offset {end} of {target}, so \
+                 it may lack acknowledged messages; run the master until it has caught up"
+            ));
+        }
         self.election().filter(|election| !election.is_complete()).map(|_| {
             "this replica may lack acknowledged messages (new disk, restore or power loss); keep \
              the other members running until it has caught up"

@@ -170,6 +170,10 @@ impl Ha {
                 Ok(Err(Refused { divergence: Some((epochs, end)), ..Refused::new(cause) }))
             }
             Some(_) => Ok(Ok(epochs)),
+            // The roles are reversed here, so the advice below would name the wrong store.
+            None if hello.recovers_tail => {
+                refuse("this slave has no log tail for the starting master".into())
+            }
             None => refuse(format!(
                 "the slave's log has another history than the master's; if the master of a pair \
                  has lost its disk, stop it and run `hotfire promote {}`. Otherwise move the \

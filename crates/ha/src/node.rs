@@ -226,6 +226,7 @@ impl Ha {
             // Only the first epoch after a promotion jumps ahead. Later startups use ordinary epoch
             // numbers.
             let promoted = std::mem::take(&mut state.promoting);
+            state.catch_up_to = None;
             let epoch = state.epochs.begin(writer, log, promoted);
             tracing::info!(number = epoch.number, start = epoch.start, "started a new log epoch");
         })

@@ -44,6 +44,10 @@ pub struct ReplicaState {
     pub sync: bool,
     /// The replication addresses of the replicas seen so far, up to a limit.
     pub peers: Vec<String>,
+    /// The master's log end when this slave began with an empty log. Messages before it may have been
+    /// acknowledged without this store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub catch_up_to: Option<u64>,
 }
 
 /// A failure to load or save the [`ReplicaState`].

@@ -60,7 +60,7 @@ pub(crate) async fn promote(cx: &Context, request: &RemotingCommand) -> HandlerR
     if let Some(defect) = defect(cx, ha).or_else(|| lost_history(cx, ha)).filter(|_| !accepts_loss)
     {
         let remedy = match is_pair {
-            true => ". If no better replica is left, run `hotfire promote --accept-loss`",
+            true => ". If no better replica is left, repeat `hotfire promote` with `--accept-loss`",
             false => "",
         };
         return Err(Refusal::system(format!("this replica cannot lead: {defect}{remedy}")));

@@ -316,6 +316,36 @@ fn a_slave_on_an_empty_disk_is_promoted_only_if_the_loss_is_accepted() {
 }
 
 #[test]
+fn a_slave_on_a_new_disk_is_not_promoted_before_it_has_caught_up() {
+    run(5, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.control.sleep(10 * SECOND).await;
+        for _ in 0..50 {
+            cluster.send(0, &"x".repeat(20_000)).await;
+        }
+        let end = cluster.status(0).await.end;
+        cluster.control.kill(&cluster.node(1));
+        wiped_disk::wipe(&cluster.control, &cluster.node(1));
+        // 1 MB takes about 10 s.
+        bandwidth::one_way(&cluster.control, &cluster.node(0), &cluster.node(1), Some(100_000));
+        cluster.restart(1);
+        cluster.control.sleep(6 * SECOND).await;
+        (0..2).for_each(|at| cluster.control.kill(&cluster.node(at)));
+        cluster.restart(1);
+        assert!((1..end).contains(&cluster.status(1).await.end));
+        let promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
+        let refused = cluster.request(1, promote).await.and_then(|it| it.remark);
+        assert!(refused.as_ref().is_some_and(|it| it.contains("caught up")), "{refused:?}");
+
+        cluster.restart(0);
+        cluster.control.sleep(30 * SECOND).await;
+        cluster.control.kill(&cluster.node(0));
+        cluster.promote(1).await;
+        assert!(cluster.status(1).await.end >= end);
+    });
+}
+
+#[test]
 fn a_slave_finds_a_promoted_slave_that_it_has_never_met() {
     run(6, async |cluster| {
         for at in 0..3 {
