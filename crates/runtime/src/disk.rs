@@ -174,6 +174,11 @@ pub trait SegmentBackend: Send + Sync {
     fn is_loaded(&self, range: Range<u64>) -> bool;
     /// See [`SegmentFile::release`].
     fn release(&self, range: Range<u64>);
+    /// See [`SegmentFile::reload`].
+    fn reload(&self, range: Range<u64>) -> Boxed<'_, ()> {
+        self.release(range.clone());
+        self.load(range)
+    }
     /// See [`SegmentFile::pin`].
     fn pin(&self, pinned: bool) -> io::Result<()>;
     /// See [`SegmentFile::peek`].
@@ -652,6 +657,12 @@ impl SegmentFile {
     /// Hints that `range` will not be read again soon, so its memory can be reclaimed.
     pub fn release(&self, range: Range<u64>) {
         self.backend.release(range);
+    }
+
+    /// Replaces the clean pages within `range` by the device's contents, so that a read verifies a
+    /// write. This is a hint and may do nothing.
+    pub async fn reload(&self, range: Range<u64>) {
+        self.backend.reload(range).await;
     }
 
     /// Locks the whole segment in memory, or unlocks it.

@@ -13,6 +13,11 @@ use runtime::{Disk, EntryKind, SegmentFile};
 
 use crate::layout::{PAGE_LEN, join, segment_base, segment_name};
 
+/// The number of zeroed bytes that are read back. Recovery stops at the first zeros.
+const VERIFIED_LEN: u64 = 1 << 20;
+/// The number of attempts to store zeros before the disk counts as failed.
+const ZEROING_ATTEMPTS: u32 = 8;
+
 /// One segment of a log.
 #[derive(Clone)]
 pub(crate) struct Segment {
@@ -108,6 +113,24 @@ impl Segment {
             from = to;
         }
         Ok(wrote)
+    }
+
+    /// Verifies that the device has stored the fsynced zeros at the start of `range`, and writes them
+    /// again otherwise. A lost write would let truncated records reappear with valid checksums.
+    pub(crate) async fn verify_zeroed(&self, range: Range<u64>) -> io::Result<()> {
+        let range = range.start..range.end.min(range.start + VERIFIED_LEN);
+        let Range { start, end } = self.own(range.clone());
+        let pages =
+            start / PAGE_LEN * PAGE_LEN..end.next_multiple_of(PAGE_LEN).min(self.file.len());
+        for _ in 0..ZEROING_ATTEMPTS {
+            self.file.reload(pages.clone()).await;
+            if !self.zero(range.clone(), range.start)? {
+                return Ok(());
+            }
+            tracing::warn!(offset = range.start, "failed to read back zeros; check this disk");
+            self.sync(range.clone()).await?;
+        }
+        Err(io::Error::other(format!("the device does not store zeros at {}", range.start)))
     }
 }
 

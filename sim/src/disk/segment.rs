@@ -11,6 +11,7 @@ use runtime::{Boxed, SegmentBackend};
 use super::error;
 use super::file::Inode;
 use super::machine::NodeDisk;
+use super::page::PAGE;
 use super::{sync, writeback};
 use crate::incident::IncidentKind;
 use crate::journal::FileOperation;
@@ -175,6 +176,14 @@ impl SegmentBackend for SimSegment {
 
     fn release(&self, range: Range<u64>) {
         self.file.content().release(range);
+    }
+
+    fn reload(&self, range: Range<u64>) -> Boxed<'_, ()> {
+        let mut content = self.file.content();
+        if !content.is_intact() {
+            (range.start.div_ceil(PAGE)..range.end / PAGE).for_each(|page| content.reload(page));
+        }
+        Box::pin(std::future::ready(()))
     }
 
     fn peek(&self, range: Range<u64>) -> Option<Bytes> {

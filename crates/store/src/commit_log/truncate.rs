@@ -98,5 +98,6 @@ async fn zero(segment: &Segment, range: Range<u64>) -> io::Result<()> {
         segment.zero(from..range.end.min(from + STEP_LEN), range.end)?;
         yield_now().await;
     }
-    segment.sync(range).await
+    segment.sync(range.clone()).await?;
+    segment.verify_zeroed(range).await
 }

@@ -192,6 +192,7 @@ async fn clear(tail: &Segment, end: u64, durability: &Durability) -> io::Result<
     if tail.zero(end..written_to, in_doubt)? {
         runtime::sometimes!("store: the log tail was zeroed but not yet fsynced");
         tail.sync(end..tail.end()).await?;
+        tail.verify_zeroed(end..written_to).await?;
     }
     Ok(())
 }

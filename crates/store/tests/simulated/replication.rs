@@ -637,3 +637,26 @@ fn truncation_below_the_checkpoint_survives_an_immediate_crash() {
         }
     });
 }
+
+#[test]
+fn truncated_records_do_not_reappear_after_a_misdirected_write() {
+    let world = World::new(1);
+    let node = world.node("broker");
+    world.block_on(async {
+        let config = small(FlushMode::Sync);
+        let store = open(&world, &node, config.clone()).await.unwrap();
+        let queue = store.queue("Orders", 0);
+        let common = append(&store, &queue, b"shared").await.unwrap().end;
+        append(&store, &queue, b"divergent").await.unwrap();
+        store.truncate_at_next_open(common).await.unwrap();
+        world.on(&node, async move { store.shutdown().await }).await.unwrap().unwrap();
+        sim::fault::misdirected_write::within(&world, &node, "/commitlog/");
+        sim::fault::misdirected_write::next(&world, &node, 3);
+        for _ in 0..2 {
+            world.power_fail(&node);
+            world.restart(&node);
+            let store = open(&world, &node, replica_config(&config)).await.unwrap();
+            assert_eq!(store.replicated_to(), common);
+        }
+    });
+}
