@@ -75,9 +75,18 @@ fn disallowed_io_crate_is_detected() {
     assert!(io_crates::violations(&planted_workspace(harmless)).is_empty());
 }
 
+/// The checks share one test, because parsing the sources takes most of their time.
 #[test]
-fn no_package_has_an_import_cycle() {
-    assert_none(cycles::violations(&sources::all(&Workspace::read(&root()))));
+fn sources_pass_the_checks_of_imports_folders_selects_and_files() {
+    let workspace = Workspace::read(&root());
+    let sources = sources::all(&workspace);
+    let violations = [
+        cycles::violations(&sources),
+        folders::violations(&workspace, &sources),
+        selects::violations(&sources),
+        files::violations(&sources),
+    ];
+    assert_none(violations.concat());
 }
 
 #[test]
@@ -102,12 +111,6 @@ fn folder_violations(layers: &str, files: &[(&str, &str)]) -> Vec<String> {
     workspace.packages[1].name = "store".into();
     let source = |&(module, text)| Source { package: "store".into(), ..file(module, text) };
     folders::violations(&workspace, &files.iter().map(source).collect::<Vec<_>>())
-}
-
-#[test]
-fn folders_have_no_cycle_and_follow_their_layers() {
-    let workspace = Workspace::read(&root());
-    assert_none(folders::violations(&workspace, &sources::all(&workspace)));
 }
 
 #[test]
@@ -163,11 +166,6 @@ fn transitive_dependency_on_a_runtime_is_detected() {
 }
 
 #[test]
-fn every_select_is_biased() {
-    assert_none(selects::violations(&sources::all(&Workspace::read(&root()))));
-}
-
-#[test]
 fn unbiased_select_is_detected() {
     let text =
         "// select! {}\nfn f() { select! { biased; a = b =>\ntokio::select! { c = d => {} } } }";
@@ -175,11 +173,6 @@ fn unbiased_select_is_detected() {
         selects::violations(&[file("a", text)]),
         ["a.rs:3: select! does not start with `biased;`"]
     );
-}
-
-#[test]
-fn every_file_has_module_docs_and_no_disabled_test() {
-    assert_none(files::violations(&sources::all(&Workspace::read(&root()))));
 }
 
 #[test]

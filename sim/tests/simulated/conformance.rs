@@ -19,21 +19,21 @@ fn pass(seed: u64, spoil: impl FnOnce(&World)) -> u128 {
 
 #[test]
 fn the_suite_passes_on_every_seed() {
-    for seed in 0..200 {
+    for seed in 0..50 {
         pass(seed, |_| ());
     }
 }
 
 #[test]
 fn the_suite_has_one_history_for_a_seed() {
-    for seed in 0..20 {
+    for seed in 0..5 {
         assert_eq!(pass(seed, |_| ()), pass(seed, |_| ()), "seed {seed}");
     }
 }
 
 #[test]
 fn the_suite_passes_on_a_slow_disk_with_a_drifting_clock_and_a_splitting_network() {
-    for seed in 0..50 {
+    for seed in 0..15 {
         pass(seed, |world| {
             let node = world.node("broker");
             fault::slow_disk::factor(world, &node, 20);

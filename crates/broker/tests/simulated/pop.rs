@@ -527,12 +527,18 @@ fn lag_excludes_acknowledged_messages() {
     });
 }
 
+/// Random splits would break a transfer of megabytes into millions of packets.
+fn avoid_fragments(scene: &Scene) {
+    scene.control.shape_net(|shape| shape.split_one_in = 0);
+}
+
 #[test]
 fn large_messages_arrive_in_several_responses_without_using_up_retries() {
     for (header, queues) in [(header(), 4), (header(), 1), (ordered(32), 4)] {
         let mut config = BrokerConfig { pull_bytes_max: u32::MAX, ..config(FlushMode::Async) };
         config.store.segment_size = 32 << 20;
         run(120, config, async |scene| {
+            avoid_fragments(&scene);
             create_group(&scene, 1, &[1]).await;
             for number in 0..12 {
                 let to = SendMessageRequestHeader { queue_id: number % queues, ..send_header("") };
@@ -566,6 +572,7 @@ fn largest_accepted_message_can_be_popped() {
     let mut config = BrokerConfig { body_size_max: 16 << 20, ..config(FlushMode::Async) };
     (config.store.segment_size, config.store.message_size_max) = (40 << 20, 16 << 20);
     run(121, config, async |scene| {
+        avoid_fragments(&scene);
         for (less, code) in [(600, ResponseCode::MESSAGE_ILLEGAL), (4_200, ResponseCode::SUCCESS)] {
             assert_eq!(scene.send(&"x".repeat((16 << 20) - less)).await.code, code);
         }

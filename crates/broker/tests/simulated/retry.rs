@@ -51,12 +51,13 @@ fn failing_message_backs_off_through_all_levels_and_is_dead_lettered() {
         scene.send_as(&crate::scene::send_header("KEYS\u{1}k"), "doomed").await;
         let first = all(&scene, TOPIC).await.remove(0);
         let (mut failed, mut waited_ms) = (first.clone(), 0);
-        for attempt in 1..=16 {
+        let minutes = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 20, 30, 60, 120].map(|minutes| minutes * 60);
+        for (attempt, delay) in (1..=16).zip([10, 30].into_iter().chain(minutes)) {
             let sent_back_at = scene.control.runtime(&scene.broker).clock.now_ms();
             send_back(&scene, &header(&failed)).await;
             // Repeat the request, like a client that received no response.
             send_back(&scene, &header(&failed)).await;
-            scene.control.sleep(7_201 * SECOND).await;
+            scene.control.sleep((delay + 60) * SECOND).await;
             let retries = all(&scene, "%RETRY%CG").await;
             assert_eq!(retries.len(), attempt, "each attempt is stored once");
             failed = retries[attempt - 1].clone();

@@ -176,7 +176,7 @@ fn pending_message_survives_the_deletion_of_its_segment() {
             let retention = Retention {
                 reserved_ms: 60_000,
                 hours: Hours::ALL,
-                interval_ms: 1_000,
+                interval_ms: 60_000,
                 ..Retention::default()
             };
             let config = StoreConfig { retention, ..config() };
