@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::Boxed;
-use crate::timeout::{Limit, Timeout};
 
 /// An instant on this node's monotonic clock, measured from an origin that is private to this
 /// process.
@@ -25,18 +24,6 @@ impl std::ops::Add<Duration> for Monotonic {
         Monotonic(self.0.saturating_add(by))
     }
 }
-
-/// The error returned when a timeout expires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Elapsed;
-
-impl std::fmt::Display for Elapsed {
-    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        to.write_str("the deadline passed")
-    }
-}
-
-impl std::error::Error for Elapsed {}
 
 /// The interface that a runtime implementation provides for [`Clock`].
 pub trait ClockBackend: Send + Sync {
@@ -102,29 +89,5 @@ impl Clock {
     /// tolerate.
     pub fn sleep_until_ms(&self, at_ms: u64) -> Boxed<'static, ()> {
         self.0.sleep_until_ms(at_ms)
-    }
-
-    /// Returns the output of `future`, unless `duration` passes first.
-    ///
-    /// # Errors
-    /// Returns [`Elapsed`] and drops the future if the timeout expires.
-    pub fn timeout<F: Future>(
-        &self,
-        duration: Duration,
-        future: F,
-    ) -> impl Future<Output = Result<F::Output, Elapsed>> {
-        Timeout::Running { clock: self, limit: Limit::After(duration), future }
-    }
-
-    /// Returns the output of `future`, unless the monotonic clock reaches `deadline` first.
-    ///
-    /// # Errors
-    /// Returns [`Elapsed`] and drops the future if the deadline passes.
-    pub fn timeout_at<F: Future>(
-        &self,
-        deadline: Monotonic,
-        future: F,
-    ) -> impl Future<Output = Result<F::Output, Elapsed>> {
-        Timeout::Running { clock: self, limit: Limit::At(deadline), future }
     }
 }

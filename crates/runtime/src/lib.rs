@@ -17,13 +17,14 @@ mod task;
 pub mod testing;
 mod timeout;
 
-pub use clock::{Clock, ClockBackend, Elapsed, Monotonic};
+pub use clock::{Clock, ClockBackend, Monotonic};
 pub use disk::{
     Disk, DiskBackend, DiskLock, DiskSpace, Entry, EntryKind, SegmentBackend, SegmentFile,
 };
 pub use net::{Listener, ListenerBackend, Net, NetBackend, Stream, StreamBackend};
 pub use rng::Rng;
 pub use task::{Task, TaskBackend, Tasks};
+pub use timeout::Elapsed;
 
 /// A boxed future, as returned by the runtime traits.
 pub type Boxed<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;

@@ -1,4 +1,4 @@
-//! The future behind [`Clock::timeout`] and [`Clock::timeout_at`].
+//! Limits the time that a future may take.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -7,10 +7,48 @@ use std::time::Duration;
 use pin_project_lite::pin_project;
 
 use crate::Boxed;
-use crate::clock::{Clock, Elapsed, Monotonic};
+use crate::clock::{Clock, Monotonic};
+
+/// The error returned when a timeout expires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Elapsed;
+
+impl std::fmt::Display for Elapsed {
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        to.write_str("the deadline passed")
+    }
+}
+
+impl std::error::Error for Elapsed {}
+
+impl Clock {
+    /// Returns the output of `future`, unless `duration` passes first.
+    ///
+    /// # Errors
+    /// Returns [`Elapsed`] and drops the future if the timeout expires.
+    pub fn timeout<F: Future>(
+        &self,
+        duration: Duration,
+        future: F,
+    ) -> impl Future<Output = Result<F::Output, Elapsed>> {
+        Timeout::Running { clock: self, limit: Limit::After(duration), future }
+    }
+
+    /// Returns the output of `future`, unless the monotonic clock reaches `deadline` first.
+    ///
+    /// # Errors
+    /// Returns [`Elapsed`] and drops the future if the deadline passes.
+    pub fn timeout_at<F: Future>(
+        &self,
+        deadline: Monotonic,
+        future: F,
+    ) -> impl Future<Output = Result<F::Output, Elapsed>> {
+        Timeout::Running { clock: self, limit: Limit::At(deadline), future }
+    }
+}
 
 /// The time limit of a future. It needs a timer only once that future has to wait.
-pub(crate) enum Limit {
+enum Limit {
     /// The limit starts with the first poll.
     After(Duration),
     At(Monotonic),
@@ -36,7 +74,7 @@ impl Limit {
 pin_project! {
     /// Nested `async fn`s would store and copy the future several times.
     #[project = Projected]
-    pub(crate) enum Timeout<'a, F> {
+    enum Timeout<'a, F> {
         Running { clock: &'a Clock, limit: Limit, #[pin] future: F },
         Done,
     }
