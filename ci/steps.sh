@@ -7,6 +7,8 @@ exec </dev/null
 export CARGO_TERM_PROGRESS_WHEN=never
 # Incremental caches and line tables only lengthen a build that runs once. A panic still reports its line.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-0}
+# With huge pages in its allocator, rustc needs an eighth less CPU time.
+[ ! -d /sys/kernel/mm/transparent_hugepage ] || export MALLOC_CONF=${MALLOC_CONF:-thp:always,metadata_thp:always}
 target=$(realpath -m "${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/hotfire/target}")
 export CARGO_TARGET_DIR=$target
 mkdir -p "$target"
@@ -73,15 +75,15 @@ finish() {
   exit $((failed > 0))
 }
 
-# cargo_tool SUBCOMMAND COMPONENT ARGUMENTS...: runs the subcommand, and installs it first if it is missing.
-cargo_tool() {
-  cargo "$1" --version >/dev/null 2>&1 || rustup component add "$2" || return
-  cargo "$1" "${@:3}"
-}
+# require SUBCOMMAND COMPONENT: installs the component if cargo lacks the subcommand.
+require() { cargo "$1" --version >/dev/null 2>&1 || rustup component add "$2"; }
 
-# build_workspace: builds the tests and the debug binaries, and exports the binaries' paths.
+# with_clippy COMMAND...: runs a cargo command that compiles the workspace with Clippy.
+with_clippy() { require clippy clippy && RUSTC_WORKSPACE_WRAPPER=$PWD/ci/clippy-compiler "$@"; }
+
+# build_workspace: lints and builds the tests and the debug binaries, and exports the binaries' paths.
 build_workspace() {
-  step "build: tests, hotfire, simulator" cargo build --quiet --workspace --all-targets || finish
+  step "clippy and build: tests, hotfire, simulator" with_clippy cargo build --quiet --workspace --all-targets || finish
   # Builds with other features replace the binaries in the target directory, so the steps use copies.
   cp "$target"/debug/{hotfire,xtask,sim-runner} "$logs"
   export HOTFIRE=$logs/hotfire XTASK=$logs/xtask
