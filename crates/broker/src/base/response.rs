@@ -19,6 +19,8 @@ pub(crate) struct Refusal {
     /// If true, no response is sent, because the client would misinterpret an error but retries
     /// after a timeout.
     pub(crate) suppress_response: bool,
+    /// Whether the request timed out while it waited for the log.
+    pub(crate) is_timeout: bool,
 }
 
 /// The suggested retry delay in ms after an in-flight limit was reached. It spans a few group
@@ -36,7 +38,14 @@ impl Refusal {
         );
         runtime::always!(!is_pull_result, "a response with code {code} has no offsets");
         let remark = remark.into();
-        Self { code, remark, cause: None, retry_after_ms: None, suppress_response: false }
+        Self {
+            code,
+            remark,
+            cause: None,
+            retry_after_ms: None,
+            suppress_response: false,
+            is_timeout: false,
+        }
     }
 
     /// Creates a SYSTEM_ERROR.
@@ -53,6 +62,11 @@ impl Refusal {
     pub(crate) fn busy(remark: impl Into<String>, retry_after_ms: u64) -> Self {
         let retry_after_ms = Some(retry_after_ms);
         Self { retry_after_ms, ..Self::new(ResponseCode::SYSTEM_BUSY, remark) }
+    }
+
+    /// Returns true if the same request is likely to succeed soon.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.is_timeout || self.code == ResponseCode::SYSTEM_BUSY
     }
 
     /// Returns this error as a response to `request`.

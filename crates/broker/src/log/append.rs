@@ -254,7 +254,8 @@ pub(crate) fn refuse(error: &AppendError) -> Refusal {
         }
         AppendError::Poisoned(_) | AppendError::IsCopy => ResponseCode::SERVICE_NOT_AVAILABLE,
     };
-    Refusal::new(code, format!("the message was not stored: {error}"))
+    let is_timeout = matches!(error, AppendError::SegmentNotReady);
+    Refusal { is_timeout, ..Refusal::new(code, format!("the message was not stored: {error}")) }
 }
 
 /// Returns the comma-separated offset message IDs of the stored messages.

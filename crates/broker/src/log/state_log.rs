@@ -282,7 +282,7 @@ impl StateLog {
         };
         match self.clock.timeout_at(until, applied).await {
             Ok(applied) => applied.map_err(|cause| unknown(&cause)),
-            Err(_) => Err(unknown("it was not committed in time")),
+            Err(_) => Err(timed_out("it was not committed in time")),
         }
     }
 
@@ -347,7 +347,7 @@ impl StateLog {
         };
         match self.clock.timeout_at(deadline, self.store.flush()).await {
             Ok(flushed) => flushed.map_err(|closed| unknown(&closed.reason))?,
-            Err(_) => return Err(unknown("it was not flushed in time")),
+            Err(_) => return Err(timed_out("it was not flushed in time")),
         }
         runtime::sim_assert!(changes.is_empty(), "a submitted change was not appended");
         self.wait_until(ticket, deadline).await.map(|()| ticket)
@@ -428,6 +428,10 @@ impl StateLog {
 fn unknown(cause: &str) -> Refusal {
     let remark = format!("the outcome is unknown: {cause}");
     Refusal::system(remark)
+}
+
+fn timed_out(cause: &str) -> Refusal {
+    Refusal { is_timeout: true, ..unknown(cause) }
 }
 
 fn not_stored(error: &AppendError) -> Refusal {

@@ -466,6 +466,28 @@ fn message_becomes_a_dead_letter_at_the_retry_limit_despite_a_restart() {
 }
 
 #[test]
+fn message_is_not_redelivered_when_its_dead_letter_times_out() {
+    run(13, config(FlushMode::Sync), async |scene| {
+        create_group(&scene, 0, &[]).await;
+        scene.send("poison").await;
+        assert_eq!(deliveries(&pop(&scene).await), [("poison", 0)]);
+        scene.control.sleep(11 * SECOND).await;
+        // The creation of the dead-letter topic times out, but a new lease would be committed.
+        let (broker, header) = (scene.control.node("broker"), header());
+        slow_disk::stall(&scene.control, &broker);
+        let (response, ()) =
+            tokio::join!(scene.request(RequestCode::POP_MESSAGE, &header), async {
+                scene.control.sleep(11 * SECOND / 2).await;
+                slow_disk::release(&scene.control, &broker);
+            });
+        assert_eq!(response.response_code(), ResponseCode::SYSTEM_ERROR);
+        assert!(pop(&scene).await.is_empty());
+        scene.control.sleep(SECOND).await;
+        assert_eq!(all(&scene, "%DLQ%CG").await.len(), 1);
+    });
+}
+
+#[test]
 fn ordered_message_is_not_dead_lettered_for_the_failures_of_an_earlier_message() {
     run(14, config(FlushMode::Sync), async |scene| {
         create_group(&scene, 1, &[]).await;

@@ -374,6 +374,8 @@ impl Selection {
                     self.update.remove.push(offset);
                     return Ok(());
                 }
+                // The lease stays expired, so the next pop tries again.
+                Err(refusal) if refusal.is_transient() => return Err(refusal),
                 Err(refusal) => tracing::warn!(
                     group = group.group_name,
                     topic = view.topic,
