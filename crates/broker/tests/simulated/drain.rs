@@ -155,6 +155,24 @@ fn a_single_broker_drains_with_read_only_routes_until_a_second_signal() {
 }
 
 #[test]
+fn a_broker_that_loses_power_during_its_drain_is_writable_after_its_restart() {
+    run(5, async |cluster| {
+        let config = BrokerConfig { role: Role::AsyncMaster, ..cluster.replica(0) };
+        let signals = start(&cluster, config.clone(), 60_000);
+        cluster.control.sleep(5 * SECOND).await;
+        cluster.send(0, "first").await;
+        signals.first.stop();
+        cluster.control.sleep(15 * SECOND).await;
+        // The name server does not notice a power loss, so it keeps the read-only registration.
+        cluster.control.power_fail(&cluster.node(0));
+        cluster.control.restart(&cluster.node(0));
+        cluster.start(0, config);
+        cluster.control.sleep(2 * SECOND).await;
+        assert!(message::permission::is_writable(route(&cluster).await.queue_datas[0].perm));
+    });
+}
+
+#[test]
 fn a_recently_started_member_lists_the_consumers_of_all_members() {
     run(6, async |cluster| {
         start_group(&cluster, 0).await;

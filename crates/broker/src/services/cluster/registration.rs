@@ -444,6 +444,9 @@ fn parts(
         for topic in topics.topic_config_table.values_mut() {
             topic.perm &= permission;
         }
+        // Each mask needs its own version, because a restart can change only the mask.
+        let removed = !permission & (permission::READ | permission::WRITE);
+        topics.data_version.timestamp += i64::from(removed);
     }
     // The size of the key, the value and the JSON punctuation.
     let len = |topic: &TopicConfig| topic.encode().len() + topic.topic_name.len() + 4;
