@@ -72,7 +72,7 @@ pub(crate) async fn promote(cx: &Context, request: &RemotingCommand) -> HandlerR
 
 /// Returns the cause and the remedy if this replica lacks data that a leader must have. A slave that has
 /// never replicated cannot know whether its empty log is complete.
-fn defect(cx: &Context, ha: &Ha) -> Option<String> {
+pub(crate) fn defect(cx: &Context, ha: &Ha) -> Option<String> {
     let is_slave = ha.election().is_none() && !cx.is_leader();
     // An empty log can start after offset 0, at the offset that the master's first response named.
     let is_empty = ha.epoch() == 0 && !ha.has_unknown_history();

@@ -1,6 +1,6 @@
 //! Known brokers, the cluster check, and changes that must reach every replica.
 
-use broker::BrokerConfig;
+use broker::{BrokerConfig, Role};
 use hotfire_client::health::Kind;
 use hotfire_client::{Admin, Client, ClientConfig};
 use namesrv::NamesrvConfig;
@@ -81,6 +81,19 @@ fn a_dead_member_is_reported_and_misses_only_local_settings() {
         kill(&on, 1).await;
         kill(&on, 2).await;
         assert_eq!(metric(&on, "hotfire_leader{", "").await, Some('0'));
+    });
+}
+
+#[test]
+fn a_slave_is_not_whole_until_it_has_reached_its_master() {
+    run(6104, async |on| {
+        let slave = BrokerConfig { id: 1, configured_id: 1, role: Role::Slave, ..on.replica(0) };
+        start(&on, [slave]).await;
+        assert_eq!(metric(&on, "hotfire_replica_whole{", "").await, Some('0'));
+        let role = Role::SyncMaster;
+        on.start(1, BrokerConfig { id: 0, configured_id: 0, role, ..on.replica(1) });
+        on.sleep(30).await;
+        assert_eq!(metric(&on, "hotfire_replica_whole{", "").await, Some('1'));
     });
 }
 

@@ -11,6 +11,7 @@ use protocol::body::BrokerStatsData;
 
 use crate::base::counters::send_times::{SEND_TIMES, Sample};
 use crate::handlers::context::Context;
+use crate::handlers::ha_admin::defect;
 use crate::handlers::runtime_info::runtime_stats;
 use crate::node::metrics::page::{Page, flag, node_labels};
 use crate::node::metrics::{consumers, names, tier, timers, traffic};
@@ -237,7 +238,7 @@ fn replica_metrics(cx: &Context, page: &mut Page) {
     let leads = status.leads && ha.lacks_majority().is_none();
     page.put("hotfire_leader", &own, f64::from(u8::from(leads)));
     page.put("hotfire_epoch", &own, status.epoch as f64);
-    page.put("hotfire_replica_whole", &own, f64::from(u8::from(ha.defect().is_none())));
+    page.put("hotfire_replica_whole", &own, f64::from(u8::from(defect(cx, ha).is_none())));
     page.put("hotfire_state_digest_matches_total", &own, cx.machine.digests_verified() as f64);
     page.put("hotfire_state_digest_mismatches_total", &own, cx.machine.digest_mismatches() as f64);
     let log_start = cx.store.log_start().unwrap_or(cx.store.min_offset().0);
