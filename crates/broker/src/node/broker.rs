@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 use ha::{Election, Ha};
 use remoting::{Client, ClientConfig, Handles, Server, ServerConfig};
 use runtime::sync::{Either, Mutex, Stop, Watermark, race};
-use runtime::{Runtime, Task};
+use runtime::{Boxed, Runtime, Task};
 use store::{Store, StoreHandles};
 
 use crate::base::counters::send_times::SendTimes;
@@ -58,8 +58,7 @@ impl Broker {
     /// # Errors
     /// Returns a [`StartError`] after closing everything that was opened.
     pub async fn start(runtime: &Runtime, config: BrokerConfig) -> Result<Broker, StartError> {
-        takeover::refuse_unsupported(&runtime.disk, &config.store).await?;
-        let election = replication::start_election(runtime, &config).await?;
+        let election = start_election(runtime, &config).await?;
         let started = Self::start_in(runtime, config, election.clone()).await;
         if let (Err(_), Some(election)) = (&started, election) {
             election.shutdown(false).await;
@@ -73,6 +72,24 @@ impl Broker {
     /// # Errors
     /// See [`Broker::start`].
     pub async fn start_in(
+        runtime: &Runtime,
+        config: BrokerConfig,
+        election: Option<Election>,
+    ) -> Result<Broker, StartError> {
+        Self::start_boxed(runtime, config, election).await
+    }
+
+    /// Erases the future's type, so that only this crate compiles its code. The other `_boxed`
+    /// methods do the same.
+    fn start_boxed(
+        runtime: &Runtime,
+        config: BrokerConfig,
+        election: Option<Election>,
+    ) -> Boxed<'_, Result<Broker, StartError>> {
+        Box::pin(Self::open_and_start(runtime, config, election))
+    }
+
+    async fn open_and_start(
         runtime: &Runtime,
         config: BrokerConfig,
         election: Option<Election>,
@@ -112,7 +129,11 @@ impl Broker {
 
     /// Switches to the role that replication now requires, while the store stays open and the
     /// clients stay connected. Returns false if the broker must be stopped and started instead.
-    pub(crate) async fn change_role(&mut self) -> bool {
+    pub(crate) fn change_role_boxed(&mut self) -> Boxed<'_, bool> {
+        Box::pin(self.change_role())
+    }
+
+    async fn change_role(&mut self) -> bool {
         let old = self.role.cx.clone();
         if !old.store.end_role() {
             return false;
@@ -289,6 +310,14 @@ impl Broker {
     /// # Errors
     /// Returns a [`ShutdownError`] after attempting every step.
     pub async fn stop(&self) -> Result<(), ShutdownError> {
+        self.stop_boxed().await
+    }
+
+    fn stop_boxed(&self) -> Boxed<'_, Result<(), ShutdownError>> {
+        Box::pin(self.stop_services())
+    }
+
+    async fn stop_services(&self) -> Result<(), ShutdownError> {
         let cx = &self.role.cx;
         if let Some(grpc) = &self.grpc {
             // The endpoint's calls still need the broker to complete.
@@ -318,6 +347,17 @@ impl Broker {
         cx.store.shutdown().await?;
         saved.map_err(|source| ShutdownError::Table { path: cx.config().table_dir(), source })
     }
+}
+
+/// Checks that the store is supported, and starts the election of a replica group's member.
+fn start_election<'a>(
+    runtime: &'a Runtime,
+    config: &'a BrokerConfig,
+) -> Boxed<'a, Result<Option<Election>, StartError>> {
+    Box::pin(async move {
+        takeover::refuse_unsupported(&runtime.disk, &config.store).await?;
+        replication::start_election(runtime, config).await
+    })
 }
 
 /// Resolves the configured advertised address, if any. IPv4 is preferred, because every client can

@@ -137,8 +137,7 @@ impl Broker {
             }
             match event {
                 Event::RoleChanged => {
-                    // Boxing this large future keeps the callers' stack frames small.
-                    if Box::pin(broker.change_role()).await {
+                    if broker.change_role_boxed().await {
                         supervisor.role_changed(&broker);
                         continue;
                     }
@@ -214,7 +213,7 @@ async fn drain(broker: &mut Broker, supervisor: &impl Supervisor, may_restart: b
             Event::RoleChanged => {}
             event => return event,
         }
-        if !Box::pin(broker.change_role()).await {
+        if !broker.change_role_boxed().await {
             return if may_restart { Event::DrainInterrupted } else { Event::StopRequested };
         }
         supervisor.role_changed(broker);

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use runtime::sync::{Mutex, Stop, Watermark};
-use runtime::{Disk, DiskLock, Task, Tasks};
+use runtime::{Boxed, Disk, DiskLock, Task, Tasks};
 
 use super::{Running, Shared, Store, StoreHandles};
 use crate::checkpointer::{CheckpointError, Checkpointer};
@@ -29,6 +29,21 @@ impl Store {
     /// Returns an [`OpenError`] if the configuration is invalid, the store is locked, or recovery
     /// fails.
     pub async fn open(handles: StoreHandles, config: StoreConfig) -> Result<Store, OpenError> {
+        Self::open_boxed(handles, config).await
+    }
+
+    /// Erases the future's type, so that only this crate compiles its code.
+    fn open_boxed(
+        handles: StoreHandles,
+        config: StoreConfig,
+    ) -> Boxed<'static, Result<Store, OpenError>> {
+        Box::pin(Self::lock_and_recover(handles, config))
+    }
+
+    async fn lock_and_recover(
+        handles: StoreHandles,
+        config: StoreConfig,
+    ) -> Result<Store, OpenError> {
         config.check()?;
         let StoreHandles { disk, clock, tasks } = handles;
         let layout = Layout::with(&config.root, &config.paths);

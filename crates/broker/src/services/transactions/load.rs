@@ -67,7 +67,7 @@ pub(super) async fn load(service: &Transactions) -> Option<Loader> {
     }
     let (skipped, quarantined) = Default::default();
     let mut loader = Loader { half_messages, ops, committed, skipped, quarantined };
-    if !loader.scan(service, |_| true).await {
+    if !loader.scan(service, &|_| true).await {
         return None;
     }
     service.loaded.raise_to(1);
@@ -81,7 +81,7 @@ impl Loader {
             service.clock.sleep(REPAIR_POLL_INTERVAL).await;
             if service.store.quarantined() != self.quarantined {
                 let skipped = std::mem::take(&mut self.skipped);
-                self.scan(service, |queue_offset| skipped.contains(&queue_offset)).await;
+                self.scan(service, &|queue_offset| skipped.contains(&queue_offset)).await;
                 service.wake();
             }
         }
@@ -90,7 +90,11 @@ impl Loader {
 
     /// Adds the unresolved half messages whose queue offsets `is_wanted` accepts to the table.
     /// Returns false if the broker shuts down first.
-    async fn scan(&mut self, service: &Transactions, is_wanted: impl Fn(u64) -> bool) -> bool {
+    async fn scan(
+        &mut self,
+        service: &Transactions,
+        is_wanted: &(dyn Fn(u64) -> bool + Sync),
+    ) -> bool {
         self.quarantined = service.store.quarantined();
         let (committed, ops_from) = (&self.committed, self.ops.start);
         // Maps the queue offset of each resolved half message to the physical offset of its op
