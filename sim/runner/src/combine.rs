@@ -1,5 +1,5 @@
-//! Combines many mutants in one source file. A mutated function keeps its original body and gains
-//! the mutated body behind a runtime switch.
+//! Combines many mutants in one source file. A mutated function keeps its original statements and
+//! gains the mutated statements behind a runtime switch.
 //!
 //! ```text
 //! fn end(&self) -> u64 { if crate::bug_is_awake("M01-…") { self.start } else { self.end } }
@@ -9,11 +9,14 @@
 //! of an edit. A mutant may change any number of bodies. A mutant that changes anything else (a
 //! signature, a type, or a constant used outside function bodies) must be built separately.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use syn::spanned::Spanned;
 use syn::visit::Visit;
+
+use crate::mutant_site::Site;
 
 /// The name of the switch function, which is added to the root of every mutated crate.
 const SWITCH: &str = "bug_is_awake";
@@ -49,7 +52,7 @@ pub(crate) fn {SWITCH}(name: &str) -> bool {{
 pub(crate) struct Combined {
     /// The combined source.
     pub(crate) text: String,
-    /// The byte range of each mutated body in `text`, with the mutant's name.
+    /// The byte range of each mutated site in `text`, with the mutant's name.
     pub(crate) places: Vec<(Range<usize>, String)>,
     /// The indices of the function bodies that each mutant changes.
     pub(crate) functions: BTreeMap<String, Vec<usize>>,
@@ -82,20 +85,42 @@ pub(crate) fn combine(text: &str, bugs: &[(String, String)]) -> Result<Combined,
     for (at, bodies) in changed {
         let own = plain.bodies[at].range.clone();
         combined.text.push_str(&text[done..own.start]);
-        combined.text.push_str("{ ");
-        for (name, body) in bodies {
-            combined.text.push_str(&format!("if crate::{SWITCH}({name:?}) "));
-            let start = combined.text.len();
-            combined.text.push_str(&body);
-            combined.places.push((start..combined.text.len(), name.to_owned()));
-            combined.text.push_str(" else ");
-        }
-        combined.text.push_str(&text[own.clone()]);
-        combined.text.push_str(" }");
+        let body = &text[own.clone()];
+        let sites = bodies.iter().map(|(name, mutated)| (*name, Site::of(body, mutated)));
+        combined.push(body, 0..body.len(), sites.collect());
         done = own.end;
     }
     combined.text.push_str(&text[done..]);
     Ok(combined)
+}
+
+impl Combined {
+    /// Appends `range` of `body`, with a switch at each site. The sites are in `range`.
+    fn push(&mut self, body: &str, range: Range<usize>, mut sites: Vec<(&str, Site)>) {
+        let mut done = range.start;
+        sites.sort_by_key(|(_, site)| (site.range.start, Reverse(site.range.end)));
+        while !sites.is_empty() {
+            let (name, Site { range, mutated }) = sites.remove(0);
+            // The sites that overlap this one go into its `else` branch, which extends to their end.
+            let mut end = range.end;
+            let overlaps = |(_, site): &mut (&str, Site)| {
+                let overlaps = site.range.start < end;
+                end = if overlaps { end.max(site.range.end) } else { end };
+                overlaps
+            };
+            let inner = sites.extract_if(.., overlaps).collect();
+            self.text += &body[done..range.start];
+            self.text += &format!(" if crate::{SWITCH}({name:?}) ");
+            let start = self.text.len();
+            self.text += &format!("{{{mutated}{}}}", &body[range.end..end]);
+            self.places.push((start..self.text.len(), name.to_owned()));
+            self.text += " else {";
+            self.push(body, range.start..end, inner);
+            self.text += "} ";
+            done = end;
+        }
+        self.text += &body[done..range.end];
+    }
 }
 
 /// A function's body.
@@ -262,13 +287,29 @@ mod tests {
         combine(TEXT, &bugs).expect("the source parses")
     }
 
+    fn words(combined: &Combined) -> String {
+        Vec::from_iter(combined.text.split_whitespace()).join(" ")
+    }
+
+    #[test]
+    fn overlapping_sites_are_nested_and_other_statements_are_shared() {
+        let text = "fn f() { a(); b(); c(); d(); e(); }";
+        let bugs = [("M1", "b(); c()", "x(); y()"), ("M2", "c(); d()", "z()")];
+        let bugs = bugs.map(|(name, find, replace)| (name.to_owned(), text.replace(find, replace)));
+        assert_eq!(
+            words(&combine(text, &bugs).expect("the source parses")),
+            "fn f() { a(); if crate::bug_is_awake(\"M1\") { x(); y(); d(); } else { b(); \
+             if crate::bug_is_awake(\"M2\") { z(); } else { c(); d(); } } e(); }"
+        );
+    }
+
     #[test]
     fn each_mutant_gets_a_branch_and_the_original_is_the_fallback() {
         let combined = with(&[("é +", "é -"), ("é + ", "é * "), ("one(2)", "one(3)")]);
         assert!(combined.apart.is_empty(), "{combined:?}");
-        assert!(combined.text.contains(
-            "fn one(é: u64) -> u64 { if crate::bug_is_awake(\"M1\") {\n    é - STEP\n} \
-             else if crate::bug_is_awake(\"M2\") {\n    é * STEP\n} else {\n    é + STEP\n} }\n"
+        assert!(words(&combined).contains(
+            "fn one(é: u64) -> u64 { if crate::bug_is_awake(\"M1\") { é - STEP } \
+             else { if crate::bug_is_awake(\"M2\") { é * STEP } else { é + STEP } } }"
         ));
         assert!(combined.text.contains("async fn two() { if crate::bug_is_awake(\"M3\") {"));
         assert_eq!(Vec::from_iter(combined.functions.values().cloned()), [[0], [0], [1]]);
@@ -282,8 +323,8 @@ mod tests {
     #[test]
     fn a_mutated_constant_is_redeclared_in_the_bodies_that_use_it() {
         let combined = with(&[("STEP: u64 = 1", "STEP: u64 = 7")]);
-        let body = "{ const STEP: u64 = 7; {\n    é + STEP\n} }";
-        assert!(combined.text.contains(body), "{}", combined.text);
+        let body = "{ const STEP: u64 = 7; { é + STEP } } else { é + STEP }";
+        assert!(words(&combined).contains(body), "{}", combined.text);
         assert_eq!(combined.text.matches("bug_is_awake").count(), 1);
     }
 

@@ -26,6 +26,7 @@ mod mutant_builder;
 mod mutant_file;
 mod mutant_runners;
 mod mutant_search;
+mod mutant_site;
 mod mutants;
 mod outcome;
 mod planted;
