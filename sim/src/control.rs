@@ -18,7 +18,7 @@ use crate::journal::FileEvent;
 use crate::net::{Hub, NetShape, SimNet};
 use crate::node::Node;
 use crate::removal::Removal;
-use crate::task::{FailureSlot, SimTasks, Spawner};
+use crate::task::{SimTasks, Spawner};
 use crate::task_registry::TaskRegistry;
 use crate::trace::{Aspect, Event, Trace};
 use crate::trap::Traps;
@@ -68,17 +68,13 @@ pub enum Life {
 }
 
 impl Control {
-    pub(crate) fn new(env: SimEnv, madsim: Handle, failure: FailureSlot) -> Self {
+    pub(crate) fn new(env: SimEnv, madsim: Handle) -> Self {
         // A random time within the year 2026.
         let epoch_ms = 1_767_225_600_000 + env.stream("epoch").below(365 * 24 * 3_600_000);
         let hub = Hub::new(env.clone());
         let (machines, nodes) = (Mutex::default(), Mutex::default());
-        let spawner = Spawner {
-            env: env.clone(),
-            madsim: madsim.clone(),
-            failure,
-            registry: TaskRegistry::default(),
-        };
+        let spawner =
+            Spawner { env: env.clone(), madsim: madsim.clone(), registry: TaskRegistry::default() };
         Self(Arc::new(Shared {
             env,
             madsim,

@@ -33,11 +33,40 @@ struct State {
     /// Whether failed assertions are recorded instead of panicking.
     records_assertions: bool,
     failed_assertion: Option<String>,
-    goals: BTreeMap<&'static str, ProbeCount>,
-    sites: BTreeMap<&'static str, Site>,
+    goals: ByName<ProbeCount>,
+    sites: ByName<Site>,
     replicas: ReplicaStates,
     /// The text that marks a state in which the run has injected a divergence.
     injected: Option<&'static str>,
+}
+
+/// Values by the name of a probe. A lookup compares the names' addresses instead of their bytes.
+struct ByName<T> {
+    values: Vec<(&'static str, T)>,
+    /// The index in `values` for each address and length. One name can have several addresses.
+    indexes: BTreeMap<(usize, usize), usize>,
+}
+
+impl<T> Default for ByName<T> {
+    fn default() -> Self {
+        Self { values: Vec::new(), indexes: BTreeMap::new() }
+    }
+}
+
+impl<T> ByName<T> {
+    fn get_or_insert_with(&mut self, name: &'static str, create: impl FnOnce() -> T) -> &mut T {
+        let index = self.indexes.entry((name.as_ptr().addr(), name.len())).or_insert_with(|| {
+            self.values.iter().position(|(known, _)| *known == name).unwrap_or_else(|| {
+                self.values.push((name, create()));
+                self.values.len() - 1
+            })
+        });
+        &mut self.values[*index].1
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (&'static str, &T)> {
+        self.values.iter().map(|(name, value)| (*name, value))
+    }
 }
 
 /// The position, occasion, part and broker name of the reports that must agree.
@@ -157,19 +186,19 @@ impl Probes {
 
     /// Returns the counts of the `sometimes!` probes reached so far, by name.
     pub fn goals(&self) -> BTreeMap<&'static str, ProbeCount> {
-        self.state.borrow().goals.clone()
+        self.state.borrow().goals.iter().map(|(name, count)| (name, *count)).collect()
     }
 
     /// Returns the counts of the `buggify!` sites reached so far, by name.
     pub fn sites(&self) -> BTreeMap<&'static str, ProbeCount> {
-        self.state.borrow().sites.iter().map(|(name, site)| (*name, site.count)).collect()
+        self.state.borrow().sites.iter().map(|(name, site)| (name, site.count)).collect()
     }
 }
 
 impl Observer for Probes {
     fn sometimes(&self, name: &'static str, held: bool) {
         let mut state = self.state.borrow_mut();
-        let count = state.goals.entry(name).or_default();
+        let count = state.goals.get_or_insert_with(name, ProbeCount::default);
         count.reached += 1;
         count.held += u64::from(held);
         if held {
@@ -200,7 +229,7 @@ impl Observer for Probes {
     fn buggify(&self, name: &'static str) -> bool {
         let mut state = self.state.borrow_mut();
         let on = state.buggify;
-        let site = state.sites.entry(name).or_insert_with(|| {
+        let site = state.sites.get_or_insert_with(name, || {
             let rng = self.root.stream(&format!("buggify/{name}"));
             Site { enabled: rng.chance(ENABLE_CHANCE), rng, count: ProbeCount::default() }
         });

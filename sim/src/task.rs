@@ -1,28 +1,13 @@
 //! The tasks of a node. They die with the node's process, and a panic in any task fails the run.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::Arc;
-use std::task::Poll;
-
 use madsim::runtime::{Handle, NodeHandle};
 use madsim::task::JoinHandle;
-use runtime::sync::Mutex;
 use runtime::{Boxed, TaskBackend};
 
 use crate::env::SimEnv;
 use crate::node::Node;
-use crate::task_registry::{TaskGuard, TaskRegistry};
-
-/// A task panic that ended the run.
-#[derive(Clone, Debug)]
-pub(crate) struct Failure {
-    pub(crate) node: String,
-    pub(crate) task: &'static str,
-    pub(crate) message: String,
-}
-
-/// Stores the first panic.
-pub(crate) type FailureSlot = Arc<Mutex<Option<Failure>>>;
+use crate::running::{self, Running};
+use crate::task_registry::TaskRegistry;
 
 /// The task backend of one process on a node.
 pub(crate) struct SimTasks {
@@ -39,7 +24,6 @@ pub(crate) struct SimTasks {
 pub(crate) struct Spawner {
     pub(crate) env: SimEnv,
     pub(crate) madsim: Handle,
-    pub(crate) failure: FailureSlot,
     pub(crate) registry: TaskRegistry,
 }
 
@@ -61,23 +45,20 @@ impl Spawner {
         if self.registry.spawned().is_multiple_of(SPAWNS_PER_CLEANUP) {
             self.madsim.metrics().num_tasks();
         }
-        let task = match self.registry.start_delay(node, name).map(|it| self.env.after(it)) {
+        let mut task = match self.registry.start_delay(node, name).map(|it| self.env.after(it)) {
             Some(delay) => Box::pin(async move {
                 delay.await;
                 task.await
             }),
             None => task,
         };
-        let watched = Watched { node: node.clone(), name, _guard: guard };
-        process.spawn(watch(watched, task, self.failure.clone()))
+        let (mut running, timers) =
+            (Some(Running { node: node.clone(), name }), self.env.timers.clone());
+        process.spawn(std::future::poll_fn(move |context| {
+            let _registered = &guard;
+            running::enter(&mut running, timers.now(), || task.as_mut().poll(context))
+        }))
     }
-}
-
-/// The node and name of a task.
-struct Watched {
-    node: Node,
-    name: &'static str,
-    _guard: TaskGuard,
 }
 
 impl TaskBackend for SimTasks {
@@ -87,31 +68,4 @@ impl TaskBackend for SimTasks {
             drop(self.spawner.spawn(&self.process, &self.node, name, task));
         }
     }
-}
-
-/// Runs `task` and records its node and name if it panics.
-async fn watch<T>(watched: Watched, mut task: Boxed<'static, T>, failure: FailureSlot) -> T {
-    std::future::poll_fn(move |context| {
-        let polled = catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context)));
-        match polled {
-            Ok(Poll::Ready(output)) => Poll::Ready(output),
-            Ok(Poll::Pending) => Poll::Pending,
-            Err(payload) => {
-                let message = panic_message(&*payload);
-                let (node, name) = (watched.node.name().to_owned(), watched.name);
-                failure.lock().get_or_insert(Failure { node, task: name, message });
-                resume_unwind(payload)
-            }
-        }
-    })
-    .await
-}
-
-/// Returns the message of a panic payload.
-pub(crate) fn panic_message(payload: &(dyn std::any::Any + Send)) -> String {
-    payload
-        .downcast_ref::<String>()
-        .cloned()
-        .or_else(|| payload.downcast_ref::<&str>().map(|message| (*message).to_owned()))
-        .unwrap_or_else(|| "a panic without a message".to_owned())
 }

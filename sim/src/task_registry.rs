@@ -15,7 +15,10 @@ pub(crate) struct TaskRegistry(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    alive: BTreeMap<(Node, &'static str), u64>,
+    /// The node and name of each live task, at the index that its guard has.
+    alive: Vec<Option<(Node, &'static str)>>,
+    /// The unused indexes of `alive`.
+    free: Vec<usize>,
     spawned: u64,
     /// The name and the start delay of the late tasks of each node.
     late: BTreeMap<Node, (String, Duration)>,
@@ -26,8 +29,12 @@ impl TaskRegistry {
     pub(crate) fn enter(&self, node: &Node, name: &'static str) -> TaskGuard {
         let mut state = self.state();
         state.spawned += 1;
-        *state.alive.entry((node.clone(), name)).or_default() += 1;
-        TaskGuard { registry: self.clone(), node: node.clone(), name }
+        let index = state.free.pop().unwrap_or_else(|| {
+            state.alive.push(None);
+            state.alive.len() - 1
+        });
+        state.alive[index] = Some((node.clone(), name));
+        TaskGuard { registry: self.clone(), index }
     }
 
     /// See [`crate::fault::late_task::delay`].
@@ -49,8 +56,11 @@ impl TaskRegistry {
 
     /// Returns the node, name and count of the live tasks.
     pub(crate) fn alive(&self) -> Vec<(Node, &'static str, u64)> {
-        let state = self.state();
-        state.alive.iter().map(|((node, name), &count)| (node.clone(), *name, count)).collect()
+        let mut counts = BTreeMap::new();
+        for task in self.state().alive.iter().flatten() {
+            *counts.entry(task.clone()).or_default() += 1;
+        }
+        counts.into_iter().map(|((node, name), count)| (node, name, count)).collect()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -61,19 +71,13 @@ impl TaskRegistry {
 /// Unregisters a task when dropped.
 pub(crate) struct TaskGuard {
     registry: TaskRegistry,
-    node: Node,
-    name: &'static str,
+    index: usize,
 }
 
 impl Drop for TaskGuard {
     fn drop(&mut self) {
         let mut state = self.registry.state();
-        let key = (self.node.clone(), self.name);
-        if let Some(count) = state.alive.get_mut(&key) {
-            *count -= 1;
-            if *count == 0 {
-                state.alive.remove(&key);
-            }
-        }
+        state.alive[self.index] = None;
+        state.free.push(self.index);
     }
 }

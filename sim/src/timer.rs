@@ -49,8 +49,9 @@ impl Timers {
     }
 
     /// Returns the true time since the start of the simulation.
+    #[inline]
     pub(crate) fn now(&self) -> Duration {
-        self.0.time.elapsed()
+        crate::running::now().unwrap_or_else(|| self.0.time.elapsed())
     }
 
     /// Returns a timer that fires at `deadline`.

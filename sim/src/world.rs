@@ -13,7 +13,7 @@ use crate::incident::Incidents;
 use crate::probe::Probes;
 use crate::removal::Removals;
 use crate::rng;
-use crate::task::{FailureSlot, panic_message};
+use crate::running::{describe_panic, panic_message};
 use crate::timer::Timers;
 use crate::trace::Trace;
 
@@ -25,7 +25,6 @@ pub struct World {
     madsim: madsim::runtime::Runtime,
     control: Control,
     probes: Rc<Probes>,
-    failure: FailureSlot,
 }
 
 impl World {
@@ -48,11 +47,10 @@ impl World {
             journal: Default::default(),
             background,
         };
-        let failure = FailureSlot::default();
-        let control = Control::new(env, madsim.handle().clone(), failure.clone());
+        let control = Control::new(env, madsim.handle().clone());
         let probes = Probes::new(root, control.clone());
         runtime::probe::install(Some(probes.clone()));
-        Self { seed, madsim, control, probes, failure }
+        Self { seed, madsim, control, probes }
     }
 
     /// Returns the world's seed.
@@ -79,15 +77,7 @@ impl World {
         match catch_unwind(AssertUnwindSafe(|| self.madsim.block_on(future))) {
             Ok(output) => output,
             Err(payload) => {
-                let failure = self.failure.lock().clone();
-                let (seed, at) = (self.seed, self.control.elapsed());
-                let words = match failure {
-                    Some(failed) => format!(
-                        "seed {seed}, at {at:?}: task `{}` on node `{}` panicked: {}",
-                        failed.task, failed.node, failed.message
-                    ),
-                    None => format!("seed {seed}, at {at:?}: {}", panic_message(&*payload)),
-                };
+                let words = describe_panic(self.seed, self.control.elapsed(), &*payload);
                 resume_unwind(Box::new(announce(words)))
             }
         }
@@ -97,7 +87,7 @@ impl World {
 /// Prints `words` through the panic hook and returns them.
 fn announce(words: String) -> String {
     let shown = catch_unwind(|| panic!("{words}"));
-    shown.err().map_or(words, |payload| panic_message(&*payload))
+    shown.err().map_or(words, |payload| panic_message(&*payload).to_owned())
 }
 
 impl Deref for World {
@@ -117,7 +107,7 @@ impl Drop for World {
         // Kill all nodes and let the executor drop their tasks. Their wakers would otherwise leak
         // them, and one process can run thousands of worlds.
         let control = self.control.clone();
-        let _ = catch_unwind(AssertUnwindSafe(|| {
+        let dropped = catch_unwind(AssertUnwindSafe(|| {
             for node in control.nodes() {
                 control.power_fail(&node);
             }
@@ -125,5 +115,9 @@ impl Drop for World {
             self.madsim.block_on(async {});
             control.env().timers.clear();
         }));
+        if let Err(payload) = dropped {
+            // This also unregisters the task, whose time the next world would otherwise read.
+            announce(describe_panic(self.seed, self.control.elapsed(), &*payload));
+        }
     }
 }

@@ -12,7 +12,6 @@ use message::{Message, MessageQueue};
 use runtime::sometimes;
 
 use crate::attempts::Attempts;
-use crate::settle::ROUTES_SETTLE;
 use crate::stage::Stage;
 
 /// The producer number in the prober's message identities. No other producer uses it.
@@ -22,9 +21,9 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 /// The interval between retries.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Sends a message to each topic, and later to each of its queues. Retries each send until it
-/// returns `OK` or times out, and records the result.
-pub async fn probe(stage: &Stage, topics: &[String]) {
+/// Sends a message to each topic, and after `routes_left` to each of its queues. Retries each send
+/// until it returns `OK` or times out, and records the result.
+pub async fn probe(stage: &Stage, topics: &[String], routes_left: Duration) {
     let instance_name = format!("prober.{}", stage.incarnation);
     let client = stage.client(instance_name);
     let config = ProducerConfig {
@@ -38,7 +37,7 @@ pub async fn probe(stage: &Stage, topics: &[String]) {
     for topic in topics {
         prober.until_served(topic, None).await;
     }
-    stage.runtime.clock.sleep(ROUTES_SETTLE).await;
+    stage.runtime.clock.sleep(routes_left).await;
     for topic in topics {
         for queue in producer.queues(topic).await.unwrap_or_default() {
             prober.until_served(topic, Some(&queue)).await;

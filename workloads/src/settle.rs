@@ -12,7 +12,10 @@ use crate::stage::Stage;
 
 /// The time that routes need to converge. Brokers register within 30 s and clients refresh routes
 /// every 30 s. Until then a route may lack a restarted broker, whose messages would be skipped.
-pub(crate) const ROUTES_SETTLE: Duration = Duration::from_secs(65);
+pub const ROUTES_SETTLE: Duration = Duration::from_secs(65);
+
+/// The time that broadcast consumers, which commit no offsets, get for the last messages.
+const LAST_DELIVERIES: Duration = Duration::from_secs(10);
 
 /// The interval between progress checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -43,18 +46,19 @@ pub enum Stuck {
 }
 
 /// Waits until every group has committed the end offset of every queue of its topics. An unknown
-/// topic is treated as having no queues.
+/// topic is treated as having no queues. `routes_left` is the remainder of [`ROUTES_SETTLE`].
 ///
 /// # Errors
 /// Returns the undrained queues and failed requests that remain after `limit`.
 pub async fn drain(
     stage: &Stage,
     groups: &[(String, Vec<String>)],
+    routes_left: Duration,
     limit: Duration,
 ) -> Result<(), Vec<Stuck>> {
     let clock = &stage.runtime.clock;
     let deadline = clock.monotonic() + limit;
-    clock.sleep(ROUTES_SETTLE).await;
+    clock.sleep(routes_left.max(LAST_DELIVERIES)).await;
     let client = client(stage, "drain");
     let stuck = loop {
         let stuck = find_undrained(&client, groups).await;

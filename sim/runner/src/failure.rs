@@ -1,6 +1,6 @@
 //! Reports a failure: writes a report directory and prints a summary of at most forty lines.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::capsule;
@@ -193,10 +193,8 @@ pub(crate) fn summary(
         let details: Vec<String> = first.details.lines().map(str::to_owned).collect();
         part("  ", &[format!("{}: {}", first.id, first.sentence)], 1);
         part("    ", &details, DETAILS_MAX);
-        let mut others = BTreeMap::<&str, usize>::new();
-        outcome.broken[1..].iter().for_each(|other| *others.entry(&other.id).or_default() += 1);
-        let others: Vec<String> =
-            others.iter().map(|(id, count)| format!("{id} {count} times")).collect();
+        let ids = outcome.broken.iter().map(|it| it.id.as_str()).filter(|id| *id != first.id);
+        let others = Vec::from_iter(BTreeSet::from_iter(ids));
         if !others.is_empty() {
             part("    ", &[format!("also violated: {}", others.join(", "))], 1);
         }

@@ -98,9 +98,11 @@ impl Election {
         let mut deadline = handles.clock.monotonic() + keepalive_timeout;
         loop {
             // Send the handshake first, and again after every membership change.
-            let members = self.state().decision.members.clone();
-            let handshake = (handshake_since.replace(members.since) != Some(members.since))
-                .then(|| PeerMessage::Handshake(Handshake::new(&self.0.config, &members)));
+            let handshake = {
+                let members = &self.state().decision.members;
+                (handshake_since.replace(members.since) != Some(members.since))
+                    .then(|| PeerMessage::Handshake(Handshake::new(&self.0.config, members)))
+            };
             for message in handshake.into_iter().chain(next.take()) {
                 let frame = Frame::Election(serde_json::to_vec(&message)?.into());
                 handles.within(IO_TIMEOUT, frame::write(&mut to, &frame)).await?;

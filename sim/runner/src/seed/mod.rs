@@ -45,7 +45,6 @@ pub(crate) fn invariant_ids() -> Vec<&'static str> {
 /// Returns an error if the scenario is unknown or the trace cannot be written.
 pub(crate) fn one(options: &OneOptions) -> Result<bool, RunnerError> {
     let plan = entry::plan_of(&options.which.job())?;
-    let (scenario, seed) = (plan.scenario.clone(), plan.seed);
     let from = options.trace_from;
     let sink = options.trace.as_deref().map(|path| Sink::open(path, from)).transpose()?;
     let listener = sink.clone();
@@ -55,32 +54,39 @@ pub(crate) fn one(options: &OneOptions) -> Result<bool, RunnerError> {
         if let Some(listener) = &listener {
             listener.watch(&world);
         }
+        exit_on_panic(&world, &plan.scenario, listener);
         let outcome = phases::run(&world, &plan).with_probes_of(&world);
         world.trace().unwatch();
         // The process exits after this run, which is faster than freeing the world.
         std::mem::forget(world);
         SeedOutcome { cpu_ns: meter::cpu_ns_of_this_thread(), ..outcome }
     });
-    let (outcome, panic) = match run.join() {
-        Ok(outcome) => (outcome, None),
-        Err(panic) => {
-            let details = "the run panicked; the trace ends there".to_owned();
-            (SeedOutcome::crashed(&scenario, seed, details), Some(panic))
-        }
-    };
+    let outcome = run.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     let (file, peak_kib) = (options.which.file.clone(), meter::peak_kib());
     let outcome = SeedOutcome { file, peak_kib, ..outcome };
     if let Some(sink) = sink {
         sink.close(&outcome)?;
     }
-    if let Some(panic) = panic {
-        // The run's thread has printed the panic and the seed, and the parent process displays
-        // them.
-        std::panic::resume_unwind(panic);
-    }
     let line = serde_json::to_string(&outcome).expect("an outcome is serializable");
     println!("{line}");
     Ok(outcome.passed())
+}
+
+/// Makes a panic print its seed and task, complete the trace and end the process. The optimised
+/// runner does not unwind, so it cannot catch the panic.
+fn exit_on_panic(world: &sim::World, scenario: &str, sink: Option<Sink>) {
+    let (seed, control, print) = (world.seed(), world.control(), std::panic::take_hook());
+    let details = "the run panicked; the trace ends there".to_owned();
+    let outcome = SeedOutcome::crashed(scenario, seed, details);
+    std::panic::set_hook(Box::new(move |panic| {
+        print(panic);
+        // The parent process displays the last lines of this output.
+        eprintln!("{}", sim::describe_panic(seed, control.elapsed(), panic.payload()));
+        if let Some(Err(error)) = sink.clone().map(|sink| sink.close(&outcome)) {
+            eprintln!("error: {error}");
+        }
+        std::process::exit(101);
+    }));
 }
 
 /// Starts the thread of a run. In an unoptimised build, a broker's startup nearly fills the default

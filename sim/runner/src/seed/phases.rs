@@ -8,6 +8,7 @@ use broker::BrokerConfig;
 use invariants::Watch;
 use invariants::disk::{NodeDisk, Room};
 use invariants::history::What;
+use invariants::ledger::Fault;
 use invariants::promise::{
     Broker, Checks, Cluster, Flush, Replica, Replication, commit_horizon_ms, horizon_ms,
 };
@@ -43,6 +44,9 @@ const PREPARE_MAX: Duration = Duration::from_secs(120);
 const LEAVE_MAX: Duration = Duration::from_secs(120);
 /// The interval between two passes of the scrub in a run with corruption, in ms.
 const SCRUB_INTERVAL_MS: u64 = 20_000;
+/// A probe can make a queue's last file obsolete. Together with the drain, this time covers the
+/// flush of the probe and the cleaner's next pass.
+const QUEUE_CLEANUP_TIME: Duration = Duration::from_secs(15);
 /// The time in which the last changes of the clients are appended and replicated.
 const STATE_WRITE_TIME: Duration = Duration::from_secs(1);
 
@@ -258,13 +262,21 @@ async fn settle(
     if !director.run_for(limit, sent).await {
         stalls.push(verdict::stall("producers or operators did not finish", director));
     }
+    // No server starts or stops from here on, so the routes converge during the following waits.
+    let (control, routes_at) =
+        (director.control.clone(), director.control.elapsed() + settle::ROUTES_SETTLE);
+    let routes_left = move || routes_at.saturating_sub(control.elapsed());
     delayed::wait(director, limit, plan.skips).await;
     if plan.probes {
-        probe(director, limit, workloads, stalls).await;
+        probe(director, (routes_left(), limit), workloads, stalls).await;
+        let entries = director.observer.watch().ledger().entries();
+        if entries.iter().any(|entry| matches!(entry.fault, Fault::Deleted(_))) {
+            director.run_for(QUEUE_CLEANUP_TIME, |_| false).await;
+        }
     }
     let groups: Vec<_> = workloads.iter().flat_map(|workload| workload.groups()).collect();
     let stage = director.stage(&director.control.node(SETTLER));
-    let drained = async move { settle::drain(&stage, &groups, limit).await };
+    let drained = async move { settle::drain(&stage, &groups, routes_left(), limit).await };
     if let Err(stuck) = watch_settler(director, limit, drained).await {
         stalls.push(verdict::stall(&format!("consumers did not drain: {stuck}"), director));
     } else {
@@ -276,13 +288,13 @@ async fn settle(
 /// Sends a probe message to every queue.
 async fn probe(
     director: &mut Director,
-    limit: Duration,
+    (routes_left, limit): (Duration, Duration),
     workloads: &[Arc<dyn Workload>],
     stalls: &mut Vec<BrokenInvariant>,
 ) {
     let (stage, topics) = (director.stage(&director.control.node(SETTLER)), topics_of(workloads));
     let probed = async move {
-        probe::probe(&stage, &topics).await;
+        probe::probe(&stage, &topics, routes_left).await;
         Ok(())
     };
     if let Err(stuck) = watch_settler(director, limit, probed).await {
