@@ -38,6 +38,7 @@ pub(crate) struct Log<'a> {
     truncations: Vec<Truncated>,
     /// The release records that took effect, oldest first.
     pub(crate) releases: Vec<&'a Release>,
+    pub(crate) has_tier: bool,
     trims: Vec<Trimmed>,
     /// The true time and the new first offset of each `expire` record that took effect.
     expiries: BTreeMap<QueueKey, Vec<(u64, u64)>>,
@@ -101,9 +102,10 @@ impl<'a> Log<'a> {
                 }
             }
         }
+        let has_tier = kept.iter().any(|it| !it.record.changes("tierStart").is_empty());
         let trims = match &broker.copies[..] {
             // With a tier, messages outlive their segments.
-            _ if kept.iter().any(|it| !it.record.changes("tierStart").is_empty()) => Vec::new(),
+            _ if has_tier => Vec::new(),
             [only] => ledger
                 .deletions(&only.node)
                 .map(|it| Trimmed { at_ms: it.at_ms, end: it.end })
@@ -129,6 +131,7 @@ impl<'a> Log<'a> {
             lost,
             truncations,
             releases,
+            has_tier,
             trims,
             expiries,
             by_id,

@@ -101,11 +101,11 @@ fn is_superseded(lost: &Written, broker: &Broker, ledger: &Ledger) -> bool {
     })
 }
 
-/// Returns true if a deposed leader and its successor both created this record in one millisecond,
-/// for example from a timer. The bytes are equal, but their epochs differ.
+/// Returns true if a deposed leader and its successor both created this record when their clocks
+/// showed the same time, for example from a timer. The bytes are equal, but their epochs differ.
 pub(super) fn has_two_writers(written: &Written, broker: &Broker, ledger: &Ledger) -> bool {
     let is_election = |it: &Entry| matches!(it.fault, Fault::Leads { .. });
-    written.copies[1..].iter().filter(|copy| copy.written_ms == written.at_ms()).any(|copy| {
+    written.copies[1..].iter().any(|copy| {
         let entries = ledger.of(&broker.copies[copy.replica].node);
         let mut earlier = entries.filter(|it| it.at_ms <= copy.written_ms);
         let role = earlier

@@ -15,7 +15,8 @@ const DUE: Claim = Claim {
     sentence: "A leader releases only records that are older than the retention time, unless its \
                own disk is too full or a quorum has already deleted them.",
     source: "a follower that trimmed its log later leads, and consumers miss its oldest messages",
-    limits: "Requires correct clocks. A pair has no quorum, so its master's own deletion suffices.",
+    limits: "Requires correct clocks. A pair has no quorum, so its master's own deletion suffices. \
+             With a tier, a release expires no message, and any replica's full disk justifies it.",
 };
 
 fn release_is_due(model: &Model<'_>, found: &mut Found) {
@@ -48,6 +49,9 @@ fn is_forced(model: &Model<'_>, log: &Log<'_>, release: &Release) -> bool {
     };
     is_gone
         || model.ledger.full_disks.iter().any(|(node, at_ms)| {
-            *node == release.node && at_ms.abs_diff(release.at_ms) <= MEASURED_MS_MAX
+            // With a tier, followers delete no segment on their own, so their disks count as well.
+            let is_follower = log.has_tier && replicas.iter().any(|it| it.node == *node);
+            (*node == release.node || is_follower)
+                && at_ms.abs_diff(release.at_ms) <= MEASURED_MS_MAX
         })
 }

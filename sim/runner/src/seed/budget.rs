@@ -2,8 +2,9 @@
 //!
 //! A replica takes a token when its disk is lost, restored or corrupt, or forces it to delete
 //! segments that the leader has not released. If acknowledgements rely on other replicas' memory
-//! (ASYNC_FLUSH with a quorum or a synchronous slave), so does a replica that loses its memory. The
-//! token returns when the replica is whole again.
+//! (ASYNC_FLUSH with a quorum or a synchronous slave), so does a replica that loses its memory,
+//! and a member that exits with an error. A power loss that tears a log without a checkpoint counts
+//! as corruption. The token returns when the replica is whole again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,6 +65,22 @@ impl Budget {
             since_ms: since_ms.max(token.since_ms),
             is_corrupt: is_corrupt || token.is_corrupt,
         };
+    }
+
+    /// Accounts for a loss that is equivalent to `fault`, but is not in the fault log. Returns false if
+    /// it exceeds the budget.
+    pub(crate) fn charge_as(
+        &mut self,
+        cluster: &Cluster,
+        node: &str,
+        fault: &Fault,
+        at_ms: u64,
+    ) -> bool {
+        let is_permitted = self.permits(cluster, node, fault);
+        if find(cluster, node).is_some_and(|(broker, it)| takes_token(broker, it, fault)) {
+            self.take(node, at_ms, *fault == Fault::DiskLost);
+        }
+        is_permitted
     }
 
     /// Returns the tokens of the replicas for which `is_whole` is true.
@@ -142,6 +159,8 @@ fn takes_token(broker: &Broker, replica: &Replica, fault: &Fault) -> bool {
         Fault::DiskLost => true,
         Fault::PowerLoss => relies_on_memory,
         Fault::ProcessKill => relies_on_memory && replica.commit_ms.is_some(),
+        // After a fatal error, a member no longer trusts its page cache.
+        Fault::GaveUp => relies_on_memory && broker.replication == Replication::Raft,
         // After a failed writeback, the device has other bytes than consumers have read.
         _ => fault.is_log_damage() || replica.flush == Flush::Async && fault.is_log_sync_error(),
     }
@@ -175,6 +194,15 @@ mod tests {
                 assert!(budget.permits(&cluster, &n.to_string(), &Fault::PowerLoss));
                 budget.take(&n.to_string(), 0, false);
             }
+        }
+    }
+
+    #[test]
+    fn a_failed_startup_takes_a_token_only_with_async_flush() {
+        for flush in [Flush::Sync, Flush::Async] {
+            let (cluster, mut budget) = (cluster(Replication::Raft, 3, flush), Budget::default());
+            assert!(budget.charge_as(&cluster, "0", &Fault::GaveUp, 5));
+            assert_eq!(budget.permits(&cluster, "1", &Fault::DiskLost), flush == Flush::Sync);
         }
     }
 

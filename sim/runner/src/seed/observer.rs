@@ -1,7 +1,7 @@
 //! Feeds client events, disk incidents and injected faults to the invariant checker, ordered by
 //! true time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use invariants::Watch;
@@ -25,6 +25,9 @@ const INCIDENTS_MAX: usize = 1_000;
 /// How long a replica needs to become a voter again after it has caught up, in ms.
 const REJOIN_MS: u64 = 3_000;
 
+/// The end of a checkpoint's path.
+const CHECKPOINT: &str = "/checkpoint";
+
 /// Observes a run without affecting it: it uses no randomness and never waits.
 pub(crate) struct Observer {
     control: Control,
@@ -33,6 +36,8 @@ pub(crate) struct Observer {
     budget: Budget,
     /// When the tokens of the budget were last reviewed, in ms of true time.
     reviewed_ms: u64,
+    /// The nodes whose checkpoint a fault has removed at some time.
+    lost_checkpoint: BTreeSet<String>,
     /// The brokers' retention policy.
     policy: Retention,
     /// The number of injected faults of each class.
@@ -65,6 +70,7 @@ impl Observer {
             faults,
             budget: Budget::default(),
             reviewed_ms: 0,
+            lost_checkpoint: BTreeSet::new(),
             incidents: Vec::new(),
             first_fault_ms: None,
             healed_at_ms: None,
@@ -153,6 +159,9 @@ impl Observer {
 
     /// Records that a fault has removed a file.
     pub(crate) fn lost_file(&mut self, node: &str, path: &str) {
+        if path.ends_with(CHECKPOINT) {
+            self.lost_checkpoint.insert(node.to_owned());
+        }
         self.watch.lost_file(node, path);
     }
 
@@ -170,6 +179,13 @@ impl Observer {
     /// `lasts` has passed and the replica is whole.
     pub(crate) fn reserve_token(&mut self, node: &str, lasts: Duration) {
         self.budget.take(node, self.control.now_true_ms() + lasts.as_millis() as u64, true);
+    }
+
+    /// Charges the budget for a loss that is equivalent to `fault`, but excuses no other check.
+    pub(crate) fn charge_as(&mut self, node: &str, fault: &Fault, cause: &str) {
+        if !self.budget.charge_as(self.watch.cluster(), node, fault, self.control.now_true_ms()) {
+            self.watch.exceed_budget(cause.to_owned());
+        }
     }
 
     /// Adds a fault to the fault log, and charges it to the budget.
@@ -207,6 +223,13 @@ impl Observer {
                 if let Some(class) = class::of_incident(incident.kind) {
                     self.count_at(at_ms, class);
                 }
+                if self.looks_like_corruption(&incident) {
+                    self.charge_as(
+                        node.name(),
+                        &Fault::DiskLost,
+                        "a torn log had lost its checkpoint",
+                    );
+                }
                 fault_of(incident)
             }
             DiskEvent::Deletion(deletion) => Some(Fault::Deleted(deletion)),
@@ -214,6 +237,14 @@ impl Observer {
         if let Some(fault) = fault {
             self.note_fault(at_ms, node.name(), fault);
         }
+    }
+
+    /// Returns true if a power loss tore a log whose checkpoint was lost. Only the checkpoint
+    /// distinguishes pages that were never flushed from corrupt ones.
+    fn looks_like_corruption(&self, Incident { kind, node, .. }: &Incident) -> bool {
+        matches!(kind, IncidentKind::PagesLost | IncidentKind::PagesTorn)
+            && self.lost_checkpoint.contains(node.name())
+            && !self.control.disk_image(node).cache.keys().any(|it| it.ends_with(CHECKPOINT))
     }
 
     /// Counts a fault of `class` that occurs now.

@@ -135,7 +135,9 @@ fn failed_assertion(world: &World) -> Option<BrokenInvariant> {
 /// Returns the first difference between the states of two replicas, within the fault budget.
 fn divergence(world: &World, director: &Director) -> Option<BrokenInvariant> {
     let has_mismatch = world.probes().goals().get(MISMATCH).is_some_and(|it| it.held > 0);
-    let has_cause = director.observer.faults().contains_key(super::divergence::CLASS);
+    // A digest includes the ends of the queues, some of which only `expired.json` stores.
+    let has_cause = director.observer.faults().contains_key(super::divergence::CLASS)
+        || director.has_lost_expired_offsets();
     let mismatch = (has_mismatch && !has_cause)
         .then(|| "a digest differed without an injected divergence".to_owned());
     let watch = director.observer.watch();

@@ -64,6 +64,11 @@ impl Director {
         self.ended(node);
     }
 
+    /// Returns true if a fault has removed the expired offsets of any replica.
+    pub(crate) fn has_lost_expired_offsets(&self) -> bool {
+        self.operations.lost_files.values().flatten().any(|files| files == EXPIRED)
+    }
+
     /// Returns true if the fault removes files whose contents only other replicas can provide.
     pub(super) fn needs_peers(&self, strike: &Strike) -> bool {
         strike.kind == NemesisKind::LoseFiles

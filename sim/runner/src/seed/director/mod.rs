@@ -403,6 +403,9 @@ impl Director {
             leader.name().clone_into(&mut strike.node);
         }
         let Some(node) = self.control.find(&strike.node) else { return };
+        if self.replaces_retired_replica(&node, &strike) {
+            return;
+        }
         if self.keeps_budget && !self.fit_to_budget(&mut strike) {
             return;
         }
@@ -680,6 +683,8 @@ impl Director {
                     }
                     Err(error) => {
                         self.log(&node, &format!("failed to start: {error}"));
+                        let cause = "a member failed to start while another lacked data";
+                        self.observer.charge_as(node.name(), &Fault::GaveUp, cause);
                         self.end(&node, Fault::ProcessKill);
                         self.ended(&node);
                     }

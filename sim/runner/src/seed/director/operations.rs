@@ -97,6 +97,15 @@ impl Director {
         });
     }
 
+    /// Returns true if the fault gives a decommissioned pair a new replica. An operator stops such a
+    /// pair instead, and no name server lists its master.
+    pub(super) fn replaces_retired_replica(&self, node: &Node, strike: &Strike) -> bool {
+        let history = self.observer.watch().history();
+        matches!(strike.kind, NemesisKind::WipeDisk | NemesisKind::ReplaceMachine)
+            && self.has_static_role(node)
+            && self.broker_of(node).is_some_and(|(name, _)| history.is_decommissioned(&name))
+    }
+
     /// Follows the manual after a master or slave has lost its disk: the broker returns as a slave, and
     /// an operator promotes another replica unless one of them leads.
     pub(super) fn rejoin_as_slave(&mut self, node: &Node) {
