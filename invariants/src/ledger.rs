@@ -1,6 +1,7 @@
 //! The fault log: the faults that were actually injected. An invariant may excuse a loss only by
 //! citing an entry of this log.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde::Serialize;
@@ -283,6 +284,8 @@ pub fn told(entry: &Entry, epoch_ms: u64) -> String {
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     entries: Vec<Entry>,
+    /// The indexes of each node's entries.
+    by_node: BTreeMap<String, Vec<usize>>,
     /// The node of each shutdown request, and the index of the next entry. A request is not an entry
     /// itself, because it excuses no violation of the guarantees that clients observe.
     shutdown_requests: Vec<(String, usize)>,
@@ -310,7 +313,9 @@ impl Ledger {
             self.entries.last().is_none_or(|last| last.at_ms <= at_ms),
             "true time must not run backwards"
         );
-        self.entries.push(Entry { index, at_ms, node: node.into(), fault });
+        let node = node.into();
+        self.by_node.entry(node.clone()).or_default().push(index);
+        self.entries.push(Entry { index, at_ms, node, fault });
         index
     }
 
@@ -334,7 +339,8 @@ impl Ledger {
 
     /// Returns the entries of `node`, oldest first.
     pub fn of<'a>(&'a self, node: &str) -> impl DoubleEndedIterator<Item = &'a Entry> {
-        self.entries.iter().filter(move |entry| entry.node == node)
+        let indexes = self.by_node.get(node).map_or(&[][..], Vec::as_slice);
+        indexes.iter().map(|index| &self.entries[*index])
     }
 
     /// Returns the fault that terminated `node`, or `None` if the node is running.

@@ -7,7 +7,7 @@
 //! Most timers are device latencies, which are short and rarely cancelled. They bypass the queue
 //! and its driver task. Cancelling such a timer leaves a spurious wake-up.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, Waker};
@@ -34,12 +34,17 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    /// The pending timers, ordered by deadline and then by registration order.
-    queue: BTreeMap<(Duration, u64), Waker>,
+    /// The pending timers, by [`sort_key`].
+    queue: BTreeMap<u128, Waker>,
     arrivals: u64,
-    /// The times at which madsim will wake the driver task.
-    armed: BTreeSet<Duration>,
+    /// The times at which madsim will wake the driver task, latest first.
+    armed: Vec<Duration>,
     driver: Option<Waker>,
+}
+
+/// Returns a number that orders timers by deadline and then by registration.
+fn sort_key(deadline: Duration, ticket: u64) -> u128 {
+    deadline.as_nanos() << 64 | u128::from(ticket)
 }
 
 impl Timers {
@@ -94,17 +99,15 @@ impl Timers {
         let now = self.now();
         let mut state = self.state();
         state.driver.get_or_insert_with(|| driver.clone());
-        while state.armed.first().is_some_and(|at| *at <= now) {
-            state.armed.pop_first();
-        }
+        while state.armed.pop_if(|at| *at <= now).is_some() {}
         let mut due = Vec::new();
         while let Some(first) = state.queue.first_entry()
-            && first.key().0 <= now
+            && *first.key() <= sort_key(now, u64::MAX)
         {
             due.push(first.remove());
         }
-        if let Some((&(deadline, _), _)) = state.queue.first_key_value() {
-            self.arm(&mut state, deadline);
+        if let Some((&key, _)) = state.queue.first_key_value() {
+            self.arm(&mut state, Duration::from_nanos((key >> 64) as u64));
         }
         drop(state);
         due.into_iter().for_each(Waker::wake);
@@ -113,10 +116,10 @@ impl Timers {
     /// Ensures that the driver task is woken no later than `deadline`.
     fn arm(&self, state: &mut State, deadline: Duration) {
         if let Some(driver) = &state.driver
-            && state.armed.first().is_none_or(|&first| deadline < first)
+            && state.armed.last().is_none_or(|&next| deadline < next)
         {
             self.wake_after(deadline.saturating_sub(self.now()), driver);
-            state.armed.insert(deadline);
+            state.armed.push(deadline);
         }
     }
 
@@ -164,7 +167,7 @@ impl Future for Timer {
             state.arrivals += 1;
             state.arrivals
         });
-        state.queue.insert((*deadline, ticket), waker.clone());
+        state.queue.insert(sort_key(*deadline, ticket), waker.clone());
         timers.arm(&mut state, *deadline);
         Poll::Pending
     }
@@ -173,7 +176,7 @@ impl Future for Timer {
 impl Drop for Timer {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket {
-            let waker = self.timers.state().queue.remove(&(self.deadline, ticket));
+            let waker = self.timers.state().queue.remove(&sort_key(self.deadline, ticket));
             drop(waker);
         }
     }

@@ -97,20 +97,31 @@ const REPLICAS: Claim = Claim {
 
 fn replicas_have_the_state(model: &Model<'_>, found: &mut Found) {
     for log in &model.logs {
+        let mut by_end = BTreeMap::new();
         for disk in log.disks.iter().filter(|disk| disk.log.is_valid()) {
             let Some(tables) = Tables::of(disk).filter(|it| !it.is_ahead_of_log) else { continue };
             found.about(Some(&disk.node));
-            compare(log, disk, &tables, found);
+            let expected = by_end.entry(disk.log.end).or_insert_with(|| replay(log, disk.log.end));
+            compare(log, disk, (expected, &tables), found);
             found.about(None);
         }
     }
 }
 
-fn compare(log: &Log<'_>, disk: &NodeDisk, actual: &Tables, found: &mut Found) {
-    let mut expected = Tables::default();
-    for written in log.kept.iter().take_while(|it| it.record.address < disk.log.end) {
-        expected.apply(&written.record, [0; 3]);
+fn replay(log: &Log<'_>, end: u64) -> Tables {
+    let mut tables = Tables::default();
+    for written in log.kept.iter().take_while(|it| it.record.address < end) {
+        tables.apply(&written.record, [0; 3]);
     }
+    tables
+}
+
+fn compare(
+    log: &Log<'_>,
+    disk: &NodeDisk,
+    (expected, actual): (&Tables, &Tables),
+    found: &mut Found,
+) {
     for topic in expected.topics.union(&expected.deleted_topics) {
         let exists = expected.topics.contains(topic);
         found.check(actual.topics.contains(topic) == exists, [], || {

@@ -33,15 +33,22 @@ pub(crate) fn switch(prefix: &str) -> String {
         "
 /// Returns true if the mutant with this name is active in this process.
 #[doc(hidden)]
+#[inline]
 pub(crate) fn {SWITCH}(name: &str) -> bool {{
     static AWAKE: std::sync::OnceLock<Vec<String>> = std::sync::OnceLock::new();
-    AWAKE.get_or_init(|| {{
-        let program = std::env::args_os().next().unwrap_or_default();
-        let name = std::path::Path::new(&program).file_name().unwrap_or_default().to_string_lossy();
-        let listed = std::env::var({ACTIVE_VARIABLE:?}).unwrap_or_default();
-        let names = listed.split_terminator({SEPARATOR:?}).chain(name.strip_prefix({prefix:?}));
-        names.map(str::to_owned).collect()
-    }}).iter().any(|active| active == name)
+    // The compiler moves the code after a cold call out of the way of the unmodified code.
+    #[cold]
+    #[inline(never)]
+    fn is_listed(name: &str) -> bool {{
+        AWAKE.get_or_init(|| {{
+            let program = std::env::args_os().next().unwrap_or_default();
+            let name = std::path::Path::new(&program).file_name().unwrap_or_default().to_string_lossy();
+            let listed = std::env::var({ACTIVE_VARIABLE:?}).unwrap_or_default();
+            let names = listed.split_terminator({SEPARATOR:?}).chain(name.strip_prefix({prefix:?}));
+            names.map(str::to_owned).collect()
+        }}).iter().any(|active| active == name)
+    }}
+    !AWAKE.get().is_some_and(Vec::is_empty) && is_listed(name)
 }}
 "
     )

@@ -6,6 +6,7 @@
     reason = "the runner is a developer tool that uses real processes, files and time"
 )]
 
+mod allocator;
 mod branch;
 mod capsule;
 mod cli;
@@ -55,9 +56,8 @@ use clap::Parser;
 use crate::cli::{Cli, Command};
 use crate::error::RunnerError;
 
-/// Runs are short and allocate heavily, so mimalloc saves CPU; see ARCHITECTURE.md.
 #[global_allocator]
-static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
     match execute(Cli::parse()) {

@@ -48,10 +48,10 @@ pub(super) async fn wait(director: &mut Director, limit: Duration, skips: bool) 
 /// Continues the run until no broker has appended anything for a while. Brokers discard unresolved
 /// half messages long after consumers have drained, and retries can still be pending until then.
 pub(super) async fn wait_until_idle(director: &mut Director) {
+    let mut ends = log_ends(director);
     for _ in 0..IDLE_WAITS_MAX {
-        let before = log_ends(director);
         director.run_for(IDLE_INTERVAL, |_| false).await;
-        if log_ends(director) == before {
+        if std::mem::replace(&mut ends, log_ends(director)) == ends {
             return;
         }
     }

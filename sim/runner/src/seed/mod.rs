@@ -50,6 +50,7 @@ pub(crate) fn one(options: &OneOptions) -> Result<bool, RunnerError> {
     let listener = sink.clone();
     // Use a new thread, because madsim seeds a thread's hash maps on their first use.
     let run = spawn_run(move || {
+        crate::allocator::cache_freed_blocks();
         let world = sim::World::new(plan.seed);
         if let Some(listener) = &listener {
             listener.watch(&world);
