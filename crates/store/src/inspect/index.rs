@@ -269,8 +269,13 @@ impl<'a> Index<'a> {
 
     /// Checks a file's header and slots against its entries, after all entries have been read.
     fn end_file(&mut self, mut open: Open, findings: &mut Findings) {
-        let severity = self.trust.index_severity(open.last_at, u64::MAX);
-        let severity = if self.trust.unclean { severity } else { Severity::Error };
+        let severity = if self.trust.rebuilds_slots(&open.path) {
+            Severity::Note
+        } else if self.trust.unclean {
+            self.trust.index_severity(open.last_at, u64::MAX)
+        } else {
+            Severity::Error
+        };
         let mut add = |kind, at, what| {
             let file = open.path.clone();
             findings.add(Finding { severity, kind, file, at: Some(at), what });

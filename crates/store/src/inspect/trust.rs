@@ -23,8 +23,8 @@ pub(super) struct Page {
 pub(super) struct Mark {
     /// All records below this log offset are durable, and so are their queue entries.
     pub(super) durable_to: u64,
-    /// Whether the mark also covers the key index.
-    pub(super) is_indexed: bool,
+    /// The name of the newest IndexFile, or 0 if the mark does not cover the key index.
+    pub(super) index_file: u64,
 }
 
 impl Page {
@@ -32,7 +32,7 @@ impl Page {
     pub(super) fn read(page: &[u8]) -> Self {
         let has_magic = matches!(page.get(MARK_AT..MARK_AT + 8), Some(b"hotfire1" | b"hotfire2"));
         let mark = Checkpoint::decode(page)
-            .map(|mark| Mark { durable_to: mark.durable_to, is_indexed: mark.index.file != 0 });
+            .map(|mark| Mark { durable_to: mark.durable_to, index_file: mark.index.file });
         let times = [0, 8, 16].map(|at| u64_at(page, at));
         Self { times, mark, is_void: has_magic && mark.is_none() }
     }
@@ -65,12 +65,20 @@ impl Trust {
     /// Returns the severity of a missing index entry for the record at `at`.
     pub(super) fn index_severity(&self, at: u64, store_time_ms: u64) -> Severity {
         let checkpointed =
-            self.page.mark.is_some_and(|mark| mark.is_indexed && at < mark.durable_to);
+            self.page.mark.is_some_and(|mark| mark.index_file != 0 && at < mark.durable_to);
         match (checkpointed, self.unclean) {
             (true, _) => Severity::Error,
             (false, true) if store_time_ms > self.page.times[2] => Severity::Note,
             _ => Severity::Warning,
         }
+    }
+
+    /// Returns true if recovery rebuilds the slots and the header of the IndexFile at `path`. The
+    /// slots of the newest file are written lazily, so even a checkpoint does not cover them.
+    pub(super) fn rebuilds_slots(&self, path: &str) -> bool {
+        let name = path.rsplit('/').next().and_then(|name| name.parse::<u64>().ok());
+        let names = self.page.mark.map(|mark| mark.index_file).zip(name);
+        self.unclean && names.is_some_and(|(newest, name)| name >= newest)
     }
 
     /// Returns the store time up to which a RocketMQ broker considers all data durable.
@@ -99,10 +107,10 @@ mod tests {
     #[test]
     fn both_mark_versions_are_read_and_modification_invalidates_them() {
         let old = Page::read(&page(b"hotfire1", &[700, 3]));
-        assert_eq!(old.mark, Some(Mark { durable_to: 700, is_indexed: false }));
+        assert_eq!(old.mark, Some(Mark { durable_to: 700, index_file: 0 }));
         let mut bytes = page(b"hotfire2", &[900, 3, 20_260_101_000_000_000, 7]);
         let new = Page::read(&bytes);
-        assert_eq!(new.mark, Some(Mark { durable_to: 900, is_indexed: true }));
+        assert_eq!(new.mark, Some(Mark { durable_to: 900, index_file: 20_260_101_000_000_000 }));
         bytes[3] ^= 1;
         assert!(Page::read(&bytes).is_void);
         assert_eq!(Page::read(&[]), Page::default());

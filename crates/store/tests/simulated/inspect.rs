@@ -289,6 +289,28 @@ fn a_store_after_a_power_failure_has_notes_only() {
 }
 
 #[test]
+fn after_a_kill_only_the_newest_index_file_may_have_stale_slots() {
+    let world = World::new(1);
+    let node = world.node("broker");
+    world.block_on(async {
+        hotfire(&world, &node, 301).await;
+        let _running = open(&world, &node, small(FlushMode::Async)).await.unwrap();
+        world.kill(&node);
+        world.restart(&node);
+        let (disk, image) = (world.runtime(&node).disk, world.disk_image(&node).cache);
+        let files = Vec::from_iter(image.keys().filter(|path| path.starts_with("store/index/")));
+        for (path, severity) in
+            [(files[files.len() - 1], Severity::Note), (files[0], Severity::Error)]
+        {
+            flip(&disk, path, 43).await;
+            let report = checked(&disk).await;
+            assert!(report.findings.has(severity, Kind::IndexChain), "{report:#?}");
+            assert_eq!(report.is_sound(), severity == Severity::Note, "{report:#?}");
+        }
+    });
+}
+
+#[test]
 fn repair_fixes_derived_files_and_restores_tables() {
     let world = World::new(5);
     let node = world.node("broker");
