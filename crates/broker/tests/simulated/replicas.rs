@@ -313,7 +313,7 @@ fn acknowledgements_without_a_handshake_are_ignored() {
 /// original offset, and the old master returns as its slave.
 #[test]
 fn a_promoted_slave_has_everything_that_was_acknowledged() {
-    for seed in 0..30 {
+    for seed in sim::test_seeds(0..30) {
         let flush = if seed % 2 == 0 { FlushMode::Async } else { FlushMode::Sync };
         run(100 + seed, (flush, Role::SyncMaster), async |pair| {
             pair.control.sleep(SECOND).await;

@@ -157,7 +157,7 @@ async fn start_caught_up(world: &World, nodes: &[Node]) -> (Vec<Member>, u64) {
 }
 
 fn run<F: Future<Output = ()>>(scenario: impl Fn(Rc<World>, Vec<Node>) -> F) {
-    for seed in 1..=20 {
+    for seed in sim::test_seeds(1..21) {
         let world = Rc::new(World::new(seed));
         let nodes = NAMES.map(|name| world.node(name)).to_vec();
         world.clone().block_on(scenario(world, nodes));

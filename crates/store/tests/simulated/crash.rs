@@ -82,7 +82,7 @@ fn check_zeros(world: &World, node: &Node, store: &Store) {
 }
 
 fn histories(seeds: std::ops::Range<u64>, ends: &[End], config: &StoreConfig) {
-    for seed in seeds {
+    for seed in sim::test_seeds(seeds) {
         let world = World::new(seed);
         let node = world.node("broker");
         let oracle = Oracle::default();

@@ -46,7 +46,7 @@ async fn interrupted(world: &World, node: &Node, delay: Duration, rng: &Rng) {
 
 #[test]
 fn recovery_that_is_killed_anywhere_can_be_run_again() {
-    for seed in 0..60 {
+    for seed in sim::test_seeds(0..60) {
         let world = World::new(seed);
         let node = world.node("broker");
         let oracle = Oracle::default();
