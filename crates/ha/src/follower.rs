@@ -16,6 +16,7 @@ use tokio::io::{BufReader, split};
 use crate::frame::{self, Frame, Hello, Reader, Refused, Welcome, Writer};
 use crate::legacy::apply_table;
 use crate::node::Ha;
+use crate::replica_state::UNKNOWN_END;
 
 /// The backoff before a slave looks for its master again.
 pub(crate) const BACKOFF: Duration = Duration::from_millis(500);
@@ -98,7 +99,7 @@ impl Ha {
             state.epochs.replace_with(&welcome.epochs, hello.first);
             state.sync = welcome.sync;
             let is_new = term.is_none() && hello.first == hello.end;
-            let target = state.catch_up_to.or(is_new.then_some(u64::MAX));
+            let target = state.catch_up_to.or(is_new.then_some(UNKNOWN_END));
             state.catch_up_to = target.min(welcome.end).filter(|end| *end > hello.end);
             for peer in welcome.peers.iter().filter(|peer| **peer != shared.config.ha_address) {
                 state.add_peer(peer);

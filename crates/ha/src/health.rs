@@ -7,6 +7,7 @@ use protocol::replication::{Member, Status};
 
 use crate::consensus::Election;
 use crate::node::Ha;
+use crate::replica_state::UNKNOWN_END;
 
 impl Ha {
     /// The reason why a member is not ready while [`Ha::is_catching_up`] returns true.
@@ -65,9 +66,13 @@ impl Ha {
         }
         let (end, target) = (self.0.store.replicated_to(), self.state().catch_up_to);
         if let Some(target) = target.filter(|target| *target > end && self.election().is_none()) {
+            let progress = match target {
+                UNKNOWN_END => "has not reached its master".to_owned(),
+                _ => format!("has reached offset {end} of {target}"),
+            };
             return Some(format!(
-                "this slave began with an empty log and has reached offset {end} of {target}, so \
-                 it may lack acknowledged messages; run the master until it has caught up"
+                "this slave began with an empty, restored or moved store and {progress}, so it \
+                 may lack acknowledged messages; run the master until it has caught up"
             ));
         }
         self.election().filter(|election| !election.is_complete()).map(|_| {

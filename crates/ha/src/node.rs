@@ -210,9 +210,11 @@ impl Ha {
         if next == *self.state() {
             return Ok(());
         }
-        next.save(&self.0.handles.disk, &self.0.config.path).await?;
         if self.election().is_some() {
+            next.save(&self.0.handles.disk, &self.0.config.path).await?;
             next.save(&self.0.handles.disk, &copy_path(&self.0.config.path)).await?;
+        } else {
+            next.save_paired(&self.0.handles.disk, &self.0.config.path).await?;
         }
         *self.state() = next;
         Ok(())

@@ -44,10 +44,21 @@ pub struct ReplicaState {
     pub sync: bool,
     /// The replication addresses of the replicas seen so far, up to a limit.
     pub peers: Vec<String>,
-    /// The master's log end when this slave began with an empty log. Messages before it may have been
-    /// acknowledged without this store.
+    /// The master's log end when this slave began with an empty or restored log, or `u64::MAX` until
+    /// the master has reported it. Messages before it may have been acknowledged without this store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub catch_up_to: Option<u64>,
+}
+
+/// The value of [`ReplicaState::catch_up_to`] before the slave has reached its master.
+pub(crate) const UNKNOWN_END: u64 = u64::MAX;
+
+/// The state with the [identity](Disk::identity) of its file, which a copy of the file does not keep.
+#[derive(Serialize, Deserialize)]
+struct Identified {
+    #[serde(flatten)]
+    state: ReplicaState,
+    identity: Option<String>,
 }
 
 /// A failure to load or save the [`ReplicaState`].
@@ -81,6 +92,30 @@ impl ReplicaState {
     /// # Errors
     /// Returns an error if the file cannot be read or parsed.
     pub async fn load(disk: &Disk, path: &str) -> Result<Option<Self>, ReplicaStateError> {
+        Ok(Self::read(disk, path).await?.map(|file| file.state))
+    }
+
+    /// Like [`ReplicaState::load`] for a master or slave. If the file was copied from a backup, the
+    /// broker must catch up before it can be promoted.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read or parsed.
+    pub async fn load_paired(disk: &Disk, path: &str) -> Result<Option<Self>, ReplicaStateError> {
+        let Some(Identified { mut state, identity }) = Self::read(disk, path).await? else {
+            return Ok(None);
+        };
+        let failed = |source| ReplicaStateError::Disk { path: path.into(), source };
+        let identities = identity.zip(disk.identity(path).await.map_err(failed)?);
+        let is_copy = identities.is_some_and(|(recorded, actual)| recorded != actual);
+        // Without epochs, no hotfire master has relied on this store.
+        if is_copy && !state.epochs.is_empty() {
+            runtime::sometimes!("ha: a slave recognised its copied store");
+            state.catch_up_to = Some(UNKNOWN_END);
+        }
+        Ok(Some(state))
+    }
+
+    async fn read(disk: &Disk, path: &str) -> Result<Option<Identified>, ReplicaStateError> {
         let text = match disk.read(path).await {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -99,6 +134,17 @@ impl ReplicaState {
     /// Returns an error if the file cannot be written.
     pub async fn save(&self, disk: &Disk, path: &str) -> Result<(), ReplicaStateError> {
         let saved = async { disk.replace(path, &serde_json::to_vec(self)?).await }.await;
+        saved.map_err(|source| ReplicaStateError::Disk { path: path.into(), source })
+    }
+
+    /// Like [`ReplicaState::save`], and lets [`ReplicaState::load_paired`] recognise a copy of the file.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be written.
+    pub async fn save_paired(&self, disk: &Disk, path: &str) -> Result<(), ReplicaStateError> {
+        let encode =
+            |identity| Ok(serde_json::to_vec(&Identified { state: self.clone(), identity })?);
+        let saved = disk.replace_with_identity(path, encode).await;
         saved.map_err(|source| ReplicaStateError::Disk { path: path.into(), source })
     }
 

@@ -82,7 +82,7 @@ pub(crate) async fn resolve_role(
     let path = config.root_path(REPLICA_STATE_FILE);
     let known = match election {
         Some(election) => ReplicaState::load_member(&runtime.disk, &path, election).await?,
-        None => ReplicaState::load(&runtime.disk, &path).await?,
+        None => ReplicaState::load_paired(&runtime.disk, &path).await?,
     };
     let mut replica_state = known.unwrap_or_default();
     if let (Some(election), Some(peers)) = (election, &config.peers) {
@@ -111,7 +111,7 @@ pub(crate) async fn resolve_role(
             tracing::warn!("another broker has become the master; starting as its slave");
             (replica_state.seat, replica_state.promoting) = (Some(assigned), false);
             create_root(runtime, config).await?;
-            replica_state.save(&runtime.disk, &path).await?;
+            replica_state.save_paired(&runtime.disk, &path).await?;
         } else if let Some(slave) = registered.follower_with_log {
             let cause = format!(
                 "this store has never been replicated, but the slave {slave} has the log of an \

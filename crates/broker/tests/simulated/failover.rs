@@ -346,6 +346,37 @@ fn a_slave_on_a_new_disk_is_not_promoted_before_it_has_caught_up() {
 }
 
 #[test]
+fn a_restored_slave_is_not_promoted_before_it_has_caught_up() {
+    run(5, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.control.sleep(10 * SECOND).await;
+        cluster.send(0, "in the backup").await;
+        let backup = cluster.files(1);
+        cluster.send(0, "after the backup").await;
+        let (end, master) = (cluster.status(0).await.end, cluster.files(0));
+        cluster.control.kill(&cluster.node(0));
+        cluster.restore(1, &backup, "no file", cluster.replica(1));
+        for _ in 0..2 {
+            assert!(cluster.status(1).await.end < end);
+            let promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
+            let refused = cluster.request(1, promote).await.and_then(|it| it.remark);
+            assert!(refused.as_ref().is_some_and(|it| it.contains("restored")), "{refused:?}");
+            cluster.control.kill(&cluster.node(1));
+            cluster.restart(1);
+        }
+
+        // A moved master needs no operator.
+        cluster.restore(0, &master, "no file", cluster.replica(0));
+        cluster.control.sleep(30 * SECOND).await;
+        cluster.send(0, "after the move").await;
+        (0..2).for_each(|at| cluster.control.kill(&cluster.node(at)));
+        cluster.restart(1);
+        assert!(cluster.status(1).await.end > end);
+        cluster.promote(1).await;
+    });
+}
+
+#[test]
 fn a_slave_finds_a_promoted_slave_that_it_has_never_met() {
     run(6, async |cluster| {
         for at in 0..3 {
