@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::capsule;
 use crate::cli::ShrinkLimits;
+use crate::combine::ACTIVE_VARIABLE;
 use crate::entry;
 use crate::error::RunnerError;
 use crate::host::{this_program, write};
@@ -147,7 +148,11 @@ pub(crate) fn verify(outcome: &SeedOutcome, program: &Path) -> bool {
 fn command(program: &Path) -> String {
     let is_trees = program.file_name().is_some_and(|name| name == env!("CARGO_PKG_NAME"))
         && this_program().is_ok_and(|this| this == program);
-    if is_trees { "cargo sim".to_owned() } else { program.display().to_string() }
+    match std::env::var(ACTIVE_VARIABLE) {
+        Ok(mutants) => format!("{ACTIVE_VARIABLE}={mutants} {}", program.display()),
+        Err(_) if is_trees => "cargo sim".to_owned(),
+        Err(_) => program.display().to_string(),
+    }
 }
 
 /// Returns the terminal summary of a failure. `program` is the runner that failed. `same` is

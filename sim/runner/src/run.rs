@@ -61,6 +61,7 @@ pub(crate) fn run(options: &RunOptions) -> Result<bool, RunnerError> {
     });
     let took = started.elapsed();
     report.totals.elapsed_ms = took.as_millis() as u64;
+    let is_complete = bar.position() == jobs.len() as u64;
     bar.finish_and_clear();
     meter.add_to(&mut report);
     report.failures.sort_by(|a, b| (&a.scenario, a.seed).cmp(&(&b.scenario, b.seed)));
@@ -71,7 +72,7 @@ pub(crate) fn run(options: &RunOptions) -> Result<bool, RunnerError> {
     };
     let reporting = ReportOptions { reports: &options.reports, program: &program, limits };
     failure::report_all(&report.failures, &reporting)?;
-    finish(options, &report, took)
+    finish(options, &report, took, is_complete)
 }
 
 /// Adds an outcome to the report. The canary's expected failure is counted separately; if the
@@ -113,7 +114,12 @@ impl Meter {
 }
 
 /// Prints the totals, writes the JSON report, and returns true if the run passed.
-fn finish(options: &RunOptions, report: &Report, took: Duration) -> Result<bool, RunnerError> {
+fn finish(
+    options: &RunOptions,
+    report: &Report,
+    took: Duration,
+    is_complete: bool,
+) -> Result<bool, RunnerError> {
     let totals = &report.totals;
     totals.lines(Some(took)).iter().for_each(|line| println!("{line}"));
     if let Some(file) = &options.json {
@@ -132,7 +138,11 @@ fn finish(options: &RunOptions, report: &Report, took: Duration) -> Result<bool,
         println!("CPU budget exceeded: {words}");
     }
     let (first, count) = (options.range.first(), options.seeds);
-    println!("seeds {first} to {}", first.saturating_add(count).saturating_sub(1));
+    let (last, end) = (
+        first.saturating_add(count).saturating_sub(1),
+        if is_complete { "" } else { ", stopped early" },
+    );
+    println!("seeds {first} to {last}{end}");
     println!("{} passed, {} failed", totals.passed, totals.failed + u64::from(!vacuous.is_empty()));
     match totals.canary_error() {
         Some(words) => Err(RunnerError::CanaryMissed(words)),

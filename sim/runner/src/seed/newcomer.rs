@@ -216,7 +216,11 @@ async fn replicate(runtime: Runtime, config: BrokerConfig, end: u64) -> Result<(
         broker.shutdown().await.map_err(|error| error.to_string())?;
         if matches!(event, Either::Left(())) {
             if has_expired && next != EXPIRED_QUEUE.1 {
-                return Err(format!("the slave continues an expired queue of {topic} at {next}"));
+                let (queue, expected) = EXPIRED_QUEUE;
+                return Err(format!(
+                    "a slave that joined after the run continues the expired queue {queue} of \
+                     topic {topic} at offset {next} instead of {expected}"
+                ));
             }
             return Ok(());
         }
