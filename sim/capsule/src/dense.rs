@@ -59,6 +59,11 @@ const OF_GROUP_DISK: &[Kind] = &[
     NearlyFullDisk,
 ];
 
+/// The share of the synchronous pairs that lose their master while a new slave catches up.
+const NEW_SLAVES_SHARE: f64 = 0.4;
+/// The bytes per second of that catch-up, which then takes several seconds.
+const CATCH_UP_RATE: u64 = 32 << 10;
+
 /// Returns the faults of `plan`, sorted by time. Each seed uses a random subset of the kinds.
 pub(crate) fn strikes(plan: &Plan, rng: &Rng) -> Vec<Strike> {
     let Some(target) = plan.brokers.last() else { return Vec::new() };
@@ -134,6 +139,37 @@ pub(crate) fn strikes(plan: &Plan, rng: &Rng) -> Vec<Strike> {
     }
     strikes.sort_by_key(|strike| strike.at);
     strikes
+}
+
+/// Replaces or restores disks of a synchronous pair in some seeds. Shortly afterwards, the master
+/// becomes unreachable, and an operator tries to promote the slave.
+pub(crate) fn add_early_promotions(plan: &mut Plan, rng: &Rng) {
+    if !rng.chance(NEW_SLAVES_SHARE) {
+        return;
+    }
+    let mut replicas = Vec::new();
+    for broker in plan.brokers.iter_mut().filter(|it| it.replication == Replication::SyncMaster) {
+        broker.slave_catch_up_rate = Some(CATCH_UP_RATE);
+        replicas.push(broker.node.clone());
+    }
+    if replicas.is_empty() {
+        return;
+    }
+    for episode in (FULL_DISKS_EPISODES..plan.phases.fault_ms / EPISODE_MS).step_by(3) {
+        let (node, lost_ms) = (pick(&replicas, rng), episode * EPISODE_MS + rng.below(EPISODE_MS));
+        // A restore begins with its backup.
+        let (kind, age_ms) = pick(&[(WipeDisk, 0), (Restore, rng.below(2 * EPISODE_MS))], rng);
+        let [from, age, at] =
+            [lost_ms - age_ms, age_ms, lost_ms + rng.below(5_000)].map(Duration::from_millis);
+        plan.strikes.push(Strike::new(from, kind, node.clone(), age));
+        let failover = [Isolate, Promote].map(|kind| {
+            let mut fault = strike(kind, node.clone(), 1, rng);
+            (fault.at, fault.lasts) = (at, Duration::from_millis(EPISODE_MS));
+            fault.at_leader = true;
+            fault
+        });
+        plan.strikes.extend(failover);
+    }
 }
 
 /// Draws a fault within one episode, after which one member of a group is no longer whole.

@@ -31,6 +31,8 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         starts_directly: rng.stream("starts_directly").chance(0.5),
         keeps_budget: is_dense,
         downtime_ms_max: is_dense.then_some(3_000),
+        // Each split wakes the reader once more, so most seeds have few.
+        split_one_in: rng.stream("splits").chance(0.75).then_some(30),
         cut_ms: None,
         together: false,
         phases,
@@ -55,6 +57,9 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
     plan.strikes = strikes(scenario, &plan.nodes(), &rng);
     if is_dense {
         plan.strikes.extend(crate::dense::strikes(&plan, &rng));
+        if scenario.name == DENSE {
+            crate::dense::add_early_promotions(&mut plan, &rng.stream("early promotions"));
+        }
         plan.strikes.sort_by_key(|strike| strike.at);
     }
     if scenario.name == TIER {

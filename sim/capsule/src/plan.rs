@@ -37,6 +37,9 @@ pub struct Plan {
     /// The maximum time between a node's death and its restart in ms, if it differs from the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub downtime_ms_max: Option<u64>,
+    /// The network splits one in this many writes. The default is one in three.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub split_one_in: Option<u64>,
     /// The simulated time in ms at which the run is stopped early, if any. The run then does not
     /// settle, and only violations seen up to that time count.
     #[serde(default)]

@@ -19,12 +19,15 @@ use protocol::settings::REPLICATED;
 const HANDOVER_MS: u64 = 10_000;
 
 /// One replica's share of the budget.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Token {
     /// The true time of the replica's last loss, in ms.
     pub(crate) since_ms: u64,
     /// Whether the loss is inside the log instead of at its end.
     pub(crate) is_corrupt: bool,
+    /// Whether the last loss left an empty disk or a file copy. A slave can detect both, so it must
+    /// refuse a promotion until it has caught up.
+    has_new_disk: bool,
 }
 
 /// The tokens that are taken, by node.
@@ -49,6 +52,11 @@ impl Budget {
         self.tokens.is_empty()
     }
 
+    /// Returns true if every replica that may lack data can detect that and refuse a promotion.
+    pub(crate) fn permits_promotion(&self) -> bool {
+        self.tokens.values().all(|token| token.has_new_disk)
+    }
+
     fn capacity(&self, broker: &Broker) -> usize {
         let voters = broker.copies.iter().filter(|it| !self.removed.contains(&it.node)).count();
         match broker.replication {
@@ -60,11 +68,19 @@ impl Budget {
 
     /// Gives `node` a token without checking the limit.
     pub(crate) fn take(&mut self, node: &str, since_ms: u64, is_corrupt: bool) {
-        let token = self.tokens.entry(node.to_owned()).or_insert(Token { since_ms, is_corrupt });
+        let token = self.tokens.entry(node.to_owned()).or_default();
         *token = Token {
             since_ms: since_ms.max(token.since_ms),
             is_corrupt: is_corrupt || token.is_corrupt,
+            has_new_disk: false,
         };
+    }
+
+    /// Records that the loss that was just charged to `node` left an empty disk or a file copy.
+    pub(crate) fn replace_disk(&mut self, node: &str) {
+        if let Some(token) = self.tokens.get_mut(node) {
+            token.has_new_disk = true;
+        }
     }
 
     /// Accounts for a loss that is equivalent to `fault`, but is not in the fault log. Returns false if
@@ -124,8 +140,9 @@ impl Budget {
         }
         let previous = &broker.served_by(entry.at_ms.saturating_sub(1), world.ledger).node;
         let has_spare = broker.copies.len() > in_sync;
+        let has_undetected_loss = self.tokens.get(node).is_some_and(|it| !it.has_new_disk);
         let may_lack_log = match fault {
-            Fault::Leads { .. } if self.tokens.contains_key(node) => !reaches_peers(node, ""),
+            Fault::Leads { .. } if has_undetected_loss => !reaches_peers(node, ""),
             Fault::Leads { .. } => has_spare && previous != node && !reaches_peers(node, previous),
             Fault::SteppedDown { .. } => has_spare && !reaches_peers(node, ""),
             _ => false,
@@ -195,6 +212,16 @@ mod tests {
                 budget.take(&n.to_string(), 0, false);
             }
         }
+    }
+
+    #[test]
+    fn a_new_disk_permits_a_promotion_until_the_next_loss() {
+        let mut budget = Budget::default();
+        budget.take("1", 5, false);
+        budget.replace_disk("1");
+        assert!(budget.permits_promotion() && !budget.is_unused());
+        budget.take("1", 6, false);
+        assert!(!budget.permits_promotion());
     }
 
     #[test]

@@ -175,6 +175,16 @@ impl Observer {
         self.budget.is_unused()
     }
 
+    /// See [`Budget::permits_promotion`].
+    pub(crate) fn permits_promotion(&self) -> bool {
+        self.budget.permits_promotion()
+    }
+
+    /// See [`Budget::replace_disk`].
+    pub(crate) fn replace_disk(&mut self, node: &str) {
+        self.budget.replace_disk(node);
+    }
+
     /// Takes a token for a fault that the fault log does not show as a loss. The token returns when
     /// `lasts` has passed and the replica is whole.
     pub(crate) fn reserve_token(&mut self, node: &str, lasts: Duration) {

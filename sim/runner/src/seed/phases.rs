@@ -137,6 +137,9 @@ async fn play(
 
 /// Starts the servers and sets up the invariant checker with each broker's durability guarantee.
 fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Director {
+    if let Some(one_in) = plan.split_one_in {
+        control.shape_net(|shape| shape.split_one_in = one_in);
+    }
     let namesrvs: Vec<Node> = plan.namesrvs.iter().map(|name| control.node(name)).collect();
     let addresses = super::config::namesrv_addresses(&namesrvs);
     let mut cluster = Cluster::new();

@@ -459,10 +459,13 @@ impl Director {
         } else if faults.iter().any(ends) {
             self.ended(&node);
         }
-        self.at(self.control.elapsed() + strike.lasts, Step::Undo(strike));
         for fault in faults {
             self.observer.fault(node.name(), fault);
         }
+        if matches!(strike.kind, NemesisKind::WipeDisk | NemesisKind::ReplaceMachine) {
+            self.observer.replace_disk(node.name());
+        }
+        self.at(self.control.elapsed() + strike.lasts, Step::Undo(strike));
     }
 
     /// Requests a graceful shutdown. Returns false if the request is skipped.

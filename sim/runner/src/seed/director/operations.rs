@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use invariants::disk::LogScan;
+use invariants::disk::{DiskImage, LogScan};
 use invariants::fault_free::Faults;
 use invariants::ledger::Fault;
 use runtime::sync::{Either, race};
@@ -59,14 +59,17 @@ impl Director {
         if self.control.elapsed() < self.operations.snapshot_until {
             return false;
         }
-        let needs_whole_replicas =
-            matches!(strike.kind, NemesisKind::Promote | NemesisKind::RestoreGroup);
+        let permits_action = match strike.kind {
+            NemesisKind::Promote => self.observer.permits_promotion(),
+            NemesisKind::RestoreGroup => self.observer.is_budget_unused(),
+            _ => true,
+        };
         let permits = |strike: &Strike| {
             let loss = self.needs_peers(strike).then_some(Fault::DiskLost);
             loss.or_else(|| inject::worst_effect(strike))
                 .is_none_or(|fault| self.observer.permits(&strike.node, &fault))
         };
-        if permits(strike) && (!needs_whole_replicas || self.observer.is_budget_unused()) {
+        if permits(strike) && permits_action {
             return true;
         }
         strike.kind = NemesisKind::Kill;
@@ -277,6 +280,14 @@ impl Director {
         if self.keeps_budget && !self.observer.permits(node.name(), &Fault::DiskLost) {
             return;
         }
+        // The manual replaces a lost master by a promotion instead of a restore.
+        if self.has_static_role(&node) {
+            let current = self.control.disk_image(&node).cache;
+            if self.starts_as_master(&node, &backup.cache) || self.starts_as_master(&node, &current)
+            {
+                return;
+            }
+        }
         let is_snapshot = strike.place == 1 && self.is_undisturbed();
         self.log(
             &node,
@@ -300,6 +311,18 @@ impl Director {
             self.operations.snapshot_until = self.control.elapsed() + RECOGNITION_TIME;
         }
         self.observer.fault(node.name(), Fault::DiskLost);
+        if !is_snapshot {
+            self.observer.replace_disk(node.name());
+        }
+    }
+
+    /// Returns true if a broker of a pair is the master when it starts with these files.
+    fn starts_as_master(&self, node: &Node, files: &DiskImage) -> bool {
+        let role = self.servers.get(node).map(|it| &it.role);
+        match servers::replica_state(files).and_then(|it| it.seat) {
+            Some(assigned) => assigned == ha::AssignedRole::Master,
+            None => matches!(role, Some(Role::Broker(it)) if it.role != broker::Role::Slave),
+        }
     }
 
     /// Kills a broker, and zeroes a sector of its log. After the checkpoint, that rolls the sector back
