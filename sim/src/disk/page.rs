@@ -113,16 +113,14 @@ impl Pages {
     /// Reads `len` bytes at `offset`. The range must be within the length.
     pub(crate) fn read(&self, offset: u64, len: u64) -> Vec<u8> {
         assert!(offset + len <= self.len, "a read past the end");
-        let mut bytes = Vec::with_capacity(len as usize);
+        let mut bytes = vec![0; len as usize];
         let first = offset / PAGE;
         for (&number, page) in self.pages.range(first..(offset + len).div_ceil(PAGE)) {
             let start = (number * PAGE).max(offset);
             let end = ((number + 1) * PAGE).min(offset + len);
             let from = (start - number * PAGE) as usize..(end - number * PAGE) as usize;
-            bytes.resize((start - offset) as usize, 0);
-            bytes.extend_from_slice(&page[from]);
+            bytes[(start - offset) as usize..(end - offset) as usize].copy_from_slice(&page[from]);
         }
-        bytes.resize(len as usize, 0);
         bytes
     }
 
