@@ -466,6 +466,22 @@ fn message_becomes_a_dead_letter_at_the_retry_limit_despite_a_restart() {
 }
 
 #[test]
+fn dead_letter_frees_its_lease_for_the_same_pop() {
+    let mut limits = broker::Limits::default();
+    limits.pop_leases_max = 1;
+    limits.simulate();
+    run(13, config(FlushMode::Sync), async |scene| {
+        create_group(&scene, 0, &[]).await;
+        scene.send("poison").await;
+        scene.send("next").await;
+        assert_eq!(deliveries(&pop(&scene).await), [("poison", 0)]);
+        scene.control.sleep(11 * SECOND).await;
+        assert_eq!(deliveries(&pop(&scene).await), [("next", 0)]);
+    });
+    broker::Limits::default().simulate();
+}
+
+#[test]
 fn message_is_not_redelivered_when_its_dead_letter_times_out() {
     run(13, config(FlushMode::Sync), async |scene| {
         create_group(&scene, 0, &[]).await;

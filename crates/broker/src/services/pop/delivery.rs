@@ -334,7 +334,9 @@ impl Selection {
         result?;
         let capacity = match is_ordered {
             true if is_unblocked && self.deferred.is_empty() => count_max,
-            _ => leases.capacity(pop.mode),
+            true => leases.capacity(pop.mode),
+            // Dead letters and deleted messages no longer count towards the limit.
+            false => leases.capacity(pop.mode) + self.update.remove.len(),
         };
         match capacity.min(count_max - self.delivered.len()) {
             0 => Ok(()),
