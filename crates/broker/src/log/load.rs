@@ -239,11 +239,17 @@ pub(crate) fn adopt(machine: &Machine, store: &Store, applied: u64, rng: &Rng) -
             state.offsets = state.offsets.clone().with_transactions_rewound();
             (state.checks, state.delays) = (Table::default(), state.delays.lowered_to(|_| 0));
         }
-        let topics = state.topics.clone().lowered_to(end, |topic, id| queue_end(store, topic, id));
+        let known = state.topics.clone();
+        let end_of = |topic: &str, id| match queue_end(store, topic, id) {
+            // Only the snapshot knows a queue that was deleted before the start of this log.
+            0 if store.min_offset().0 > 0 => known.queue_start(topic, id),
+            next => next,
+        };
+        let topics = known.clone().lowered_to(end, end_of);
         state.topics = topics.with_queue_starts(&store.deleted_queues());
-        let (offsets, lowered) = state.offsets.lowered_to(|topic, id| {
-            u32::try_from(id).map_or(0, |id| queue_end(store, topic, id) as i64)
-        });
+        let (offsets, lowered) = state
+            .offsets
+            .lowered_to(|topic, id| u32::try_from(id).map_or(0, |id| end_of(topic, id) as i64));
         state.offsets = offsets;
         state.offsets.fences = state.offsets.fences.lowered_to(end);
         state.log_start = state.log_start.map(|start| start.min(end));

@@ -6,7 +6,7 @@ use broker::BrokerConfig;
 use bytes::Bytes;
 use protocol::header::{DeleteTopicRequestHeader, SendMessageRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
-use sim::fault::{full_disk, wiped_disk};
+use sim::fault::{bandwidth, full_disk, wiped_disk};
 
 use crate::failover::{Cluster, run};
 use crate::pop::{deliveries, header, popped};
@@ -94,6 +94,34 @@ fn quiet_queue_continues_on_a_replica_that_joins_after_retention() {
             assert_eq!(cluster.read(0, 2).await, ["new"]);
         });
     }
+}
+
+#[test]
+fn deleted_queue_continues_on_a_slave_that_is_promoted_during_its_catch_up() {
+    run(1, async |cluster| {
+        cluster.start(0, short_lived(cluster.replica(0)));
+        cluster.lead(0).await;
+        assert_eq!(cluster.try_send(0, 0, "old").await.queue_offset(), 0);
+        let delete = DeleteTopicRequestHeader { topic: TOPIC.into() };
+        cluster
+            .request(0, RemotingCommand::request(RequestCode::DELETE_TOPIC_IN_BROKER, &delete))
+            .await;
+        cluster.age().await;
+        for _ in 0..50 {
+            cluster.try_send(0, 1, &"x".repeat(20_000)).await;
+        }
+        // 1 MB takes about 10 s.
+        bandwidth::one_way(&cluster.control, &cluster.node(0), &cluster.node(1), Some(100_000));
+        cluster.start(1, cluster.replica(1));
+        cluster.control.sleep(6 * SECOND).await;
+        assert!((1..cluster.status(0).await.end).contains(&cluster.status(1).await.end));
+        cluster.control.kill(&cluster.node(0));
+        let mut promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
+        promote.ext_fields.insert(protocol::replication::ACCEPT_LOSS_FIELD, "true");
+        assert_eq!(cluster.code(1, promote).await, Some(ResponseCode::SUCCESS));
+        cluster.lead(1).await;
+        assert_eq!(cluster.try_send(1, 0, "new").await.queue_offset(), 1);
+    });
 }
 
 #[test]
