@@ -44,7 +44,8 @@ pub enum BucketFault {
     FlippedBit,
     /// A GET of an existing object fails with status 404.
     Missing,
-    /// An object under `segments/` is lost immediately after its PUT has succeeded.
+    /// A new object under `segments/` is lost immediately after its PUT has succeeded. A repeated
+    /// PUT loses nothing, because the verified object can already be the only copy of its messages.
     LostObject,
 }
 

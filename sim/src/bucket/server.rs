@@ -67,8 +67,9 @@ impl Bucket {
             "GET" if key.is_empty() => self.list(client, request),
             "GET" => self.get(client, key, request),
             "PUT" => {
+                let is_new = !self.state.lock().objects.contains_key(key);
                 self.change(client, key, Some(request.body.clone()));
-                if key.contains(super::PACKS) && self.strikes(BucketFault::LostObject) {
+                if key.contains(super::PACKS) && self.strikes(BucketFault::LostObject) && is_new {
                     self.lose(key);
                 }
                 response(200, b"")
