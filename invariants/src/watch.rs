@@ -225,6 +225,12 @@ impl Watch {
         last.map(|it| it.record.span().end)
     }
 
+    /// Sets the retention of a segment with a pending transaction. With a tier, it is
+    /// `fileReservedTime`, whereas other segments stay only for `tierLocalTime`.
+    pub fn retain_transactions(&mut self, for_ms: u64) {
+        self.ledger.transaction_retention_ms = for_ms;
+    }
+
     /// Records that the faults exceed what the configuration tolerates. The reference model then
     /// does not apply.
     pub fn exceed_budget(&mut self, reason: String) {

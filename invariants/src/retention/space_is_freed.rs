@@ -1,6 +1,6 @@
 //! E4: retention soon deletes the segments that are due for deletion.
 
-use crate::disk::Room;
+use crate::disk::{Halves, Room};
 use crate::prelude::*;
 
 /// How long a segment may remain after it is due for deletion, in ms. This allows several cleanup
@@ -37,12 +37,17 @@ fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
         };
         found.about(Some(&disk.node));
         let files = deletable(disk);
-        let expired = |file: &&File| {
-            file.newest_ms.is_some_and(|at| at + room.kept_ms + FREED_MS_MAX < now_ms)
+        let first_end = disk.log_files().get(1).copied();
+        let kept_ms = match Halves::of(&disk.log).undecided().any(|it| Some(it.address) < first_end)
+        {
+            true => room.kept_ms.max(world.ledger.transaction_retention_ms),
+            false => room.kept_ms,
         };
+        let expired =
+            |file: &&File| file.newest_ms.is_some_and(|at| at + kept_ms + FREED_MS_MAX < now_ms);
         let old = files.first().filter(expired);
         found.check(old.is_none(), [], || {
-            format!("the segment {:?} has outlived the retention time of {} ms", old, room.kept_ms)
+            format!("the segment {old:?} has outlived the retention time of {kept_ms} ms")
         });
         let percent = room.forcible_percent + OVER_PERCENT_MAX;
         let is_over = room.used * 100 > room.capacity * percent;

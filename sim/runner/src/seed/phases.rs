@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker::BrokerConfig;
 use invariants::Watch;
-use invariants::disk::{Halves, NodeDisk, Room};
+use invariants::disk::{NodeDisk, Room};
 use invariants::history::What;
 use invariants::ledger::Fault;
 use invariants::promise::{
@@ -197,7 +197,8 @@ fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Director {
     }
     let truth = control.clone();
     let recorder = Recorder::new(move || truth.now_true_ms()).overheard(notes::listener(control));
-    let watch = Watch::new(cluster, invariants::all());
+    let mut watch = Watch::new(cluster, invariants::all());
+    watch.retain_transactions(brokers.first().map_or(0, |it| it.1.store.retention.reserved_ms));
     // All brokers of a run have the same retention policy.
     let policy = plan.brokers.first().map(super::config::retention).unwrap_or_default();
     let observer = Observer::new(control.clone(), recorder.clone(), watch, policy);
@@ -340,7 +341,7 @@ async fn end(
         .map(|server| {
             let images = director.control.disk_image(&server.node);
             let disk = NodeDisk::new(server.node.name(), images.cache).on_device(images.durable);
-            let policy = &retention_of(server, &disk, director.observer.policy());
+            let policy = director.observer.policy();
             let clock_ms = delayed::clock_ms(&director.control, &server.node);
             let disk = disk.at_ms(clock_ms).looked_at(director.control.now_true_ms());
             NodeDisk { room: room(&director.control, &server.node, policy), ..disk }
@@ -354,18 +355,6 @@ fn topics_of(workloads: &[Arc<dyn Workload>]) -> Vec<String> {
     let topics: BTreeSet<String> =
         workloads.iter().flat_map(|workload| workload.topics()).collect();
     topics.into_iter().collect()
-}
-
-/// Returns the retention of a broker's oldest segment. With a tier, `local` has `tierLocalTime`, but
-/// a pending transaction is retained for `fileReservedTime`.
-fn retention_of(server: &Server, disk: &NodeDisk, local: &Retention) -> Retention {
-    let end = disk.log_files().get(1).copied();
-    let is_pending = Halves::of(&disk.log).undecided().any(|half| Some(half.address) < end);
-    let reserved_ms = match &server.role {
-        Role::Broker(config) if is_pending => config.store.retention.reserved_ms,
-        _ => 0,
-    };
-    Retention { reserved_ms: reserved_ms.max(local.reserved_ms), ..*local }
 }
 
 /// Returns a broker's disk usage and retention limits, or `None` if its disk cannot be queried.
