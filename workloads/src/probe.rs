@@ -12,6 +12,7 @@ use message::{Message, MessageQueue};
 use runtime::sometimes;
 
 use crate::attempts::Attempts;
+use crate::settle::ROUTES_SETTLE;
 use crate::stage::Stage;
 
 /// The producer number in the prober's message identities. No other producer uses it.
@@ -21,9 +22,14 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 /// The interval between retries.
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// Calls [`probe_after`] with the whole of [`ROUTES_SETTLE`].
+pub async fn probe(stage: &Stage, topics: &[String]) {
+    probe_after(stage, topics, ROUTES_SETTLE).await;
+}
+
 /// Sends a message to each topic, and after `routes_left` to each of its queues. Retries each send
 /// until it returns `OK` or times out, and records the result.
-pub async fn probe(stage: &Stage, topics: &[String], routes_left: Duration) {
+pub async fn probe_after(stage: &Stage, topics: &[String], routes_left: Duration) {
     let instance_name = format!("prober.{}", stage.incarnation);
     let client = stage.client(instance_name);
     let config = ProducerConfig {

@@ -45,12 +45,24 @@ pub enum Stuck {
     },
 }
 
+/// Calls [`drain_after`] with the whole of [`ROUTES_SETTLE`].
+///
+/// # Errors
+/// Returns the errors of [`drain_after`].
+pub async fn drain(
+    stage: &Stage,
+    groups: &[(String, Vec<String>)],
+    limit: Duration,
+) -> Result<(), Vec<Stuck>> {
+    drain_after(stage, groups, ROUTES_SETTLE, limit).await
+}
+
 /// Waits until every group has committed the end offset of every queue of its topics. An unknown
 /// topic is treated as having no queues. `routes_left` is the remainder of [`ROUTES_SETTLE`].
 ///
 /// # Errors
 /// Returns the undrained queues and failed requests that remain after `limit`.
-pub async fn drain(
+pub async fn drain_after(
     stage: &Stage,
     groups: &[(String, Vec<String>)],
     routes_left: Duration,

@@ -280,7 +280,7 @@ async fn settle(
     }
     let groups: Vec<_> = workloads.iter().flat_map(|workload| workload.groups()).collect();
     let stage = director.stage(&director.control.node(SETTLER));
-    let drained = async move { settle::drain(&stage, &groups, routes_left(), limit).await };
+    let drained = async move { settle::drain_after(&stage, &groups, routes_left(), limit).await };
     if let Err(stuck) = watch_settler(director, limit, drained).await {
         stalls.push(verdict::stall(&format!("consumers did not drain: {stuck}"), director));
     } else {
@@ -298,7 +298,7 @@ async fn probe(
 ) {
     let (stage, topics) = (director.stage(&director.control.node(SETTLER)), topics_of(workloads));
     let probed = async move {
-        probe::probe(&stage, &topics, routes_left).await;
+        probe::probe_after(&stage, &topics, routes_left).await;
         Ok(())
     };
     if let Err(stuck) = watch_settler(director, limit, probed).await {
