@@ -267,6 +267,11 @@ impl Run {
         }
     }
 
+    /// Calls [`Watch::retain_transactions`].
+    pub(crate) fn retain_transactions(&mut self, for_ms: u64) {
+        self.watch.get_mut().retain_transactions(for_ms);
+    }
+
     /// Fsyncs the whole log of `node`.
     pub(crate) fn flush(&mut self, node: &str) {
         self.watch.get_mut().flushed((self.now_ms, self.now_ms), node, LOG, 0..u64::MAX);

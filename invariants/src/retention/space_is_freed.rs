@@ -26,7 +26,7 @@ const CLAIM: Claim = Claim {
              with no disk error since startup and no clock fault on them or their leader. \
              Does not check the age of a \
              segment whose records are unknown. Tolerates disk usage of one percent above the \
-             ratio.",
+             ratio. With a tier, a pending transaction expires after fileReservedTime.",
 };
 
 fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
@@ -108,7 +108,12 @@ mod tests {
     }
 
     fn quiet(disk: NodeDisk) -> Run {
+        quiet_with_transactions(disk, 0)
+    }
+
+    fn quiet_with_transactions(disk: NodeDisk, retained_ms: u64) -> Run {
         let mut run = Run::new(CHECK, Flush::Sync);
+        run.retain_transactions(retained_ms);
         run.fault(Fault::Started);
         run.pass(5 * FREED_MS_MAX);
         run.send(0, 0);
@@ -122,6 +127,18 @@ mod tests {
         let short = disk(&[Identity::new(1, 0, 0)]);
         let room = Room { used: 99, capacity: 100, kept_ms: 1, forcible_percent: 85 };
         quiet(short.with_room(room)).assert_green();
+    }
+
+    #[test]
+    fn a_pending_transaction_retains_only_its_own_segment_and_for_a_limited_time() {
+        let pending_at = |record: usize| {
+            let mut disk = full(1_000, 10);
+            disk.log.records[record].topic = "RMQ_SYS_TRANS_HALF_TOPIC".into();
+            disk
+        };
+        quiet_with_transactions(pending_at(4), u64::MAX / 2).assert_green();
+        quiet_with_transactions(pending_at(4), 2_000).assert_red(&[]);
+        quiet_with_transactions(pending_at(5), u64::MAX / 2).assert_red(&[]);
     }
 
     #[test]
