@@ -53,9 +53,12 @@ fn compare(replica: &Replica, own: &Digest, leader: &Digest) {
     let differs =
         |name: &&String| leader.parts.get(*name).is_some_and(|it| *it != own.parts[*name]);
     let mut parts: Vec<String> = own.parts.keys().filter(differs).cloned().collect();
-    parts.extend(find_short_queue(replica, leader));
+    let short_queue = find_short_queue(replica, leader);
+    let has_failed = has_mismatch(&parts) || short_queue.is_some();
+    runtime::sometimes!("broker: a digest revealed a short queue", short_queue.is_some());
+    parts.extend(short_queue);
     let mut counts = replica.machine.digests.lock();
-    if !has_mismatch(&parts) {
+    if !has_failed {
         (counts.verified, counts.consecutive_mismatches) = (counts.verified + 1, 0);
         return;
     }

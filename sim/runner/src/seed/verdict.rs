@@ -20,8 +20,10 @@ const EVENTS_MAX: usize = 40;
 /// A `sometimes!` probe that every run reaches with a false condition.
 const NEVER: &str = "runner: a goal that cannot hold";
 
-/// The `sometimes!` probe of a replica whose digest differs from its leader's.
+/// The `sometimes!` probe of a state whose hashes differ from a digest.
 const MISMATCH: &str = "broker: a state digest differed";
+/// The `sometimes!` probe of a replica whose queue ends before the offset in a digest.
+const SHORT_QUEUE: &str = "broker: a digest revealed a short queue";
 
 /// Returns the outcome of a completed run.
 pub(crate) fn outcome(
@@ -134,10 +136,10 @@ fn failed_assertion(world: &World) -> Option<BrokenInvariant> {
 
 /// Returns the first difference between the states of two replicas, within the fault budget.
 fn divergence(world: &World, director: &Director) -> Option<BrokenInvariant> {
-    let has_mismatch = world.probes().goals().get(MISMATCH).is_some_and(|it| it.held > 0);
-    // A digest includes the ends of the queues, some of which only `expired.json` stores.
-    let has_cause = director.observer.faults().contains_key(super::divergence::CLASS)
-        || director.has_lost_expired_offsets();
+    let has_held = |probe| world.probes().goals().get(probe).is_some_and(|it| it.held > 0);
+    let has_mismatch =
+        has_held(MISMATCH) || has_held(SHORT_QUEUE) && !director.has_shortened_a_queue();
+    let has_cause = director.observer.faults().contains_key(super::divergence::CLASS);
     let mismatch = (has_mismatch && !has_cause)
         .then(|| "a digest differed without an injected divergence".to_owned());
     let watch = director.observer.watch();

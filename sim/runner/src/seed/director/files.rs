@@ -32,6 +32,8 @@ impl Director {
             .entry(strike.node.clone())
             .or_default()
             .push(strike.files.clone());
+        self.operations.has_shortened_a_queue |=
+            strike.files == EXPIRED && self.has_static_role(node);
         let files = self.control.disk_image(node).cache;
         let is_lost = |path: &str| {
             path.contains(&strike.files)
@@ -64,9 +66,10 @@ impl Director {
         self.ended(node);
     }
 
-    /// Returns true if a fault has removed the expired offsets of any replica.
-    pub(crate) fn has_lost_expired_offsets(&self) -> bool {
-        self.operations.lost_files.values().flatten().any(|files| files == EXPIRED)
+    /// Returns true if a fault has removed the expired offsets of a master or slave. Unlike a group
+    /// member, a master then starts with short queues, and recovers their ends from its slaves.
+    pub(crate) fn has_shortened_a_queue(&self) -> bool {
+        self.operations.has_shortened_a_queue
     }
 
     /// Returns true if the fault removes files whose contents only other replicas can provide.

@@ -62,6 +62,8 @@ struct Operations {
     is_converting: bool,
     /// The path fragments of the files that each node has lost.
     lost_files: BTreeMap<String, Vec<String>>,
+    /// See [`Director::has_shortened_a_queue`].
+    has_shortened_a_queue: bool,
 }
 
 /// A scheduled action.
