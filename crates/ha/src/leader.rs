@@ -1,7 +1,6 @@
 //! The leader side of replication: validates handshakes and streams the log, in every mode.
 
 use std::io;
-use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -58,7 +57,7 @@ impl Ha {
                     }
                     Ok(epochs) => Box::pin(self.replicate_to(stream, &hello, epochs)).await?,
                     Err(refused) => {
-                        self.log_refusal(&hello.address, &refused.cause);
+                        self.log_refusal(&hello, &refused);
                         frame::write(&mut stream, &Frame::Refused(refused)).await?;
                     }
                 },
@@ -78,13 +77,21 @@ impl Ha {
             .ok()?
     }
 
-    fn log_refusal(&self, slave: &str, cause: &str) {
+    fn log_refusal(&self, hello: &Hello, refused: &Refused) {
+        let (slave, cause) = (hello.address.as_str(), refused.cause.as_str());
         if let Mode::Group(_) = self.0.mode {
             // Followers retry until the elected leader has started.
             tracing::debug!(slave, cause, "refused a follower; it will retry");
         } else if let Some(suppressed) = self.0.refusal_log.admit(self.0.handles.clock.monotonic())
         {
-            tracing::warn!(slave, cause, suppressed, "refused a slave");
+            if hello.recovers_tail {
+                // The master logs the cause, most of whose texts assume the usual roles.
+                tracing::info!(master = hello.address, "sent no log tail to a starting master");
+            } else if refused.begin_at.is_some() {
+                tracing::info!(slave, cause, suppressed, "a slave will replicate the whole log");
+            } else {
+                tracing::warn!(slave, cause, suppressed, "refused a slave");
+            }
         }
     }
 
@@ -162,7 +169,7 @@ impl Ha {
         }
         match common {
             Some(common) if common < first && !config.leads || common < hello.first => {
-                refuse(describe_gap(common, first, hello.first..hello.end))
+                refuse(describe_gap(config.leads, common, first, hello.first))
             }
             Some(common) if common < hello.end => {
                 let cause =
@@ -406,27 +413,22 @@ impl Ha {
     }
 }
 
-/// Explains why a slave cannot resume at `common`, the offset up to which both logs are identical.
-/// That offset precedes the start of the master's log or of the slave's log.
-fn describe_gap(common: u64, master_first: u64, slave: Range<u64>) -> String {
-    let cause = if common < slave.start {
+/// Explains why a peer cannot resume at `common`, the offset up to which both logs are identical.
+/// That offset precedes the start of one log. Unless this node `leads`, the peer is a starting
+/// master, which may have the only complete store.
+fn describe_gap(leads: bool, common: u64, own_first: u64, peer_first: u64) -> String {
+    if leads {
         format!(
             "the slave's log diverges from the master's at offset {common}, and cannot be \
-             truncated there because it starts at {}",
-            slave.start
-        )
-    } else if common < slave.end {
-        format!(
-            "the slave's log diverges from the master's at offset {common}, but retention has \
-             deleted the master's log up to {master_first}"
+             truncated there because it starts at {peer_first}; move the slave's store aside and \
+             restart it with an empty store"
         )
     } else {
         format!(
-            "the slave's log ends at {common}, but the master's starts at {master_first}, because \
-             retention deleted the data in between"
+            "the logs are identical only up to offset {common}, but the slave's starts at \
+             {own_first} and the master's at {peer_first}"
         )
-    };
-    format!("{cause}; move the slave's store aside and restart it with an empty store")
+    }
 }
 
 #[cfg(test)]
@@ -434,14 +436,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_is_attributed_to_the_log_that_lacks_the_data() {
-        for (master_first, slave, expected) in [
-            (0, 200..300, "at offset 100, and cannot be truncated there because it starts at 200"),
-            (200, 0..150, "at offset 100, but retention has deleted the master's log up to 200"),
-            (200, 0..100, "ends at 100, but the master's starts at 200"),
-        ] {
-            let cause = describe_gap(100, master_first, slave);
-            assert!(cause.contains(expected), "{cause}");
-        }
+    fn only_a_master_advises_emptying_the_store_of_its_peer() {
+        let master = describe_gap(true, 100, 0, 200);
+        assert!(master.contains("it starts at 200; move the slave's store aside"), "{master}");
+        let slave = describe_gap(false, 100, 0, 200);
+        assert!(slave.ends_with("the slave's starts at 0 and the master's at 200"), "{slave}");
     }
 }
