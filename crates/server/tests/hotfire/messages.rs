@@ -141,7 +141,9 @@ fn follow_continues_after_the_last_messages() {
         .unwrap();
     let mut lines = BufReader::new(consumer.stdout.take().unwrap()).lines();
     assert_eq!(lines.next().unwrap().unwrap(), "newest");
-    assert_eq!(json_lines(&server.command("produce -t T --json live", "")).len(), 1);
+    let receipts = json_lines(&server.command("produce -t T --json live", ""));
+    assert_eq!(receipts.len(), 1);
+    assert_eq!(receipts[0]["status"], "SEND_OK");
     assert_eq!(lines.next().unwrap().unwrap(), "live");
     assert!(consumer.wait().unwrap().success());
 }

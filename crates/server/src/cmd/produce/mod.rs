@@ -289,6 +289,7 @@ impl Sender<'_> {
                 "offset": (!self.args.is_delayed()).then_some(offset),
                 "messageId": id,
                 "offsetMessageId": offset_ids.next(),
+                "status": status_name(result.status),
             });
             text += &output::result_line(self.args.json, &object, id);
         }
@@ -329,6 +330,16 @@ impl Sender<'_> {
             *queue = Some(result.queue.clone());
         }
         Ok(result)
+    }
+}
+
+/// Returns the name of a status in RocketMQ's Java client.
+fn status_name(status: SendStatus) -> &'static str {
+    match status {
+        SendStatus::Ok => "SEND_OK",
+        SendStatus::FlushDiskTimeout => "FLUSH_DISK_TIMEOUT",
+        SendStatus::FlushSlaveTimeout => "FLUSH_SLAVE_TIMEOUT",
+        SendStatus::SlaveNotAvailable => "SLAVE_NOT_AVAILABLE",
     }
 }
 
