@@ -47,6 +47,8 @@ const SCRUB_INTERVAL_MS: u64 = 20_000;
 /// A probe can make a queue's last file obsolete. Together with the drain, this time covers the
 /// flush of the probe and the cleaner's next pass.
 const QUEUE_CLEANUP_TIME: Duration = Duration::from_secs(15);
+/// The time in which brokers finish the sends of a producer that has died or timed out.
+const ABANDONED_SEND_TIME: Duration = Duration::from_secs(10);
 /// The time in which the last changes of the clients are appended and replicated.
 const STATE_WRITE_TIME: Duration = Duration::from_secs(1);
 
@@ -270,6 +272,10 @@ async fn settle(
     let (control, routes_at) =
         (director.control.clone(), director.control.elapsed() + settle::ROUTES_SETTLE);
     let routes_left = move || routes_at.saturating_sub(control.elapsed());
+    if plan.skips && plan.brokers.iter().any(|it| it.duplicate_window_ms.is_some()) {
+        // Skipping time ends the window of deduplication, so no send may be in progress.
+        director.run_for(ABANDONED_SEND_TIME, |_| false).await;
+    }
     delayed::wait(director, limit, plan.skips).await;
     if plan.probes {
         probe(director, (routes_left(), limit), workloads, stalls).await;
