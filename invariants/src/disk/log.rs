@@ -1,5 +1,7 @@
 //! Decodes the CommitLog: consecutive records in consecutive segment files.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use message::PhysicalOffset;
 
@@ -187,6 +189,13 @@ pub struct LogScan {
 impl LogScan {
     /// Decodes the log of a disk. A missing log is treated as an empty log that starts at 0.
     pub fn of(image: &DiskImage) -> Self {
+        Self::reusing(image, Vec::new())
+    }
+
+    /// Like [`LogScan::of`], but does not decode a record again if it is among the `known` records of
+    /// another scan, with the same offset and bytes.
+    pub fn reusing(image: &DiskImage, known: Vec<Record>) -> Self {
+        let mut known = VecDeque::from(known);
         let files = log_files(image);
         let start = files.first().map_or(0, |(base, _)| *base);
         let (records, blanks) = (Vec::new(), Vec::new());
@@ -199,7 +208,7 @@ impl LogScan {
                 break;
             }
             next = base + bytes.len() as u64;
-            if !scan.read_file(*base, bytes) {
+            if !scan.read_file(*base, bytes, &mut known) {
                 break;
             }
         }
@@ -210,7 +219,7 @@ impl LogScan {
     /// Decodes the bytes of one write at log offset `address`.
     pub(crate) fn of_write(address: u64, bytes: &Bytes) -> Self {
         let mut scan = Self { start: address, ..Self::of(&DiskImage::new()) };
-        scan.read_file(address, bytes);
+        scan.read_file(address, bytes, &mut VecDeque::new());
         scan
     }
 
@@ -265,10 +274,22 @@ impl LogScan {
     }
 
     /// Decodes one segment. Returns false if the log ends in this segment.
-    fn read_file(&mut self, base: u64, file: &Bytes) -> bool {
+    fn read_file(&mut self, base: u64, file: &Bytes, known: &mut VecDeque<Record>) -> bool {
         let mut at = 0;
         while at < file.len() {
             self.end = base + at as u64;
+            while known.front().is_some_and(|it| it.address < self.end) {
+                known.pop_front();
+            }
+            let is_same =
+                |it: &&Record| it.address == self.end && file[at..].starts_with(&it.bytes);
+            if let Some(len) = known.front().filter(is_same).map(|it| it.bytes.len()) {
+                // Replacing the bytes frees the other scan's image.
+                let bytes = file.slice(at..at + len);
+                self.records.extend(known.pop_front().map(|it| Record { bytes, ..it }));
+                at += len;
+                continue;
+            }
             let rest = file.slice(at..);
             match (number::<4>(&rest, 0), number::<4>(&rest, 4)) {
                 (Some(stated), Some(MAGIC_BLANK)) => {
@@ -432,6 +453,19 @@ fn fields(bytes: Bytes, topic_len_len: usize, address: u64) -> Option<Record> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_records_of_another_log_do_not_change_a_scan() {
+        let images = [&[0, 1, 2][..], &[0, 7, 2, 3, 4, 5, 6], &[]].map(|ops| {
+            crate::testing::image(&Vec::from_iter(ops.iter().map(|op| Identity::new(1, *op, 0))))
+        });
+        for image in &images {
+            for other in &images {
+                let scan = LogScan::reusing(image, LogScan::of(other).records);
+                assert_eq!(format!("{scan:?}"), format!("{:?}", LogScan::of(image)));
+            }
+        }
+    }
 
     #[test]
     fn a_flipped_header_bit_is_located_even_if_the_body_is_corrupt() {

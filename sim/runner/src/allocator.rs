@@ -7,7 +7,7 @@
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
-use std::ptr;
+use std::ptr::{self, NonNull};
 
 use mimalloc::MiMalloc;
 
@@ -16,21 +16,30 @@ const STEP: usize = 16;
 /// The number of size classes. Larger blocks bypass the cache.
 const CLASSES: usize = 256;
 
-thread_local! {
-    static IS_CACHING: Cell<bool> = const { Cell::new(false) };
+/// The free blocks of one thread.
+struct Cache {
+    is_enabled: Cell<bool>,
     /// The first free block of each size class. A free block starts with the address of the next.
-    static FREE: [Cell<*mut u8>; CLASSES] = const { [const { Cell::new(ptr::null_mut()) }; CLASSES] };
+    free: [Cell<*mut u8>; CLASSES],
+}
+
+thread_local! {
+    // The allocator uses `try_with`, because `with` is not inlined across codegen units.
+    static CACHE: Cache = const {
+        Cache { is_enabled: Cell::new(false), free: [const { Cell::new(ptr::null_mut()) }; CLASSES] }
+    };
 }
 
 /// Enables the cache for this thread. The cached blocks are not released when the thread ends.
 pub(crate) fn cache_freed_blocks() {
-    IS_CACHING.set(true);
+    CACHE.with(|cache| cache.is_enabled.set(true));
 }
 
 /// The global allocator.
 pub(crate) struct Allocator;
 
 /// Returns the size class of a small block. Allocations are never empty.
+#[inline]
 fn class_of(layout: Layout) -> Option<usize> {
     let class = layout.size().wrapping_sub(1) / STEP;
     (class < CLASSES && layout.align() <= STEP).then_some(class)
@@ -48,26 +57,29 @@ fn block_of(layout: Layout) -> Layout {
 // SAFETY: every block comes from mimalloc with the layout `block_of`, so it fits each request of its
 // size class, and a pointer. A block is in at most one list, and only while it is free.
 unsafe impl GlobalAlloc for Allocator {
+    #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        FREE.with(|free| match class_of(layout).map(|class| &free[class]) {
-            Some(first) if !first.get().is_null() => {
-                // SAFETY: `dealloc` has written the address of the next block.
-                first.replace(unsafe { first.get().cast::<*mut u8>().read() })
-            }
-            // SAFETY: the block is at least as large as `layout`, which is not empty.
-            _ => unsafe { MiMalloc.alloc(block_of(layout)) },
-        })
+        let cached = CACHE.try_with(|cache| {
+            let first = &cache.free[class_of(layout)?];
+            let block = NonNull::new(first.get())?;
+            // SAFETY: `dealloc` has written the address of the next block.
+            Some(first.replace(unsafe { block.cast::<*mut u8>().read() }))
+        });
+        // SAFETY: the block is at least as large as `layout`, which is not empty.
+        cached.ok().flatten().unwrap_or_else(|| unsafe { MiMalloc.alloc(block_of(layout)) })
     }
 
+    #[inline]
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        match class_of(layout).filter(|_| IS_CACHING.get()) {
-            Some(class) => {
-                let next = FREE.with(|free| free[class].replace(block));
-                // SAFETY: the caller no longer uses the block.
-                unsafe { block.cast::<*mut u8>().write(next) }
-            }
+        let next = CACHE.try_with(|cache| {
+            let class = class_of(layout).filter(|_| cache.is_enabled.get())?;
+            Some(cache.free[class].replace(block))
+        });
+        match next {
+            // SAFETY: the caller no longer uses the block.
+            Ok(Some(next)) => unsafe { block.cast::<*mut u8>().write(next) },
             // SAFETY: `alloc` has requested the block with this layout.
-            None => unsafe { MiMalloc.dealloc(block, block_of(layout)) },
+            _ => unsafe { MiMalloc.dealloc(block, block_of(layout)) },
         }
     }
 }

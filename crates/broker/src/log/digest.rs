@@ -5,6 +5,7 @@
 //! field that the encoding loses still differs.
 
 use std::collections::BTreeMap;
+use std::fmt::{Debug, Write};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use message::topic;
@@ -83,9 +84,12 @@ pub(super) fn report_marked(
     at: Positions,
     occasion: Occasion,
 ) {
-    let report = |position, part, value: &dyn std::fmt::Debug| {
+    let mut text = String::with_capacity(4_096);
+    let mut report = |position, part, value: &dyn Debug| {
         if position != UNKNOWN {
-            report_state(&config.name, position, occasion, part, &format!("{value:?}"));
+            text.clear();
+            _ = write!(text, "{value:?}");
+            report_state(&config.name, position, occasion, part, &text);
         }
     };
     let State { topics, groups, offsets, locks, overrides, .. } = state;

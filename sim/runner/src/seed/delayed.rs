@@ -2,9 +2,10 @@
 //!
 //! Pending messages are found by decoding the raw disks, not by querying the product.
 
+use std::mem::{replace, take};
 use std::time::Duration;
 
-use invariants::disk::{Delayed, LogScan};
+use invariants::disk::{Delayed, LogScan, Record};
 use invariants::ledger::Fault;
 use sim::fault::clock;
 use sim::{Control, Node};
@@ -35,7 +36,8 @@ const SKIPS_MAX: u32 = 200;
 pub(super) async fn wait(director: &mut Director, limit: Duration, skips: bool) {
     let end = director.control.elapsed() + limit;
     let mut left = if skips { SKIPS_MAX } else { 0 };
-    while let Some(next_ms) = next_due(director, &mut left) {
+    let mut known = Vec::new();
+    while let Some(next_ms) = next_due(director, &mut left, &mut known) {
         let rest = end.saturating_sub(director.control.elapsed());
         let pause = Duration::from_millis(next_ms) + AFTER_DUE;
         if pause > rest {
@@ -48,19 +50,32 @@ pub(super) async fn wait(director: &mut Director, limit: Duration, skips: bool) 
 /// Continues the run until no broker has appended anything for a while. Brokers discard unresolved
 /// half messages long after consumers have drained, and retries can still be pending until then.
 pub(super) async fn wait_until_idle(director: &mut Director) {
-    let mut ends = log_ends(director);
+    let mut known = Vec::new();
+    let mut ends = log_ends(director, &mut known);
     for _ in 0..IDLE_WAITS_MAX {
         director.run_for(IDLE_INTERVAL, |_| false).await;
-        if std::mem::replace(&mut ends, log_ends(director)) == ends {
+        if replace(&mut ends, log_ends(director, &mut known)) == ends {
             return;
         }
     }
 }
 
-fn log_ends(director: &Director) -> Vec<u64> {
+/// Applies `read` to the log of `node`. `known` keeps the decoded records for the next call.
+fn read_log<T>(
+    control: &Control,
+    node: &Node,
+    known: &mut Vec<Record>,
+    read: fn(&LogScan) -> T,
+) -> T {
+    let log = LogScan::reusing(&control.disk_image(node).cache, take(known));
+    let result = read(&log);
+    *known = log.records;
+    result
+}
+
+fn log_ends(director: &Director, known: &mut Vec<Record>) -> Vec<u64> {
     let brokers = director.servers().filter(|server| matches!(server.role, Role::Broker(_)));
-    let end = |node| LogScan::of(&director.control.disk_image(node).cache).end;
-    brokers.map(|server| end(&server.node)).collect()
+    brokers.map(|server| read_log(&director.control, &server.node, known, |log| log.end)).collect()
 }
 
 /// Returns the wall clock time of `node`.
@@ -70,15 +85,14 @@ pub(super) fn clock_ms(control: &Control, node: &Node) -> u64 {
 
 /// Returns the time in ms until the next message is due on any broker, or 0 if a message is
 /// overdue. Sets clocks forward at most `skips` times, and decrements `skips` for each jump.
-fn next_due(director: &mut Director, skips: &mut u32) -> Option<u64> {
+fn next_due(director: &mut Director, skips: &mut u32, known: &mut Vec<Record>) -> Option<u64> {
     let brokers = director.servers().filter(|server| matches!(server.role, Role::Broker(_)));
     let nodes: Vec<_> = brokers.map(|server| server.node.clone()).collect();
     let mut next = None;
     for node in nodes {
         let control = &director.control;
-        let log = LogScan::of(&control.disk_image(&node).cache);
-        let Some(due_ms) = Delayed::of(&log).undelivered().map(|waiting| waiting.due_ms).min()
-        else {
+        let first_due = |log: &LogScan| Delayed::of(log).undelivered().map(|it| it.due_ms).min();
+        let Some(due_ms) = read_log(control, &node, known, first_due) else {
             continue;
         };
         let clock_ms = clock_ms(control, &node);
