@@ -85,7 +85,7 @@ impl Ha {
         } else if let Some(suppressed) = self.0.refusal_log.admit(self.0.handles.clock.monotonic())
         {
             if hello.recovers_tail {
-                // The master logs the cause, most of whose texts assume the usual roles.
+                // The roles are reversed here, so only the master logs the cause.
                 tracing::info!(master = hello.address, "sent no log tail to a starting master");
             } else if refused.begin_at.is_some() {
                 tracing::info!(slave, cause, suppressed, "a slave will replicate the whole log");
