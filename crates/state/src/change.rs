@@ -13,7 +13,7 @@ use crate::{Override, PopChange, QueueKey, TierSegment, queue_key};
 const FIRST_VERSION: u32 = 1;
 /// The newest record version that this build understands, which replicas report to each other.
 /// Version 2 adds only optional fields, so its bodies still have version 1.
-pub const NEWEST_VERSION: u32 = 3;
+pub const NEWEST_VERSION: u32 = 4;
 /// The end of a record's body.
 const SUFFIX: &[u8] = b"]}";
 

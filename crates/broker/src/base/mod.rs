@@ -3,6 +3,7 @@
 pub(crate) mod config;
 pub(crate) mod counters;
 pub(crate) mod error;
+pub(crate) mod finding;
 pub(crate) mod limiter;
 pub(crate) mod pause;
 pub(crate) mod properties;

@@ -11,6 +11,7 @@ pub(crate) mod connections;
 pub(crate) mod context;
 pub(crate) mod delayed;
 pub(crate) mod fast_path;
+pub(crate) mod findings;
 pub(crate) mod groups;
 pub(crate) mod ha_admin;
 pub(crate) mod heartbeat;

@@ -13,7 +13,7 @@ use runtime::DiskSpace;
 use crate::base::config::settings;
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
-use crate::handlers::tier;
+use crate::handlers::{findings, tier};
 
 /// Returns the broker's runtime statistics.
 pub(crate) async fn serve(cx: &Context, request: &RemotingCommand) -> HandlerResult {
@@ -67,6 +67,7 @@ pub(crate) async fn runtime_stats(cx: &Context) -> BTreeMap<String, String> {
     let mut table: BTreeMap<String, String> = stats.chain(levels).collect();
     let earliest = earliest.map_or("-1".to_owned(), |time| time.to_string());
     table.insert("earliestMessageTimeStamp".to_owned(), earliest);
+    table.extend(findings::statistics(cx).await);
     table
 }
 

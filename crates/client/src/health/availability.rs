@@ -22,6 +22,7 @@ impl Survey {
         }
         findings.extend(self.replicas.iter().filter_map(full_disk));
         findings.extend(self.replicas.iter().filter_map(failing_tier));
+        findings.extend(self.replicas.iter().flat_map(reported));
         findings.extend(uneven_leaders(&self.replicas));
         findings.sort();
         findings
@@ -102,6 +103,18 @@ fn full_disk(replica: &Replica) -> Option<Finding> {
 fn failing_tier(replica: &Replica) -> Option<Finding> {
     let cause = replica.stat("tierError")?;
     Some(Finding::new(Kind::TierFailing, &replica.broker, replica.label(), cause))
+}
+
+/// Returns the findings that a replica reports about itself in its runtime statistics.
+fn reported(replica: &Replica) -> impl Iterator<Item = Finding> {
+    let field = |index: usize, name: &str| replica.stat(&format!("finding.{index}.{name}"));
+    let kinds = (0..).map_while(move |index| Some((index, field(index, "kind")?)));
+    kinds.filter_map(move |(index, kind)| {
+        let kind = Kind::ALL.iter().find(|known| known.name() == kind)?;
+        let name = field(index, "name").unwrap_or(replica.label());
+        let finding = Finding::new(*kind, &replica.broker, name, field(index, "detail")?);
+        Some(Finding { fix: field(index, "fix").map_or(finding.fix, str::to_owned), ..finding })
+    })
 }
 
 fn is_voter(replica: &Replica) -> bool {

@@ -1,5 +1,7 @@
 //! The problems that a health check reports.
 
+use std::cmp::Ordering;
+
 /// One problem of a cluster. Findings sort with the errors first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -17,7 +19,7 @@ pub struct Finding {
 }
 
 /// The type of a [`Finding`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Kind {
     /// A known broker name has no leader that can serve requests.
@@ -46,6 +48,16 @@ pub enum Kind {
     QuotaDiffers,
     /// A leader fails to upload to its bucket or to delete from it, or is fenced.
     TierFailing,
+    /// A replica or a bucket keeps data that is no longer part of the log.
+    DataSetAside,
+    /// More than one broker claims to be the master of a broker name.
+    SeveralMasters,
+    /// The bucket has a history or a writer that conflicts with the leader's log.
+    TierConflict,
+    /// A shorter retention waits for its confirmation or its deadline.
+    RetentionPending,
+    /// The replicas of one broker name differ in a setting that they must share.
+    MembersDiffer,
 }
 
 impl Kind {
@@ -64,6 +76,11 @@ impl Kind {
         Self::LeadersUneven,
         Self::QuotaDiffers,
         Self::TierFailing,
+        Self::DataSetAside,
+        Self::SeveralMasters,
+        Self::TierConflict,
+        Self::RetentionPending,
+        Self::MembersDiffer,
     ];
 
     /// Returns the stable name, such as `broker-missing`.
@@ -82,17 +99,36 @@ impl Kind {
             Self::LeadersUneven => "leaders-uneven",
             Self::QuotaDiffers => "quota-differs",
             Self::TierFailing => "tier-failing",
+            Self::DataSetAside => "data-set-aside",
+            Self::SeveralMasters => "several-masters",
+            Self::TierConflict => "tier-conflict",
+            Self::RetentionPending => "retention-pending",
+            Self::MembersDiffer => "members-differ",
         }
     }
 
     /// Returns true for an error, and false for a warning.
     pub fn is_error(self) -> bool {
-        self <= Self::AccountDiffers
+        self as u8 <= Self::AccountDiffers as u8
+            || matches!(self, Self::SeveralMasters | Self::TierConflict)
     }
 
     /// Returns `error` or `warning`.
     pub fn severity(self) -> &'static str {
         if self.is_error() { "error" } else { "warning" }
+    }
+}
+
+impl Ord for Kind {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let key = |kind: Self| (!kind.is_error(), kind as u8);
+        key(*self).cmp(&key(*other))
+    }
+}
+
+impl PartialOrd for Kind {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 
@@ -116,9 +152,14 @@ impl Finding {
             Kind::GroupDiffers => format!("repeat the last `hotfire group` command for {name}"),
             Kind::SettingDiffers => format!("run `hotfire broker config {name}=VALUE`"),
             Kind::QuotaDiffers => format!("repeat the last `hotfire quota` command for {name}"),
-            Kind::TierFailing => {
+            Kind::TierFailing | Kind::TierConflict => {
                 format!("check the bucket, and see `hotfire tier status {broker}`")
             }
+            Kind::DataSetAside | Kind::RetentionPending => format!("see the log of {broker}"),
+            Kind::SeveralMasters => {
+                "stop all masters but one, and correct their brokerName or brokerId".to_owned()
+            }
+            Kind::MembersDiffer => format!("set the same {name} on every replica of {broker}"),
             Kind::QuorumInOneZone => "move voters to other zones, and set zoneName".to_owned(),
             Kind::LeadersUneven => "spread the leaders with preferredLeaderId".to_owned(),
         };

@@ -120,13 +120,26 @@ fn finding_alert(finding: &health::Finding) -> Alert {
             "{name} 发生故障会导致 {broker} 停止服务。"
         ),
         Kind::LeadersUneven => t!("{name} has too many leaders.", "{name} 上的领导者过多。"),
+        Kind::DataSetAside => t!("{broker} has set data aside.", "{broker} 有被搁置的数据。"),
+        Kind::SeveralMasters => {
+            t!("{broker} has more than one master.", "{broker} 存在多个主节点。")
+        }
+        Kind::TierConflict => {
+            t!("The bucket of {broker} conflicts with its log.", "{broker} 的存储桶与其日志冲突。")
+        }
+        Kind::RetentionPending => {
+            t!("A shorter retention is pending on {broker}.", "{broker} 上有待生效的保留期缩短。")
+        }
+        Kind::MembersDiffer => {
+            t!("The replicas of {broker} differ in {name}.", "{broker} 各副本的 {name} 不一致。")
+        }
         _ => Text::verbatim(format_args!("{broker}: {}: {name}", kind.name())),
     };
     let category = match kind {
         Kind::BrokerMissing => "unavailable",
-        Kind::ReplicaOutOfSync => "replication",
+        Kind::ReplicaOutOfSync | Kind::SeveralMasters | Kind::DataSetAside => "replication",
         Kind::DiskFull => "disk",
-        Kind::TierFailing => "tier",
+        Kind::TierFailing | Kind::TierConflict => "tier",
         Kind::QuorumInOneZone | Kind::LeadersUneven => "placement",
         _ => "configuration",
     };

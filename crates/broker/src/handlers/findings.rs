@@ -1,0 +1,19 @@
+//! Collects this broker's findings, and encodes them as runtime statistics.
+
+use crate::base::finding::Finding;
+use crate::handlers::context::Context;
+
+async fn collect(cx: &Context) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    findings
+}
+
+/// Returns the statistics `finding.N.kind`, `name`, `detail` and `fix`, where N counts from 0.
+pub(crate) async fn statistics(cx: &Context) -> Vec<(String, String)> {
+    let encode = |(index, finding): (usize, Finding)| {
+        let Finding { kind, name, detail, fix } = finding;
+        let fields = [("kind", kind.to_owned()), ("name", name), ("detail", detail), ("fix", fix)];
+        fields.map(|(field, value)| (format!("finding.{index}.{field}"), value))
+    };
+    collect(cx).await.into_iter().enumerate().flat_map(encode).collect()
+}
