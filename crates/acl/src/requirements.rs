@@ -115,6 +115,7 @@ pub(crate) fn administrative(request: &RemotingCommand, cluster: &str) -> Vec<Re
         | Code::GET_DECOMMISSION_STATUS
         | Code::GET_QUOTAS
         | Code::GET_TIER_STATUS
+        | Code::GET_BACKUP_END
         | Code::AUTH_GET_USER
         | Code::AUTH_LIST_USER
         | Code::AUTH_GET_ACL

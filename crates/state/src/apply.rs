@@ -132,7 +132,13 @@ impl State {
             }),
             Change::DelayProgress(progress) => self.delays.set(progress),
             Change::TierStart { store_id, url, takes_over } => {
-                self.tier.update(offset, |tier| tier.start(*store_id, url, *takes_over))
+                self.tier.update(offset, |tier| tier.start(*store_id, url, *takes_over, offset))
+            }
+            Change::TierDirectory { directory } => {
+                self.tier.update(offset, |tier| tier.directory = Some(directory.clone()))
+            }
+            Change::TierAdopt { store_ids } => {
+                self.tier.update(offset, |tier| tier.adopt(store_ids))
             }
             Change::TierAdd(it) => {
                 self.tier.update(offset, |tier| tier.segments.insert(it.base, it.clone()))

@@ -122,6 +122,10 @@ pub enum Change {
     TierAdd(TierSegment),
     /// Marks packs of an upload as unused, each with its length. Removes the segment with its last pack.
     TierDrop { base: u64, upload: (u64, u64, u32), packs: Vec<(u32, u64)> },
+    /// Sets the `CLUSTER/BROKER_NAME` part of all keys, which a later rename does not change.
+    TierDirectory { directory: String },
+    /// Takes over inherited stores, so that this store deletes their packs when they are unused.
+    TierAdopt { store_ids: Vec<u64> },
     /// Raises the log start, so that replicas may delete the segments before offset `to`.
     #[serde(skip)]
     Release { to: u64 },
@@ -142,6 +146,7 @@ impl Change {
             Self::PutTopic { config, .. } if config.retention().is_some() => 3,
             Self::Expire { .. } => 3,
             Self::TierStart { .. } | Self::TierAdd(_) | Self::TierDrop { .. } => 3,
+            Self::TierDirectory { .. } | Self::TierAdopt { .. } => 4,
             Self::Override { values, .. } if values.iter().any(Override::uses_acl2) => 3,
             Self::PutQuota(_) | Self::DeleteQuota { .. } => 3,
             _ => FIRST_VERSION,

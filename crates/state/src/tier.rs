@@ -19,9 +19,16 @@ pub struct Tier {
     pub store_id: Option<u64>,
     /// The `tierUrl` of all objects.
     pub url: String,
+    /// The `CLUSTER/BROKER_NAME` part of all keys. `None` until all replicas support recording it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
     /// The ids of the stores from which this store was restored. The value is true if this store has
     /// taken over, and so may delete their objects.
     pub inherited: BTreeMap<u64, bool>,
+    /// The log offset at which this log left each inherited store. Older versions do not keep these
+    /// offsets, so the digest omits them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub inherited_to: BTreeMap<u64, u64>,
     /// The manifest: the packed segments by their first log offset.
     pub segments: Table<u64, TierSegment>,
     /// The tier includes the records that start before this log offset.
@@ -73,7 +80,13 @@ impl Hashed for TierSegment {
 
 impl Hashed for Tier {
     fn hashed(&self) -> u64 {
-        (hash::of_json(&(self.store_id, &self.url, &self.inherited)), &self.segments).hashed()
+        let identity = (self.store_id, &self.url, &self.inherited);
+        // Without a directory, the hash equals that of older versions.
+        let identity = match &self.directory {
+            Some(directory) => hash::of_json(&(identity, directory)),
+            None => hash::of_json(&identity),
+        };
+        (identity, &self.segments).hashed()
     }
 }
 
@@ -118,12 +131,19 @@ impl Tier {
         }
     }
 
-    pub(crate) fn start(&mut self, store_id: u64, url: &str, takes_over: bool) {
+    pub(crate) fn start(&mut self, store_id: u64, url: &str, takes_over: bool, offset: u64) {
         if let Some(previous) = self.store_id.filter(|it| *it != store_id) {
             self.inherited.values_mut().for_each(|is_owned| *is_owned &= takes_over);
             self.inherited.insert(previous, takes_over);
+            self.inherited_to.insert(previous, offset);
         }
         (self.store_id, self.url) = (Some(store_id), url.to_owned());
+    }
+
+    pub(crate) fn adopt(&mut self, store_ids: &[u64]) {
+        for (id, is_owned) in &mut self.inherited {
+            *is_owned |= store_ids.contains(id);
+        }
     }
 
     /// Marks packs as unused, and removes a segment that has no used pack.

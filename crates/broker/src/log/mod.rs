@@ -35,6 +35,7 @@ pub(crate) mod state_log;
 pub(crate) mod system_topics;
 pub(crate) mod tier;
 pub(crate) mod tier_file;
+pub(crate) mod tier_location;
 pub(crate) mod tier_role;
 pub(crate) mod tier_snapshot;
 pub(crate) mod transfer;

@@ -100,7 +100,8 @@ impl RetentionLeader for Retention {
         Box::pin(async move {
             match &self.packer {
                 Some(packer) => packer.approve_release(to).await?,
-                None if self.state().tier.segments.is_empty() => {}
+                None if self.state().tier.segments.is_empty()
+                    && self.missing_tier_url().is_none() => {}
                 None => return Err("tierUrl is not set, although the store has a tier".into()),
             }
             commit.await
@@ -155,11 +156,13 @@ impl RetentionLeader for Retention {
     }
 }
 
-/// Keeps the leadership of a replica group away from a nearly full disk, until the role ends.
+/// Keeps the leadership of a replica group away from a nearly full disk and from a replica without
+/// the tier, until the role ends.
 pub(crate) async fn yield_to_free_space(replica: Replica) {
     let Some(ha) = replica.ha.as_ref().filter(|ha| ha.election().is_some()) else { return };
     while replica.sleep(COMPARE_INTERVAL).await {
-        ha.set_prefers_to_follow(prefers_to_follow(&replica));
+        let lacks_tier = replica.missing_tier_url().is_some();
+        ha.set_prefers_to_follow(lacks_tier || prefers_to_follow(&replica));
     }
 }
 

@@ -89,7 +89,7 @@ pub use subscription::{QuerySubscriptionResponseBody, SubscriptionData};
 pub use subscription_group::{
     SubscriptionGroupConfig, SubscriptionGroupList, SubscriptionGroupWrapper,
 };
-pub use tier::{TierReport, TierStatusRequestBody};
+pub use tier::{DeleteTierHistoryRequestBody, TierReport, TierStatusRequestBody};
 pub use time_span::{QueryConsumeTimeSpanBody, QueueTimeSpan};
 pub use topic_config::{CreateTopicListRequestBody, TopicConfig, TopicConfigSerializeWrapper};
 pub use topic_list::{GroupList, TopicList};

@@ -13,7 +13,18 @@ pub struct TierStatusRequestBody {
     pub verify: bool,
 }
 
-/// The response body of `GET_TIER_STATUS`. All offsets are CommitLog offsets.
+/// The request body of `DELETE_TIER_HISTORY`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct DeleteTierHistoryRequestBody {
+    /// The id of the store whose objects are deleted.
+    pub store_id: String,
+    /// Whether a store that was written within `tierDeleteDelay` is deleted too.
+    pub force: bool,
+}
+
+/// The response body of the tier's requests. All offsets are CommitLog offsets.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
@@ -38,6 +49,8 @@ pub struct TierReport {
     pub fenced: bool,
     /// The cause if uploads or deletions currently fail.
     pub error: Option<String>,
+    /// The store ids of the other histories in the bucket. `None` until the leader has listed them.
+    pub other_histories: Option<Vec<String>>,
     /// The number of missing objects, if the request asked for a verification.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missing_count: Option<u64>,
@@ -46,4 +59,4 @@ pub struct TierReport {
     pub missing: Option<Vec<String>>,
 }
 
-json_body!(TierStatusRequestBody, TierReport);
+json_body!(DeleteTierHistoryRequestBody, TierStatusRequestBody, TierReport);
