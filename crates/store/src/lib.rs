@@ -56,7 +56,7 @@ mod segment_set;
 mod store;
 mod verify;
 
-pub use clean::RetentionLeader;
+pub use clean::{RetentionLeader, RetentionRules};
 pub use commit_log::{Append, Appended, Appender, Corruption, Part, StateEntry, StateReader};
 #[expect(deprecated, reason = "released names stay available")]
 pub use compat::{Copies, CopyError, Damage};

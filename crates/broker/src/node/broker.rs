@@ -106,8 +106,6 @@ impl Broker {
         loop {
             let role = RoleConfig::resolve(runtime, &config, election.as_ref()).await?;
             let store = Store::open(store_handles.clone(), role.store()).await?;
-            // Retention must wait until the position of the snapshot is known.
-            store.retain_from(0);
             store.set_awaits_releases(true);
             // Boxing this large future keeps the callers' stack frames small.
             let starting = start_on(runtime, &config, role, &store, advertise, election.clone());
@@ -517,6 +515,7 @@ async fn open_shared(
         progress.map_or(0, |offset| offset.max(0) as u64)
     });
     store.retain_from(saved.position);
+    store.enable_retention();
     let startup = Startup {
         wall_ms: clock.now_ms(),
         at: clock.monotonic(),

@@ -12,8 +12,10 @@ mod delayed;
 mod leader;
 mod policy;
 mod release;
+mod rules;
 mod task;
 mod unconsumed;
 
 pub use leader::RetentionLeader;
+pub use rules::RetentionRules;
 pub(crate) use task::{Cleaner, CleanerState};

@@ -13,6 +13,7 @@ use runtime::{Clock, Disk, DiskSpace, Monotonic};
 
 use super::leader::RetentionLeader;
 use super::policy::{BATCH_MAX, Candidate, Conditions, Reason, forces, is_above};
+use super::rules::RetentionRules;
 use crate::checkpointer::Checkpointer;
 use crate::commit_log::{CommitLog, Found, next_at};
 use crate::consume_queue::Queues;
@@ -55,6 +56,9 @@ pub(crate) struct Cleaner {
 /// The cleaner's mutable state, including manual deletion requests.
 #[derive(Default)]
 pub(crate) struct CleanerState {
+    /// Whether the store's owner has allowed the deletion of segments.
+    pub(crate) is_enabled: AtomicBool,
+    pub(crate) rules: std::sync::OnceLock<Box<dyn RetentionRules>>,
     /// The number of remaining passes that delete expired segments regardless of the hour.
     passes: AtomicU32,
     /// The number of requests for an immediate pass so far.
@@ -91,7 +95,10 @@ pub(crate) struct CleanerState {
 
 impl Cleaner {
     pub(super) fn policy(&self) -> Retention {
-        let policy = self.policy.lock().clone();
+        let mut policy = self.policy.lock().clone();
+        if let Some(rules) = self.state.rules.get() {
+            policy.reserved_ms = rules.reserved_ms(policy.reserved_ms);
+        }
         match self.state.tier.get() {
             Some(Some(time)) => {
                 Retention { reserved_ms: time.as_millis() as u64, hours: Hours::ALL, ..policy }
@@ -215,7 +222,9 @@ impl Cleaner {
         let conditions = self.conditions();
         self.guard(conditions.space);
         self.guard_elsewhere();
-        let policy = self.policy();
+        if !self.state.is_enabled.load(Ordering::Acquire) {
+            return Ok(());
+        }
         let (leader, is_last_resort) = (self.leader(), self.is_last_resort(conditions.space));
         let leader = leader.as_deref();
         if let Some((leader, start)) = leader.and_then(|it| Some((it, it.unreleased_start()?)))
@@ -223,12 +232,15 @@ impl Cleaner {
         {
             tracing::warn!(start, cause, "failed to commit the log start; retrying");
         }
+        let policy = self.policy();
         let selected = self.select(&conditions, leader, is_last_resort);
         let pause = Duration::from_millis(policy.delete_pause_ms);
         let mut removed = 0;
         for reason in &selected {
             let Some(first) = self.log.segments.first() else { break };
-            if self.is_spared(&first, *reason) {
+            let is_extended =
+                *reason == Reason::Expired && self.policy().reserved_ms > policy.reserved_ms;
+            if is_extended || self.is_spared(&first, *reason) {
                 break;
             }
             if let Err(cause) = self.prepare_deletion(&first, leader, is_last_resort).await {
@@ -427,10 +439,16 @@ impl Cleaner {
     }
 
     fn conditions(&self) -> Conditions {
-        let now_ms = self.clock.now_ms();
         let passes = &self.state.passes;
         let left = passes.load(Ordering::Relaxed);
         passes.store(left.saturating_sub(1), Ordering::Relaxed);
+        // An operator's request does not wait for the clock to become trusted after startup.
+        let reserved_ms = if left > 0 { 0 } else { self.policy().reserved_ms };
+        let now_ms = match self.state.rules.get() {
+            // At time 0, no segment has expired.
+            Some(rules) => rules.trusted_now_ms(reserved_ms).unwrap_or(0),
+            None => self.clock.now_ms(),
+        };
         let utc_offset_ms = self.clock.utc_offset_ms(now_ms);
         Conditions { now_ms, utc_offset_ms, manual: left > 0, space: self.space() }
     }
@@ -492,18 +510,23 @@ impl Cleaner {
         let closed = closed.take_while(|segment| !self.is_retained(segment));
         let candidates = closed.take(BATCH_MAX).enumerate().map(|(at, segment)| Candidate {
             len: segment.file.len(),
-            newest_ms: first_time(&segments[at + 1..]),
+            newest_ms: closing_time(segment, &segments[at + 1..], self.clock.now_ms()),
         });
         candidates.collect()
     }
 }
 
-/// Returns the store time of the first readable record at the start of one of `segments`, or `None`
-/// if there is no such record. Unless the clock stepped back, this is an upper bound on the store
-/// times in all earlier segments.
-fn first_time(segments: &[Segment]) -> Option<u64> {
-    segments.iter().find_map(|segment| match next_at(segment, segment.base) {
+/// Returns a time at which `segment` was already closed: the first plausible store time at the start
+/// of a `later` segment. A time in the future or before the segment's own start is from a wrong clock.
+fn closing_time(segment: &Segment, later: &[Segment], now_ms: u64) -> Option<u64> {
+    let opened_ms = first_time(segment).filter(|time| *time <= now_ms).unwrap_or(0);
+    later.iter().filter_map(first_time).find(|time| (opened_ms..=now_ms).contains(time))
+}
+
+/// Returns the store time of a segment's first record, if that record is readable.
+fn first_time(segment: &Segment) -> Option<u64> {
+    match next_at(segment, segment.base) {
         Ok(Found::Record(record)) => View::parse(&record).ok().map(|view| view.store_timestamp),
         Ok(Found::SegmentEnd) | Err(_) => None,
-    })
+    }
 }

@@ -6,6 +6,17 @@ use std::sync::atomic::Ordering;
 use super::Store;
 
 impl Store {
+    /// Allows the deletion of segments. Until this call, the store deletes no segment, even if it has
+    /// expired or the disk is full.
+    pub fn enable_retention(&self) {
+        self.0.cleaner.state.is_enabled.store(true, Ordering::Release);
+    }
+
+    /// Makes segments expire by `rules`. Only the first call has an effect.
+    pub fn set_retention_rules(&self, rules: impl crate::RetentionRules + 'static) {
+        self.0.cleaner.state.rules.get_or_init(|| Box::new(rules));
+    }
+
     /// Limits retention to the segments that end at or before `offset`. There is no limit by default.
     pub fn retain_from(&self, offset: u64) {
         self.0.cleaner.retain_from(offset);

@@ -66,7 +66,7 @@ pub(crate) async fn open_without_catch_up(
     let runtime = world.runtime(node);
     let handles = StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
     let opened = world.on(node, Store::open(handles, config)).await;
-    opened.expect("the node is running while the store opens")
+    opened.expect("the node is running while the store opens").inspect(Store::enable_retention)
 }
 
 /// Builds a message to append, with fixed flags and hosts.
