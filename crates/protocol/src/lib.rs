@@ -28,6 +28,7 @@ mod recall_handle;
 pub mod replication;
 mod request_code;
 mod response_code;
+pub mod retention;
 pub mod route;
 mod scalar;
 mod serialize_type;

@@ -75,6 +75,12 @@ impl TopicConfig {
     /// # Errors
     /// Returns a message that describes the expected format.
     pub fn retention_attribute(entered: &str) -> Result<String, String> {
+        if entered.replace("MS", "ms").contains('M') {
+            return Err(
+                "the unit M is ambiguous; write 6m for six minutes, or 180d for six months"
+                    .to_owned(),
+            );
+        }
         let entered = entered.trim().to_ascii_lowercase();
         if entered == Self::DEFAULT_RETENTION {
             // In Kafka, this value means forever.
