@@ -4,7 +4,7 @@ use protocol::body::TopicConfig;
 
 use crate::{
     Change, Delays, Effect, Effects, Groups, LockOwners, Offsets, Overrides, Quotas, Record,
-    RequestModes, Scope, Table, Tier, Topics,
+    RequestModes, Retention, Scope, Table, Tier, Topics,
 };
 
 /// The replicated state at one position of the log. Cloning it takes constant time.
@@ -23,6 +23,7 @@ pub struct State {
     pub overrides: Overrides,
     pub quotas: Quotas,
     pub tier: Tier,
+    pub retention: Retention,
     /// The log offset before which replicas may delete segments. `None` before the first release.
     pub log_start: Option<u64>,
     /// The highest [`Change::version`] of all applied changes, or 0 if it is the first version.
@@ -74,6 +75,7 @@ impl State {
                 }
                 if to_rest {
                     self.request_modes.forget_topic(topic);
+                    self.retention.set_hold(topic, None);
                 }
             }
             Change::DeleteMessages { topic, if_absent, ends, .. } => {
@@ -146,6 +148,8 @@ impl State {
             Change::TierDrop { base, upload, packs } => {
                 self.tier.update(offset, |tier| tier.drop_packs(*base, *upload, packs))
             }
+            Change::SetRetention(default) => self.retention.default = Some(*default),
+            Change::SetHold { key, hold } => self.retention.set_hold(key, *hold),
             Change::Release { to } => self.log_start = self.log_start.max(Some(*to)),
             Change::DigestRequest | Change::Digest(_) => {}
         }

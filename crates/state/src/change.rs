@@ -7,7 +7,7 @@ use protocol::body::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Override, PopChange, QueueKey, TierSegment, queue_key};
+use crate::{DefaultRetention, Hold, Override, PopChange, QueueKey, TierSegment, queue_key};
 
 /// The version of a body whose changes every release understands or can ignore.
 const FIRST_VERSION: u32 = 1;
@@ -136,6 +136,10 @@ pub enum Change {
     /// Publishes the leader's result for the last [`Change::DigestRequest`].
     #[serde(skip)]
     Digest(Digest),
+    /// Records the effective `fileReservedTime`.
+    SetRetention(DefaultRetention),
+    /// Sets or removes the hold of a topic, or a hold with one of the keys in [`Hold`].
+    SetHold { key: String, hold: Option<Hold> },
 }
 
 impl Change {
@@ -149,6 +153,7 @@ impl Change {
             Self::TierDirectory { .. } | Self::TierAdopt { .. } => 4,
             Self::Override { values, .. } if values.iter().any(Override::uses_acl2) => 3,
             Self::PutQuota(_) | Self::DeleteQuota { .. } => 3,
+            Self::SetRetention(_) | Self::SetHold { .. } => 4,
             _ => FIRST_VERSION,
         }
     }

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use state::{
     Delays, Fences, Groups, LockOwners, Offsets, Overrides, PopState, QueueTable, Quotas,
-    RequestModes, State, Table, Topics, UNKNOWN,
+    RequestModes, Retention, State, Table, Topics, UNKNOWN,
 };
 
 use crate::base::{BrokerConfig, Role, StartError, table_file};
@@ -75,6 +75,8 @@ pub(super) struct Extras {
     pub(super) log_start: Option<u64>,
     #[serde(skip_serializing_if = "Quotas::is_empty")]
     pub(super) quotas: Quotas,
+    #[serde(skip_serializing_if = "Retention::is_empty")]
+    pub(super) retention: Retention,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) record_version: Option<u32>,
     /// The lowest valid version of [`TIER_FILE`], if the store has one.
@@ -157,6 +159,8 @@ impl Source<'_> {
         let delays = self.read(DELAYS_FILE, Delays::from_json).await?;
         let has_delays = delays.is_some();
         state.delays = delays.unwrap_or_default();
+        // A manual edit of another table must not shorten the retention.
+        state.retention = manifest.extras.retention.clone();
         let exported = (state.request_modes.clone(), state.checks.clone());
         if !found.contains(&Some(UNKNOWN)) {
             let Extras {

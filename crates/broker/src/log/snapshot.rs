@@ -114,6 +114,7 @@ impl Snapshot {
         let record_version = Some(self.state.record_version).filter(|version| *version > 0);
         let tier_version = Some(self.state.tier.version).filter(|it| *it > 0);
         let extras = Extras {
+            retention: self.state.retention.clone(),
             quotas,
             tier_version,
             overrides,
