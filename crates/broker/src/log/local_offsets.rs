@@ -67,7 +67,7 @@ impl LocalOffsets {
     }
 
     /// Drops the commit for a queue if the leader has reached `offset`.
-    pub(super) fn confirm(&mut self, key: &QueueKey, offset: i64) {
+    pub(crate) fn confirm(&mut self, key: &QueueKey, offset: i64) {
         if self.commits.get_in(key).is_some_and(|local| *local <= offset) {
             self.commits.remove_in(key);
             self.version += 1;

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use protocol::ResponseCode;
@@ -17,6 +18,7 @@ use tokio::sync::Notify;
 use crate::base::response::RETRY_AFTER_OVERLOAD_MS;
 use crate::base::{Limits, Refusal};
 use crate::log::local_offsets::PendingCommits;
+use crate::log::pending_work::PendingWork;
 use crate::log::replica::{Replica, deref_to_replica};
 
 /// The maximum time that a change is queued if no request waits for it.
@@ -37,6 +39,7 @@ pub(crate) struct StateLog {
     replica: Replica,
     backlog: Mutex<Backlog>,
     queued: Notify,
+    pending_work: OnceLock<Weak<dyn PendingWork>>,
 }
 
 deref_to_replica!(StateLog.replica);
@@ -135,7 +138,23 @@ impl StateLog {
     /// Creates the writer for a role that has just begun.
     pub(crate) fn new(replica: Replica) -> Self {
         let backlog = Backlog { applied: (Ticket(0), replica.role_start), ..Backlog::default() };
-        Self { replica, backlog: Mutex::new(backlog), queued: Notify::new() }
+        Self {
+            replica,
+            backlog: Mutex::new(backlog),
+            queued: Notify::new(),
+            pending_work: OnceLock::new(),
+        }
+    }
+
+    /// Registers the service that retention must consult.
+    pub(crate) fn set_pending_work(&self, service: Weak<dyn PendingWork>) {
+        self.pending_work.get_or_init(|| service);
+    }
+
+    /// Returns the service that retention must consult, or an error if the role has ended.
+    pub(crate) fn pending_work(&self) -> Result<Arc<dyn PendingWork>, Refusal> {
+        let service = self.pending_work.get().and_then(Weak::upgrade);
+        service.ok_or_else(|| Refusal::unavailable("this broker is no longer the leader"))
     }
 
     /// Waits until [`Replica::is_ready`] returns true.
@@ -236,6 +255,11 @@ impl StateLog {
         let commit = backlog.commits.get(&queue_key(topic, group, queue));
         let ticket = commit.map_or(backlog.last_override, |(_, ticket)| *ticket);
         (ticket > backlog.applied.0 || !self.is_ready()).then_some(ticket)
+    }
+
+    /// Returns the offset of a queue's latest commit, unless that commit is known to be applied.
+    pub(crate) fn queued_offset(&self, key: &QueueKey) -> Option<i64> {
+        self.backlog.lock().commits.get(key).map(|(offset, _)| *offset)
     }
 
     /// Returns the ticket of the last queued change.

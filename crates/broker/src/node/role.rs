@@ -310,9 +310,11 @@ async fn new_leader(
         writer: writer(),
         new_groups: shared.new_groups.clone(),
         history: Default::default(),
+        expiring: Default::default(),
         table: PopTable::new(log.machine.clone()),
         leader_since: log.clock.monotonic(),
     });
+    log.set_pending_work(Arc::<Pops>::downgrade(&pops));
     let (limiter, recent) = (shared.send_limiter.clone(), RecentSendBacks::default());
     let sends = Sends {
         tables: tables(),

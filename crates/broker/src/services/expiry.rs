@@ -150,6 +150,11 @@ async fn expire<'a>(log: &StateLog, topics: &'a [String]) -> Result<Vec<&'a str>
         done.extend(is_complete.then_some(topic));
         found.push((topic, retention, expired));
     }
+    for (topic, _, expired) in &mut found {
+        if !log.pending_work()?.limit_expiry(topic, expired).await {
+            done.retain(|name| *name != *topic);
+        }
+    }
     // An operator may have raised a retention during the search.
     found.retain(|(topic, retention, expired)| {
         !expired.is_empty() && log.retention_of(topic) <= *retention

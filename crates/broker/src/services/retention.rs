@@ -88,6 +88,7 @@ impl RetentionLeader for Retention {
             if let Some(cause) = self.lacks_majority() {
                 return Err(Refusal::unavailable(cause));
             }
+            self.log.pending_work()?.prepare_release(to).await?;
             if self.is_replicated() {
                 let was_trimmed = self.store.is_trimmed();
                 self.log.submit(vec![Change::Release { to }]).await?;

@@ -14,6 +14,7 @@ use runtime::Monotonic;
 use state::{Action, Holder, Lease, Phase, Update};
 use store::{GetRequest, GetResult, GetStatus, OnLoss, QueueHandle};
 
+use crate::base::response::RETRY_AFTER_OVERLOAD_MS;
 use crate::base::{Limits, Refusal};
 use crate::log::Ticket;
 use crate::services::consume::filtered_read;
@@ -411,6 +412,11 @@ impl Selection {
             next = new.next_begin.0;
             new = read(pops, &self.queue, next, count as u64, budget.left(), filter).await?;
         }
+        let first = new.messages.first().and_then(|records| views(records).next()?.ok());
+        if first.is_some_and(|(view, _)| pops.expiring.contains(&view, pops.clock.monotonic())) {
+            let remark = "retention is deleting the next messages; try again";
+            return Err(Refusal::busy(remark, RETRY_AFTER_OVERLOAD_MS));
+        }
         if !budget.reserve(new.bytes) {
             return Ok(());
         }
@@ -481,7 +487,11 @@ pub(crate) async fn store_dead_letter(
 
 /// Reads a leased message. After a restart or a failover, it first waits for dispatch to reach the
 /// message, which would otherwise appear to be deleted.
-async fn read_leased(pops: &Pops, queue: &QueueHandle, offset: u64) -> Result<GetResult, Refusal> {
+pub(super) async fn read_leased(
+    pops: &Pops,
+    queue: &QueueHandle,
+    offset: u64,
+) -> Result<GetResult, Refusal> {
     if offset >= queue.max_offset().0 {
         let (topic, id) = (queue.topic(), queue.queue_id() as i32);
         find_recovered_within(pops, topic, id, RECOVERY_WAIT_MAX).await?;
@@ -514,7 +524,7 @@ async fn read(
 
 /// Returns the record at `offset` with its reconsume count increased by `earlier`, or `None` if
 /// `read` does not start with that record.
-fn redelivered_record(read: &GetResult, offset: u64, earlier: u32) -> Option<Bytes> {
+pub(super) fn redelivered_record(read: &GetResult, offset: u64, earlier: u32) -> Option<Bytes> {
     let record = read.messages.first()?;
     let (view, _) = views(record).next()?.ok()?;
     let times = view.reconsume_times.saturating_add(earlier);

@@ -12,6 +12,7 @@ use crate::log::{StateLog, Ticket, Writer, deref_to_replica};
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::consume::new_groups::NewGroups;
 use crate::services::metadata::Tables;
+use crate::services::pop::expiring::Expiring;
 use crate::services::pop::history::{Event, History};
 use crate::services::pop::leases::{Handle, Leases};
 use crate::services::pop::table::PopTable;
@@ -25,6 +26,7 @@ pub(crate) struct Pops {
     pub(crate) new_groups: Arc<NewGroups>,
     pub(crate) table: PopTable,
     pub(crate) history: History,
+    pub(crate) expiring: Expiring,
     /// The time at which this broker became the leader.
     pub(crate) leader_since: Monotonic,
 }

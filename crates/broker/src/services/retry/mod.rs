@@ -106,6 +106,20 @@ pub(crate) async fn store_popped(
     append::write(writer, &[copy_of(view, &queue, &[&properties])], |_| ()).await.map(drop)
 }
 
+/// Like [`store_popped`] for a message whose retention ends. Neither a full disk nor a read-only
+/// topic rejects the dead letter, because the message cannot be redelivered instead.
+pub(crate) async fn store_expired(
+    writer: &Writer,
+    tables: &Tables,
+    group: &str,
+    view: &View<'_>,
+) -> Result<(), Refusal> {
+    let queue = writer.store.queue(&dead_letters(tables, group).await?.topic_name, 0);
+    let mut marked = retry_properties(view, true);
+    properties::set(&mut marked, redelivery::POPPED, "true");
+    append::write_for_retention(writer, &[copy_of(view, &queue, &[&marked])], |_| ()).await
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
