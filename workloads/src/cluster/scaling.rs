@@ -183,6 +183,7 @@ impl Operator {
         let mut options = DecommissionOptions::default();
         (options.route_wait, options.timeout) =
             (Duration::from_millis(wait_ms), Duration::from_secs(60));
+        options.drop_history = true;
         let command = async {
             let status = admin.decommission(broker, &options, report).await?;
             match status.state {

@@ -236,10 +236,11 @@ request_table! {
     // Adding and retiring brokers
     PREPARE_QUEUES => Leader, Audited, Other, scaling::prepare_queues(cx.leader()?, request).await;
     GET_DECOMMISSION_STATUS => Leader, Unaudited, Other,
-        scaling::status(cx.leader()?, request).await;
+        scaling::status(cx.leader()?, connection, request).await;
     SET_DECOMMISSION_STATE => Leader, Audited, Other,
         scaling::set_state(cx, cx.leader()?, request).await;
-    EXPORT_MESSAGES => Leader, Unaudited, Other, scaling::export(cx.leader()?, request).await;
+    EXPORT_MESSAGES => Leader, Unaudited, Other,
+        scaling::export(cx.leader()?, connection, request).await;
     IMPORT_MESSAGES => Leader, Audited, Other,
         scaling::import(cx, cx.leader()?, connection, request).await;
     CONFIRM_EXPORT => Leader, Audited, Other, scaling::confirm(cx.leader()?, request).await;

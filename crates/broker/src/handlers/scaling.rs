@@ -28,8 +28,20 @@ pub(crate) async fn prepare_queues(leader: &Leader, request: &RemotingCommand) -
 }
 
 /// Counts the messages that keep this broker from being retired.
-pub(crate) async fn status(leader: &Leader, request: &RemotingCommand) -> HandlerResult {
-    let status = leader.decommission.status(&decode(leader, request)?.consumers).await?;
+pub(crate) async fn status(
+    leader: &Leader,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let body = decode(leader, request)?;
+    match body.run {
+        Some(run) if body.ends_run => leader.decommission.owner.release(run),
+        Some(run) => {
+            leader.decommission.owner.acquire(run, connection, leader.clock.monotonic())?
+        }
+        None => {}
+    }
+    let status = leader.decommission.status(&body.consumers).await?;
     Ok(success(request).with_body(status.encode()).into())
 }
 
@@ -46,7 +58,15 @@ pub(crate) async fn set_state(
 }
 
 /// Returns the next batch of messages to move.
-pub(crate) async fn export(leader: &Leader, request: &RemotingCommand) -> HandlerResult {
+pub(crate) async fn export(
+    leader: &Leader,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    // The command of an older release sends no body, so its connection identifies it.
+    let run = if request.body.is_empty() { None } else { decode(leader, request)?.run };
+    let now = leader.clock.monotonic();
+    leader.decommission.owner.acquire(run.unwrap_or(connection.id()), connection, now)?;
     let batch = leader.decommission.export().await?;
     Ok(success(request).with_body(MovedMessage::encode_all(&batch)).into())
 }

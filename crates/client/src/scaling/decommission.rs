@@ -19,6 +19,8 @@ use crate::transport::invalid_response;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for which messages are moved before the progress is reported again.
 const MOVE_TIME: Duration = Duration::from_secs(5);
+/// The interval at which a waiting command renews its lease on the decommission.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(10);
 /// The time that the replicas have to unregister.
 const UNREGISTER_TIME: Duration = Duration::from_secs(30);
 
@@ -32,6 +34,8 @@ pub struct DecommissionOptions {
     pub route_wait: Duration,
     /// The time for all other steps. The default is 10 minutes.
     pub timeout: Duration,
+    /// Whether consumed messages may be dropped although their topic's own retention has not ended.
+    pub drop_history: bool,
 }
 
 impl Default for DecommissionOptions {
@@ -40,6 +44,7 @@ impl Default for DecommissionOptions {
             include_fifo: false,
             route_wait: Duration::from_secs(35),
             timeout: Duration::from_secs(600),
+            drop_history: false,
         }
     }
 }
@@ -69,6 +74,7 @@ impl Admin {
         let cluster = self.cluster_of(name).await?;
         check_topics(&cluster, options)?;
         let status = self.status_in(&cluster).await?;
+        check_retention(&cluster, &status, options)?;
         for target in &cluster.others {
             if target.is_in_service() && status.delayed + status.dead_letters > 0 {
                 check_destination(self, &target.master.address).await?;
@@ -82,7 +88,8 @@ impl Admin {
     /// remain at the timeout.
     ///
     /// # Errors
-    /// Returns an error if the broker cannot be retired, or if a request still fails at the timeout.
+    /// Returns an error if the broker cannot be retired, if another decommission of the broker is
+    /// running, or if a request still fails at the timeout.
     pub async fn decommission(
         &self,
         name: &str,
@@ -92,6 +99,8 @@ impl Admin {
         let clock = &self.0.0.clock;
         let mut run = Run {
             admin: self,
+            id: self.0.0.rng.next_u64(),
+            leader: None,
             name,
             options,
             deadline: clock.monotonic() + options.timeout,
@@ -105,11 +114,17 @@ impl Admin {
             let has_expired = clock.monotonic() >= run.deadline;
             match result {
                 Ok(Progress::NextState) => continue,
-                Ok(_) if has_expired => return Ok(run.status),
+                Ok(_) if has_expired => {
+                    run.release().await;
+                    return Ok(run.status);
+                }
                 Ok(Progress::Moved) => continue,
                 Ok(Progress::Waiting) => {}
                 Err(_) if run.has_finished().await => continue,
-                Err(error) if has_expired || !error.is_transient() => return Err(error),
+                Err(error) if has_expired || !error.is_transient() => {
+                    run.release().await;
+                    return Err(error);
+                }
                 Err(error) => {
                     tracing::warn!(%error, "failed to continue the decommission; retrying")
                 }
@@ -162,6 +177,10 @@ impl Admin {
 /// One call of [`Admin::decommission`].
 struct Run<'a> {
     admin: &'a Admin,
+    /// Identifies this call to the broker, which serves one call at a time.
+    id: u64,
+    /// The address of the leader that has granted this call its lease.
+    leader: Option<String>,
     name: &'a str,
     options: &'a DecommissionOptions,
     deadline: Monotonic,
@@ -191,7 +210,7 @@ impl Run<'_> {
             }
             cluster => cluster,
         }?;
-        let status = self.admin.status_in(&cluster).await?;
+        let status = self.renew(&cluster).await?;
         if status.state == Off && self.status.state != Off {
             return Err(ScalingError::Cancelled);
         }
@@ -201,10 +220,11 @@ impl Run<'_> {
         }
         report(&self.status);
         check_topics(&cluster, self.options)?;
+        check_retention(&cluster, &self.status, self.options)?;
         let next = match self.status.state {
             Off => Draining,
             Draining if !self.has_waited_for_routes => {
-                self.admin.0.0.clock.sleep(self.options.route_wait).await;
+                self.wait_for_routes(&cluster).await;
                 self.deadline = self.deadline + self.options.route_wait;
                 self.has_waited_for_routes = true;
                 return Ok(Progress::NextState);
@@ -226,6 +246,36 @@ impl Run<'_> {
         Ok(Progress::NextState)
     }
 
+    /// Acquires or renews this call's lease, and returns the status.
+    async fn renew(&mut self, cluster: &Cluster) -> Result<DecommissionStatus, ClientError> {
+        let address = &cluster.subject.master.address;
+        let mut query = request_in(cluster, Off);
+        query.run = Some(self.id);
+        let status = self.admin.backlog_at(address, &query).await?;
+        self.leader = Some(address.clone());
+        Ok(status)
+    }
+
+    /// Lets another command resume immediately.
+    async fn release(&self) {
+        let Some(address) = &self.leader else { return };
+        let mut query = request(self.name, Off);
+        (query.run, query.ends_run) = (Some(self.id), true);
+        // After a failure, the lease expires.
+        let _ = self.admin.backlog_at(address, &query).await;
+    }
+
+    async fn wait_for_routes(&mut self, cluster: &Cluster) {
+        let clock = &self.admin.0.0.clock;
+        let until = clock.monotonic() + self.options.route_wait;
+        while clock.monotonic() + RENEWAL_INTERVAL < until {
+            clock.sleep(RENEWAL_INTERVAL).await;
+            // The next step repeats the request, and reports its error.
+            let _ = clock.timeout_at(until, self.renew(cluster)).await;
+        }
+        clock.sleep_until(until).await;
+    }
+
     /// Keeps a group that has offsets only on the retiring broker from starting as a new group.
     async fn hand_over_groups(&self, cluster: &Cluster) -> Result<(), ClientError> {
         for target in &cluster.others {
@@ -241,7 +291,11 @@ impl Run<'_> {
     async fn move_messages(&mut self, cluster: &Cluster) -> Result<Progress, ScalingError> {
         let clock = &self.admin.0.0.clock;
         let (until, mut progress) = (clock.monotonic() + MOVE_TIME, Progress::Waiting);
-        while clock.monotonic() < until && self.transfer.move_batch(self.admin, cluster).await? {
+        let mut export = request(self.name, Off);
+        export.run = Some(self.id);
+        while clock.monotonic() < until
+            && self.transfer.move_batch(self.admin, cluster, export.encode()).await?
+        {
             progress = Progress::Moved;
         }
         Ok(progress)
@@ -282,6 +336,23 @@ fn check_topics(cluster: &Cluster, options: &DecommissionOptions) -> Result<(), 
         return Err(ScalingError::FifoTopics(fifo));
     }
     Ok(())
+}
+
+/// Checks that no topic loses messages that its own retention still covers.
+fn check_retention(
+    cluster: &Cluster,
+    status: &DecommissionStatus,
+    options: &DecommissionOptions,
+) -> Result<(), ScalingError> {
+    let retained = Vec::from_iter(status.retained_topics.clone().unwrap_or_else(|| {
+        // An older broker may have messages of any such topic.
+        let topics = cluster.subject.user_topics().filter(|topic| topic.retention().is_some());
+        topics.map(|topic| topic.topic_name.clone()).collect()
+    }));
+    if retained.is_empty() || options.drop_history || status.state == Done {
+        return Ok(());
+    }
+    Err(ScalingError::RetainedTopics(retained))
 }
 
 fn request(name: &str, state: DecommissionState) -> DecommissionRequestBody {

@@ -38,6 +38,9 @@ pub enum ScalingError {
     /// A request failed.
     #[error(transparent)]
     Request(#[from] ClientError),
+    /// The broker has unexpired messages of these topics, and the options do not allow dropping them.
+    #[error("these topics would lose messages before their own retention ends: {}", .0.join(", "))]
+    RetainedTopics(Vec<String>),
 }
 
 impl ScalingError {

@@ -28,10 +28,11 @@ impl Transfer {
         &mut self,
         admin: &Admin,
         cluster: &Cluster,
+        export_body: Bytes,
     ) -> Result<bool, ScalingError> {
         let source = &cluster.subject.master.address;
         if self.exported.is_empty() {
-            let body = admin.post(source, RequestCode::EXPORT_MESSAGES, Bytes::new()).await?.body;
+            let body = admin.post(source, RequestCode::EXPORT_MESSAGES, export_body).await?.body;
             let batch = MovedMessage::decode_all(body.clone())
                 .map_err(|error| invalid_response(source, error))?;
             if batch.is_empty() {

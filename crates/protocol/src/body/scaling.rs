@@ -70,6 +70,11 @@ pub struct DecommissionRequestBody {
     pub state: DecommissionState,
     /// The groups that have an offset on any broker, by topic.
     pub consumers: BTreeMap<String, BTreeSet<String>>,
+    /// The random ID of the command that drives the decommission. The broker rejects the request
+    /// while another command does so.
+    pub run: Option<u64>,
+    /// Whether this query ends `run`.
+    pub ends_run: bool,
 }
 
 /// The messages that keep a broker from being retired.
@@ -91,6 +96,9 @@ pub struct DecommissionStatus {
     pub lagging: BTreeMap<String, BTreeMap<String, u64>>,
     /// The topics that have messages but no consumer group. Those messages are not moved.
     pub unread_topics: BTreeSet<String>,
+    /// The topics whose own retention still covers messages that are not moved. `None` if the broker
+    /// does not report them.
+    pub retained_topics: Option<BTreeSet<String>>,
 }
 
 impl DecommissionStatus {

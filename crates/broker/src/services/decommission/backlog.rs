@@ -26,6 +26,7 @@ impl Decommission {
         status.transactions =
             pending.ok_or_else(|| busy("the broker is loading its transactions"))? as u64;
         status.delayed = self.store.count_deliverable().await?;
+        status.retained_topics = Some(self.retained_topics());
         for queue in self.queues() {
             if is_copied(queue.topic()) {
                 let uncopied = self.unconsumed(&queue, group::DECOMMISSION)?;
@@ -36,6 +37,23 @@ impl Decommission {
             yield_now().await;
         }
         Ok(status)
+    }
+
+    /// Returns the topics with their own retention whose stored messages would leave the cluster.
+    fn retained_topics(&self) -> BTreeSet<String> {
+        let is_retained = |queue: &QueueHandle| {
+            !is_copied(queue.topic())
+                && self
+                    .tables
+                    .topic(queue.topic())
+                    .is_some_and(|config| config.retention().is_some())
+                && queue.appended_end().0 > self.history().first_offset(queue)
+        };
+        self.queues()
+            .into_iter()
+            .filter(is_retained)
+            .map(|queue| queue.topic().to_owned())
+            .collect()
     }
 
     fn add_lag(

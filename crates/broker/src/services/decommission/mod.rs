@@ -6,6 +6,7 @@ mod backlog;
 mod broadcasts;
 mod export;
 mod import;
+mod owner;
 mod service;
 mod transitions;
 

@@ -10,6 +10,7 @@ use runtime::sync::Mutex;
 use state::QueueKey;
 use store::QueueHandle;
 
+use super::owner::Owner;
 use crate::base::Refusal;
 use crate::log::{StateLog, Writer, deref_to_replica};
 use crate::services::clients::registry::ClientRegistry;
@@ -33,6 +34,7 @@ pub(crate) struct Decommission {
     pub(super) transactions: Arc<Transactions>,
     pub(super) clients: Arc<ClientRegistry>,
     pub(super) pull_offsets: Mutex<PullOffsets>,
+    pub(crate) owner: Owner,
     /// Serializes the changes of the state.
     pub(super) changing: tokio::sync::Mutex<()>,
 }
@@ -50,6 +52,7 @@ impl Decommission {
             transactions,
             clients,
             pull_offsets: Mutex::default(),
+            owner: Owner::default(),
             changing,
         }
     }

@@ -28,6 +28,9 @@ pub(crate) struct DecommissionArgs {
     /// Also remove the queues of FIFO topics, which can reorder the unconsumed messages of a key
     #[arg(long)]
     include_fifo: bool,
+    /// Also drop the consumed messages that their topic's own retention still covers
+    #[arg(long)]
+    drop_history: bool,
     /// Accept sends for this long after the broker has left the producers' routes
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "35s")]
     route_wait: Duration,
@@ -73,6 +76,7 @@ async fn decommission(session: &AdminSession, args: &DecommissionArgs) -> Result
     let mut options = DecommissionOptions::default();
     (options.include_fifo, options.route_wait, options.timeout) =
         (args.include_fifo, args.route_wait, args.timeout);
+    options.drop_history = args.drop_history;
 
     let status = admin.decommission_status(name).await.map_err(failed)?;
     let mut last_line = format_status(&status, args);

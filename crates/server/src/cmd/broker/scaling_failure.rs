@@ -45,6 +45,10 @@ pub(super) fn explain(tool: &Tool, verb: &str, name: &str, error: &ScalingError)
         ScalingError::FifoTopics(_) => {
             "pause their producers until the lag is 0, then pass --include-fifo".into()
         }
+        ScalingError::RetainedTopics(_) => format!(
+            "run `hotfire topic update TOPIC --broker {name} --permission r` for each topic and \
+             wait until its messages have expired, or pass --drop-history to lose them"
+        ),
         ScalingError::StillKnown(_) => {
             format!("stop its replicas, then run `hotfire broker forget {name}`")
         }
