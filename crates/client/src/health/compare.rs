@@ -12,6 +12,7 @@ use protocol::settings::REPLICATED;
 
 use super::finding::{Finding, Kind};
 use super::known::Missed;
+use super::members::{self, Guarantee, Member};
 use super::survey::{Replica, Survey};
 use super::user_names::{is_user_group, is_user_topic};
 use crate::accounts::to_accounts;
@@ -33,6 +34,8 @@ pub struct Report {
     /// The running replicas that could not be compared completely, for example because only an
     /// administrator may read accounts.
     pub missed: Vec<Missed>,
+    /// The guarantee of each broker name.
+    pub guarantees: Vec<Guarantee>,
 }
 
 /// A comparable form of each object, keyed by name. The form of an account contains its secret key.
@@ -44,6 +47,8 @@ struct Definitions<'a> {
     replica: &'a Replica,
     tables: BTreeMap<Kind, Table>,
     decommission: Option<DecommissionState>,
+    /// All settings, including those that are not replicated.
+    settings: Option<Table>,
 }
 
 impl Admin {
@@ -73,14 +78,34 @@ impl Admin {
         let masters = survey.known.masters();
         let running = survey.replicas.iter().filter(|it| !it.is_down());
         let mut all: Vec<_> = running
-            .map(|replica| Definitions { replica, tables: BTreeMap::new(), decommission: None })
+            .map(|replica| Definitions {
+                replica,
+                tables: BTreeMap::new(),
+                decommission: None,
+                settings: None,
+            })
             .collect();
         let results = join_all(all.iter_mut().map(|it| self.read_tables(it, &masters))).await;
         let missed = all
             .iter()
             .zip(results)
             .filter_map(|(it, result)| Some(it.replica.missed(result.err()?)));
-        Report { findings: differences(&all), missed: missed.collect() }
+        let mut report = Report {
+            findings: differences(&all),
+            missed: missed.collect(),
+            guarantees: Vec::new(),
+        };
+        for name in survey.known.brokers.keys() {
+            let with_settings = |replica| {
+                let read = all.iter().find(|read| std::ptr::eq(read.replica, replica));
+                Member { replica, settings: read.and_then(|read| read.settings.as_ref()) }
+            };
+            let members: Vec<_> = survey.replicas_of(name).into_iter().map(with_settings).collect();
+            report.findings.extend(members::differences(name, &members));
+            report.guarantees.push(members::guarantee(name, &members));
+        }
+        report.findings.sort();
+        report
     }
 
     async fn read_tables(
@@ -96,6 +121,7 @@ impl Admin {
         into.decommission = settings
             .get(DecommissionState::SETTING)
             .and_then(|it| DecommissionState::from_name(it));
+        into.settings = Some(settings.clone());
         settings.retain(|name, _| REPLICATED.contains(&name.as_str()));
         into.tables.insert(Kind::SettingDiffers, settings);
         if into.replica.is_leader() {

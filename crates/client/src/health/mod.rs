@@ -11,11 +11,13 @@ mod changes;
 mod compare;
 mod finding;
 mod known;
+mod members;
 mod survey;
 mod user_names;
 
 pub use compare::Report;
 pub use finding::{Finding, Kind};
 pub use known::{KnownBroker, KnownBrokers, Missed, Outcome};
+pub use members::Guarantee;
 pub use survey::{Replica, Survey};
 pub use user_names::{is_user_group, is_user_topic};

@@ -1,7 +1,7 @@
 //! `hotfire cluster`: lists the replicas of all known brokers, or checks the cluster's health.
 
 use clap::{Args, Subcommand};
-use hotfire_client::health::{Finding, Kind, Replica};
+use hotfire_client::health::{Finding, Guarantee, Kind, Replica};
 use serde_json::json;
 use text::grouped;
 
@@ -43,6 +43,9 @@ struct ClusterCheckArgs {
     /// Print one JSON object per finding
     #[arg(long)]
     json: bool,
+    /// Also print one JSON object with the guarantee of each broker name
+    #[arg(long, requires = "json")]
+    guarantees: bool,
 }
 
 /// Runs `cluster` or `cluster check`. Both fail after printing if a broker is missing, but only the
@@ -158,6 +161,14 @@ async fn check(session: &AdminSession, args: &ClusterCheckArgs) -> Result<String
         _ if session.is_complete() => "no problems found\n".to_owned(),
         _ => String::new(),
     };
+    for guarantee in &report.guarantees {
+        if args.guarantees {
+            output::write(guarantee_line(guarantee).as_bytes())?;
+        } else if !args.json && !args.prometheus {
+            // Scripts expect only findings on standard output.
+            output::status(&format!("{}: {}", guarantee.broker, guarantee.describe()));
+        }
+    }
     output::write(text.as_bytes())?;
     match findings.iter().filter(|it| it.kind.is_error()).count() {
         0 => Ok(String::new()),
@@ -174,6 +185,19 @@ fn finding_line(finding: &Finding) -> String {
         "name": finding.name,
         "detail": finding.detail,
         "fix": finding.fix,
+    });
+    format!("{object}\n")
+}
+
+fn guarantee_line(guarantee: &Guarantee) -> String {
+    let object = json!({
+        "severity": "info",
+        "kind": "guarantee",
+        "broker": guarantee.broker,
+        "mode": guarantee.mode,
+        "survivesPowerLoss": guarantee.survives_power_loss,
+        "survivesDiskLoss": guarantee.survives_disk_loss,
+        "detail": guarantee.describe(),
     });
     format!("{object}\n")
 }

@@ -250,6 +250,14 @@ fn role_and_id(settings: &Settings) -> Result<(Role, i64), ConfigError> {
 /// Returns the replica group configuration, or `None` unless `enableDLegerCommitLog` is set.
 fn peers(settings: &Settings, name: &str) -> Result<Option<Peers>, ConfigError> {
     if !settings.flag("enableDLegerCommitLog") {
+        if !settings.is_set("enableDLegerCommitLog")
+            && !settings.text("dLegerPeers").trim().is_empty()
+        {
+            let cause = "without enableDLegerCommitLog, each peer would be a separate master; set \
+                         enableDLegerCommitLog=true to join the replica group, or \
+                         enableDLegerCommitLog=false to ignore the peers";
+            return Err(settings.refuse("dLegerPeers", cause));
+        }
         return Ok(None);
     }
     let (key, text) = ("dLegerPeers", settings.text("dLegerPeers"));
