@@ -46,7 +46,7 @@ mod snapshot_reader;
 pub use compat::*;
 pub use config::{Foreign, HaConfig, SnapshotChunks, Table, Tables};
 pub use consensus::{Election, ElectionError};
-pub use election::epochs::{Epoch, Epochs};
+pub use election::epochs::{Epoch, Epochs, PROMOTION};
 pub use election::{Change, ElectionConfig, Voter};
 pub use handles::Handles;
 pub use node::Ha;
