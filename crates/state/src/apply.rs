@@ -3,8 +3,8 @@
 use protocol::body::TopicConfig;
 
 use crate::{
-    Change, Delays, Effect, Effects, Groups, LockOwners, Offsets, Overrides, Quotas, Record,
-    RequestModes, Retention, Scope, Table, Tier, Topics,
+    Change, Delays, Effect, Effects, Groups, LockOwners, LostTails, Offsets, Overrides, Quotas,
+    Record, RequestModes, Retention, Scope, Table, Tier, Topics,
 };
 
 /// The replicated state at one position of the log. Cloning it takes constant time.
@@ -23,6 +23,7 @@ pub struct State {
     pub overrides: Overrides,
     pub quotas: Quotas,
     pub tier: Tier,
+    pub lost_tails: LostTails,
     pub retention: Retention,
     /// The log offset before which replicas may delete segments. `None` before the first release.
     pub log_start: Option<u64>,
@@ -38,6 +39,13 @@ impl State {
         let [to_topics, to_groups, to_offsets, to_rest] = snapshot.all().map(|it| offset >= it);
         if to_rest && change.version() > 1 {
             self.record_version = self.record_version.max(change.version());
+        }
+        match change {
+            Change::Reset(to) if to_rest => self.lost_tails.resume(&to.topic, &to.group, to.queue),
+            Change::Pop(pop) if to_rest => {
+                self.lost_tails.resume(&pop.topic, &pop.group, pop.queue_id as i32)
+            }
+            _ => {}
         }
         let (Self { topics, groups, offsets, .. }, mut effects) = (&mut *self, Effects::new());
         if let Some((topic, group)) = change.fence().filter(|_| to_offsets) {
@@ -150,6 +158,7 @@ impl State {
             }
             Change::SetRetention(default) => self.retention.default = Some(*default),
             Change::SetHold { key, hold } => self.retention.set_hold(key, *hold),
+            Change::LostTail(change) => self.lost_tails.apply(change),
             Change::Release { to } => self.log_start = self.log_start.max(Some(*to)),
             Change::DigestRequest | Change::Digest(_) => {}
         }

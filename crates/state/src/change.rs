@@ -7,7 +7,9 @@ use protocol::body::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{DefaultRetention, Hold, Override, PopChange, QueueKey, TierSegment, queue_key};
+use crate::{
+    DefaultRetention, Hold, Override, PopChange, QueueKey, TailChange, TierSegment, queue_key,
+};
 
 /// The version of a body whose changes every release understands or can ignore.
 const FIRST_VERSION: u32 = 1;
@@ -126,6 +128,8 @@ pub enum Change {
     TierDirectory { directory: String },
     /// Takes over inherited stores, so that this store deletes their packs when they are unused.
     TierAdopt { store_ids: Vec<u64> },
+    /// Records a possible loss of the log's tail, or a consumer's return after that loss.
+    LostTail(TailChange),
     /// Raises the log start, so that replicas may delete the segments before offset `to`.
     #[serde(skip)]
     Release { to: u64 },
@@ -154,6 +158,7 @@ impl Change {
             Self::Override { values, .. } if values.iter().any(Override::uses_acl2) => 3,
             Self::PutQuota(_) | Self::DeleteQuota { .. } => 3,
             Self::SetRetention(_) | Self::SetHold { .. } => 4,
+            Self::LostTail(_) => 4,
             _ => FIRST_VERSION,
         }
     }

@@ -36,6 +36,8 @@ impl State {
         let parts = parts.into_iter().chain((self.tier.position > 0).then_some(tier));
         let retention: (&str, &dyn Fn() -> u64) = ("retention", &|| self.retention.hashed());
         let parts = parts.chain((!self.retention.is_empty()).then_some(retention));
+        let tails: (&str, &dyn Fn() -> u64) = ("lostTails", &|| self.lost_tails.hashed());
+        let parts = parts.chain((!self.lost_tails.is_empty()).then_some(tails));
         let selected = parts.filter(|(name, _)| includes(name));
         selected.map(|(name, hash)| (name.to_owned(), hash())).collect()
     }

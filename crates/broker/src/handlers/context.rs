@@ -8,6 +8,7 @@ use runtime::sync::{Mutex, Stop, Watermark, race};
 
 use crate::base::{Limiter, Permit, Refusal};
 use crate::log::applier::Cursor;
+use crate::log::last_run::LastRun;
 use crate::log::snapshot::{Saved, Snapshots};
 use crate::log::{Replica, StateLog, deref_to_replica};
 use crate::services::clients::registry::ClientRegistry;
@@ -58,6 +59,7 @@ pub(crate) struct Shared {
     /// The gRPC endpoint. It is set once the endpoint listens.
     pub(crate) grpc: OnceLock<GrpcStatus>,
     pub(crate) startup: Startup,
+    pub(crate) last_run: LastRun,
 }
 
 /// The facts about the gRPC endpoint that logs and metrics report.

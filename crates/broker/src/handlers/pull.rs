@@ -16,7 +16,7 @@ use crate::services::consume::pull::{
     serves_as_former_leader, wait_for_heartbeat,
 };
 use crate::services::pop::retry_relay;
-use crate::services::queues::{bytes_behind, find_queue};
+use crate::services::queues::{bytes_behind, find_current, find_queue};
 use crate::services::quotas::throttle::{Tenant, WaitingRead};
 use crate::services::subscription::{Filter, is_tag_type, unsupported};
 
@@ -60,7 +60,17 @@ pub(crate) async fn serve(
     if let Some(redirection) = redirect_after_reset(cx, &header, &pull.queue, request) {
         return Ok(redirection);
     }
+    if let Some(target) = cx.pulls.rewinds.check_pull(connection, &header, &pull.queue) {
+        return Box::pin(rewind(cx, &header, target, request)).await;
+    }
+    let followed_queue = (!cx.is_leader()).then(|| pull.queue.clone());
     let (result, code) = read_or_wait(&cx.pulls, connection, &header, pull, &permit).await?;
+    // A follower can learn of its leader's lost tail while it holds the pull.
+    if let Some(queue) = followed_queue
+        && let Some(target) = cx.pulls.rewinds.check_pull(connection, &header, &queue)
+    {
+        return Box::pin(rewind(cx, &header, target, request)).await;
+    }
     let tenant = Tenant::of(request, &header.topic, &header.consumer_group);
     cx.throttle.charge_read(tenant, result.bytes);
     if result.next_begin.0 as i64 != header.queue_offset {
@@ -102,6 +112,37 @@ fn redirect_to_leader(
     response.with_header(&unchanged).with_remark(remark).into()
 }
 
+/// Returns the response that moves a consumer back from an offset in a lost tail.
+async fn rewind(
+    cx: &Context,
+    header: &PullMessageRequestHeader,
+    target: i64,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let PullMessageRequestHeader { topic, consumer_group: group, queue_id, queue_offset, .. } =
+        header;
+    let queue = find_current(cx, topic, *queue_id).await?;
+    let first = queue.as_ref().map_or(0, |queue| cx.history().first_offset(queue) as i64);
+    let end = first.max(queue.map_or(0, |queue| queue.max_offset().0 as i64));
+    let target = target.clamp(first, end);
+    tracing::info!(
+        topic,
+        group,
+        queue_id,
+        queue_offset,
+        target,
+        "moved a consumer back after a lost tail"
+    );
+    let offsets = PullMessageResponseHeader {
+        next_begin_offset: target,
+        min_offset: first,
+        max_offset: end,
+        suggest_which_broker_id: 0,
+    };
+    let moved = RemotingCommand::response_to(request, ResponseCode::PULL_OFFSET_MOVED);
+    Ok(moved.with_header(&offsets).with_remark("OFFSET_IN_LOST_TAIL").into())
+}
+
 /// Ends the queue's pending offset reset, if any. Returns PULL_OFFSET_MOVED unless the consumer
 /// already pulls from the new offset.
 ///
@@ -116,6 +157,7 @@ fn redirect_after_reset(
     let (topic, group) = (&header.topic, &header.consumer_group);
     let log = &cx.as_leader()?.log;
     let target = positions::take_reset(&cx.machine, topic, group, header.queue_id)?;
+    cx.pulls.rewinds.trust_group(topic, group, header.queue_id);
     let end = Change::EndReset(GroupOffset::new(topic, group, header.queue_id, target));
     if log.queue(end).is_err() {
         cx.machine.local.lock().redirected.clear();

@@ -7,6 +7,7 @@ use protocol::header::{
     GetMaxOffsetRequestHeader, GetMaxOffsetResponseHeader, GetMinOffsetRequestHeader,
     GetMinOffsetResponseHeader, SearchOffsetRequestHeader, SearchOffsetResponseHeader,
 };
+use remoting::Connection;
 use store::Boundary;
 
 use crate::base::{HandlerResult, success};
@@ -15,7 +16,11 @@ use crate::services::queues::{find_current, find_queue, first_offset};
 
 /// Returns the offset of the first message stored at or after a time. With the boundary type UPPER,
 /// returns the last message stored at or before it.
-pub(crate) async fn search(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+pub(crate) async fn search(
+    cx: &Context,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> HandlerResult {
     let header: SearchOffsetRequestHeader = request.header()?;
     let upper = header.boundary_type.as_deref().is_some_and(|b| b.eq_ignore_ascii_case("UPPER"));
     let boundary = if upper { Boundary::Upper } else { Boundary::Lower };
@@ -27,15 +32,21 @@ pub(crate) async fn search(cx: &Context, request: &RemotingCommand) -> HandlerRe
         },
         None => 0,
     };
+    cx.pulls.rewinds.trust_offset(connection, &header.topic, header.queue_id, offset);
     Ok(success(request).with_header(&SearchOffsetResponseHeader { offset }).into())
 }
 
 /// Returns the offset after the last visible message, once all acknowledged messages are visible.
 /// A new group starts at this offset, and must not receive messages that predate it.
-pub(crate) async fn max(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+pub(crate) async fn max(
+    cx: &Context,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> HandlerResult {
     let header: GetMaxOffsetRequestHeader = request.header()?;
     let queue = find_current(cx, &header.topic, header.queue_id).await?;
     let offset = queue.map_or(0, |queue| queue.max_offset().0 as i64);
+    cx.pulls.rewinds.trust_offset(connection, &header.topic, header.queue_id, offset);
     Ok(success(request).with_header(&GetMaxOffsetResponseHeader { offset }).into())
 }
 

@@ -165,8 +165,9 @@ request_table! {
     QUERY_MESSAGE => Any, Unaudited, Other, query::by_key(cx, request).await;
     VIEW_MESSAGE_BY_ID => Any, Unaudited, Other, query::by_offset(cx, request).await;
     QUERY_CONSUME_QUEUE => Any, Unaudited, Other, query::queue_entries(cx, request).await;
-    SEARCH_OFFSET_BY_TIMESTAMP => Any, Unaudited, Other, queue_offsets::search(cx, request).await;
-    GET_MAX_OFFSET => Any, Unaudited, Other, queue_offsets::max(cx, request).await;
+    SEARCH_OFFSET_BY_TIMESTAMP => Any, Unaudited, Other,
+        queue_offsets::search(cx, connection, request).await;
+    GET_MAX_OFFSET => Any, Unaudited, Other, queue_offsets::max(cx, connection, request).await;
     GET_MIN_OFFSET => Any, Unaudited, Other, queue_offsets::min(cx, request);
     GET_EARLIEST_MSG_STORETIME => Any, Unaudited, Other,
         queue_offsets::earliest_time(cx, request).await;

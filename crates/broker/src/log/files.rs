@@ -8,8 +8,8 @@ use runtime::Disk;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use state::{
-    Delays, Fences, Groups, LockOwners, Offsets, Overrides, PopState, QueueTable, Quotas,
-    RequestModes, Retention, State, Table, Topics, UNKNOWN,
+    Delays, Fences, Groups, LockOwners, LostTails, Offsets, Overrides, PopState, QueueTable,
+    Quotas, RequestModes, Retention, State, Table, Topics, UNKNOWN,
 };
 
 use crate::base::{BrokerConfig, Role, StartError, table_file};
@@ -75,6 +75,8 @@ pub(super) struct Extras {
     pub(super) log_start: Option<u64>,
     #[serde(skip_serializing_if = "Quotas::is_empty")]
     pub(super) quotas: Quotas,
+    #[serde(skip_serializing_if = "LostTails::is_empty")]
+    pub(super) lost_tails: LostTails,
     #[serde(skip_serializing_if = "Retention::is_empty")]
     pub(super) retention: Retention,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -175,6 +177,7 @@ impl Source<'_> {
             } = manifest.extras.clone();
             (state.overrides, state.locks, state.log_start) = (overrides, locks, log_start);
             state.quotas = quotas;
+            state.lost_tails = manifest.extras.lost_tails.clone();
             state.record_version = record_version.unwrap_or(0);
             state.request_modes = request_modes.unwrap_or(state.request_modes);
             state.checks = checks.unwrap_or(state.checks);

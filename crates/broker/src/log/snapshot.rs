@@ -117,6 +117,7 @@ impl Snapshot {
             retention: self.state.retention.clone(),
             quotas,
             tier_version,
+            lost_tails: self.state.lost_tails.clone(),
             overrides,
             locks,
             log_start,

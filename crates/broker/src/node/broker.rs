@@ -20,6 +20,7 @@ use crate::base::{BrokerConfig, Limiter, Role, StartError};
 use crate::handlers::context::{Shared, Startup};
 use crate::log::applier::Cursor;
 use crate::log::deduplication::Deduplicator;
+use crate::log::last_run::LastRun;
 use crate::log::tier::Tier;
 use crate::log::{Replica, load};
 use crate::node::metrics::http;
@@ -342,6 +343,9 @@ impl Broker {
             let _ = cx.store.flush().await;
             saved = cx.snapshots.save().await;
         }
+        if first && cx.store.flushed().reached() >= cx.store.visible().reached() {
+            cx.shared.last_run.record_shutdown().await;
+        }
         cx.store.shutdown().await?;
         saved.map_err(|source| ShutdownError::Table { path: cx.config().table_dir(), source })
     }
@@ -414,6 +418,7 @@ async fn start_on(
     let started = RunningRole::start(runtime, &shared, store, role, election.clone()).await?;
     let Some(mut role) = started else { return Ok(None) };
     let cx = role.cx.clone();
+    shared.last_run.record_startup().await;
     let service = Arc::new(BrokerService(Mutex::new(cx.clone())));
     let server = match listen(runtime, &service).await {
         Ok(server) => server,
@@ -504,6 +509,9 @@ async fn open_shared(
         written => written.map_err(StartError::disk(dir))?,
     }
     machine.compat_files.log_unused_filters();
+    let positions = machine.lineage.lock().positions.all();
+    let is_ahead = |at: &u64| *at > store.appended().reached() && *at != state::UNKNOWN;
+    let last_run = LastRun::load(disk, config, positions.iter().any(is_ahead)).await;
     let machine = Arc::new(machine);
     let routing = machine.clone();
     store.set_delay_router(Arc::new(move |topic, id, at| {
@@ -564,6 +572,7 @@ async fn open_shared(
         send_limiter: Limiter::new(config.sends_in_flight_max),
         pull_limiter: Limiter::new(config.pulls_in_flight_max),
         grpc: OnceLock::new(),
+        last_run,
         startup,
     })
 }

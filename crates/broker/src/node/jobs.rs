@@ -11,6 +11,7 @@ use crate::base::counters::statistics::SAMPLE_INTERVAL;
 use crate::handlers::context::{Context, Leader};
 use crate::log::{digest_writer, gaps};
 use crate::services::cluster::registration;
+use crate::services::consume::lost_tail;
 use crate::services::retention::Retention;
 use crate::services::{expiry, transactions};
 
@@ -41,6 +42,28 @@ pub(crate) async fn write_changes(leader: Arc<Leader>) {
         }
     };
     tokio::join!(merging, leader.log.keep_writing());
+}
+
+/// Moves the evidence of a lost tail from this replica's disk to the log.
+pub(crate) async fn record_lost_tail(cx: Arc<Context>) {
+    let unrecorded = &cx.pulls.rewinds.unrecorded;
+    let recorded = async {
+        let Some(leader) = cx.as_leader() else {
+            // The log now continues that of a leader, which records its own losses.
+            return cx.store.appended().wait(cx.role_start + 1).await.is_ok();
+        };
+        if let Some(tail) = unrecorded.load_full() {
+            tail.record(&leader.log).await;
+            unrecorded.store(None);
+        }
+        becomes_ready(leader).await
+    };
+    if race(cx.draining.stopped(), recorded).await == Either::Right(true) {
+        cx.shared.last_run.clear_loss().await;
+        if let Some(leader) = cx.as_leader() {
+            race(cx.draining.stopped(), lost_tail::forget_later(&leader.log)).await;
+        }
+    }
 }
 
 /// Appends digests on a leader, and resolves gaps in the state, until the role ends.
@@ -143,6 +166,7 @@ pub(crate) async fn expire_clients(cx: Arc<Context>) {
         cx.shared.new_groups.expire(now);
         if let Some(leader) = cx.as_leader().filter(|leader| leader.is_ready()) {
             leader.pops.table.remove_idle();
+            leader.pops.expiring.prune(now);
             let record = |change| leader.log.queue(change);
             leader.queue_locks.lock().loaded(&leader.log).expire(now, &record);
         }

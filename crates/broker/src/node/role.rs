@@ -30,6 +30,7 @@ use crate::services::cluster::name_servers::NameServers;
 use crate::services::cluster::registration::Registrar;
 use crate::services::consume::Pulls;
 use crate::services::consume::queue_locks::QueueLocks;
+use crate::services::consume::rewinds::Rewinds;
 use crate::services::decommission::Decommission;
 use crate::services::metadata::Tables;
 use crate::services::overrides::reconcile::Reconciler;
@@ -153,6 +154,7 @@ impl RunningRole {
     /// Starts the background tasks, including the registration with the name servers.
     pub(crate) fn start_jobs(&mut self, runtime: &Runtime, client: &remoting::Client) {
         let (tasks, cx, jobs) = (&runtime.tasks, &self.cx, &mut self.jobs);
+        jobs.push(tasks.spawn("broker.lost_tail", jobs::record_lost_tail(cx.clone())));
         jobs.push(tasks.spawn("broker.offsets", jobs::write_snapshots(cx.clone())));
         jobs.push(tasks.spawn("broker.verify", jobs::verify_state(cx.clone())));
         jobs.push(tasks.spawn("broker.expiry", jobs::expire_clients(cx.clone())));
@@ -270,10 +272,12 @@ async fn new_context(
     let settings = Settings { registrar: registrar.clone(), changed: changed_settings.into() };
     let (access, written) = (shared.access.clone(), shared.written_overrides.clone());
     let (clients, new_groups) = (shared.clients.clone(), shared.new_groups.clone());
+    let may_lack_tail = shared.last_run.may_lack_tail().await;
+    let rewinds = Rewinds::new(replica.clone(), tables.log.clone(), clients.clone(), may_lack_tail);
     Ok(Context {
         shared: shared.clone(),
         active,
-        pulls: Pulls { tables: tables.clone(), clients: clients.clone(), new_groups },
+        pulls: Pulls { tables: tables.clone(), clients: clients.clone(), new_groups, rewinds },
         tables,
         clients,
         throttle,

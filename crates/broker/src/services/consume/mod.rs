@@ -2,16 +2,19 @@
 
 pub(crate) mod commit;
 pub(crate) mod filtered_read;
+pub(crate) mod lost_tail;
 pub(crate) mod new_groups;
 pub(crate) mod positions;
 pub(crate) mod pull;
 pub(crate) mod queue_locks;
+pub(crate) mod rewinds;
 
 use std::sync::Arc;
 
 use crate::log::deref_to_replica;
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::consume::new_groups::NewGroups;
+use crate::services::consume::rewinds::Rewinds;
 use crate::services::metadata::Tables;
 
 /// Serves pulls and offsets, on the leader and on followers.
@@ -19,6 +22,7 @@ pub(crate) struct Pulls {
     pub(crate) tables: Arc<Tables>,
     pub(crate) clients: Arc<ClientRegistry>,
     pub(crate) new_groups: Arc<NewGroups>,
+    pub(crate) rewinds: Rewinds,
 }
 
 deref_to_replica!(Pulls.tables);

@@ -1,0 +1,100 @@
+//! Detects that a new leader's log may lack messages that consumers have received, and records the
+//! ends of its queues.
+
+use std::time::Duration;
+
+use ha::{Epochs, Ha};
+use state::{Change, QueueTable, TailChange};
+
+use crate::base::Refusal;
+use crate::log::{Replica, StateLog};
+
+/// The minimum jump of the epoch number in a takeover.
+const TAKEOVER_JUMP: u64 = 1_000_000;
+/// The time for which one leader keeps the losses.
+const KEPT_FOR: Duration = Duration::from_secs(72 * 3_600);
+/// The backoff after a record was rejected.
+const BACKOFF: Duration = Duration::from_secs(1);
+/// The maximum number of queues in one change, which must fit into the smallest record.
+const STAGED_MAX: usize = 16;
+
+/// A possible loss at the start of a leader's role.
+pub(crate) struct LostTail {
+    pub(super) loss: u64,
+    takeover: u64,
+    /// The ends of the non-empty queues, by topic and queue ID.
+    pub(super) ends: QueueTable,
+}
+
+/// Returns a number that changes with every promotion and `accept-loss`, because both make the epoch
+/// jump. Returns 0 if the log has had neither.
+fn takeover_of(ha: &Ha) -> u64 {
+    let number = ha.epoch() / TAKEOVER_JUMP;
+    if number == Epochs::of_term(0) / TAKEOVER_JUMP { 0 } else { number }
+}
+
+impl LostTail {
+    /// Returns the loss of a leader that has not appended yet. `may_lack_tail` is the evidence of the
+    /// leader's own disk.
+    pub(crate) fn detect(replica: &Replica, may_lack_tail: bool) -> Option<Self> {
+        let recorded = &replica.state().lost_tails;
+        let takeover = replica.ha.as_ref().map_or(0, takeover_of);
+        let has_taken_over = takeover != 0 && takeover != recorded.takeover();
+        if !(replica.is_leader() && (may_lack_tail || has_taken_over)) {
+            return None;
+        }
+        let mut ends = QueueTable::default();
+        for queue in replica.store.queues() {
+            let end = queue.appended_end().max(queue.known_end()).0 as i64;
+            if end > 0 {
+                ends.insert_in(&(queue.topic().to_owned(), queue.queue_id() as i32), end);
+            }
+        }
+        tracing::info!(
+            "the log may have lost its tail; consumers that are ahead will be moved back"
+        );
+        let loss = replica.role_start.max(recorded.latest().unwrap_or(0)) + 1;
+        Some(Self { loss, takeover, ends })
+    }
+
+    /// Appends the loss, and retries until it is committed and fsynced. Cancel safe.
+    pub(crate) async fn record(&self, log: &StateLog) {
+        while let Err(refusal) = self.try_record(log).await {
+            tracing::debug!(cause = refusal.remark, "failed to record the queue ends; retrying");
+            log.clock.sleep(BACKOFF).await;
+            // The outcome may be unknown, and a stalled log must not grow with every attempt.
+            while log.wait(log.last()).await.is_err() {
+                log.clock.sleep(BACKOFF).await;
+            }
+        }
+    }
+
+    async fn try_record(&self, log: &StateLog) -> Result<(), Refusal> {
+        let loss = self.loss;
+        let add = Change::LostTail(TailChange::Add { loss, takeover: self.takeover });
+        log.check_version(add.version())?;
+        let mut changes = Vec::new();
+        for (topic, ends) in self.ends.iter() {
+            let ends: Vec<_> = ends.iter().map(|(id, end)| (*id, *end)).collect();
+            changes.extend(ends.chunks(STAGED_MAX).map(|ends| {
+                Change::LostTail(TailChange::Stage {
+                    loss,
+                    topic: topic.clone(),
+                    ends: ends.into(),
+                })
+            }));
+        }
+        changes.push(add);
+        log.submit(changes).await.map(drop)
+    }
+}
+
+/// Forgets the recorded losses once consumers have had enough time to return. Cancel safe.
+pub(crate) async fn forget_later(log: &StateLog) {
+    while log.state().lost_tails.latest().is_some() {
+        log.clock.sleep(KEPT_FOR).await;
+        if let Err(refusal) = log.submit(vec![Change::LostTail(TailChange::Clear)]).await {
+            tracing::debug!(cause = refusal.remark, "failed to clear the queue ends; retrying");
+        }
+    }
+}
