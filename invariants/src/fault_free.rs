@@ -1,6 +1,7 @@
 //! The predicate for fault-free periods, on which time limits and the freshness of reads depend.
 
 use crate::ledger::{Entry, Fault};
+use crate::promise::{Flush, Replication};
 use crate::world::{SETTLE_MS, World};
 
 /// How long a client may use a route to a former leader, in ms.
@@ -56,6 +57,21 @@ impl World<'_> {
             || self.is_fault_free(Faults::ExceptOnFollowers(broker_name), period)
     }
 
+    /// Returns true if a leader of `broker_name` may have had to assume a lost tail by `at_ms`. It then
+    /// moves consumers back, because it cannot know whether any message was lost.
+    pub(crate) fn may_rewind(&self, broker_name: &str, at_ms: u64) -> bool {
+        let Some(broker) = self.cluster.get(broker_name) else { return false };
+        broker.copies.iter().enumerate().any(|(index, replica)| {
+            let mut earlier = self.ledger.of(&replica.node).filter(|entry| entry.at_ms <= at_ms);
+            earlier.any(|entry| match &entry.fault {
+                Fault::DiskLost => true,
+                Fault::PowerLoss => replica.flush == Flush::Async,
+                Fault::Leads { .. } => index > 0 && broker.replication != Replication::Raft,
+                other => other.is_disk_error() || other.damage().is_some(),
+            })
+        })
+    }
+
     /// Returns true if no node had a fault during `period`, or shortly before it.
     pub(crate) fn is_settled(&self, period: (u64, u64)) -> bool {
         self.is_fault_free(Faults::All, (period.0.saturating_sub(SETTLE_MS), period.1))
@@ -107,7 +123,6 @@ impl World<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::promise::Flush;
     use crate::testing::{Run, deletion};
 
     #[test]

@@ -18,7 +18,7 @@ const CLAIM: Claim = Claim {
     sentence: "A restarted broadcast consumer resumes each queue at or after its locally persisted \
                offset, regardless of how it exited.",
     source: "RocketMQ's clients: a broadcast consumer stores its offsets in offsets.json",
-    limits: "A legal truncation can shorten the queue. C3 checks that each consumer receives \
+    limits: "A possible lost tail moves consumers back. C3 checks that each consumer receives \
              every message, by treating it as its own group.",
 };
 
@@ -37,7 +37,9 @@ impl Invariant for BroadcastResumes {
                 else {
                     return;
                 };
-                if model.keeps_reads(&queue.broker_name, (0, event.at_ms)) {
+                if model.keeps_reads(&queue.broker_name, (0, event.at_ms))
+                    && !model.may_rewind(&queue.broker_name, event.at_ms)
+                {
                     found.check(to >= offset, [*written, event.index], || {
                         format!(
                             "{group} had persisted offset {offset} of {queue}, but resumed at {to}"

@@ -14,7 +14,8 @@ const CLAIM: Claim = Claim {
     source: "RocketMQ #1825, #2181, #3503",
     limits: "Covers pulls outside consumer groups. Just after startup, a broker may not know its \
              queue bounds, and then rejects pulls without reporting any. A slave may lag its \
-             master, so it may report no new messages for an offset beyond its end.",
+             master, so it may report no new messages for an offset beyond its end. After a \
+             possible lost tail, an offset inside the queue may be redirected backwards.",
 };
 
 /// Returns the inconsistency in a pull response, if any. `may_lack` is true if a slave may have
@@ -55,7 +56,11 @@ fn wrong(pull: &Pull, may_lack: bool) -> Option<&'static str> {
 fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
     let What::Pulled(pull) = &event.what else { return };
     let wrong = wrong(pull, world.copies_of(&pull.queue).len() > 1);
-    found.check(wrong.is_none(), [event.index], || {
+    let is_rewind = pull.status == PullStatus::Illegal
+        && (pull.min..pull.from).contains(&pull.next)
+        && pull.next <= pull.max
+        && world.may_rewind(&pull.queue.broker_name, event.at_ms);
+    found.check(wrong.is_none() || is_rewind, [event.index], || {
         let (from, next, min, max) = (pull.from, pull.next, pull.min, pull.max);
         let said = format!("{:?}, next {next}, min {min}, max {max}", pull.status);
         format!(
@@ -114,6 +119,16 @@ mod tests {
             let mut run = Run::new(CHECK, Flush::Sync);
             let event = told(&mut run, status, from, next);
             run.assert_red(&[event]);
+        }
+    }
+
+    #[test]
+    fn only_a_power_loss_with_async_flush_permits_a_rewind() {
+        for flush in [Flush::Sync, Flush::Async] {
+            let mut run = Run::new(CHECK, flush);
+            run.fault(crate::ledger::Fault::PowerLoss);
+            told(&mut run, Illegal, 4, 3);
+            assert_eq!(run.has_violation(), flush == Flush::Sync);
         }
     }
 

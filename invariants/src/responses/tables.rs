@@ -73,6 +73,7 @@ fn offsets_follow_the_log(model: &Model<'_>, found: &mut Found) {
                 if model.is_fault_free(Faults::Delays, request)
                     && model.is_from_leader(&queue.broker_name, request)
                     && model.keeps_reads(&queue.broker_name, (0, request.1))
+                    && !model.may_rewind(&queue.broker_name, request.1)
                 {
                     found.check(to.0 >= lowest, [event.index], || {
                         format!(

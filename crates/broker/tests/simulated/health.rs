@@ -1,7 +1,7 @@
 //! Known brokers, the cluster check, and changes that must reach every replica.
 
 use broker::{BrokerConfig, Role};
-use hotfire_client::health::Kind;
+use hotfire_client::health::{Kind, Report};
 use hotfire_client::{Admin, Client, ClientConfig};
 use namesrv::NamesrvConfig;
 use state::topics::plain;
@@ -136,5 +136,29 @@ fn a_stopped_broker_is_missed_until_it_is_forgotten() {
         kill(&on, 2).await;
         assert!(admin.forget_broker("b2").await.unwrap());
         assert_findings(&admin, &[]).await;
+    });
+}
+
+#[test]
+fn one_unflushed_member_is_reported_and_weakens_the_guarantee() {
+    run(6120, async |on| {
+        let member = |at, flush| {
+            let mut config = on.member(at, 3);
+            config.store.flush = flush;
+            config
+        };
+        let admin = start(&on, (0..3).map(|at| member(at, FlushMode::Sync))).await;
+        let guarantee = |report: Report| {
+            let only = &report.guarantees[0];
+            assert_eq!((only.mode, only.survives_disk_loss), (Some("replica-group"), Some(true)));
+            only.survives_power_loss
+        };
+        assert_eq!(guarantee(admin.check_cluster().await.unwrap()), Some(true));
+        kill(&on, 2).await;
+        assert_eq!(guarantee(admin.check_cluster().await.unwrap()), None);
+        on.start(2, member(2, FlushMode::Async));
+        on.sleep(8).await;
+        assert_eq!(guarantee(admin.check_cluster().await.unwrap()), Some(false));
+        assert_findings(&admin, &[(Kind::MembersDiffer, "flushDiskType")]).await;
     });
 }

@@ -346,3 +346,60 @@ fn decommission_survives_the_loss_of_the_leader_in_each_state() {
         });
     }
 }
+
+#[test]
+fn second_decommission_is_refused_until_the_first_has_ended() {
+    run(21, config(FlushMode::Sync), async |scene| {
+        with_second_broker(&scene, async |scene, client| {
+            create(&client, A, TOPIC, "MIXED", 1).await;
+            create(&client, B, TOPIC, "MIXED", 1).await;
+            scene.send_as(&send_header(IN_AN_HOUR), "later").await;
+            let runtime = scene.control.runtime(&scene.client);
+            let second = Client::start(&runtime, ClientConfig::new(vec!["namesrv:9876".into()]));
+            let mut slow = options(5);
+            slow.route_wait = 300 * SECOND;
+            let first = client.admin();
+            let competing = async {
+                scene.control.sleep(100 * SECOND).await;
+                second.admin().decommission("broker-a", &options(5), |_| ()).await
+            };
+            let refusal = tokio::select! {
+                biased;
+                ended = first.decommission("broker-a", &slow, |_| ()) => panic!("{ended:?}"),
+                refused = competing => refused.unwrap_err().to_string(),
+            };
+            assert!(refusal.contains("another decommission"), "{refusal}");
+            client.shutdown().await;
+            scene.control.sleep(SECOND).await;
+            let resumed = second.admin().decommission("broker-a", &options(5), |_| ()).await;
+            assert_eq!((resumed.unwrap().state, delayed(&second, B).await.len()), (Done, 1));
+        })
+        .await;
+    });
+}
+
+#[test]
+fn decommission_refuses_to_shorten_the_retention_of_a_topic() {
+    run(22, config(FlushMode::Sync), async |scene| {
+        with_second_broker(&scene, async |scene, client| {
+            let admin = client.admin();
+            for name in [TOPIC, "Empty"] {
+                let attributes = [(TopicConfig::RETENTION_KEY.to_owned(), "24".to_owned())].into();
+                let config = TopicConfig { attributes, ..state::topics::plain(name, 1, 6) };
+                admin.put_topic_at(A, &config).await.unwrap();
+                admin.put_topic_at(B, &config).await.unwrap();
+            }
+            scene.send("history").await;
+            scene.commit("CG", 1).await;
+            let mut options = options(5);
+            let refused = admin.decommission("broker-a", &options, |_| ()).await;
+            assert!(
+                matches!(refused, Err(ScalingError::RetainedTopics(names)) if names == [TOPIC])
+            );
+            assert_eq!(admin.decommission_status("broker-a").await.unwrap().state, Off);
+            options.drop_history = true;
+            assert_eq!(admin.decommission("broker-a", &options, |_| ()).await.unwrap().state, Done);
+        })
+        .await;
+    });
+}

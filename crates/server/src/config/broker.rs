@@ -534,6 +534,14 @@ mod tests {
     }
 
     #[test]
+    fn peers_require_an_explicit_switch() {
+        let peers = "dLegerPeers=n0-127.0.0.1:1;n1-127.0.0.1:2;n2-127.0.0.1:3";
+        let error = config(None, &[peers]).unwrap_err().to_string();
+        assert!(error.contains("set enableDLegerCommitLog=true"), "{error}");
+        assert!(config(None, &[peers, "enableDLegerCommitLog=false"]).unwrap().peers.is_none());
+    }
+
+    #[test]
     fn parses_dledger_peers() {
         let three = "dLegerPeers=n0-127.0.0.1:40911; n1-127.0.0.1:40912;n2-127.0.0.1:40913;";
         let base = ["enableDLegerCommitLog=true", three, "brokerName=b"];

@@ -173,17 +173,22 @@ fn find_late(
     now_ms: u64,
 ) -> Option<String> {
     let starts = log.starts();
-    log.queues().into_iter().filter(|(queue, _)| queue.0.starts_with("Traffic-")).find_map(
-        |(queue, messages)| {
-            let first = starts.get(&queue).copied().unwrap_or(0);
-            let (at_ms, oldest) =
-                messages.iter().find(|(_, it)| it.queue_offset >= first && it.address >= start)?;
-            let longest_ms =
-                retentions.during(&queue.0, now_ms - LATE_MS_MAX, now_ms).into_iter().max()?;
-            (at_ms.saturating_add(longest_ms) < now_ms - LATE_MS_MAX).then(|| {
-                let (offset, age_ms) = (oldest.queue_offset, now_ms - at_ms);
-                format!("offset {offset} of {queue:?} has not expired after {age_ms} ms")
-            })
-        },
-    )
+    // A lease postpones expiry until its message is acknowledged.
+    let mut pops = log.changes("pop");
+    pops.retain(|(at_ms, _)| at_ms + LATE_MS_MAX >= now_ms);
+    let was_leased = |queue: &QueueKey| {
+        pops.iter().any(|(_, pop)| pop["topic"] == queue.0 && pop["queueId"] == queue.1)
+    };
+    let is_checked = |queue: &QueueKey| queue.0.starts_with("Traffic-") && !was_leased(queue);
+    log.queues().into_iter().filter(|(queue, _)| is_checked(queue)).find_map(|(queue, messages)| {
+        let first = starts.get(&queue).copied().unwrap_or(0);
+        let (at_ms, oldest) =
+            messages.iter().find(|(_, it)| it.queue_offset >= first && it.address >= start)?;
+        let longest_ms =
+            retentions.during(&queue.0, now_ms - LATE_MS_MAX, now_ms).into_iter().max()?;
+        (at_ms.saturating_add(longest_ms) < now_ms - LATE_MS_MAX).then(|| {
+            let (offset, age_ms) = (oldest.queue_offset, now_ms - at_ms);
+            format!("offset {offset} of {queue:?} has not expired after {age_ms} ms")
+        })
+    })
 }

@@ -1,0 +1,153 @@
+//! A consumer that is ahead of a lost tail skips none of the messages that reuse its offsets.
+
+use broker::{BrokerConfig, Role};
+use protocol::header::{
+    ChangeMembersRequestHeader, GetMaxOffsetRequestHeader, PullMessageRequestHeader,
+};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use store::FlushMode;
+
+use crate::failover::{self, Cluster};
+use crate::scene::{Pulled, SECOND, Scene, TOPIC, commit_header, config, pull_header, run};
+
+const NEW: [&str; 4] = ["new 1", "new 2", "new 3", "new 4"];
+
+fn header(group: &str, from: i64) -> PullMessageRequestHeader {
+    PullMessageRequestHeader { consumer_group: group.into(), ..pull_header(from) }
+}
+
+fn moved_to(pulled: Pulled) -> Option<i64> {
+    (pulled.code == ResponseCode::PULL_OFFSET_MOVED).then_some(pulled.header.next_begin_offset)
+}
+
+async fn pull(cluster: &Cluster, at: usize, group: &str, from: i64) -> Pulled {
+    let request = RemotingCommand::request(RequestCode::PULL_MESSAGE, &header(group, from));
+    Pulled::of(cluster.request(at, request).await.expect("a response"))
+}
+
+async fn send_all(scene: &Scene, bodies: &[&str]) {
+    for body in bodies {
+        scene.send(body).await;
+    }
+    scene.control.sleep(15 * SECOND).await;
+}
+
+/// Leaves only broker 1 running. It lacks the last two of three consumed messages.
+async fn lose_tail(cluster: &Cluster, config: BrokerConfig) {
+    cluster.send(0, "old").await;
+    cluster.control.sleep(5 * SECOND).await;
+    cluster.control.kill(&cluster.node(1));
+    cluster.send(0, "lost 1").await;
+    cluster.send(0, "lost 2").await;
+    assert_eq!(cluster.read(0, 0).await.len(), 3);
+    cluster.control.kill(&cluster.node(0));
+    cluster.control.kill(&cluster.node(2));
+    cluster.control.restart(&cluster.node(1));
+    cluster.start(1, config);
+    cluster.control.sleep(20 * SECOND).await;
+}
+
+async fn assert_nothing_is_skipped(cluster: &Cluster) {
+    for body in NEW {
+        cluster.send(1, body).await;
+    }
+    let commit =
+        RemotingCommand::request(RequestCode::UPDATE_CONSUMER_OFFSET, &commit_header("CG", 3));
+    assert_eq!(cluster.code(1, commit).await, Some(ResponseCode::SUCCESS));
+    assert_eq!(moved_to(pull(cluster, 1, "CG", 3).await), Some(1));
+    assert_eq!(moved_to(pull(cluster, 1, "far-ahead", 9).await), Some(1));
+    assert_eq!(cluster.read(1, 1).await, NEW);
+}
+
+#[test]
+fn consumer_that_is_ahead_of_a_promoted_slave_skips_nothing() {
+    failover::run(1, async |cluster| {
+        cluster.start(0, BrokerConfig { role: Role::AsyncMaster, ..cluster.replica(0) });
+        cluster.start(1, cluster.replica(1));
+        cluster.control.sleep(20 * SECOND).await;
+        lose_tail(&cluster, cluster.replica(1)).await;
+        cluster.promote(1).await;
+        assert_nothing_is_skipped(&cluster).await;
+    });
+}
+
+#[test]
+fn consumer_that_is_ahead_after_accept_loss_skips_nothing_under_any_later_leader() {
+    failover::run(2, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.lead(0).await;
+        lose_tail(&cluster, cluster.member(1)).await;
+        let change =
+            ChangeMembersRequestHeader { change: "acceptLoss".into(), ..Default::default() };
+        let accept = RemotingCommand::request(RequestCode::CHANGE_MEMBERS, &change);
+        assert_eq!(cluster.code(1, accept).await, Some(ResponseCode::SUCCESS));
+        cluster.control.sleep(10 * SECOND).await;
+        assert_nothing_is_skipped(&cluster).await;
+        for at in [0, 2] {
+            cluster.control.restart(&cluster.node(at));
+            cluster.start(at, cluster.member(at));
+        }
+        cluster.lead(0).await;
+        assert_eq!(moved_to(pull(&cluster, 0, "late", 3).await), Some(1));
+        assert_eq!(moved_to(pull(&cluster, 0, "CG", 3).await), None);
+    });
+}
+
+#[test]
+fn offset_from_before_a_power_loss_is_rewound_once_even_if_it_was_committed() {
+    run(3, config(FlushMode::Async), async |scene| {
+        send_all(&scene, &["old"]).await;
+        let _broker = scene.power_cycle().await;
+        send_all(&scene, &NEW).await;
+        scene.commit("CG", 3).await;
+        assert_eq!(moved_to(scene.pull(3).await), Some(1));
+        assert_eq!(scene.committed("CG").await, Ok(1));
+        assert_eq!(scene.pull(1).await.bodies(), NEW);
+        assert_eq!(moved_to(scene.another_client().pull(3).await), Some(1), "a second consumer");
+        assert_eq!(moved_to(scene.another_client().pull(5).await), None, "a reconnection");
+
+        scene.control.sleep(15 * SECOND).await;
+        let _broker = scene.restart().await;
+        assert_eq!(moved_to(scene.pull(3).await), None);
+        assert_eq!(moved_to(scene.pull_as(header("late", 3)).await), Some(1));
+        assert_eq!(moved_to(scene.pull_as(header("TOOLS_CONSUMER", 3)).await), None);
+        let end = GetMaxOffsetRequestHeader { topic: TOPIC.into(), ..Default::default() };
+        scene.request(RequestCode::GET_MAX_OFFSET, &end).await;
+        assert_eq!(moved_to(scene.pull_as(header("from-last", 5)).await), None);
+    });
+}
+
+#[test]
+fn restarts_that_lose_nothing_move_no_consumer() {
+    for flush in [FlushMode::Sync, FlushMode::Async] {
+        run(4, config(flush), async |scene| {
+            let broker = scene.restart().await;
+            if flush == FlushMode::Async {
+                let stopped =
+                    scene.control.on(&scene.broker, async move { broker.shutdown().await });
+                stopped.await.expect("the node is running").expect("the broker stops");
+            }
+            let _broker = scene.power_cycle().await;
+            send_all(&scene, &NEW).await;
+            assert_eq!(scene.pull(3).await.bodies(), ["new 4"]);
+        });
+    }
+}
+
+#[test]
+fn consumer_that_is_ahead_of_a_restored_group_skips_nothing() {
+    failover::run(5, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.lead(0).await;
+        cluster.send(0, "old").await;
+        cluster.control.sleep(15 * SECOND).await;
+        let backups = [0, 1, 2].map(|at| cluster.files(at));
+        cluster.send(0, "lost 1").await;
+        cluster.send(0, "lost 2").await;
+        for (at, files) in backups.iter().enumerate() {
+            cluster.restore(at, files, "lock", cluster.member(at));
+        }
+        cluster.lead(1).await;
+        assert_nothing_is_skipped(&cluster).await;
+    });
+}

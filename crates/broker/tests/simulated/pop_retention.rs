@@ -1,0 +1,129 @@
+//! A leased message ends acknowledged or as a dead letter, although its retention ends.
+
+use protocol::header::{CreateTopicRequestHeader, PopMessageRequestHeader};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use sim::Bucket;
+use store::FlushMode;
+
+use crate::pop::{Popped, deliveries, header, pop, pop_with};
+use crate::retry::all;
+use crate::scene::{SECOND, Scene, TOPIC, config, run};
+
+/// Pops three messages of a topic with this retention, and acknowledges all but the first.
+async fn fail_first(scene: &Scene, retention: &str, invisible_time: i64) {
+    let topic = CreateTopicRequestHeader {
+        topic: TOPIC.into(),
+        read_queue_nums: 1,
+        write_queue_nums: 1,
+        perm: 6,
+        topic_filter_type: "SINGLE_TAG".into(),
+        attributes: Some(format!("+reserve.time={retention}")),
+        ..Default::default()
+    };
+    scene.request(RequestCode::UPDATE_AND_CREATE_TOPIC, &topic).await;
+    for body in ["bad", "good", "good"] {
+        scene.send(body).await;
+    }
+    scene.control.sleep(SECOND).await;
+    let popped = pop_with(scene, &PopMessageRequestHeader { invisible_time, ..header() }).await;
+    acknowledge(scene, &popped[1..3]).await;
+}
+
+async fn acknowledge(scene: &Scene, popped: &[Popped]) {
+    for message in popped {
+        let response = scene.request(RequestCode::ACK_MESSAGE, &message.ack()).await;
+        assert_eq!(response.response_code(), ResponseCode::SUCCESS);
+    }
+}
+
+async fn first_offset_after(scene: &Scene, seconds: u32) -> i64 {
+    scene.control.sleep(seconds * SECOND).await;
+    scene.pull(0).await.header.min_offset
+}
+
+async fn assert_is_dead_letter(scene: &Scene) {
+    let letters = all(scene, "%DLQ%CG").await;
+    assert_eq!(Vec::from_iter(letters.iter().map(|letter| &letter.message.body[..])), [b"bad"]);
+}
+
+async fn close_segment(scene: &Scene) {
+    for _ in 0..2 {
+        scene.send(&"x".repeat(40_000)).await;
+    }
+}
+
+#[test]
+fn expiry_waits_for_the_retry_of_a_leased_message() {
+    run(1, config(FlushMode::Sync), async |scene| {
+        fail_first(&scene, "15s", 90_000).await;
+        let broker = scene.restart().await;
+        assert_eq!(first_offset_after(&scene, 100).await, 0);
+        let retried = pop(&scene).await;
+        assert_eq!(deliveries(&retried), [("bad", 1)]);
+        acknowledge(&scene, &retried).await;
+        assert_eq!(first_offset_after(&scene, 30).await, 3);
+        assert!(broker.store().unconsumed_deleted_by_group().is_empty());
+    });
+}
+
+#[test]
+fn abandoned_or_endless_lease_becomes_a_dead_letter_when_its_message_expires() {
+    for (invisible_time, seconds) in [(10_000, 100), (36_000_000, 6 * 3_600 + 100)] {
+        run(2, config(FlushMode::Sync), async |scene| {
+            let broker = scene.restart().await;
+            fail_first(&scene, "15s", invisible_time).await;
+            scene.send("unread").await;
+            assert_eq!(first_offset_after(&scene, seconds).await, 4);
+            assert_is_dead_letter(&scene).await;
+            assert_eq!(
+                Vec::from_iter(broker.store().unconsumed_deleted_by_group().into_values()),
+                [1]
+            );
+        });
+    }
+}
+
+#[test]
+fn leased_message_becomes_a_dead_letter_before_its_segment_is_deleted() {
+    let mut config = config(FlushMode::Async);
+    config.store.retention.reserved_ms = 60_000;
+    run(3, config, async |scene| {
+        let broker = scene.restart().await;
+        fail_first(&scene, "-1", 3_600_000).await;
+        close_segment(&scene).await;
+        scene.control.sleep(100 * SECOND).await;
+        scene
+            .ask(RemotingCommand::request_without_header(RequestCode::DELETE_EXPIRED_COMMITLOG))
+            .await;
+        assert_eq!(first_offset_after(&scene, 30).await, 4);
+        assert_eq!(Vec::from_iter(broker.store().unconsumed_deleted_by_group().into_values()), [1]);
+        let _broker = scene.power_cycle().await;
+        assert_is_dead_letter(&scene).await;
+    });
+}
+
+#[test]
+fn leased_message_outlives_its_retention_in_the_bucket() {
+    run(4, config(FlushMode::Sync), async |mut scene| {
+        let bucket = Bucket::start(&scene.control, &scene.control.node("bucket"));
+        scene.lay_file("credentials", Bucket::CREDENTIALS);
+        let settings = [
+            ("tierUrl", Bucket::URL),
+            ("tierEndpoint", &bucket.endpoint()),
+            ("tierCredentialsFile", "credentials"),
+            ("tierLocalTime", "30000"),
+        ];
+        scene
+            .config
+            .properties
+            .extend(settings.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        let broker = scene.restart().await;
+        scene.control.sleep(15 * SECOND).await;
+        fail_first(&scene, "15s", 120_000).await;
+        close_segment(&scene).await;
+        assert_eq!(first_offset_after(&scene, 130).await, 0);
+        assert!(broker.store().min_offset().0 > 0, "the segment is released");
+        assert_eq!(first_offset_after(&scene, 100).await, 5);
+        assert_is_dead_letter(&scene).await;
+    });
+}
