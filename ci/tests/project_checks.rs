@@ -189,6 +189,14 @@ fn missing_module_docs_and_disabled_tests_are_detected() {
 }
 
 #[test]
+fn only_one_module_removes_log_records() {
+    assert_none(ci::log_removal::violations(&sources::all(&Workspace::read(&root()))));
+    let planted = file("clean", "async fn tidy() { disk.remove_file(segment).await; }");
+    let found = ci::log_removal::violations(&[Source { package: "store".into(), ..planted }]);
+    assert_eq!(found.len(), 1, "{found:?}");
+}
+
+#[test]
 fn markdown_links_resolve() {
     assert_none(links::violations(&root()));
 }

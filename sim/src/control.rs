@@ -271,7 +271,16 @@ impl Control {
     /// Returns all files of the node, both as cached and as durably stored. Does not affect the
     /// run.
     pub fn disk_image(&self, node: &Node) -> DiskImages {
-        self.disk(node).images()
+        let mut images = self.disk(node).images();
+        for files in [&mut images.cache, &mut images.durable] {
+            files.retain(|path, _| !self.0.env.journal.is_hidden(path));
+        }
+        images
+    }
+
+    /// Omits the files whose path contains `fragment` from all disk images and file events.
+    pub fn hide_files(&self, fragment: &'static str) {
+        self.0.env.journal.hide(fragment);
     }
 
     /// Starts recording a snapshot of the node's disk after each operation.

@@ -35,11 +35,22 @@ pub enum FileOperation {
 
 /// The events that have not been collected yet. Clones share the list.
 #[derive(Clone, Default)]
-pub(crate) struct Journal(Arc<(OnceLock<&'static str>, Mutex<Vec<FileEvent>>)>);
+pub(crate) struct Journal(
+    Arc<(OnceLock<&'static str>, Mutex<Vec<FileEvent>>)>,
+    Arc<OnceLock<&'static str>>,
+);
 
 impl Journal {
     pub(crate) fn watch(&self, fragment: &'static str) {
         self.0.0.get_or_init(|| fragment);
+    }
+
+    pub(crate) fn hide(&self, fragment: &'static str) {
+        self.1.get_or_init(|| fragment);
+    }
+
+    pub(crate) fn is_hidden(&self, path: &str) -> bool {
+        self.1.get().is_some_and(|fragment| path.contains(fragment))
     }
 
     pub(crate) fn note(
@@ -49,7 +60,7 @@ impl Journal {
         path: &str,
         operation: impl FnOnce() -> FileOperation,
     ) {
-        if self.0.0.get().is_some_and(|fragment| path.contains(fragment)) {
+        if self.0.0.get().is_some_and(|fragment| path.contains(fragment)) && !self.is_hidden(path) {
             let event =
                 FileEvent { at, node: node.clone(), path: path.to_owned(), operation: operation() };
             self.0.1.lock().push(event);

@@ -7,6 +7,8 @@ pub(crate) const ENTRY_LEN: u64 = 20;
 pub(crate) const BLANK_HEAD_LEN: u64 = 8;
 /// The page size in which the flush and commit thresholds are counted.
 pub(crate) const PAGE_LEN: u64 = 4096;
+/// The name of the parent of the set-aside directories.
+pub(crate) const SET_ASIDE: &str = "set-aside";
 
 /// The locations of the parts of a store that are outside its root, as paths on the store's
 /// [`Disk`](runtime::Disk). `None` selects RocketMQ's default path under the root.
@@ -151,6 +153,14 @@ impl Layout {
     /// Returns the directory in which truncated records are preserved.
     pub(crate) fn truncated(&self) -> String {
         join(&self.root, "cut")
+    }
+
+    /// Returns the parent of the set-aside directories. It is on the CommitLog's file system, so
+    /// that segments can move there without a copy.
+    pub(crate) fn set_aside(&self) -> String {
+        let elsewhere =
+            self.paths.commit_log.as_ref().filter(|path| **path != self.default_commit_log());
+        join(elsewhere.unwrap_or(&self.root), SET_ASIDE)
     }
 
     /// Returns the path of the list of deleted queues and their next offsets.

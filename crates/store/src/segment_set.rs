@@ -11,7 +11,7 @@ use bytes::Bytes;
 use runtime::sync::RwLock;
 use runtime::{Disk, EntryKind, SegmentFile};
 
-use crate::layout::{PAGE_LEN, join, segment_base, segment_name};
+use crate::layout::{PAGE_LEN, SET_ASIDE, join, segment_base, segment_name};
 
 /// The number of zeroed bytes that are read back. Recovery stops at the first zeros.
 const VERIFIED_LEN: u64 = 1 << 20;
@@ -165,6 +165,9 @@ impl SegmentSet {
     pub(crate) async fn open(disk: &Disk, directory: String) -> io::Result<Self> {
         let set = Self { directory, segments: RwLock::default() };
         for entry in disk.list(&set.directory).await? {
+            if entry.name == SET_ASIDE {
+                continue;
+            }
             let Some(base) = segment_base(&entry.name).filter(|_| entry.kind == EntryKind::File)
             else {
                 tracing::warn!(
@@ -244,41 +247,18 @@ impl SegmentSet {
         Ok(Segment { base, file })
     }
 
-    /// Removes the segments that start at or after `base`, newest first. Each removal is durable
-    /// before the next, so a crash leaves no gap.
-    pub(crate) async fn remove_from(&self, disk: &Disk, base: u64) -> io::Result<()> {
-        while let Some(last) = self.last().filter(|last| last.base >= base) {
-            disk.remove_file(&join(&self.directory, &segment_name(last.base))).await?;
-            disk.sync_dir(&self.directory).await?;
-            self.segments.write().remove(&last.base);
-            runtime::sometimes!("store: a segment was removed from the end of the log");
-        }
-        Ok(())
+    /// Adds a segment whose file exists.
+    pub(crate) fn insert(&self, segment: Segment) {
+        self.segments.write().insert(segment.base, segment.file);
     }
 
-    /// Removes the segments that end at or before `below`, oldest first, but never the last
-    /// segment. Each removal is durable before the next.
-    ///
-    /// A segment leaves the set before its file is unlinked, so a reader never finds a listed
-    /// segment missing. Existing slices stay valid.
-    ///
-    /// # Errors
-    /// Stops at the first failure, so that the log has no gap. A segment that could not be unlinked
-    /// stays in the set.
-    pub(crate) async fn remove_front(&self, disk: &Disk, below: u64) -> Result<(), FileError> {
-        while let Some(first) = self.take_front(below) {
-            let gone = disk.remove_file(&join(&self.directory, &segment_name(first.base))).await;
-            if let Err(error) = gone {
-                self.segments.write().insert(first.base, first.file);
-                return Err(FileError::Change(error));
-            }
-            disk.sync_dir(&self.directory).await.map_err(FileError::Sync)?;
-        }
-        Ok(())
+    /// Takes a segment whose file is gone out of the set.
+    pub(crate) fn forget(&self, base: u64) {
+        self.segments.write().remove(&base);
     }
 
     /// Takes the oldest segment out of the set if it ends at or before `below` and is not the last.
-    fn take_front(&self, below: u64) -> Option<Segment> {
+    pub(crate) fn take_front(&self, below: u64) -> Option<Segment> {
         let mut segments = self.segments.write();
         let (base, file) = segments.first_key_value()?;
         let first = segment(*base, file);

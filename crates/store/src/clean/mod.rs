@@ -13,6 +13,7 @@ mod leader;
 mod policy;
 mod release;
 mod rules;
+mod set_aside;
 mod task;
 mod unconsumed;
 

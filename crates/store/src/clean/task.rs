@@ -14,6 +14,7 @@ use runtime::{Clock, Disk, DiskSpace, Monotonic};
 use super::leader::RetentionLeader;
 use super::policy::{BATCH_MAX, Candidate, Conditions, Reason, forces, is_above};
 use super::rules::RetentionRules;
+use super::set_aside::SetAsideDirectories;
 use crate::checkpointer::Checkpointer;
 use crate::commit_log::{CommitLog, Found, next_at};
 use crate::consume_queue::Queues;
@@ -23,6 +24,7 @@ use crate::expired::ExpiredTable;
 use crate::hours::Hours;
 use crate::index::Index;
 use crate::layout::Layout;
+use crate::removal::Removal;
 use crate::retention::Retention;
 use crate::segment_set::{FileError, Segment};
 
@@ -61,6 +63,7 @@ pub(crate) struct CleanerState {
     pub(crate) rules: std::sync::OnceLock<Box<dyn RetentionRules>>,
     /// The number of remaining passes that delete expired segments regardless of the hour.
     passes: AtomicU32,
+    pub(crate) set_aside: SetAsideDirectories,
     /// The number of requests for an immediate pass so far.
     requested: Watermark,
     /// The log offset after which no segment may be deleted, if there is such a limit.
@@ -219,6 +222,7 @@ impl Cleaner {
     /// # Errors
     /// Returns an error if the removal of a file could not be made durable, which fails the store.
     async fn pass(&self, stop: &Stop) -> Result<(), Closed> {
+        self.clean_set_aside().await;
         let conditions = self.conditions();
         self.guard(conditions.space);
         self.guard_elsewhere();
@@ -269,7 +273,9 @@ impl Cleaner {
                 "retention deleted a segment before it had expired"
             );
             tracing::info!(base = first.base, ?reason, "deleting a CommitLog segment");
-            if let Err(error) = self.log.remove_first().await {
+            let removal =
+                if *reason == Reason::Forced { Removal::Forced } else { Removal::Released };
+            if let Err(error) = self.log.remove_first(removal).await {
                 self.failed("a CommitLog segment", error)?;
                 break;
             }
@@ -290,6 +296,22 @@ impl Cleaner {
             self.is_last_resort(space);
         }
         Ok(())
+    }
+
+    /// Deletes the set-aside directories that have expired, or whose space the log needs.
+    async fn clean_set_aside(&self) {
+        loop {
+            let policy = self.policy();
+            let space = self.space();
+            let needs_space = forces(space, &policy)
+                || is_above(space, policy.disk_warning_percent) == Some(true);
+            let handles = (&self.disk, &self.clock);
+            match self.state.set_aside.delete_oldest(handles, &self.layout, needs_space).await {
+                Ok(true) => {}
+                Ok(false) => return,
+                Err(error) => return tracing::warn!(%error, "failed to clean set-aside/; retrying"),
+            }
+        }
     }
 
     /// Returns true if a forced deletion is no longer needed, because space was freed during the pass.

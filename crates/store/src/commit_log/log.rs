@@ -27,6 +27,7 @@ use crate::disk_guard::Guard;
 use crate::flow::Stopwatch;
 use crate::histogram::Timings;
 use crate::quarantine::Quarantine;
+use crate::removal::{self, Removal};
 use crate::segment_set::{FileError, Segment, SegmentSet};
 
 /// The CommitLog of one open store.
@@ -287,10 +288,10 @@ impl CommitLog {
     /// The minimum offset advances only after the removal. Otherwise the queues and the index could
     /// be cleaned for a segment whose removal then fails, and the next startup would find records
     /// that no entry points to.
-    pub(crate) async fn remove_first(&self) -> Result<(), FileError> {
+    pub(crate) async fn remove_first(&self, reason: Removal<'_>) -> Result<(), FileError> {
         let Some(first) = self.segments.first() else { return Ok(()) };
         assert!(first.end() <= self.active_base(), "the active segment must not be removed");
-        self.segments.remove_front(&self.disk, first.end()).await?;
+        removal::remove_front(&self.disk, &self.segments, first.end(), reason).await?;
         self.min.fetch_max(first.end(), Ordering::AcqRel);
         Ok(())
     }

@@ -14,11 +14,12 @@ use super::append::has_queue_offset;
 use super::log::CommitLog;
 use super::read::{Found, next_at};
 use crate::consume_queue::Queues;
+use crate::removal::zero_uncommitted;
 use crate::segment_set::Segment;
 
 /// The maximum number of bytes that are truncated without a restart.
 const TRUNCATED_MAX: u64 = 64 << 20;
-/// The number of bytes read or zeroed between yields.
+/// The number of bytes read between yields.
 const STEP_LEN: u64 = 1 << 20;
 
 /// The first truncated queue offset of each affected queue, by topic and queue id.
@@ -53,7 +54,7 @@ impl CommitLog {
         );
         runtime::sim_assert!(self.peek_end() == end, "the log grew during its truncation");
         runtime::sim_assert!(self.flushed.reached() >= end, "a flush can overlap the truncation");
-        if let Err(error) = zero(&segment, to..end).await {
+        if let Err(error) = zero_uncommitted(&segment, to..end).await {
             let cause = format!("failed to truncate the CommitLog at offset {to}: {error}");
             return Err(io::Error::other(self.poison(&cause)));
         }
@@ -90,14 +91,4 @@ async fn first_offsets(segment: &Segment, range: Range<u64>) -> Option<FirstOffs
         at += record.len() as u64;
     }
     Some(offsets)
-}
-
-/// Durably zeroes `range`, so that recovery cannot mistake its bytes for records.
-async fn zero(segment: &Segment, range: Range<u64>) -> io::Result<()> {
-    for from in range.clone().step_by(STEP_LEN as usize) {
-        segment.zero(from..range.end.min(from + STEP_LEN), range.end)?;
-        yield_now().await;
-    }
-    segment.sync(range.clone()).await?;
-    segment.verify_zeroed(range).await
 }

@@ -126,7 +126,7 @@ impl Survey {
             ("delay", true) => {}
             ("commitlog" | "consumequeue", true) | ("checkpoint" | "lock" | "queues", false) => {}
             // Truncated records, work that is pending for the next startup, and an empty ring.
-            ("cut", true) | ("cut-to" | "rebuild-queues" | "ring.unused", false) => {}
+            ("cut" | "set-aside", true) | ("cut-to" | "rebuild-queues" | "ring.unused", false) => {}
             ("log-start" | "lost-tail", false) => {}
             ("ring", false) => self.has_ring = true,
             ("abort", false) => self.unclean = true,
@@ -212,6 +212,7 @@ impl Survey {
         for file in list(disk, dir).await? {
             let path = join(dir, &file.name);
             match segment_base(&file.name).filter(|_| !is_directory(&file)) {
+                None if file.name == crate::layout::SET_ASIDE => {}
                 None => self.foreign.push(path),
                 Some(_) if file.len == 0 => self.empty.push(path),
                 Some(_) if file.len == Entry::UNKNOWN_LEN => {

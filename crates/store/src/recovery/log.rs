@@ -15,7 +15,9 @@ use crate::config::StoreConfig;
 use crate::error::OpenError;
 use crate::layout::{join, segment_name};
 use crate::quarantine::Quarantine;
+use crate::removal::{self, Removal};
 use crate::segment_set::{Segment, SegmentSet};
+use crate::set_aside::SetAsideReason;
 
 /// What recovery knows about the durability of the log.
 pub(super) struct Durability {
@@ -127,6 +129,7 @@ pub(super) async fn truncate_and_sync(
     segments: SegmentSet,
     (durability, end): (&Durability, &End),
     quarantine: Quarantine,
+    reason: Removal<'_>,
 ) -> Result<Opened, OpenError> {
     let directory = segments.directory().to_owned();
     let failed = |error| OpenError::disk(&directory, error);
@@ -134,7 +137,7 @@ pub(super) async fn truncate_and_sync(
     let from = durability.durable_to.min(end.offset);
     let tail = match segments.find(end.offset) {
         Some(tail) => {
-            truncate(disk, &segments, &tail, end).await.map_err(failed)?;
+            truncate(disk, &segments, end, reason).await.map_err(failed)?;
             make_room(&tail, end.offset).await.map_err(failed)?;
             clear(&tail, end.offset, durability).await.map_err(failed)?;
             tail
@@ -189,12 +192,7 @@ async fn clear(tail: &Segment, end: u64, durability: &Durability) -> io::Result<
     let in_doubt = if durability.unclean { end + SUSPECT_LEN } else { end };
     let written_to = (tail.base + tail.file.data_end()?).max(end).min(tail.end());
     tail.file.allocate(written_to - tail.base).await?;
-    if tail.zero(end..written_to, in_doubt)? {
-        runtime::sometimes!("store: the log tail was zeroed but not yet fsynced");
-        tail.sync(end..tail.end()).await?;
-        tail.verify_zeroed(end..written_to).await?;
-    }
-    Ok(())
+    removal::zero_after_recovery(tail, end..written_to, in_doubt).await
 }
 
 /// Checks that the segments are contiguous. They are created and removed durably, one at a time, so
@@ -249,21 +247,21 @@ fn walk(
 }
 
 /// Removes the segments after the one in which the log ends.
-async fn truncate(disk: &Disk, segments: &SegmentSet, tail: &Segment, end: &End) -> io::Result<()> {
-    report_what_is_lost(segments, tail, end);
-    segments.remove_from(disk, tail.end()).await
-}
-
-/// Logs an error if the next segment starts with a record. The log then continued beyond `end`, so
-/// either a power loss dropped unsynced pages or the log is corrupt.
-fn report_what_is_lost(segments: &SegmentSet, tail: &Segment, end: &End) {
-    let Some(next) = segments.find(tail.end()) else { return };
-    if let Ok(Found::Record(_)) = next_at(&next, next.base) {
-        let (offset, cause) = (end.offset, &end.cause);
-        tracing::error!(
-            offset,
-            cause,
-            "truncating the CommitLog at this offset, although valid records follow"
-        );
+async fn truncate(
+    disk: &Disk,
+    segments: &SegmentSet,
+    end: &End,
+    reason: Removal<'_>,
+) -> io::Result<()> {
+    let removed = removal::remove_after(disk, segments, end.offset, reason).await;
+    match (removed, reason) {
+        (Err(error), Removal::Doubtful(note, _))
+            if error.kind() == io::ErrorKind::StorageFull
+                && note.reason == SetAsideReason::CommittedTail =>
+        {
+            tracing::error!(%error, "failed to set the records aside; they remain only under cut/");
+            removal::remove_after(disk, segments, end.offset, Removal::Uncommitted).await
+        }
+        (removed, _) => removed,
     }
 }

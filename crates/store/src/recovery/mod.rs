@@ -33,8 +33,10 @@ use crate::expired::ExpiredTable;
 use crate::index::{self, Index};
 use crate::layout::{Layout, parent};
 use crate::quarantine::Quarantine;
+use crate::removal::Removal;
 use crate::restore;
 use crate::segment_set::SegmentSet;
+use crate::set_aside::{SetAside, SetAsideReason};
 
 pub(crate) use missing::{read, refuse_missing_log};
 use missing::{read_checkpoint, refuse_empty_log};
@@ -87,7 +89,8 @@ pub(crate) struct Recovered {
 pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, OpenError> {
     let RecoveryContext { disk, clock, layout, config } = context;
     // Also check the default abort path, which RocketMQ 4.9 uses regardless of configuration.
-    let plan = Plan::read(disk, layout).await?;
+    let (plan, note) = Plan::read(disk, layout).await?.unzip();
+    let doubt = note.flatten().map(|note| Removal::Doubtful(note, layout));
     let unclean = plan.is_some()
         || read(disk, &layout.abort()).await?.is_some()
         || read(disk, &layout.default_abort()).await?.is_some();
@@ -108,7 +111,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     let durable_to = checkpoint.map_or(0, |checkpoint| checkpoint.durable_to);
     let mut segments = log::open(disk, &layout.commit_log()).await?;
     if let Some(Plan::BeginAt(at)) = plan {
-        plan::begin_at(disk, config, &segments, at).await?;
+        plan::begin_at(disk, config, &segments, at, doubt.unwrap_or(Removal::Released)).await?;
     }
     let known_end = match checkpoint {
         Some(checkpoint) => checkpoint.durable_to,
@@ -185,8 +188,17 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     reserve_corrupt_offsets(&segments, &quarantine, &queues, end.offset);
     let expired = ExpiredTable::open(disk, layout.expired(), &queues, first).await;
     let expired = Arc::new(expired.map_err(|error| OpenError::disk(&layout.expired(), error))?);
+    let reason = match plan {
+        Some(Plan::TruncateTo(_)) => doubt.unwrap_or(Removal::Uncommitted),
+        _ if torn::is_doubtful_end(&segments, end.offset) => {
+            let reason = SetAsideReason::CorruptTail;
+            Removal::Doubtful(SetAside { reason, from: end.offset, at_ms: clock.now_ms() }, layout)
+        }
+        _ => Removal::Uncommitted,
+    };
     let mut opened =
-        log::truncate_and_sync(disk, config, segments, (&durability, &end), quarantine).await?;
+        log::truncate_and_sync(disk, config, segments, (&durability, &end), quarantine, reason)
+            .await?;
     let clock_steps = ClockSteps::open(disk, layout.clock_steps()).await;
     opened.clock_steps =
         clock_steps.map_err(|error| OpenError::disk(&layout.clock_steps(), error))?;

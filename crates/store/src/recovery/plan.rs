@@ -11,7 +11,9 @@ use crate::commit_log::ALLOCATED_MIN;
 use crate::config::StoreConfig;
 use crate::error::{OpenError, if_exists};
 use crate::layout::{Layout, join, parent};
+use crate::removal::{self, Removal};
 use crate::segment_set::SegmentSet;
+use crate::set_aside::SetAside;
 
 use super::missing::read;
 
@@ -33,6 +35,18 @@ impl Plan {
         }
     }
 
+    /// Encodes a plan that sets the removed records aside, with the note on a second line.
+    pub(crate) fn encode_with(self, note: Option<SetAside>) -> String {
+        let note = note.map(|note| format!("{}\n", serde_json::json!(note)));
+        self.encode() + &note.unwrap_or_default()
+    }
+
+    fn decode_with_note(text: &[u8]) -> Option<(Self, Option<SetAside>)> {
+        let (plan, note) = text.split_at(text.iter().position(|byte| *byte == b'\n')? + 1);
+        let note = if note.is_empty() { None } else { Some(serde_json::from_slice(note).ok()?) };
+        Some((Self::decode(plan)?, note))
+    }
+
     fn decode(text: &[u8]) -> Option<Self> {
         let text = std::str::from_utf8(text).ok()?.strip_suffix('\n')?;
         let number = |text: &str| text.parse().ok();
@@ -43,10 +57,13 @@ impl Plan {
     }
 
     /// Reads the plan. Returns `None` if the file does not exist.
-    pub(super) async fn read(disk: &Disk, layout: &Layout) -> Result<Option<Self>, OpenError> {
+    pub(super) async fn read(
+        disk: &Disk,
+        layout: &Layout,
+    ) -> Result<Option<(Self, Option<SetAside>)>, OpenError> {
         let path = layout.plan();
         let Some(text) = read(disk, &path).await? else { return Ok(None) };
-        let plan = Self::decode(&text);
+        let plan = Self::decode_with_note(&text);
         plan.map(Some).ok_or_else(|| {
             let cause = "expected `cut to <offset>` or `begin at <offset>`";
             OpenError::disk(&path, std::io::Error::new(std::io::ErrorKind::InvalidData, cause))
@@ -92,16 +109,17 @@ pub(super) async fn begin_at(
     config: &StoreConfig,
     segments: &SegmentSet,
     at: u64,
+    reason: Removal<'_>,
 ) -> Result<(), OpenError> {
     let failed = |error| OpenError::disk(segments.directory(), error);
     if segments.find(at).is_none() {
         // An empty log can start after `at`, if an earlier leader had deleted more segments.
-        segments.remove_from(disk, at).await.map_err(failed)?;
+        removal::remove_after(disk, segments, at, Removal::Empty).await.map_err(failed)?;
         let len = (config.segment_size, ALLOCATED_MIN);
         let created = segments.create_durably(disk, at, len).await;
         created.map_err(|error| failed(error.into()))?;
     }
-    segments.remove_front(disk, at).await.map_err(|error| failed(error.into()))
+    removal::remove_front(disk, segments, at, reason).await.map_err(|error| failed(error.into()))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::ops::Range;
 use message::record::{RecordError, View};
 use runtime::Disk;
 
-use crate::commit_log::next_valid_offset;
+use crate::commit_log::{Found, next_at, next_valid_offset};
 use crate::error::OpenError;
 use crate::layout::{BLANK_HEAD_LEN, Layout};
 use crate::quarantine::{Quarantine, UNCOMMITTED};
@@ -63,6 +63,14 @@ pub(super) async fn note_lost_tail(
     );
     let path = layout.lost_tail();
     disk.replace(&path, &[]).await.map_err(|error| OpenError::disk(&path, error))
+}
+
+/// Returns true if the log may have continued beyond `end`: the record there is corrupt instead of
+/// torn, or the next segment starts with a valid record.
+pub(super) fn is_doubtful_end(segments: &SegmentSet, end: u64) -> bool {
+    let next = segments.find(end).and_then(|tail| segments.find(tail.end()));
+    next.is_some_and(|next| matches!(next_at(&next, next.base), Ok(Found::Record(_))))
+        || !is_torn(segments, end).unwrap_or(false)
 }
 
 /// Returns true if an incomplete write, or no write, explains why no valid record starts at `offset`.

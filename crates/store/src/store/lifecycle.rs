@@ -102,6 +102,8 @@ impl Store {
             state: CleanerState::default(),
         });
         cleaner.load_log_start().await;
+        let listed = cleaner.state.set_aside.refresh(&disk, &layout).await;
+        listed.map_err(|error| OpenError::disk(&layout.set_aside(), error))?;
         let running = Running {
             committing: config.pool_in_use().cloned().map(|pool| {
                 start(&tasks, "store.commit", |stop| keep_committing(log.clone(), pool, stop))

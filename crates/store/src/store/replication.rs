@@ -13,6 +13,7 @@ use crate::error::{AppendError, ReplicateError};
 use crate::layout::join;
 use crate::quarantine::UNCOMMITTED;
 use crate::recovery::Plan;
+use crate::set_aside::{SetAside, SetAsideReason};
 
 /// The maximum size of one file of truncated records in `cut/`.
 const TRUNCATED_FILE_LEN_MAX: u64 = 64 << 20;
@@ -130,25 +131,48 @@ impl Store {
 
     /// Makes the next startup or [`Store::change_role`] truncate the log at `to`, which must be the
     /// start of a record. The records to be truncated are first saved under `cut/`, in files named
-    /// after their start and end offsets.
+    /// after their start and end offsets. If they were visible, they are also set aside.
     ///
     /// # Errors
     /// Returns an error if an I/O operation fails. The log may still be truncated if only the plan
     /// file could not be written.
     pub async fn truncate_at_next_open(&self, to: u64) -> io::Result<()> {
+        self.plan_truncation(to, self.0.log.visible().reached()).await
+    }
+
+    /// Like [`Store::truncate_at_next_open`] for a tail that may have been acknowledged although it
+    /// is not visible here.
+    ///
+    /// # Errors
+    /// See [`Store::truncate_at_next_open`].
+    pub async fn set_aside_tail_at_next_open(&self, to: u64) -> io::Result<()> {
+        self.plan_truncation(to, u64::MAX).await
+    }
+
+    /// Plans a truncation, which sets the tail aside if it has a message before `committed`.
+    async fn plan_truncation(&self, to: u64, committed: u64) -> io::Result<()> {
         let Shared { disk, layout, log, .. } = &*self.0;
         self.0.truncation_pending.store(true, Ordering::Release);
         let directory = layout.truncated();
         disk.create_dir(&directory).await?;
         log.drain_pool().await?;
         let mut at = to;
+        let mut has_committed_message = false;
         while let Some(part) = log.part(at, TRUNCATED_FILE_LEN_MAX).await? {
             if let Part::Records { from, bytes, .. } = &part {
                 let path =
                     join(&directory, &format!("{from:020}-{:020}", from + bytes.len() as u64));
                 disk.replace(&path, bytes).await?;
+                has_committed_message |=
+                    message::record::views(bytes).flatten().any(|(view, _)| {
+                        view.topic != message::topic::STATE && view.physical_offset.0 < committed
+                    });
             }
             at = part.next();
+        }
+        if has_committed_message {
+            let note = self.note(SetAsideReason::CommittedTail, to);
+            return self.plan_reopening(Plan::TruncateTo(to), Some(note)).await;
         }
         *self.0.truncate_to.lock() = Some(to);
         disk.replace(&layout.plan(), Plan::TruncateTo(to).encode().as_bytes()).await
@@ -160,20 +184,52 @@ impl Store {
         self.0.truncation_pending.load(Ordering::Acquire)
     }
 
-    /// Makes the next startup discard the log and begin it at `at`, which must be the start of a
-    /// segment on the master.
+    /// Makes the next startup set the log aside and begin a new log at `at`, which must be the start
+    /// of a segment on the master.
     ///
     /// # Errors
     /// Returns an error if the log has a record at or after `at`, or if an I/O operation fails. The
     /// log stays unchanged in that case.
     pub async fn begin_at_next_open(&self, at: u64) -> io::Result<()> {
-        let Shared { disk, layout, log, .. } = &*self.0;
+        let first = self.0.log.min_offset();
+        let has_records = self.0.log.appended.reached() > first;
+        self.plan_beginning(
+            at,
+            has_records.then(|| self.note(SetAsideReason::Resynchronisation, first)),
+        )
+        .await
+    }
+
+    /// Like [`Store::begin_at_next_open`], but deletes the log, because the leader has released it.
+    ///
+    /// # Errors
+    /// See [`Store::begin_at_next_open`].
+    pub async fn expire_at_next_open(&self, at: u64) -> io::Result<()> {
+        self.plan_beginning(at, None).await
+    }
+
+    async fn plan_beginning(&self, at: u64, note: Option<SetAside>) -> io::Result<()> {
+        let log = &self.0.log;
         if log.appended.reached() > log.min_offset().max(at) {
             let cause = format!("the log has records after offset {at}");
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, cause));
         }
+        self.plan_reopening(Plan::BeginAt(at), note).await
+    }
+
+    async fn plan_reopening(&self, plan: Plan, note: Option<SetAside>) -> io::Result<()> {
+        let Shared { disk, layout, log, .. } = &*self.0;
         log.require_reopen();
-        disk.replace(&layout.plan(), Plan::BeginAt(at).encode().as_bytes()).await
+        disk.replace(&layout.plan(), plan.encode_with(note).as_bytes()).await
+    }
+
+    fn note(&self, reason: SetAsideReason, from: u64) -> SetAside {
+        SetAside { reason, from, at_ms: self.0.clock.now_ms() }
+    }
+
+    /// Returns the path and the note of each directory with set-aside records, oldest first.
+    pub fn set_aside(&self) -> Vec<(String, SetAside)> {
+        self.0.cleaner.state.set_aside.all()
     }
 
     /// Subscribes to the corrupt ranges that readers find, so that the caller can repair them from

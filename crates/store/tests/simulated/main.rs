@@ -34,4 +34,5 @@ mod replication;
 mod rocketmq;
 mod rocketmq_timers;
 mod separate_paths;
+mod set_aside;
 mod unreadable;

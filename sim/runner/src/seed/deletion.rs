@@ -11,7 +11,10 @@ use store::Retention;
 pub(crate) fn of(removal: &Removal, at_ms: u64, policy: &Retention) -> Option<Deletion> {
     let mut parts = removal.path.rsplit('/');
     let (name, directory) = (parts.next()?, parts.next()?);
-    let base: u64 = name.parse().ok().filter(|_| directory == "commitlog")?;
+    let base: u64 = name
+        .parse()
+        .ok()
+        .filter(|_| directory == "commitlog" && !removal.path.contains("/set-aside/"))?;
     let bases = |name: &String| name.parse::<u64>().ok();
     let left: Vec<(u64, bool)> =
         removal.left.iter().filter_map(|(name, holds)| Some((bases(name)?, *holds))).collect();

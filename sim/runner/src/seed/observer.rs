@@ -61,6 +61,8 @@ impl Observer {
         policy: Retention,
     ) -> Self {
         control.watch_files("/commitlog/");
+        // A record that was set aside has left the log, so the checks must treat it as lost.
+        control.hide_files("/set-aside/");
         let (faults, reported) = (BTreeMap::new(), BTreeMap::new());
         Self {
             control,

@@ -1,0 +1,68 @@
+//! Deletes set-aside directories after seven days, or earlier if the disk needs their space.
+
+use std::io;
+use std::time::Duration;
+
+use runtime::sync::Mutex;
+use runtime::{Clock, Disk, Monotonic};
+
+use crate::layout::{Layout, join};
+use crate::removal::delete_set_aside;
+use crate::set_aside::{SetAside, list};
+
+/// How long a directory is kept, in ms.
+const KEPT_MS: u64 = 7 * 86_400_000;
+/// How long a directory must appear expired, so that a jump of the wall clock deletes nothing.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(6 * 3_600);
+
+/// The set-aside directories of an open store. Only recovery creates them.
+#[derive(Default)]
+pub(crate) struct SetAsideDirectories {
+    known: Mutex<Vec<(String, SetAside)>>,
+    /// The time in the oldest note, and when that directory first appeared expired.
+    expired_since: Mutex<Option<(u64, Monotonic)>>,
+}
+
+impl SetAsideDirectories {
+    pub(crate) fn all(&self) -> Vec<(String, SetAside)> {
+        self.known.lock().clone()
+    }
+
+    /// Lists the directories again, because an operator may have removed them.
+    pub(crate) async fn refresh(&self, disk: &Disk, layout: &Layout) -> io::Result<()> {
+        let found = list(disk, layout).await?;
+        *self.known.lock() = found;
+        Ok(())
+    }
+
+    /// Deletes the oldest directory if it has expired or the disk `needs_space`, unless a broker is
+    /// running on it. Returns true if it was deleted.
+    pub(super) async fn delete_oldest(
+        &self,
+        (disk, clock): (&Disk, &Clock),
+        layout: &Layout,
+        needs_space: bool,
+    ) -> io::Result<bool> {
+        if self.known.lock().is_empty() {
+            return Ok(false);
+        }
+        self.refresh(disk, layout).await?;
+        let Some((directory, note)) = self.all().into_iter().next() else { return Ok(false) };
+        let is_due = self.has_expired(&note, clock) || needs_space;
+        if !is_due || disk.lock_holder(&join(&directory, "lock")).await?.is_some() {
+            return Ok(false);
+        }
+        tracing::warn!(directory, needs_space, "deleting set-aside records");
+        delete_set_aside(disk, &directory).await?;
+        self.refresh(disk, layout).await.map(|()| true)
+    }
+
+    fn has_expired(&self, note: &SetAside, clock: &Clock) -> bool {
+        let now = clock.monotonic();
+        let appears_expired = clock.now_ms().saturating_sub(note.at_ms) >= KEPT_MS;
+        let mut since = self.expired_since.lock();
+        let earlier = since.filter(|(at_ms, _)| *at_ms == note.at_ms);
+        *since = appears_expired.then_some(earlier.unwrap_or((note.at_ms, now)));
+        since.is_some_and(|(_, since)| now.since(since) >= CONFIRMATION_TIME)
+    }
+}
