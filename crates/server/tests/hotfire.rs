@@ -13,6 +13,8 @@ mod limits;
 mod messages;
 #[path = "hotfire/results.rs"]
 mod results;
+#[path = "hotfire/set_aside.rs"]
+mod set_aside;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

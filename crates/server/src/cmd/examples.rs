@@ -115,6 +115,7 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("store repair", "Rebuild inconsistent files after confirmation", "hotfire store repair ./hotfire-data"),
     ("store restore", "Rehearse a restore beside the running cluster", "hotfire store restore -c broker.conf --data ./drill"),
     ("store restore", "Replace a lost broker", "hotfire store restore -c broker.conf --take-over"),
+    ("store resend", "Recover the messages that a replica has set aside", "hotfire store resend set-aside/2026-03-01T101500.250Z-4096"),
     ("store import", "Convert a DLedger store", "hotfire store import ~/store ./hotfire-data"),
     ("store prepare-rollback", "Prepare a return to RocketMQ 4", "hotfire store prepare-rollback ./hotfire-data --to 4"),
     ("drill kill-leader", "Measure five failovers", "hotfire drill kill-leader --rounds 5"),

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 /// The properties that describe how the original was sent, stored or delivered. With them, a broker
 /// could delay, deduplicate or reroute the copy, or wait for a transaction outcome.
-const STALE_PROPERTIES: &[&str] = &[
+pub(crate) const STALE_PROPERTIES: &[&str] = &[
     property::UNIQ_KEY,
     property::WAIT,
     property::CLUSTER,

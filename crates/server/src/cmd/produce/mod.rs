@@ -24,6 +24,7 @@ use args::OrderedBy;
 use compose::compose;
 
 pub(crate) use args::ProduceArgs;
+pub(super) use json_input::STALE_PROPERTIES;
 
 /// A message with the number of the line or argument that it was composed from.
 type Numbered = (u64, Message);
@@ -33,7 +34,7 @@ const BATCH_LINES_MAX: usize = 64;
 /// The maximum total body size per request, in bytes.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 /// The largest body that fits in a protocol frame. The broker enforces its own limit.
-const BODY_SIZE_MAX: usize = (16 << 20) - (64 << 10);
+pub(super) const BODY_SIZE_MAX: usize = (16 << 20) - (64 << 10);
 
 /// Sends messages until the input ends or the process is interrupted.
 pub(crate) async fn run(args: ProduceArgs) -> Result<(), Failure> {

@@ -7,6 +7,7 @@ mod import;
 mod progress;
 mod render;
 mod repair;
+mod resend;
 mod restore;
 mod rollback;
 
@@ -17,6 +18,7 @@ use check::StoreCheckArgs;
 use dump::StoreDumpArgs;
 use import::StoreImportArgs;
 use repair::StoreRepairArgs;
+use resend::StoreResendArgs;
 use restore::StoreRestoreArgs;
 use rollback::StoreRollbackArgs;
 
@@ -32,6 +34,8 @@ pub(crate) enum StoreCommand {
     /// Rebuild or remove files that are inconsistent with the CommitLog, after confirmation. The
     /// CommitLog is never modified
     Repair(StoreRepairArgs),
+    /// Send the messages of a set-aside directory to their topics again
+    Resend(StoreResendArgs),
     /// Rebuild an empty store from the backup in the broker's bucket (tierUrl)
     Restore(StoreRestoreArgs),
     /// Convert a store of RocketMQ's DLedger mode into a new store for hotfire. The source is never
@@ -47,6 +51,7 @@ pub(crate) async fn run(command: StoreCommand) -> Result<(), Failure> {
         StoreCommand::Check(args) => check::run(args).await,
         StoreCommand::Dump(args) => dump::run(args).await,
         StoreCommand::Repair(args) => repair::run(args).await,
+        StoreCommand::Resend(args) => resend::run(args).await,
         StoreCommand::Restore(args) => restore::run(args).await,
         StoreCommand::Import(args) => import::run(args).await,
         StoreCommand::PrepareRollback(args) => rollback::run(args).await,
