@@ -6,6 +6,8 @@
 //! create different epochs. An epoch is written by a single process, so two logs that share an
 //! epoch are identical within it, up to the shorter log's end.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 /// A promotion advances the epoch number to the next multiple of this value, ahead of ordinary
@@ -90,6 +92,25 @@ impl Epochs {
         let earlier = self.0.windows(2).take(oldest.unwrap_or(0));
         let kept = earlier.skip_while(|pair| pair[1].start <= first).map(|pair| pair[0]);
         self.0 = kept.chain(theirs.0.iter().copied()).collect();
+    }
+
+    /// Returns true if one process has written an epoch of both logs.
+    pub fn shares_epoch(&self, other: &Epochs) -> bool {
+        let own: BTreeSet<_> = self.0.iter().map(Epoch::rank).collect();
+        other.0.iter().any(|epoch| own.contains(&epoch.rank()))
+    }
+
+    /// Returns the epochs whose number is at most `number`.
+    #[must_use]
+    pub fn through(&self, number: u64) -> Epochs {
+        Epochs(self.0.iter().copied().filter(|epoch| epoch.number <= number).collect())
+    }
+
+    /// Makes the next epoch of a master outrank the epoch `number`, which this log does not contain.
+    pub fn reserve_through(&mut self, number: u64) {
+        if self.last().is_none_or(|last| last.number < number) {
+            self.0.push(Epoch { number, writer: 0, start: u64::MAX });
+        }
     }
 
     /// Returns true if the newest epochs here are exactly those of `other`.

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::identity::Provenance;
 use crate::interface::ElectionConfig;
 use crate::members::Members;
 
@@ -28,6 +29,9 @@ pub struct Handshake {
     /// one.
     #[serde(default)]
     pub wants_keepalive: bool,
+    /// The origin of the sender's store. Older versions omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub store: Option<Box<Provenance>>,
 }
 
 impl Handshake {
@@ -42,6 +46,7 @@ impl Handshake {
             address: config.members.get(&config.id).cloned().unwrap_or_default(),
             is_assigned: members.all.get(&config.id).is_some_and(|own| own.is_assigned),
             wants_keepalive: true,
+            store: None,
         }
     }
 

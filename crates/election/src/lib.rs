@@ -26,6 +26,7 @@ mod counters;
 mod decision;
 pub mod epochs;
 mod handshake;
+pub mod identity;
 mod interface;
 mod members;
 #[cfg(test)]

@@ -292,6 +292,15 @@ impl Election {
         self.raft.store().is_complete
     }
 
+    /// Returns true if a quorum of voters is reachable and complete.
+    pub fn has_complete_quorum(&self) -> bool {
+        let members = &self.raft.store().decision.members;
+        let reports = self.reports(2 * SILENCE_TICKS);
+        let complete =
+            reports.iter().filter(|(id, report)| members.votes(*id) && report.is_complete);
+        complete.count() >= members.quorum()
+    }
+
     /// Returns the status of the other voters.
     pub fn voters(&self) -> Vec<Voter> {
         let (members, reports) =

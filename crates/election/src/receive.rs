@@ -145,6 +145,9 @@ impl Election {
         {
             return false;
         }
+        if self.awaits_empty_quorum(&leader.voters) {
+            return false;
+        }
         // The Raft leader's log contains every decision that this member has forgotten.
         let commits_to = match message.msg_type {
             MessageType::MsgSnapshot => {

@@ -6,6 +6,7 @@
 
 use protocol::replication::Standing;
 
+use crate::decision::LogPosition;
 use crate::members::Members;
 use crate::node::{Election, Output, Probe, new_raft_node};
 use crate::raft_storage::{PersistentState, to_entry};
@@ -22,6 +23,11 @@ impl PersistentState {
         let earlier = self.backup.take();
         state.backup = if self.decision.term > 0 { Some(Box::new(self)) } else { earlier };
         state
+    }
+
+    /// Returns true if the member has adopted this state in a restore, and has not caught up since.
+    fn is_adopted(&self) -> bool {
+        self.used_term > 0 && self.starts == 0
     }
 
     /// Returns the key that orders Raft logs. A group skips terms whenever it is restored, so a log
@@ -80,6 +86,26 @@ impl Election {
         self.announce();
     }
 
+    /// Returns true if a quorum of `voters` has empty stores, and no store is recognised as restored.
+    /// Those voters may only lack their volumes, which contain messages that no other voter has.
+    pub(crate) fn awaits_empty_quorum(&self, voters: &[u64]) -> bool {
+        let own = self.recovery_response();
+        let is_empty = |id: &&u64| {
+            let (response, position) = if **id == self.config.id {
+                (Some(&own), self.now.broker.position)
+            } else {
+                (self.responses.get(id), self.peers.get(id).and_then(|peer| peer.report.position))
+            };
+            response.is_some_and(|response| response.lacks_state)
+                && position.is_none_or(|position| position == LogPosition::default())
+        };
+        let is_restored = |response: &RecoveryResponse| {
+            response.state.as_ref().is_some_and(|state| response.lacks_state || state.is_adopted())
+        };
+        voters.iter().filter(is_empty).count() > voters.len() / 2
+            && !self.responses.values().chain([&own]).any(is_restored)
+    }
+
     fn newest_state(&self) -> Option<PersistentState> {
         let (id, own) = (self.config.id, self.recovery_response());
         let response = |of: &u64| if *of == id { Some(&own) } else { self.responses.get(of) };
@@ -102,6 +128,9 @@ impl Election {
         }
         // A survivor that has kept running is not a backup, so an operator must accept the loss.
         let is_needed = intact < members.quorum() && may_be_backup;
+        if self.awaits_empty_quorum(&members.conf().voters) {
+            return None;
+        }
         let term = all().map(|it| it.raft_term).chain(states().map(|it| it.term)).max()?;
         (is_needed && members.votes(id) && state.decision.term > 0).then(|| PersistentState {
             term,
@@ -110,7 +139,7 @@ impl Election {
             led: self.raft.store().led,
             starts: 0,
             is_complete: false,
-            used_term: self.now.wall_ms,
+            used_term: self.now.wall_ms.max(1),
             ..state
         })
     }

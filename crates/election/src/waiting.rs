@@ -46,7 +46,9 @@ pub(crate) fn waiting_for(
         if causes.is_empty() { "" } else { ", because " }.to_owned() + &causes.join(" and ");
     let accept_loss = format!("run `hotfire replica accept-loss {BROKER_NAME_PLACEHOLDER}`");
     Some(match absent.join(", ").as_str() {
-        "" => format!("waiting for an operator{because}; repair those stores, or {accept_loss}"),
+        "" => format!(
+            "waiting for an operator{because}; mount or repair those stores, or {accept_loss}"
+        ),
         absent => format!(
             "waiting for {absent}{because}; start the missing members, or {accept_loss} if their \
              disks are lost"

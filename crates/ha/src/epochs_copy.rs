@@ -7,12 +7,12 @@
 use runtime::Disk;
 
 use crate::consensus::Election;
+use crate::identity_file::beside;
 use crate::replica_state::{ReplicaState, ReplicaStateError};
 
 /// Returns the path of the copy of the file at `path`.
 pub(crate) fn copy_path(path: &str) -> String {
-    let directory_len = path.rfind('/').map_or(0, |at| at + 1);
-    format!("{}epochs.json", &path[..directory_len])
+    beside(path, "epochs.json")
 }
 
 impl ReplicaState {

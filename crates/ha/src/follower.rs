@@ -23,6 +23,9 @@ pub(crate) const BACKOFF: Duration = Duration::from_millis(500);
 /// The backoff before an append is retried on a full or overloaded disk.
 const BACKOFF_WHILE_BUSY: Duration = Duration::from_millis(100);
 
+/// A difference in terms that elections alone do not explain.
+const SKIPPED_TERMS_MIN: u64 = 500_000;
+
 /// The reason why replication from a master stopped or could not start.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FollowError {
@@ -76,6 +79,7 @@ impl Ha {
             Err(refused) => return self.handle_refusal(&hello, refused).await,
         };
         self.check_leader(&hello.epochs, &welcome.epochs)?;
+        let ranked = self.ranked_epochs(&hello.epochs);
         let number = welcome.epochs.last().map_or(0, |epoch| epoch.number);
         if term.is_some_and(|term| number != Epochs::of_term(term)) {
             return Err(FollowError::Refused(
@@ -98,6 +102,7 @@ impl Ha {
         let saved = self.update_state(|state| {
             state.epochs.replace_with(&welcome.epochs, hello.first);
             state.sync = welcome.sync;
+            state.attach(term.is_some());
             let is_new = term.is_none() && hello.first == hello.end;
             let target = state.catch_up_to.or(is_new.then_some(UNKNOWN_END));
             state.catch_up_to = target.min(welcome.end).filter(|end| *end > hello.end);
@@ -108,6 +113,9 @@ impl Ha {
         // Persist the epochs before appending any data, because a log without its epochs has an
         // unknown history.
         saved.await.map_err(|error| FollowError::Io(io::Error::other(error)))?;
+        if let Some(log_id) = &welcome.log_id {
+            self.record_identity(log_id.clone()).await;
+        }
         self.link().client_address.clone_from(&welcome.address);
         self.link().record_version = Some(welcome.record_version);
         self.link().progress = welcome.end.unwrap_or(0);
@@ -117,7 +125,7 @@ impl Ha {
         }
         self.record_connected(master);
         shared.store.set_awaits_releases(self.leader_record_version() > Some(1));
-        runtime::sim_check!(self.check_following(&hello, &welcome));
+        runtime::sim_check!(self.check_following(&hello, &ranked, &welcome));
         runtime::sometimes!("ha: a follower saved its leader's epochs");
         tracing::info!(master, from = hello.end, "following the master");
         self.replicate_from(stream, &welcome, term).await
@@ -153,7 +161,7 @@ impl Ha {
     }
 
     /// Checks that this follower may append the log of the leader that sent `welcome`.
-    fn check_following(&self, hello: &Hello, welcome: &Welcome) {
+    fn check_following(&self, hello: &Hello, ranked: &Epochs, welcome: &Welcome) {
         let store = &self.0.store;
         runtime::sim_assert!(!self.0.config.leads, "a leader follows another leader");
         runtime::sim_assert!(
@@ -169,7 +177,7 @@ impl Ha {
             "the log grew during the handshake"
         );
         runtime::sim_assert!(
-            !welcome.epochs.is_older_than(&hello.epochs),
+            !welcome.epochs.is_older_than(ranked),
             "a follower accepted a stale leader"
         );
         let common =
@@ -184,6 +192,7 @@ impl Ha {
     /// Rejects a leader with older epochs, and an elected leader that reuses the number of an epoch
     /// that another process wrote.
     fn check_leader(&self, own: &Epochs, leader: &Epochs) -> Result<(), FollowError> {
+        let own = &self.ranked_epochs(own);
         let cause = if leader.is_older_than(own) {
             "the master's log is older than this slave's; promote a slave, or start the most \
              recent master"
@@ -200,14 +209,7 @@ impl Ha {
     async fn handle_refusal(&self, hello: &Hello, refused: Refused) -> Result<(), FollowError> {
         let store = &self.0.store;
         if let Some(at) = refused.begin_at {
-            if hello.first < hello.end {
-                tracing::warn!(
-                    end = hello.end,
-                    at,
-                    "the whole log has expired on the master; discarding it and replicating again"
-                );
-            }
-            store.begin_at_next_open(at).await?;
+            self.discard_log(hello, &refused, at).await?;
             return Err(FollowError::Changed);
         }
         let Some((epochs, end)) = refused.divergence else {
@@ -229,8 +231,45 @@ impl Ha {
             common < hello.end,
             "a follower truncates a log that has not diverged"
         );
+        if self.may_have_committed_tail(&epochs) {
+            store.set_aside_tail_at_next_open(common).await?;
+            return Err(FollowError::Changed);
+        }
         store.truncate_at_next_open(common).await?;
         Err(FollowError::Changed)
+    }
+
+    /// Makes the next startup begin an empty log at `at`. The current log is deleted only if the
+    /// leader proves that it has released every committed record, and is set aside otherwise.
+    async fn discard_log(
+        &self,
+        hello: &Hello,
+        refused: &Refused,
+        at: u64,
+    ) -> Result<(), FollowError> {
+        let store = &self.0.store;
+        if let Some(leader) = &refused.store {
+            self.check_leader(&hello.epochs, &leader.epochs)?;
+            let is_doubtful = self.may_have_committed_tail(&leader.epochs);
+            let committed = if is_doubtful { hello.end } else { store.visible().reached() };
+            let common = hello.epochs.common(hello.end, &leader.epochs, u64::MAX);
+            if common.min(refused.log_start) >= Some(committed) {
+                tracing::warn!(
+                    end = hello.end,
+                    at,
+                    "the whole log has expired on the master; discarding it and replicating again"
+                );
+                return Ok(store.expire_at_next_open(at).await?);
+            }
+        }
+        Ok(store.begin_at_next_open(at).await?)
+    }
+
+    /// Returns true if `leader` may lack acknowledged records that this replica does not know to be
+    /// committed. A group skips many terms when it is restored or accepts a loss.
+    fn may_have_committed_tail(&self, leader: &Epochs) -> bool {
+        let skipped = leader.highest_term().saturating_sub(self.state().epochs.highest_term());
+        self.detached_at().is_some() || skipped >= SKIPPED_TERMS_MIN
     }
 
     /// Applies incoming frames until the connection ends. A master that recovers its log tail

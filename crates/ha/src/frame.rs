@@ -13,6 +13,7 @@ use std::io;
 
 use bytes::{Buf, Bytes};
 use election::epochs::{Epoch, Epochs};
+use election::identity::{Provenance, StoreIdentity};
 use serde::{Deserialize, Serialize};
 use store::ExpiredOffsets;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -58,6 +59,18 @@ pub(crate) struct Hello {
     /// True if the restarting master requests a snapshot instead of the log tail.
     #[serde(default)]
     pub(crate) recovers_state: bool,
+    /// The identity of the sender's store, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) identity: Option<StoreIdentity>,
+    /// Whether the sender runs in a replica group. Older versions omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) is_member: Option<bool>,
+}
+
+impl Hello {
+    pub(crate) fn provenance(&self) -> Provenance {
+        Provenance::new(self.identity.clone(), self.epochs.clone(), self.first == self.end)
+    }
 }
 
 /// The response that accepts a [`Hello`].
@@ -86,6 +99,9 @@ pub(crate) struct Welcome {
     pub(crate) record_version: u32,
     /// The committed log start.
     pub(crate) log_start: Option<u64>,
+    /// The id of the log. Older versions omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) log_id: Option<String>,
 }
 
 fn first_record_version() -> u32 {
@@ -109,11 +125,17 @@ pub(crate) struct Refused {
     pub(crate) divergence: Option<(Epochs, u64)>,
     /// The offset at which an empty slave's log must start.
     pub(crate) begin_at: Option<u64>,
+    /// The origin of the refusing broker's store, which lets the receiver verify the refusal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) store: Option<Box<Provenance>>,
+    /// The committed log start, if `begin_at` discards the slave's log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) log_start: Option<u64>,
 }
 
 impl Refused {
     pub(crate) fn new(cause: String) -> Self {
-        Self { cause, code: None, divergence: None, begin_at: None }
+        Self { cause, code: None, divergence: None, begin_at: None, store: None, log_start: None }
     }
 
     pub(crate) fn not_leader() -> Self {
@@ -139,6 +161,9 @@ pub(crate) struct NodeInfo {
     pub(crate) ha_address: String,
     /// The replica's configured broker id, which becomes free when it is promoted.
     pub(crate) free_id: i64,
+    /// The origin of the replica's store. Older versions omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) store: Option<Box<Provenance>>,
 }
 
 /// A request for a range that is corrupt in the sender's log. `epochs` are the sender's epochs.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use election::epochs::Epochs;
+use election::identity::Provenance;
 use election::{BrokerStatus, LogPosition, Voter};
 use runtime::{Boxed, Stream};
 
@@ -98,6 +99,8 @@ impl Ha {
         let log = (self.0.store.min_offset().0, self.0.store.replicated_to());
         let writer = self.0.handles.rng.stream("ha/writer").next_u64();
         self.update_state(|state| state.epochs.begin_term(term, writer, log)).await?;
+        self.update_state(|state| state.attach(true)).await?;
+        self.establish_identity().await;
         runtime::sometimes!("ha: a leader began its epoch");
         self.0.replicas.lead(term, log.1);
         runtime::sim_assert!(
@@ -184,7 +187,16 @@ impl Candidate for Ha {
         status.commit_point = self.0.store.visible().reached();
         status.has_spare_space = self.0.store.has_spare_space();
         status.prefers_to_follow = self.0.store.log_defect().is_some();
+        if let Some(position) = self.detached_at() {
+            status.position = status.position.min(Some(position));
+            status.commit_point = 0;
+            status.prefers_to_follow = true;
+        }
         status
+    }
+
+    fn provenance(&self) -> Provenance {
+        Ha::provenance(self)
     }
 
     fn serve_peer(&self, first: Frame, stream: Stream) -> Boxed<'_, ()> {

@@ -64,6 +64,11 @@ impl Ha {
                  the replica with an empty store, but only while the others have a leader"
             ));
         }
+        if self.detached_at().is_some() && !self.0.config.leads {
+            let cause = "this replica has run without its replication settings; keep the other \
+                         replicas running until it has caught up";
+            return Some(cause.to_owned());
+        }
         let (end, target) = (self.0.store.replicated_to(), self.state().catch_up_to);
         if let Some(target) = target.filter(|target| *target > end && self.election().is_none()) {
             let progress = match target {

@@ -143,10 +143,15 @@ impl Ha {
         if config.leads && self.0.replicas.is_deposed() {
             return refuse("the contacted broker is no longer the leader".into());
         }
+        if let Some(refused) = self.refuse_foreign(hello) {
+            return Ok(Err(refused));
+        }
         if config.leads && self.state().epochs.is_empty() {
             self.begin_epoch().await.map_err(io::Error::other)?;
+            self.establish_identity().await;
         }
-        if !hello.ha_address.is_empty() {
+        let own = self.provenance();
+        if !hello.ha_address.is_empty() && !own.is_foreign_to(&hello.provenance()) {
             let saved = self.update_state(|state| state.add_peer(&hello.ha_address));
             saved.await.map_err(io::Error::other)?;
         }
@@ -161,11 +166,17 @@ impl Ha {
             return Ok(Err(Refused { begin_at: Some(first), ..Refused::new(cause) }));
         }
         let common = epochs.common(end, &hello.epochs, hello.end);
-        // The master forgets expired epochs, but a group member shares its history regardless.
-        let is_related = common.is_some() || is_member == Some(true);
+        // The master forgets expired epochs, but a member with the log's id shares its history.
+        let is_related =
+            common.is_some() || is_member == Some(true) && own.shares_id(&hello.provenance());
         if config.leads && is_related && hello.end <= first && common != Some(first) {
             let cause = format!("retention has deleted the master's log up to {first}");
-            return Ok(Err(Refused { begin_at: Some(first), ..Refused::new(cause) }));
+            return Ok(Err(Refused {
+                begin_at: Some(first),
+                store: Some(Box::new(own)),
+                log_start: self.0.store.log_start(),
+                ..Refused::new(cause)
+            }));
         }
         match common {
             Some(common) if common < first && !config.leads || common < hello.first => {
@@ -225,6 +236,7 @@ impl Ha {
             expired: Some(self.expired_offsets(hello.first, hello.first == hello.end).await?),
             record_version: tables.record_version(),
             log_start: self.0.store.log_start(),
+            log_id: self.log_id(),
         };
         frame::write(to, &Frame::Welcome(welcome)).await?;
         match whole {

@@ -39,6 +39,7 @@ impl Ha {
     /// Returns an error if the new epoch cannot be persisted.
     pub async fn take_the_lead(&self) -> Result<bool, ReplicaStateError> {
         self.record_lost_tail().await?;
+        self.record_detachment().await?;
         match &self.0.mode {
             _ if !self.0.config.leads => Ok(true),
             Mode::Group(election) => self.lead_term(election).await,

@@ -5,6 +5,7 @@ use std::sync::{Arc, MutexGuard};
 
 use cluster_auth::{ClusterSecret, LogThrottle};
 use election::epochs::{Epochs, PROMOTION};
+use election::identity::{Provenance, StoreIdentity};
 use runtime::sync::{Mutex, Stop};
 use runtime::{Monotonic, Task};
 use store::Store;
@@ -46,7 +47,8 @@ pub(crate) struct Shared {
     /// When this role began.
     pub(crate) began: Monotonic,
     /// Serializes updates of the replica state file.
-    saving: tokio::sync::Mutex<()>,
+    pub(crate) saving: tokio::sync::Mutex<()>,
+    pub(crate) identity: Mutex<Option<StoreIdentity>>,
     /// On a slave, the state of the connection to its master.
     link: Mutex<LeaderLink>,
     /// Signaled once the broker's tables are loaded and slaves may connect.
@@ -118,6 +120,7 @@ impl Ha {
             record_versions: Mutex::default(),
             disk_progress: Mutex::default(),
             saving: tokio::sync::Mutex::default(),
+            identity: Mutex::default(),
             link: Mutex::new(master),
             started: Stop::new(),
             changed: Stop::new(),
@@ -229,21 +232,33 @@ impl Ha {
             // numbers.
             let promoted = std::mem::take(&mut state.promoting);
             state.catch_up_to = None;
+            if promoted {
+                state.epochs = state.epochs_for_promotion();
+            }
+            state.registered_epoch = None;
             let epoch = state.epochs.begin(writer, log, promoted);
             tracing::info!(number = epoch.number, start = epoch.start, "started a new log epoch");
         })
         .await
     }
 
+    /// Returns the evidence of this store's origin.
+    pub(crate) fn provenance(&self) -> Provenance {
+        let identity = self.0.identity.lock().clone();
+        let is_empty = self.0.store.replicated_to() == self.0.store.min_offset().0;
+        Provenance::new(identity, self.state().epochs.clone(), is_empty)
+    }
+
     /// Returns this replica's identity, role and epoch.
     pub(crate) fn node_info(&self) -> NodeInfo {
         let config = &self.0.config;
         let epoch = {
-            let ReplicaState { epochs, promoting, .. } = &*self.state();
+            let state = self.state();
+            let ReplicaState { epochs, promoting, .. } = &*state;
             // Advertise the upcoming epoch, so that the replaced master steps down before that
             // epoch starts.
             if *promoting {
-                Some(epochs.upcoming(self.0.store.replicated_to()))
+                Some(state.epochs_for_promotion().upcoming(self.0.store.replicated_to()))
             } else {
                 epochs.last()
             }
@@ -256,6 +271,7 @@ impl Ha {
             epoch,
             ha_address: config.ha_address.clone(),
             free_id: config.configured_id,
+            store: Some(Box::new(self.provenance())),
         }
     }
 
@@ -277,6 +293,8 @@ impl Ha {
             summary,
             record_version: tables.record_version(),
             recovers_state: false,
+            identity: self.0.identity.lock().clone(),
+            is_member: Some(self.election().is_some()),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use cluster_auth::ClusterSecret;
+use election::identity::Provenance;
 use runtime::sync::{Either, race};
 use runtime::{Listener, Monotonic};
 
@@ -39,8 +40,29 @@ impl Ha {
                 return Ok(false);
             }
             self.begin_epoch().await?;
+            self.update_state(|state| state.attach(false)).await?;
         }
+        self.establish_identity().await;
         Ok(true)
+    }
+
+    /// Makes this master a slave, because a name server reports that the log has the later `epoch`.
+    /// `free_id` is the configured broker id of that epoch's master.
+    pub async fn yield_to_epoch(&self, epoch: u64, free_id: i64) {
+        let config = &self.0.config;
+        if !config.leads || !self.has_had_slaves() || epoch <= self.epoch() {
+            return;
+        }
+        let id = if config.configured_id > 0 { config.configured_id } else { free_id.max(1) };
+        match self.update_state(|state| state.yield_to(epoch, id)).await {
+            Ok(()) => self.0.changed.stop(),
+            Err(error) => tracing::error!(%error, "failed to step down as master; retrying"),
+        }
+    }
+
+    /// Returns true if this broker is part of a pair, and knows another replica.
+    pub fn has_had_slaves(&self) -> bool {
+        self.election().is_none() && !self.state().peers.is_empty()
     }
 
     /// Returns true if this slave is a replaced master that clients may still use as the master.
@@ -131,6 +153,9 @@ impl Ha {
         if !config.leads || !is_replaced_by(&self.node_info(), other) {
             return;
         }
+        if is_foreign(&self.provenance(), other) && self.has_had_slaves() {
+            return;
+        }
         tracing::warn!(
             master = other.ha_address,
             "found a newer master; this broker becomes its slave"
@@ -179,7 +204,9 @@ impl Ha {
                 Ok(info) if info.is_leader => {
                     // The master of another broker name may have inherited a known address. It is
                     // the last choice, and its refusal then reports the mismatch.
-                    let is_same_broker = info.name == config.name && info.cluster == config.cluster;
+                    let is_same_broker = info.name == config.name
+                        && info.cluster == config.cluster
+                        && !is_foreign(&self.provenance(), &info);
                     let rank = (is_same_broker, info.epoch.map(|epoch| epoch.rank()));
                     if found.as_ref().is_none_or(|(best, ..)| rank > *best) {
                         found = Some((rank, candidate.clone(), info));
@@ -199,6 +226,14 @@ impl Ha {
                 causes.push(format!(
                     "no master of broker {} is both registered with the name servers and \
                      reachable; check brokerName, namesrvAddr and the master's brokerIP1",
+                    config.name
+                ));
+            }
+            let registered_epoch = self.state().registered_epoch;
+            if registered_epoch > Some(self.epoch()) {
+                causes.push(format!(
+                    "a later master has replaced this broker; start that master, or run `hotfire \
+                     promote {}` to continue without its messages",
                     config.name
                 ));
             }
@@ -297,6 +332,12 @@ fn is_replaced_by(own: &NodeInfo, other: &NodeInfo) -> bool {
     other.is_leader && is_newer && other.name == own.name && other.cluster == own.cluster
 }
 
+/// Returns true if `other` has another log. Such a master replaces only a master that never had a
+/// slave, such as a master on a new disk.
+fn is_foreign(own: &Provenance, other: &NodeInfo) -> bool {
+    other.store.as_ref().is_some_and(|theirs| own.is_foreign_to(theirs))
+}
+
 /// Sends this replica's [`NodeInfo`] to `address` and returns the peer's.
 async fn probe(auth: &Authenticator, address: &str, info: NodeInfo) -> io::Result<NodeInfo> {
     match auth.request(address, Frame::NodeInfo(info), HANDSHAKE_TIMEOUT).await?.0 {
@@ -338,9 +379,15 @@ pub async fn role_at_startup_with_secret(
         epoch: state.epochs.last(),
         ha_address: String::new(),
         free_id: id,
+        store: None,
     };
+    // The store is not open yet. A master with the log's id but no shared epoch is found later.
+    let own = Provenance::new(None, state.epochs.clone(), state.epochs.is_empty());
     for peer in &state.peers {
         let Ok(other) = probe(&auth, peer, info.clone()).await else { continue };
+        if is_foreign(&own, &other) {
+            continue;
+        }
         if is_replaced_by(&info, &other) {
             return Some(slave_role(&other, id));
         }

@@ -5,6 +5,7 @@
 
 use std::io;
 
+use election::LogPosition;
 use election::epochs::Epochs;
 use runtime::Disk;
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,7 @@ pub enum AssignedRole {
     Master,
     /// Another broker was promoted, and this broker is its slave.
     Slave {
-        /// The new master's replication address.
+        /// The new master's replication address, which is empty if it is unknown.
         master: String,
         /// The broker id to register with.
         id: i64,
@@ -48,6 +49,15 @@ pub struct ReplicaState {
     /// the master has reported it. Messages before it may have been acknowledged without this store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub catch_up_to: Option<u64>,
+    /// The log position at which this replica started without its replication settings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detached_at: Option<LogPosition>,
+    /// True if no other replica can know the last epoch, because replication is disabled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_unreplicated: bool,
+    /// The highest epoch of this log that a name server has reported. A promotion must exceed it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub registered_epoch: Option<u64>,
 }
 
 /// The value of [`ReplicaState::catch_up_to`] before the slave has reached its master.
@@ -146,6 +156,23 @@ impl ReplicaState {
             |identity| Ok(serde_json::to_vec(&Identified { state: self.clone(), identity })?);
         let saved = disk.replace_with_identity(path, encode).await;
         saved.map_err(|source| ReplicaStateError::Disk { path: path.into(), source })
+    }
+
+    /// Returns the epochs from which the number of a promotion's epoch is derived.
+    pub(crate) fn epochs_for_promotion(&self) -> Epochs {
+        let mut epochs = self.epochs.clone();
+        if let Some(number) = self.registered_epoch {
+            epochs.reserve_through(number);
+        }
+        epochs
+    }
+
+    /// Makes this master a slave with the broker id `id`, because a name server knows the later
+    /// `epoch`. The slave finds its master through the name servers.
+    pub fn yield_to(&mut self, epoch: u64, id: i64) {
+        tracing::warn!(epoch, "a later master has registered; this broker becomes its slave");
+        self.registered_epoch = Some(epoch);
+        self.seat = Some(AssignedRole::Slave { master: String::new(), id });
     }
 
     /// Records that a peer uses this replication address. The address becomes one of the first to

@@ -8,7 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use protocol::body::{BrokerData, KvTable};
-use protocol::known_brokers::{NAMES, PAIRS};
+use protocol::known_brokers::{KnownLog, LOGS, NAMES, PAIRS};
 use runtime::Clock;
 use runtime::sync::{Mutex, Stop, race};
 use tokio::sync::Notify;
@@ -18,6 +18,9 @@ use crate::kv_store::KvStore;
 
 /// The interval between attempts to write the file.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The number of logs that are remembered for each broker name.
+const LOGS_MAX: usize = 4;
 
 /// The entries that the key-value file does not contain yet.
 #[derive(Default)]
@@ -41,6 +44,20 @@ impl KnownBrokers {
         if !is_group && addresses.len() >= expected {
             self.put(kv, PAIRS, name, &addresses.join(","));
         }
+    }
+
+    /// Returns the logs that the masters of the broker `name` have registered, newest first.
+    pub(crate) fn logs(&self, kv: &KvStore, name: &str) -> Vec<KnownLog> {
+        KnownLog::parse_all(&self.get(kv, LOGS, name).unwrap_or_default())
+    }
+
+    /// Records a master's log. Its epoch decreases only when the log moves to a replica group.
+    pub(crate) fn record_log(&self, kv: &KvStore, name: &str, log: KnownLog, is_group: bool) {
+        let mut logs = self.logs(kv, name);
+        let earlier = logs.iter().position(|known| known.id == log.id).map(|at| logs.remove(at));
+        logs.insert(0, earlier.filter(|known| known.epoch > log.epoch && !is_group).unwrap_or(log));
+        let texts: Vec<String> = logs.iter().take(LOGS_MAX).map(KnownLog::to_string).collect();
+        self.put(kv, LOGS, name, &texts.join(","));
     }
 
     fn put(&self, kv: &KvStore, namespace: &str, key: &str, value: &str) {
@@ -128,5 +145,5 @@ fn entries(config: &KvConfig) -> BTreeMap<(&'static str, String), String> {
         let table = config.namespace(namespace).unwrap_or_default().table;
         table.into_iter().map(move |(key, value)| ((namespace, key), value))
     };
-    of(NAMES).chain(of(PAIRS)).collect()
+    of(NAMES).chain(of(PAIRS)).chain(of(LOGS)).collect()
 }

@@ -17,6 +17,7 @@ mod handlers;
 mod known_brokers;
 mod kv_config;
 mod kv_store;
+mod masters;
 mod metrics;
 mod namesrv;
 mod query;

@@ -12,6 +12,7 @@ use crate::access::Access;
 use crate::broker_auth::BrokerAuth;
 use crate::known_brokers::KnownBrokers;
 use crate::kv_store::KvStore;
+use crate::masters::Masters;
 use crate::table::RouteTable;
 
 /// The events that the name server has counted since startup.
@@ -29,6 +30,7 @@ pub(crate) struct State {
     pub(crate) clock: Clock,
     pub(crate) kv: KvStore,
     pub(crate) known: KnownBrokers,
+    pub(crate) masters: Mutex<Masters>,
     /// Authenticates brokers, if the cluster has a secret.
     pub(crate) broker_auth: Option<BrokerAuth>,
     /// Authorizes administrative writes, if ACL is enabled.
@@ -59,6 +61,7 @@ impl State {
             clock,
             kv,
             known,
+            masters: Mutex::default(),
             broker_auth,
             access,
             order_message_enable,

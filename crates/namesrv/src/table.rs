@@ -69,6 +69,12 @@ impl RouteTable {
         self.live.get_mut(address).into_iter().for_each(|live| live.is_member = true);
     }
 
+    /// Returns the address of the registered master of `broker_name`, if it is an elected leader.
+    pub(crate) fn elected_leader(&self, broker_name: &str) -> Option<String> {
+        let address = self.brokers.get(broker_name)?.broker_addrs.get(&MASTER_ID)?;
+        self.live.get(address)?.is_member.then(|| address.clone())
+    }
+
     /// Returns true if a registered replica of `broker_name` is a member of a replica group.
     pub(crate) fn is_group(&self, broker_name: &str) -> bool {
         let mut addresses =

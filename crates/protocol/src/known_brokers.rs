@@ -7,6 +7,56 @@ pub const NAMES: &str = "HOTFIRE_BROKERS";
 /// replica group has no entry, because its members know each other.
 pub const PAIRS: &str = "HOTFIRE_PAIRS";
 
+/// Maps each broker name to the [logs](KnownLog) that its masters have registered, newest first.
+pub const LOGS: &str = "HOTFIRE_LOGS";
+
+/// Maps each broker name that has several connected masters to their comma-separated addresses. The
+/// name server computes this namespace for each request.
+pub const MASTERS: &str = "HOTFIRE_MASTERS";
+
+/// The field of `REGISTER_BROKER` with a master's [`KnownLog`]. A rejection has the later epoch's.
+pub const LOG_FIELD: &str = "hotfireLog";
+
+/// The maximum length of a log id.
+const LOG_ID_LEN_MAX: usize = 32;
+
+/// A log that a master has registered, in the form `ID:EPOCH:FREE_ID`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KnownLog {
+    /// The log id.
+    pub id: String,
+    /// The highest epoch of a master with slaves, or 0 in the other modes.
+    pub epoch: u64,
+    /// The configured broker id of that epoch's master, which the replaced master takes over.
+    pub free_id: i64,
+}
+
+impl KnownLog {
+    /// Creates the entry.
+    pub fn new(id: String, epoch: u64, free_id: i64) -> Self {
+        Self { id, epoch, free_id }
+    }
+
+    /// Parses one entry. Returns `None` if it is malformed.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut fields = text.split(':');
+        let id = fields.next().filter(|id| id.len() <= LOG_ID_LEN_MAX && !id.contains(','))?;
+        Some(Self::new(id.to_owned(), fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
+    }
+
+    /// Parses a value of [`LOGS`].
+    pub fn parse_all(text: &str) -> Vec<Self> {
+        text.split(',').filter_map(Self::parse).collect()
+    }
+}
+
+impl std::fmt::Display for KnownLog {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}:{}:{}", self.id, self.epoch, self.free_id)
+    }
+}
+
 /// The field of `UNREGISTER_BROKER` with which a decommissioned broker removes its saved name.
 pub const DECOMMISSIONED_FIELD: &str = "decommissioned";
 

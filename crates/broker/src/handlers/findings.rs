@@ -5,7 +5,20 @@ use crate::handlers::context::Context;
 
 async fn collect(cx: &Context) -> Vec<Finding> {
     let mut findings = Vec::new();
+    findings.extend(cx.store.set_aside().into_iter().map(set_aside));
     findings
+}
+
+fn set_aside((directory, note): (String, store::SetAside)) -> Finding {
+    Finding {
+        kind: "data-set-aside",
+        name: String::new(),
+        detail: format!("the log from offset {} was set aside, because {}", note.from, note.reason),
+        fix: format!(
+            "within seven days, run `hotfire store resend {directory}` in the replica's store \
+             directory, and then delete {directory}"
+        ),
+    }
 }
 
 /// Returns the statistics `finding.N.kind`, `name`, `detail` and `fix`, where N counts from 0.

@@ -30,6 +30,8 @@ pub(crate) struct ResolvedRole {
     pub(crate) leader_address: Option<String>,
     /// The number of replicas that must have a record before a synchronous leader acknowledges it.
     pub(crate) quorum: usize,
+    /// The id of the log, if this broker leads.
+    pub(crate) log_id: Option<String>,
 }
 
 /// This replica in one role. Clones refer to the same store, state and counters.

@@ -255,10 +255,16 @@ impl Broker {
     /// should check the disk and restart the broker.
     pub async fn failed(&self) -> String {
         let cx = &self.role.cx;
-        match race(cx.store.failed(), cx.shared.failure.wait(1)).await {
-            Either::Left(closed) | Either::Right(Err(closed)) => closed.reason.to_string(),
-            Either::Right(Ok(())) => std::future::pending().await,
-        }
+        let failed = async {
+            match race(cx.store.failed(), cx.shared.failure.wait(1)).await {
+                Either::Left(closed) | Either::Right(Err(closed)) => closed.reason.to_string(),
+                Either::Right(Ok(())) => std::future::pending().await,
+            }
+        };
+        let Some(ha) = &cx.ha else { return failed.await };
+        let (Either::Left(reason) | Either::Right(reason)) =
+            race(failed, ha.wait_for_foreign_group()).await;
+        reason
     }
 
     /// Waits until the broker's replication role must change: a slave was promoted or must truncate

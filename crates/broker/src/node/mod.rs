@@ -4,6 +4,7 @@ pub(crate) mod broker;
 pub(crate) mod drain;
 pub(crate) mod endpoint;
 pub(crate) mod jobs;
+mod known_logs;
 pub(crate) mod metrics;
 pub(crate) mod replication;
 pub(crate) mod role;

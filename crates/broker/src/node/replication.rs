@@ -25,6 +25,7 @@ use crate::log::local_offsets::PendingCommits;
 use crate::log::replica::ResolvedRole;
 use crate::log::tier::REPLICA_STATE_FILE;
 use crate::log::{Replica, legacy};
+use crate::node::known_logs;
 use crate::services::cluster::addresses;
 use crate::services::takeover::{expired, master};
 
@@ -40,6 +41,7 @@ pub(crate) async fn start_election(
     runtime: &Runtime,
     config: &BrokerConfig,
 ) -> Result<Option<Election>, StartError> {
+    known_logs::refuse_foreign_store(runtime, config).await?;
     let Some(peers) = &config.peers else { return Ok(None) };
     create_root(runtime, config).await?;
     let listen = config.ha_listen.clone().unwrap_or_default();
@@ -123,6 +125,9 @@ pub(crate) async fn resolve_role(
             return Err(StartError::Config { setting: "role", value, cause });
         }
     }
+    if is_leader && !matches!(replica_state.seat, Some(AssignedRole::Slave { .. })) {
+        Box::pin(respect_promotions(runtime, config, &mut replica_state)).await?;
+    }
     match &replica_state.seat {
         Some(AssignedRole::Master) => {
             role.id = 0;
@@ -132,11 +137,42 @@ pub(crate) async fn resolve_role(
         }
         Some(AssignedRole::Slave { master, id }) => {
             (role.kind, role.id) = (Role::Slave, *id);
-            role.leader_address = Some(master.clone());
+            role.leader_address = Some(master.clone()).filter(|master| !master.is_empty());
         }
         None => {}
     }
     Ok(Some(replica_state))
+}
+
+/// Makes a starting master a slave if the name servers know of a promotion that it has missed, and
+/// lets a promoted slave outrank all registered masters. A master can still recover the epochs of
+/// mere restarts from its slaves, so only its registration compares those.
+async fn respect_promotions(
+    runtime: &Runtime,
+    config: &BrokerConfig,
+    state: &mut ReplicaState,
+) -> Result<(), StartError> {
+    let Some(known) = known_logs::highest_epoch(runtime, config, state).await else {
+        return Ok(());
+    };
+    let own = state.epochs.last().map_or(0, |epoch| epoch.number);
+    if state.promoting {
+        state.registered_epoch = state.registered_epoch.max(Some(known.epoch));
+    } else if known.epoch / ha::PROMOTION > own / ha::PROMOTION {
+        state.yield_to(known.epoch, if config.id > 0 { config.id } else { known.free_id.max(1) });
+        state.save_paired(&runtime.disk, &config.root_path(REPLICA_STATE_FILE)).await?;
+    }
+    Ok(())
+}
+
+/// Prepares the store of a broker without replication for appends, and returns the log's id.
+pub(crate) async fn start_unreplicated(
+    runtime: &Runtime,
+    replica: &Replica,
+) -> Result<String, StartError> {
+    let path = replica.config().root_path(REPLICA_STATE_FILE);
+    let names = (replica.cluster.as_str(), replica.name.as_str());
+    Ok(ha::lead_unreplicated(&handles(runtime), &path, names, &replica.store).await?)
 }
 
 /// Creates the store's directory, for files that are written before the store opens.
@@ -231,6 +267,7 @@ pub(crate) async fn start(
     };
     let ha =
         Ha::with_secret(handles(runtime), config, store, tables, (replica_state, election), secret);
+    ha.load_identity().await;
     let started = async {
         if let Some(address) = listen {
             match ha.listen(&address).await {

@@ -63,8 +63,13 @@ impl RoleConfig {
         election: Option<&Election>,
     ) -> Result<Self, StartError> {
         let BrokerConfig { role: kind, id, copies_wanted: quorum, .. } = *configured;
-        let mut role =
-            ResolvedRole { kind, id, leader_address: configured.ha_master.clone(), quorum };
+        let mut role = ResolvedRole {
+            kind,
+            id,
+            leader_address: configured.ha_master.clone(),
+            quorum,
+            log_id: None,
+        };
         let replica_state =
             replication::resolve_role(runtime, configured, &mut role, election).await?;
         let (config, changed_settings) = update::restore(&runtime.disk, configured.clone()).await?;
@@ -123,7 +128,10 @@ impl RunningRole {
             let started =
                 replication::start(runtime, &replica, persisted, tables.clone(), election);
             let Some(ha) = started.await? else { return Ok(None) };
+            replica.role.log_id = ha.log_id().filter(|_| replica.is_leader());
             replica.ha = Some(ha);
+        } else if replica.is_leader() {
+            replica.role.log_id = Some(replication::start_unreplicated(runtime, &replica).await?);
         }
         let ha = replica.ha.clone();
         let cx = async {

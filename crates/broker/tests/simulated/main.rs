@@ -64,3 +64,4 @@ mod tiered;
 mod topic_retention;
 mod transactions;
 mod whole_replicas;
+mod wrong_stores;

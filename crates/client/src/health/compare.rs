@@ -68,6 +68,7 @@ impl Admin {
     pub async fn check(&self, survey: &Survey) -> Report {
         let mut report = self.compare(survey).await;
         report.findings.extend(survey.findings());
+        report.findings.extend(self.several_masters(survey).await);
         report.findings.sort();
         report
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::{join_all, try_join3};
 use protocol::body::{ClusterInfo, KvTable};
 use protocol::header::{DeleteKvConfigRequestHeader, GetKvListByNamespaceRequestHeader};
-use protocol::known_brokers::{NAMES, PAIRS, missing_replicas};
+use protocol::known_brokers::{LOGS, NAMES, PAIRS, missing_replicas};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use runtime::sync::{Either, Stop, race};
 
@@ -167,13 +167,13 @@ impl KnownBrokers {
 }
 
 /// Builds the request for a key-value namespace of a name server.
-fn namespace_request(namespace: &str) -> RemotingCommand {
+pub(super) fn namespace_request(namespace: &str) -> RemotingCommand {
     let header = GetKvListByNamespaceRequestHeader { namespace: namespace.to_owned() };
     RemotingCommand::request(RequestCode::GET_KVLIST_BY_NAMESPACE, &header)
 }
 
 /// Decodes the response to a [`namespace_request`]. A namespace that does not exist is empty.
-fn namespace_entries(
+pub(super) fn namespace_entries(
     response: Result<RemotingCommand, ClientError>,
 ) -> Result<BTreeMap<String, String>, ClientError> {
     match response {
@@ -239,6 +239,7 @@ impl Admin {
             was_known |= view.names.contains_key(name);
         }
         self.forget_slaves(name).await?;
+        self.delete_key(LOGS, name).await?;
         self.delete_key(NAMES, name).await.map(|()| was_known)
     }
 

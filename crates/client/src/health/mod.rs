@@ -11,6 +11,7 @@ mod changes;
 mod compare;
 mod finding;
 mod known;
+mod masters;
 mod members;
 mod survey;
 mod user_names;

@@ -57,6 +57,7 @@ impl Driver {
                 _ if result.is_err() => continue,
                 Event::Input(input) => self.step(input).await.map(drop),
                 Event::BeginLeading(done) if !done.is_closed() => {
+                    self.handle.state().may_lack_tail = !self.core.has_complete_quorum();
                     self.step(Input::BeginLeading).await.map(|term| _ = done.send(term))
                 }
                 Event::AcceptLoss(done) if !done.is_closed() => match self.persist_loss().await {

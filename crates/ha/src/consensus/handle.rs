@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use election::identity::Provenance;
 use election::{BrokerStatus, Change, Decision, ElectionConfig, Input, Peer, PeerMessage, Voter};
 use protocol::replication::Member;
 use runtime::sync::{Mutex, Stop, Watermark, race};
@@ -27,6 +28,10 @@ pub struct Election(pub(super) Arc<Shared>);
 /// The interface through which the election observes this member's running broker.
 pub(crate) trait Candidate: Send + Sync {
     fn broker_status(&self) -> BrokerStatus;
+    /// Returns the evidence of the store's origin.
+    fn provenance(&self) -> Provenance {
+        Provenance::default()
+    }
     /// Serves a peer connection that carries replication traffic instead of election messages.
     fn serve_peer(&self, first: Frame, stream: Stream) -> Boxed<'_, ()>;
 }
@@ -68,6 +73,10 @@ pub(super) struct State {
     pub(super) silent_ms: BTreeMap<u64, u64>,
     /// The reason that each peer gave for rejecting this member.
     pub(super) refusals: BTreeMap<u64, String>,
+    /// The stores of the peers that have rejected this member's store.
+    pub(super) foreign: BTreeMap<u64, Provenance>,
+    /// The origin of this member's store while there is no `candidate`.
+    pub(super) provenance: Provenance,
     /// The reason for which this member last rejected a peer.
     pub(super) refused: String,
     /// The members that prevent an election, as a sentence for the status.
@@ -78,6 +87,7 @@ pub(super) struct State {
     pub(super) is_complete: bool,
     pub(super) prefers_to_follow: bool,
     pub(super) is_leaving: bool,
+    pub(super) may_lack_tail: bool,
     /// See [`BrokerStatus::paused_term`].
     pub(super) paused_term: Option<u64>,
     /// When this member last learned that its term as the leader had ended.
@@ -149,6 +159,22 @@ impl Election {
         state.refusals.values().next().filter(|_| is_refused).cloned()
     }
 
+    /// Returns the evidence of the origin of this member's store.
+    pub(super) fn provenance(&self) -> Provenance {
+        let candidate = self.state().candidate.clone();
+        candidate.map_or_else(|| self.state().provenance.clone(), |broker| broker.provenance())
+    }
+
+    /// Returns the store of a peer, if too many voters are foreign to `own` for a quorum.
+    pub(crate) fn foreign_majority(&self, own: &Provenance) -> Option<Provenance> {
+        let state = self.state();
+        let members = &state.decision.members;
+        let voters = state.foreign.iter().filter(|(id, _)| members.votes(**id));
+        let mut foreign = voters.map(|(_, store)| store).filter(|store| own.is_foreign_to(store));
+        let is_outvoted = members.is_outvoted(foreign.clone().count());
+        foreign.next().filter(|_| is_outvoted).cloned()
+    }
+
     /// Returns a sentence that names the members an election is waiting for, if too few can vote.
     pub(crate) fn waiting_for(&self) -> Option<String> {
         self.state().waiting_for.clone()
@@ -205,6 +231,12 @@ impl Election {
     /// Returns true if the current term began with a transfer instead of a failure.
     pub fn is_planned_term(&self) -> bool {
         self.state().decision.is_planned()
+    }
+
+    /// Returns true if this member last began to lead without a quorum of complete voters, so that
+    /// its log may lack acknowledged messages.
+    pub fn may_lack_tail(&self) -> bool {
+        self.state().may_lack_tail
     }
 
     /// Returns the id of the elected leader.
@@ -281,6 +313,8 @@ impl Election {
 
     /// Registers the running broker with the election, or unregisters it if `candidate` is `None`.
     pub(crate) fn set_candidate(&self, candidate: Option<Arc<dyn Candidate>>) {
+        let provenance = self.provenance();
+        self.state().provenance = provenance;
         self.state().candidate = candidate;
         self.send(Input::Changed);
     }

@@ -37,7 +37,7 @@ const KEEPALIVE: u8 = 0;
 enum LinkEnd {
     Closed,
     /// The peer does not accept this member.
-    Refused(String),
+    Refused(Refused),
     /// The keepalives stopped, or the peer is an older version that sends none.
     Silent,
 }
@@ -54,12 +54,17 @@ impl Election {
         let clock = self.0.handles.clock.clone();
         while !queue.is_closed() {
             let ended = self.write_to(&address, &mut queue).await;
+            self.state().foreign.remove(&to);
             let backoff = match &ended {
                 Ok(LinkEnd::Silent) => {
                     runtime::sometimes!("ha: a silent election link was replaced");
                     continue;
                 }
-                Ok(LinkEnd::Refused(cause)) => {
+                Ok(LinkEnd::Refused(Refused { cause, store, .. })) => {
+                    if let Some(store) = store {
+                        self.state().foreign.insert(to, (**store).clone());
+                        self.notify();
+                    }
                     if self.state().refusals.insert(to, cause.clone()).as_ref() != Some(cause) {
                         tracing::warn!(by = to, cause, "a peer rejected this member");
                         // A leader that was removed must step down.
@@ -89,7 +94,9 @@ impl Election {
         let handles = &self.0.handles;
         let stream = match self.0.auth.connect(address).await {
             Ok(stream) => stream,
-            Err(error) => return auth_failure(&error).map(LinkEnd::Refused).ok_or(error),
+            Err(error) => {
+                return auth_failure(&error).map(Refused::new).map(LinkEnd::Refused).ok_or(error);
+            }
         };
         let (mut from, mut to) = split(stream);
         while queue.try_recv().is_ok() {}
@@ -101,8 +108,12 @@ impl Election {
             let handshake = {
                 let members = &self.state().decision.members;
                 (handshake_since.replace(members.since) != Some(members.since))
-                    .then(|| PeerMessage::Handshake(Handshake::new(&self.0.config, members)))
+                    .then(|| Handshake::new(&self.0.config, members))
             };
+            let handshake = handshake.map(|mut handshake| {
+                handshake.store = Some(Box::new(self.provenance()));
+                PeerMessage::Handshake(handshake)
+            });
             for message in handshake.into_iter().chain(next.take()) {
                 let frame = Frame::Election(serde_json::to_vec(&message)?.into());
                 handles.within(IO_TIMEOUT, frame::write(&mut to, &frame)).await?;
@@ -122,8 +133,8 @@ impl Election {
                     let first = [first?];
                     let mut response = (&first[..]).chain(from);
                     let read = handles.clock.timeout(IO_TIMEOUT, frame::read(&mut response)).await;
-                    if let Ok(Ok(Frame::Refused(Refused { cause, .. }))) = read {
-                        return Ok(LinkEnd::Refused(cause));
+                    if let Ok(Ok(Frame::Refused(refused))) = read {
+                        return Ok(LinkEnd::Refused(refused));
                     }
                     return Ok(LinkEnd::Closed);
                 }
@@ -145,6 +156,7 @@ impl Election {
 
     fn deliver(&self, from: u64, message: PeerMessage) {
         self.state().refusals.remove(&from);
+        self.state().foreign.remove(&from);
         self.send(Input::Message(from, message));
     }
 
@@ -164,7 +176,18 @@ impl Election {
             _ => Err("the connection did not start with a valid handshake"),
         };
         let handshake = handshake.as_ref().map_err(|cause| *cause);
-        let validate = || handshake?.validate(&self.0.config, &self.state().decision.members);
+        let own = self.provenance();
+        let theirs = handshake.ok().and_then(|handshake| handshake.store.as_ref());
+        let foreign = theirs.filter(|theirs| own.is_foreign_to(theirs));
+        let validate_member =
+            || handshake?.validate(&self.0.config, &self.state().decision.members);
+        let validate = || match (validate_member(), foreign) {
+            (Ok(_), Some(theirs)) => Err(format!(
+                "the connecting broker has {theirs}, but its peer has {own}; mount the correct \
+                 volume, or correct storePathRootDir"
+            )),
+            (validated, _) => validated,
+        };
         if let (Ok(id), Ok(handshake @ Handshake { is_assigned: true, .. })) =
             (validate(), handshake)
         {
@@ -202,7 +225,8 @@ impl Election {
                 "rejected a broker that is not a member of this replica group"
             );
         }
-        let refused = Frame::Refused(Refused::new(refused));
+        let store = (foreign.is_some() && validate_member().is_ok()).then(|| Box::new(own));
+        let refused = Frame::Refused(Refused { store, ..Refused::new(refused) });
         // The write is best effort. A peer that misses the rejection reconnects and receives it
         // again.
         let _ = self.0.handles.clock.timeout(IO_TIMEOUT, frame::write(&mut stream, &refused)).await;

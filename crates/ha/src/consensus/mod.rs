@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use cluster_auth::ClusterSecret;
 use election::ElectionConfig;
+use election::identity::Provenance;
 use runtime::sync::{Mutex, Stop, Watermark};
 use tokio::sync::mpsc;
 
@@ -24,6 +25,8 @@ use handle::Shared;
 
 use crate::auth::Authenticator;
 use crate::handles::Handles;
+use crate::identity_file::{beside, load_identity};
+use crate::replica_state::ReplicaState;
 
 /// The reason why an election failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -85,9 +88,28 @@ impl Election {
             ended: Stop::new(),
             tasks: Mutex::default(),
         }));
+        let provenance = read_provenance(&election.0.handles, &election.0.config.path).await;
+        election.state().provenance = provenance;
         let driver = Driver::open(election.clone(), boot_id).await.map_err(ElectionError::File)?;
         election.spawn("ha.election", driver.run(inbox));
         election.spawn("ha.election.listen", election.clone().accept_links(listener));
         Ok(election)
     }
+}
+
+/// Reads the origin of a store that is not open yet. A store without epochs counts as empty, because
+/// its log ranks below every replicated log.
+async fn read_provenance(handles: &Handles, sibling: &str) -> Provenance {
+    // The broker reports a corrupt file when it starts.
+    let state = match ReplicaState::load(&handles.disk, &beside(sibling, "replication.json")).await
+    {
+        Ok(Some(state)) => state,
+        _ => ReplicaState::load(&handles.disk, &beside(sibling, "epochs.json"))
+            .await
+            .ok()
+            .flatten()
+            .unwrap_or_default(),
+    };
+    let is_empty = state.epochs.is_empty();
+    Provenance::new(load_identity(&handles.disk, sibling).await, state.epochs, is_empty)
 }

@@ -5,7 +5,7 @@ use protocol::header::{
     QueryDataVersionRequestHeader, QueryDataVersionResponseHeader, RegisterBrokerRequestHeader,
     RegisterBrokerResponseHeader, UnregisterBrokerRequestHeader,
 };
-use protocol::known_brokers::{DECOMMISSIONED_FIELD, NAMES, PAIRS};
+use protocol::known_brokers::{DECOMMISSIONED_FIELD, KnownLog, LOG_FIELD, LOGS, NAMES, PAIRS};
 use protocol::route::WRITE_NAMES;
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::Connection;
@@ -49,10 +49,22 @@ pub(crate) fn register(
         epoch,
     };
     state.registrants().insert(connection.id(), connection.clone());
+    let is_master = header.broker_id == MASTER_ID;
+    state.masters.lock().set(&header.broker_name, &address, is_master.then_some(connection));
+    let log = request.ext_fields.get(LOG_FIELD).and_then(KnownLog::parse).filter(|_| is_master);
+    if let Some(log) = &log
+        && let Some(rejection) =
+            reject_replaced(state, request, &registration, log, write_names.is_some())
+    {
+        return Ok(rejection);
+    }
     let registered = state.table().register(registration, state.clock.monotonic());
     if let Some(leader) = registered.led_by {
         let remark = format!("registration rejected: {leader} leads {claimed} in a later epoch");
         return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
+    }
+    if let Some(log) = log {
+        state.known.record_log(&state.kv, &header.broker_name, log, write_names.is_some());
     }
     if write_names.is_some() {
         state.table().mark_member(&address);
@@ -92,6 +104,39 @@ pub(crate) fn register(
     })
 }
 
+/// Returns the rejection of a master whose broker name has an elected leader, or whose log has had a
+/// later master.
+fn reject_replaced(
+    state: &State,
+    request: &RemotingCommand,
+    master: &Registration,
+    log: &KnownLog,
+    is_elected: bool,
+) -> Option<RemotingCommand> {
+    let name = &master.broker_name;
+    let rejection = RemotingCommand::response_to(request, ResponseCode::SYSTEM_ERROR);
+    let leader = state.table().elected_leader(name);
+    if is_elected {
+        if leader.is_none() {
+            // A member that runs alone numbers its epochs like later terms.
+            state.table().epochs.remove(name);
+        }
+        return None;
+    }
+    if let Some(leader) = leader.filter(|leader| *leader != master.broker_addr) {
+        return Some(rejection.with_remark(format!(
+            "registration rejected: {leader} is the elected leader of {name}; restore this \
+             broker's enableDLegerCommitLog and dLegerPeers, or change its brokerName"
+        )));
+    }
+    let is_later = |known: &KnownLog| known.id == log.id && (1..known.epoch).contains(&log.epoch);
+    let later = state.known.logs(&state.kv, name).into_iter().find(is_later)?;
+    let remark = format!("registration rejected: another master has led {name} in a later epoch");
+    let mut rejection = rejection.with_remark(remark);
+    rejection.ext_fields.insert(LOG_FIELD, later.to_string());
+    Some(rejection)
+}
+
 fn topics_of(
     header: &RegisterBrokerRequestHeader,
     request: &RemotingCommand,
@@ -123,9 +168,10 @@ pub(crate) async fn unregister(
     request: &RemotingCommand,
 ) -> Result<RemotingCommand, RequestError> {
     let header: UnregisterBrokerRequestHeader = request.header()?;
+    state.masters.lock().set(&header.broker_name, &header.broker_addr, None);
     state.table().unregister(&header.broker_name, header.broker_id, &header.broker_addr);
     if request.ext_fields.get(DECOMMISSIONED_FIELD) == Some("true") {
-        for namespace in [PAIRS, NAMES] {
+        for namespace in [LOGS, PAIRS, NAMES] {
             if let Err(error) = state.known.delete(&state.kv, namespace, &header.broker_name).await
             {
                 tracing::warn!(%error, "failed to forget a decommissioned broker");

@@ -79,6 +79,9 @@ pub(crate) fn list(
     request: &RemotingCommand,
 ) -> Result<RemotingCommand, RequestError> {
     let GetKvListByNamespaceRequestHeader { namespace } = request.header()?;
+    if namespace == protocol::known_brokers::MASTERS {
+        return Ok(success(request).with_body(state.masters.lock().conflicts().encode()));
+    }
     let Some(table) = state.known.namespace(&state.kv, &namespace) else {
         let remark = format!("No config item, Namespace: {namespace}");
         return Err(RequestError::new(ResponseCode::QUERY_NOT_FOUND, remark));

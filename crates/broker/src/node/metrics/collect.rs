@@ -167,6 +167,7 @@ fn broker_metrics(cx: &Context, page: &mut Page) {
             cx.ha.as_ref().map_or(0, ha::Ha::conflicting_queues) as f64,
         ),
         ("hotfire_store_damaged_ranges", store.quarantined().len() as f64),
+        ("hotfire_store_set_aside_directories", store.set_aside().len() as f64),
         ("hotfire_store_repairs_total", store.repairs() as f64),
         ("hotfire_store_scrubbed_bytes_total", store.scrubbed_bytes() as f64),
         ("hotfire_store_scrub_passes_total", store.scrub_passes() as f64),

@@ -132,6 +132,10 @@ const HELP: &[(&str, &str)] = &[
         "Number of corrupt CommitLog ranges repaired from another replica.",
     ),
     (
+        "hotfire_store_set_aside_directories",
+        "Number of directories with records that were set aside instead of deleted.",
+    ),
+    (
         "hotfire_store_scrub_passes_total",
         "Scrub passes over the CommitLog completed since startup.",
     ),

@@ -18,6 +18,7 @@ use protocol::header::{
     QueryDataVersionRequestHeader, QueryDataVersionResponseHeader, RegisterBrokerRequestHeader,
     RegisterBrokerResponseHeader, UnregisterBrokerRequestHeader,
 };
+use protocol::known_brokers::{KnownLog, LOG_FIELD};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, Connection, RemotingError};
 use runtime::Monotonic;
@@ -343,9 +344,23 @@ async fn send_parts(
         if !silent.is_empty() {
             request.ext_fields.insert("silentIds", silent.to_owned());
         }
+        if let Some(log_id) = service.role.log_id.clone() {
+            let is_pair = service.ha.as_ref().is_some_and(ha::Ha::has_had_slaves);
+            let log = KnownLog::new(
+                log_id,
+                if is_pair { epoch } else { 0 },
+                service.config().configured_id,
+            );
+            request.ext_fields.insert(LOG_FIELD, log.to_string());
+        }
         let reply =
-            request_ok(client, address, request.with_body(body), timeout(&service.config()))
-                .await?;
+            client.request(address, request.with_body(body), timeout(&service.config())).await?;
+        if let Some(ha) = &service.ha
+            && let Some(later) = reply.ext_fields.get(LOG_FIELD).and_then(KnownLog::parse)
+        {
+            ha.yield_to_epoch(later.epoch, later.free_id).await;
+        }
+        let reply = require_success(reply)?;
         if let Some(remark) = reply.remark.as_ref().filter(|remark| !remark.is_empty()) {
             tracing::warn!(namesrv = %address, "registered with a warning: {remark}");
         }
@@ -525,7 +540,10 @@ async fn request_ok(
     request: RemotingCommand,
     timeout: Duration,
 ) -> Result<RemotingCommand, RegisterError> {
-    let response = client.request(address, request, timeout).await?;
+    require_success(client.request(address, request, timeout).await?)
+}
+
+fn require_success(response: RemotingCommand) -> Result<RemotingCommand, RegisterError> {
     if response.response_code() != ResponseCode::SUCCESS {
         let remark = response.remark.unwrap_or_default();
         return Err(RegisterError::Refused { code: ResponseCode(response.code), remark });

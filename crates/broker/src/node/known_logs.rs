@@ -1,0 +1,79 @@
+//! Compares a store with the logs that the name servers remember, before the store is opened.
+//!
+//! A broker also starts if no name server responds. The handshakes between replicas and the
+//! registration then perform the same checks.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use ha::{ReplicaState, load_identity};
+use protocol::header::{GetKvConfigRequestHeader, GetKvConfigResponseHeader};
+use protocol::known_brokers::{KnownLog, LOGS};
+use protocol::{RemotingCommand, RequestCode};
+use remoting::{Client, ClientConfig};
+use runtime::Runtime;
+
+use crate::base::{BrokerConfig, StartError};
+use crate::log::tier::REPLICA_STATE_FILE;
+
+/// How long a starting broker waits for the name servers.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Fails if the store has recorded other names, and the configured name belongs to another log. A
+/// renamed broker passes, because its new name is unknown or has this log.
+pub(super) async fn refuse_foreign_store(
+    runtime: &Runtime,
+    config: &BrokerConfig,
+) -> Result<(), StartError> {
+    let identity = load_identity(&runtime.disk, &config.root_path(REPLICA_STATE_FILE)).await;
+    let name = &config.name;
+    let Some(identity) = identity.filter(|own| !own.has_names(&config.cluster, name)) else {
+        return Ok(());
+    };
+    let logs = query(runtime, config).await;
+    let is_known = logs.iter().any(|log| log.id == identity.log_id);
+    let Some(other) = logs.first().filter(|_| !is_known) else {
+        tracing::warn!(
+            "this store contains {identity}, and starts as {name} in cluster {}",
+            config.cluster
+        );
+        return Ok(());
+    };
+    let cause = format!(
+        "the store contains {identity}, but {name} in cluster {} has the log {}; mount the correct \
+         volume, or correct storePathRootDir or brokerName. To reuse the name of a retired broker, \
+         first run `hotfire broker forget {name}`",
+        config.cluster, other.id
+    );
+    Err(StartError::Config { setting: "brokerName", value: name.clone(), cause })
+}
+
+/// Returns the highest registered epoch of this store's log, if the store is part of a pair.
+pub(super) async fn highest_epoch(
+    runtime: &Runtime,
+    config: &BrokerConfig,
+    state: &ReplicaState,
+) -> Option<KnownLog> {
+    if state.peers.is_empty() {
+        return None;
+    }
+    let identity = load_identity(&runtime.disk, &config.root_path(REPLICA_STATE_FILE)).await?;
+    let logs = query(runtime, config).await.into_iter();
+    logs.filter(|log| log.id == identity.log_id).max_by_key(|log| log.epoch)
+}
+
+async fn query(runtime: &Runtime, config: &BrokerConfig) -> Vec<KnownLog> {
+    let client = Client::new(runtime.into(), None, ClientConfig::default());
+    let header = GetKvConfigRequestHeader { namespace: LOGS.into(), key: config.name.clone() };
+    let request = RemotingCommand::request(RequestCode::GET_KV_CONFIG, &header);
+    let mut requests = Vec::new();
+    for namesrv in &config.namesrv {
+        requests.push(client.request(namesrv, request.clone(), QUERY_TIMEOUT));
+    }
+    let responses = join_all(requests).await;
+    client.shutdown().await;
+    let values = responses
+        .into_iter()
+        .filter_map(|response| response.ok()?.header::<GetKvConfigResponseHeader>().ok()?.value);
+    values.flat_map(|value| KnownLog::parse_all(&value)).collect()
+}

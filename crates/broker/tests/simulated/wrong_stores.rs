@@ -1,0 +1,199 @@
+//! Replicas that start on the wrong volume, on no volume, or without their replication settings.
+
+use std::collections::BTreeMap;
+
+use broker::{Broker, BrokerConfig, Role};
+use bytes::Bytes;
+use hotfire_client::health::Kind;
+use hotfire_client::{Client, ClientConfig};
+use protocol::ResponseCode;
+use sim::fault::wiped_disk;
+
+use crate::aged::short_lived;
+use crate::failover::{Cluster, run};
+use crate::scene::{SECOND, send_header, send_request};
+
+type Files = BTreeMap<String, Bytes>;
+
+impl Cluster {
+    /// Restarts a broker on its own disk with another configuration.
+    fn reconfigure(&self, at: usize, config: BrokerConfig) {
+        self.control.kill(&self.node(at));
+        self.control.restart(&self.node(at));
+        self.start(at, config);
+    }
+
+    /// Runs a member on a disk with `files`, and returns the error with which it stops.
+    async fn fail_on(&self, at: usize, files: &Files) -> String {
+        let node = self.node(at);
+        self.control.kill(&node);
+        wiped_disk::wipe(&self.control, &node);
+        for (path, bytes) in files {
+            self.control.lay_file(&node, path, bytes).expect("the path is from a disk");
+        }
+        self.control.restart(&node);
+        let runtime = self.control.runtime(&node);
+        let config = self.member(at);
+        let running = async move {
+            runtime.clock.timeout(60 * SECOND, Broker::run(&runtime, &config, &())).await
+        };
+        let ended = self.control.on(&node, running).await.expect("the node is up");
+        ended.expect("the broker stops").expect_err("the store is refused").to_string()
+    }
+
+    fn has_set_aside(&self, at: usize, body: &str) -> bool {
+        self.files(at).iter().any(|(path, bytes)| {
+            path.starts_with("store/set-aside/")
+                && bytes.windows(body.len()).any(|text| text == body.as_bytes())
+        })
+    }
+
+    async fn reports(&self, kind: Kind) -> bool {
+        let node = self.control.node("client");
+        let runtime = self.control.runtime(&node);
+        let checking = async move {
+            let client = Client::start(&runtime, ClientConfig::from("namesrv:9876"));
+            client.admin().check_cluster().await.expect("the name server responds")
+        };
+        let report = self.control.on(&node, checking).await.expect("the node is up");
+        report.findings.iter().any(|finding| finding.kind == kind)
+    }
+}
+
+#[test]
+fn a_member_on_the_volume_of_another_group_stops_and_changes_no_log() {
+    // A staging cluster can have the same names, so that only the log id differs.
+    for has_same_name in [false, true] {
+        run(1, async |cluster| {
+            let name = if has_same_name { cluster.member(0).name } else { "other".into() };
+            for at in 0..3 {
+                cluster.start(
+                    at,
+                    short_lived(BrokerConfig { name: name.clone(), ..cluster.member(at) }),
+                );
+            }
+            for at in [1, 2, 0] {
+                cluster.lead(at).await;
+            }
+            cluster.age().await;
+            let foreign = cluster.files(0);
+            (0..3).for_each(|at| cluster.restore(at, &Files::new(), "", cluster.member(at)));
+            cluster.lead(0).await;
+            cluster.send(0, "acknowledged").await;
+            cluster.control.sleep(SECOND).await;
+            (1..3).for_each(|at| cluster.reconfigure(at, cluster.member(at)));
+
+            let error = cluster.fail_on(0, &foreign).await;
+            assert!(error.contains(&name) && error.contains("mount the correct volume"), "{error}");
+            let after = cluster.files(0);
+            for (path, bytes) in &foreign {
+                let may_change =
+                    has_same_name && !path.contains("commitlog") && !path.contains("identity");
+                assert!(may_change || after.get(path) == Some(bytes), "{path} has changed");
+            }
+            cluster.lead(1).await;
+            assert_eq!(cluster.read(1, 0).await, ["acknowledged"]);
+        });
+    }
+}
+
+#[test]
+fn a_renamed_group_continues_on_its_moved_stores() {
+    run(2, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.lead(0).await;
+        cluster.send(0, "old").await;
+        for at in 0..3 {
+            let config = BrokerConfig { name: "renamed".into(), ..cluster.member(at) };
+            cluster.restore(at, &cluster.files(at), "nothing", config);
+        }
+        cluster.lead(2).await;
+        assert_eq!(cluster.read(2, 0).await, ["old"]);
+    });
+}
+
+#[test]
+fn an_empty_majority_waits_for_its_volumes() {
+    run(3, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.lead(0).await;
+        cluster.control.kill(&cluster.node(2));
+        cluster.send(0, "acknowledged").await;
+        let volumes = [cluster.files(0), cluster.files(1)];
+        (0..2).for_each(|at| cluster.restore(at, &Files::new(), "", cluster.member(at)));
+        cluster.reconfigure(2, cluster.member(2));
+        cluster.control.sleep(60 * SECOND).await;
+        let status = cluster.status(2).await;
+        assert!(!status.leads && status.trouble.is_some_and(|cause| cause.contains("accept-loss")));
+        (0..2).for_each(|at| cluster.restore(at, &volumes[at], "nothing", cluster.member(at)));
+        cluster.lead(2).await;
+        assert_eq!(cluster.read(2, 0).await, ["acknowledged"]);
+    });
+}
+
+#[test]
+fn a_member_that_ran_alone_sets_its_messages_aside() {
+    for (count, has_replication_port) in [(3, false), (3, true), (2, false)] {
+        run(4, async |cluster| {
+            let config = |at| if count == 3 { cluster.member(at) } else { cluster.replica(at) };
+            (0..count).for_each(|at| cluster.start(at, config(at)));
+            cluster.lead(0).await;
+            cluster.send(0, "shared").await;
+            cluster.control.sleep(SECOND).await;
+            let mut alone = BrokerConfig { role: Role::AsyncMaster, id: 0, ..cluster.replica(1) };
+            alone.ha_listen.take_if(|_| !has_replication_port);
+            cluster.reconfigure(1, alone);
+            cluster.control.sleep(30 * SECOND).await;
+            cluster.send(1, &"stray".repeat(4_000)).await;
+            cluster.try_send(0, 0, "later").await;
+            assert!(cluster.reports(Kind::SeveralMasters).await);
+
+            (0..count).for_each(|at| cluster.reconfigure(at, config(at)));
+            cluster.lead(1).await;
+            assert_eq!(cluster.read(1, 0).await, ["shared", "later"], "{count} replicas");
+            assert!(cluster.has_set_aside(1, "stray"));
+            assert!(cluster.reports(Kind::DataSetAside).await);
+            assert!(!cluster.reports(Kind::SeveralMasters).await);
+        });
+    }
+}
+
+#[test]
+fn a_replaced_master_waits_for_its_successor_or_a_promotion() {
+    run(5, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.lead(0).await;
+        cluster.send(0, "shared").await;
+        cluster.control.kill(&cluster.node(0));
+        cluster.lead(1).await;
+        cluster.try_send(1, 0, "abandoned").await;
+        cluster.control.kill(&cluster.node(1));
+        cluster.restart(0);
+        assert!(!cluster.status(0).await.leads);
+        let code = cluster.code(0, send_request(&send_header(""), "refused")).await;
+        assert_eq!(code, Some(ResponseCode::SERVICE_NOT_AVAILABLE));
+
+        cluster.lead(0).await;
+        cluster.try_send(0, 0, "later").await;
+        cluster.restart(1);
+        cluster.control.sleep(30 * SECOND).await;
+        assert!(!cluster.status(1).await.leads);
+        assert_eq!(cluster.read(0, 0).await, ["shared", "later"]);
+        assert!(cluster.has_set_aside(1, "abandoned"));
+    });
+}
+
+#[test]
+fn a_follower_deletes_its_log_once_the_leader_has_released_it() {
+    run(6, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, short_lived(cluster.member(at))));
+        cluster.lead(0).await;
+        cluster.send(0, "expired").await;
+        cluster.control.sleep(SECOND).await;
+        cluster.control.kill(&cluster.node(1));
+        cluster.age().await;
+        cluster.reconfigure(1, short_lived(cluster.member(1)));
+        cluster.lead(1).await;
+        assert!(!cluster.has_set_aside(1, "expired"));
+    });
+}

@@ -1,0 +1,123 @@
+//! Handles a replica that starts without its replication settings, by mistake or for a conversion.
+//!
+//! *Invariant:* the records of such a *detached* replica are in epochs of their own, and those
+//! epochs have no rank among its former peers. The replica sets the records aside if it returns
+//! and another replica leads.
+
+use election::LogPosition;
+use election::epochs::Epochs;
+use election::identity::{StoreIdentity, StoreMode};
+use runtime::Disk;
+use store::Store;
+
+use crate::epochs_copy::copy_path;
+use crate::handles::Handles;
+use crate::identity_file::{self, load_identity, new_log_id};
+use crate::node::Ha;
+use crate::replica_state::{ReplicaState, ReplicaStateError};
+
+const WARNING: &str = "this store belongs to a replica group or pair, but the broker lacks those \
+    settings; unless you are converting it, stop it and restore the settings. Its new messages are \
+    set aside if it rejoins";
+
+impl ReplicaState {
+    fn was_in_group(&self) -> bool {
+        self.epochs.highest_term() > 0
+    }
+
+    /// Records that the log may diverge from those of its peers after `end`.
+    fn detach(&mut self, end: u64) {
+        let position = LogPosition { epoch: self.epochs.number_at(end), end };
+        if self.detached_at.is_none() {
+            tracing::warn!("{WARNING}");
+        }
+        self.detached_at = Some(self.detached_at.map_or(position, |earlier| earlier.min(position)));
+    }
+
+    /// Records that a master has taken the detached records into a pair's log. A former member stays
+    /// detached from its group.
+    pub(crate) fn attach(&mut self, is_group: bool) {
+        if is_group || !self.was_in_group() {
+            self.detached_at = None;
+        }
+    }
+
+    async fn save_with_copy(&self, disk: &Disk, path: &str) -> Result<(), ReplicaStateError> {
+        if self.was_in_group() {
+            self.save(disk, &copy_path(path)).await?;
+        }
+        self.save_paired(disk, path).await
+    }
+}
+
+/// Prepares the store of a broker without replication for appends, and returns the log's id. `path`
+/// is the path of the [`ReplicaState`] file.
+///
+/// # Errors
+/// Returns an error if a former replica cannot save its new epoch.
+pub async fn lead_unreplicated(
+    handles: &Handles,
+    path: &str,
+    (cluster, name): (&str, &str),
+    store: &Store,
+) -> Result<String, ReplicaStateError> {
+    let disk = &handles.disk;
+    let mut state = ReplicaState::load_paired(disk, path).await?.unwrap_or_default();
+    let end = store.replicated_to();
+    let was_replica = state.was_in_group() || !state.peers.is_empty() && !state.epochs.is_empty();
+    let has_own_epoch = state.is_unreplicated && state.epochs.reached(end) == state.epochs.last();
+    if was_replica && !has_own_epoch {
+        state.detach(end);
+        state.is_unreplicated = true;
+        let writer = handles.rng.stream("ha/writer").next_u64();
+        state.epochs.begin(writer, (store.min_offset().0, end), false);
+        state.save_with_copy(disk, path).await?;
+    }
+    let known = load_identity(disk, path).await;
+    let log_id = match &known {
+        Some(identity) => identity.log_id.clone(),
+        None => new_log_id(handles, &state.epochs),
+    };
+    let identity = StoreIdentity::new(log_id, cluster, name, StoreMode::Single);
+    if known.as_ref() != Some(&identity) {
+        identity_file::save(disk, path, &identity).await;
+    }
+    Ok(identity.log_id)
+}
+
+impl Ha {
+    /// Detaches a former member that starts in a pair, and makes a returning member incomplete,
+    /// because its other settings may have lost acknowledged records.
+    pub(crate) async fn record_detachment(&self) -> Result<(), ReplicaStateError> {
+        let end = self.0.store.replicated_to();
+        let has_left_group = self.election().is_none() && self.state().was_in_group();
+        if has_left_group || self.state().is_unreplicated {
+            let saved = self.update_state(|state| {
+                state.is_unreplicated = false;
+                if has_left_group {
+                    state.detach(end);
+                }
+            });
+            saved.await?;
+        }
+        if let Some(election) = self.election()
+            && self.detached_at().is_some()
+            && election.is_complete()
+            && !self.0.config.leads
+        {
+            election.mark_incomplete().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the position at which this replica left its current peers, until it rejoins them.
+    pub(crate) fn detached_at(&self) -> Option<LogPosition> {
+        let state = self.state();
+        state.detached_at.filter(|_| state.was_in_group() == self.election().is_some())
+    }
+
+    /// Returns `epochs` without those that this replica began while it was detached.
+    pub(crate) fn ranked_epochs(&self, epochs: &Epochs) -> Epochs {
+        epochs.through(self.detached_at().map_or(u64::MAX, |position| position.epoch))
+    }
+}
