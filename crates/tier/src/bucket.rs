@@ -2,8 +2,8 @@
 
 use std::fmt::Display;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use base64::Engine;
@@ -47,12 +47,19 @@ pub struct Object {
 /// Clones share their connections. Each call makes one attempt and is cancel safe, although a
 /// cancelled or failed write may still take effect.
 #[derive(Clone)]
-pub struct Bucket(Arc<Shared>);
+pub struct Bucket {
+    shared: Arc<Shared>,
+    /// `CLUSTER/BROKER_NAME`, unless `recorded` returns another directory.
+    directory: Arc<str>,
+    recorded: Arc<OnceLock<RecordedDirectory>>,
+}
+
+type RecordedDirectory = Box<dyn Fn() -> Option<String> + Send + Sync>;
 
 struct Shared {
     clock: Clock,
     signer: rusty_s3::Bucket,
-    root: String,
+    prefix: String,
     credentials: CredentialsFile,
     http: HttpClient,
     reads: RateLimiter,
@@ -80,16 +87,53 @@ impl Bucket {
             true => with_tls(runtime, config).await?,
             false => runtime.net.clone(),
         };
-        Ok(Self(Arc::new(Shared {
+        let shared = Arc::new(Shared {
             signer: config.signer()?,
-            root: keys::root(&config.prefix, cluster, broker),
+            prefix: config.prefix.clone(),
             credentials,
             http: HttpClient::new(net, clock.clone(), config.address()?),
             reads: RateLimiter::new(config.read_bytes_per_s_max),
             uploads: RateLimiter::new(config.upload_bytes_per_s_max),
             errors: AtomicU64::new(0),
             clock,
-        })))
+        });
+        let directory = keys::directory(cluster, broker).into();
+        Ok(Self { shared, directory, recorded: Arc::default() })
+    }
+
+    /// Makes this bucket and its clones use the directory that `recorded` returns, if any. Only the
+    /// first call has an effect.
+    pub fn follow_directory(&self, recorded: impl Fn() -> Option<String> + Send + Sync + 'static) {
+        self.recorded.get_or_init(|| Box::new(recorded));
+    }
+
+    /// Returns the `CLUSTER/BROKER_NAME` part of all keys.
+    pub fn directory(&self) -> String {
+        let recorded = self.recorded.get().and_then(|recorded| recorded());
+        recorded.unwrap_or_else(|| self.directory.to_string())
+    }
+
+    /// Returns a client for the objects under another `CLUSTER/BROKER_NAME`.
+    pub fn in_directory(&self, directory: &str) -> Self {
+        Self { shared: self.shared.clone(), directory: directory.into(), recorded: Arc::default() }
+    }
+
+    /// Returns this directory, and those in which a broker with its names has stored objects.
+    ///
+    /// # Errors
+    /// Returns a [`TierError`].
+    pub async fn with_former_directories(&self) -> Result<Vec<Self>, TierError> {
+        let former = self.list_parsed(keys::STORED_IN, keys::stored_in).await?;
+        let former = former.iter().map(|directory| self.in_directory(directory));
+        Ok([self.clone()].into_iter().chain(former).collect())
+    }
+
+    /// Stores an object whose key is its only information.
+    ///
+    /// # Errors
+    /// See [`Bucket::put`].
+    pub async fn put_marker(&self, key: &str) -> Result<(), TierError> {
+        self.put(key, vec![Bytes::from_static(b"{\"version\":1}\n")], Pace::default()).await
     }
 
     /// Stores the concatenation of `parts`, within the limit of the upload rate.
@@ -97,7 +141,7 @@ impl Bucket {
     /// # Errors
     /// Returns a [`TierError`]. The object may have been stored anyway.
     pub async fn put(&self, key: &str, parts: Vec<Bytes>, mut pace: Pace) -> Result<(), TierError> {
-        let Shared { clock, signer, credentials, uploads, .. } = &*self.0;
+        let Shared { clock, signer, credentials, uploads, .. } = &*self.shared;
         uploads.admit(clock, parts.iter().map(|part| part.len() as u64).sum()).await;
         let mut md5 = Md5::new();
         for part in &parts {
@@ -119,8 +163,8 @@ impl Bucket {
     /// # Errors
     /// Returns a [`TierError`].
     pub async fn get(&self, key: &str) -> Result<Bytes, TierError> {
-        let (credentials, name) = (self.0.credentials.current().await, self.full_key(key));
-        let action = self.0.signer.get_object(Some(&credentials), &name);
+        let (credentials, name) = (self.shared.credentials.current().await, self.full_key(key));
+        let action = self.shared.signer.get_object(Some(&credentials), &name);
         let response = self.send(action, None, OBJECT_LEN_MAX).await;
         response.map(|it| it.body).map_err(|cause| self.error("read", key, cause))
     }
@@ -134,7 +178,7 @@ impl Bucket {
             return Ok(Bytes::new());
         }
         let (Shared { clock, signer, credentials, reads, .. }, len) =
-            (&*self.0, range.end - range.start);
+            (&*self.shared, range.end - range.start);
         reads.admit(clock, len).await;
         let (credentials, name) = (credentials.current().await, self.full_key(key));
         let mut action = signer.get_object(Some(&credentials), &name);
@@ -156,6 +200,18 @@ impl Bucket {
         self.list_pages(prefix, false).await.map_err(|cause| self.error("list", prefix, cause))
     }
 
+    /// Returns the keys under `prefix` that `parse` accepts, in order.
+    ///
+    /// # Errors
+    /// Returns a [`TierError`].
+    pub async fn list_parsed<T>(
+        &self,
+        prefix: &str,
+        parse: fn(&str) -> Option<T>,
+    ) -> Result<Vec<T>, TierError> {
+        Ok(self.list(prefix).await?.iter().filter_map(|object| parse(&object.key)).collect())
+    }
+
     /// Returns the ids of the stores that have objects under this broker name.
     ///
     /// # Errors
@@ -165,13 +221,13 @@ impl Bucket {
         Ok(found.iter().filter_map(|it| it.key.strip_suffix('/')?.parse().ok()).collect())
     }
 
-    /// Deletes an object, unless it is missing already.
+    /// Deletes an object, unless it is missing already. A project check allows only one caller.
     ///
     /// # Errors
     /// Returns a [`TierError`]. The object may have been deleted anyway.
-    pub async fn delete(&self, key: &str) -> Result<(), TierError> {
-        let (credentials, name) = (self.0.credentials.current().await, self.full_key(key));
-        let action = self.0.signer.delete_object(Some(&credentials), &name);
+    pub async fn delete_object(&self, key: &str) -> Result<(), TierError> {
+        let (credentials, name) = (self.shared.credentials.current().await, self.full_key(key));
+        let action = self.shared.signer.delete_object(Some(&credentials), &name);
         match self.send(action, None, RESPONSE_LEN_MAX).await {
             Ok(_) | Err((ErrorKind::Missing, _)) => Ok(()),
             Err(cause) => Err(self.error("delete", key, cause)),
@@ -190,33 +246,36 @@ impl Bucket {
 
     /// Returns the number of errors so far.
     pub fn errors(&self) -> u64 {
-        self.0.errors.load(Ordering::Relaxed)
+        self.shared.errors.load(Ordering::Relaxed)
     }
 
     /// Returns the `s3://` URL of a key, for messages.
     pub fn url(&self, key: &str) -> String {
-        format!("s3://{}/{}", self.0.signer.name(), self.full_key(key))
+        format!("s3://{}/{}", self.shared.signer.name(), self.full_key(key))
     }
 
     fn full_key(&self, key: &str) -> String {
-        format!("{}{key}", self.0.root)
+        let prefix = &self.shared.prefix;
+        let separator = if prefix.is_empty() { "" } else { "/" };
+        format!("{prefix}{separator}{}/{key}", self.directory())
     }
 
     fn error(&self, action: &'static str, key: &str, (kind, cause): Cause) -> TierError {
-        self.0.errors.fetch_add(1, Ordering::Relaxed);
+        self.shared.errors.fetch_add(1, Ordering::Relaxed);
         TierError { kind, action, url: self.url(key), cause }
     }
 
     /// Lists all pages. If `is_shallow`, the keys below a directory are replaced with that directory.
     async fn list_pages(&self, prefix: &str, is_shallow: bool) -> Result<Vec<Object>, Cause> {
         let (mut objects, mut token) = (Vec::new(), None::<String>);
+        let root = self.full_key("");
         let invalid = |cause: &str| {
             (ErrorKind::Unavailable, format!("{cause}; check that tierEndpoint is an S3 server"))
         };
         loop {
-            let credentials = self.0.credentials.current().await;
-            let mut action = self.0.signer.list_objects_v2(Some(&credentials));
-            action.with_prefix(self.full_key(prefix));
+            let credentials = self.shared.credentials.current().await;
+            let mut action = self.shared.signer.list_objects_v2(Some(&credentials));
+            action.with_prefix(format!("{root}{prefix}"));
             if is_shallow {
                 action.with_delimiter("/");
             }
@@ -235,7 +294,7 @@ impl Bucket {
             let files = page.contents.into_iter().map(|it| (it.key, it.size.unwrap_or(0)));
             let entries = files.chain(page.common_prefixes.into_iter().map(|it| (it.prefix, 0)));
             objects.extend(entries.filter_map(|(key, size)| {
-                let key = key.strip_prefix(&self.0.root).filter(|key| key.starts_with(prefix))?;
+                let key = key.strip_prefix(&root).filter(|key| key.starts_with(prefix))?;
                 Some(Object { key: key.to_owned(), size })
             }));
             match page.next_continuation_token.filter(|next| !next.is_empty()) {
@@ -257,7 +316,7 @@ impl Bucket {
         len_max: u64,
     ) -> Result<Response, Cause> {
         let unavailable = |cause: String| (ErrorKind::Unavailable, cause);
-        let now = jiff::Timestamp::from_millisecond(self.0.clock.now_ms() as i64);
+        let now = jiff::Timestamp::from_millisecond(self.shared.clock.now_ms() as i64);
         let now = now.map_err(|error| unavailable(format!("the clock is invalid: {error}")))?;
         let url = action.sign_with_time(SIGNATURE_LIFETIME, &now);
         let mut request = Request::builder()
@@ -272,7 +331,8 @@ impl Bucket {
         }
         let request = request.body(body.unwrap_or_default());
         let request = request.map_err(|error| unavailable(error.to_string()))?;
-        let response = Box::pin(self.0.http.send(request, len_max)).await.map_err(unavailable)?;
+        let response =
+            Box::pin(self.shared.http.send(request, len_max)).await.map_err(unavailable)?;
         match response.status.is_success() {
             true => Ok(response),
             false => Err(status_code::explain(response.status, &response.body)),

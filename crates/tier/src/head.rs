@@ -43,6 +43,18 @@ impl History {
         index.is_some_and(|at| self.0.get(at + 1).is_none_or(|next| chunk.to <= next.start))
     }
 
+    /// Returns the offset at which the epoch of `writer` ends, or `u64::MAX` for the last epoch.
+    pub fn end_of(&self, writer: WriterId) -> Option<u64> {
+        let index = self.0.iter().rposition(|epoch| epoch.writer == writer)?;
+        Some(self.0.get(index + 1).map_or(u64::MAX, |next| next.start))
+    }
+
+    /// Returns the offset up to which two logs are equal, or `None` if they share no epoch.
+    pub fn common_end(&self, other: &Self) -> Option<u64> {
+        let mut newest_first = self.0.iter().rev().map(|epoch| epoch.writer);
+        newest_first.find_map(|writer| Some(other.end_of(writer)?.min(self.end_of(writer)?)))
+    }
+
     /// Returns the listed chunks that are a part of this log, sorted.
     pub fn chunks(&self, listing: &[Object]) -> Vec<ChunkKey> {
         let keys = listing.iter().filter_map(|object| ChunkKey::parse(&object.key));
@@ -118,6 +130,16 @@ mod tests {
         };
         assert!(contains(1, 7, 100) && contains(3, 7, 50) && contains(3, 7, 500));
         assert!(!contains(1, 7, 101) && !contains(2, 7, 50) && !contains(3, 8, 50));
+    }
+
+    #[test]
+    fn two_logs_are_equal_until_either_leaves_their_last_shared_epoch() {
+        let other = |start| {
+            let writer = WriterId { epoch: 2, writer: 8 };
+            History(vec![history().0[0], EpochStart { writer, start }])
+        };
+        assert_eq!([60, 140].map(|start| history().common_end(&other(start))), [60, 100].map(Some));
+        assert_eq!(history().common_end(&History(other(0).0[1..].to_vec())), None);
     }
 
     #[test]

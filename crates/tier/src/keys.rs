@@ -6,6 +6,8 @@
 //! STORE_ID/segments/BASE-WRITER-N/index
 //! STORE_ID/segments/BASE-WRITER-N/pack-M
 //! STORE_ID/superseded
+//! STORE_ID/forks/NEW_STORE_ID-OFFSET-WRITER
+//! stored-in/CLUSTER/BROKER_NAME
 //! ```
 //!
 //! Log offsets have 20 digits, like the names of CommitLog segments, so a listing is in log order.
@@ -16,6 +18,9 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::config::is_name_byte;
+
+/// The prefix of the keys that name the directory in which a renamed broker stores its objects.
+pub const STORED_IN: &str = "stored-in/";
 
 /// The random id of one history of a broker name. A restored store gets a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -163,6 +168,45 @@ impl Display for HeadKey {
     }
 }
 
+/// The key of the marker with which a leader leaves a store, and continues under a new id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ForkKey {
+    /// The store that the leader has left.
+    pub store: StoreId,
+    /// The id under which the leader continues.
+    pub fork: StoreId,
+    /// The fork may read the packs of the segments that start before this log offset.
+    pub offset: u64,
+    /// An epoch whose objects under `store` belong to the fork.
+    pub writer: WriterId,
+}
+
+impl ForkKey {
+    /// Returns the common prefix of a store's fork markers.
+    pub fn prefix(store: StoreId) -> String {
+        format!("{store}/forks/")
+    }
+
+    /// Parses a key. Returns `None` for any other object.
+    pub fn parse(key: &str) -> Option<Self> {
+        let (store, name) = key.split_once("/forks/")?;
+        let [fork, offset, writer] = split(name)?;
+        let parsed = Self {
+            store: store.parse().ok()?,
+            fork: fork.parse().ok()?,
+            offset: offset.parse().ok()?,
+            writer: writer.parse().ok()?,
+        };
+        (parsed.to_string() == key).then_some(parsed)
+    }
+}
+
+impl Display for ForkKey {
+    fn fmt(&self, to: &mut Formatter<'_>) -> fmt::Result {
+        write!(to, "{}/forks/{}-{:020}-{}", self.store, self.fork, self.offset, self.writer)
+    }
+}
+
 /// The common part of the keys of one packed segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SegmentKey {
@@ -215,8 +259,8 @@ impl SegmentKey {
     }
 }
 
-/// Returns `PREFIX/CLUSTER/BROKER_NAME/`. Other bytes of the names are written as `~XX`.
-pub(crate) fn root(prefix: &str, cluster: &str, broker: &str) -> String {
+/// Returns `CLUSTER/BROKER_NAME`. Other bytes of the names are written as `~XX`.
+pub fn directory(cluster: &str, broker: &str) -> String {
     let escape = |name: &str| -> String {
         // A URL cannot contain the path segments `.` and `..`.
         let is_dots = name.trim_matches('.').is_empty();
@@ -226,8 +270,18 @@ pub(crate) fn root(prefix: &str, cluster: &str, broker: &str) -> String {
         };
         name.bytes().map(byte).collect()
     };
-    let separator = if prefix.is_empty() { "" } else { "/" };
-    format!("{prefix}{separator}{}/{}/", escape(cluster), escape(broker))
+    format!("{}/{}", escape(cluster), escape(broker))
+}
+
+/// Returns the directory in a key under [`STORED_IN`], unless it would leave the prefix.
+pub(crate) fn stored_in(key: &str) -> Option<String> {
+    let directory = key.strip_prefix(STORED_IN)?;
+    let (cluster, broker) = directory.split_once('/')?;
+    let is_name = |name: &str| {
+        !name.trim_matches('.').is_empty()
+            && name.bytes().all(|byte| is_name_byte(byte) || byte == b'~')
+    };
+    (is_name(cluster) && is_name(broker)).then(|| directory.to_owned())
 }
 
 fn split<const N: usize>(name: &str) -> Option<[&str; N]> {
@@ -259,7 +313,9 @@ mod tests {
 
     #[test]
     fn names_cannot_leave_their_prefix() {
-        assert_eq!(root("p/q", "DefaultCluster", "broker-a"), "p/q/DefaultCluster/broker-a/");
-        assert_eq!(root("", "..", "a/b ~"), "~2E~2E/a~2Fb~20~7E/");
+        assert_eq!(directory("DefaultCluster", "broker-a"), "DefaultCluster/broker-a");
+        assert_eq!(directory("..", "a/b ~"), "~2E~2E/a~2Fb~20~7E");
+        assert_eq!(stored_in("stored-in/~2E/b").as_deref(), Some("~2E/b"));
+        assert_eq!(["stored-in/../b", "stored-in/a/b/c"].map(stored_in), [None, None]);
     }
 }

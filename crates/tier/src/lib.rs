@@ -25,7 +25,7 @@ pub use config::TierConfig;
 pub use error::{ConfigError, ErrorKind, TierError};
 pub use head::{EpochStart, Head, History};
 pub use index::{Block, Packing, QueueRange};
-pub use keys::{ChunkKey, HeadKey, SegmentKey, StoreId, WriterId};
+pub use keys::{ChunkKey, ForkKey, HeadKey, SegmentKey, StoreId, WriterId};
 pub use pace::Pace;
 pub use pack::{PackWriter, PackedSegment, keys_of, tags_code};
 pub use reader::{Lookup, Outline, Reader, Upload};

@@ -6,6 +6,7 @@ use crate::handlers::context::Context;
 async fn collect(cx: &Context) -> Vec<Finding> {
     let mut findings = Vec::new();
     findings.extend(cx.store.set_aside().into_iter().map(set_aside));
+    findings.extend(crate::services::backup::findings::collect(cx));
     findings
 }
 

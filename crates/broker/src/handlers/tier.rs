@@ -1,11 +1,15 @@
-//! The state of the backup and of tiered storage: GET_TIER_STATUS.
+//! The state of the backup and of tiered storage, and the histories in the bucket: GET_TIER_STATUS,
+//! GET_BACKUP_END, START_TIER_HISTORY and DELETE_TIER_HISTORY.
 
 use protocol::RemotingCommand;
-use protocol::body::TierStatusRequestBody;
+use protocol::body::{DeleteTierHistoryRequestBody, TierStatusRequestBody};
+use runtime::sync::{Either, race};
+use tier::StoreId;
 
 use crate::base::{HandlerResult, Refusal, success};
-use crate::handlers::context::Leader;
-use crate::services::backup::status;
+use crate::handlers::context::{Context, Leader};
+use crate::log::Replica;
+use crate::services::backup::{histories, status};
 
 /// Returns the leader's report, after listing the bucket if the request asks for a verification.
 pub(crate) async fn status(leader: &Leader, request: &RemotingCommand) -> HandlerResult {
@@ -14,6 +18,34 @@ pub(crate) async fn status(leader: &Leader, request: &RemotingCommand) -> Handle
         false => status::report(leader),
     };
     Ok(success(request).with_body(report.encode()).into())
+}
+
+/// Returns the end of the backup in the bucket. A follower serves the request itself.
+pub(crate) async fn backup_end(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let report = within_role(cx, status::backup_end(cx)).await?;
+    Ok(success(request).with_body(report.map_err(Refusal::system)?.encode()).into())
+}
+
+/// Continues under a new store id, and returns the leader's report.
+pub(crate) async fn start_history(leader: &Leader, request: &RemotingCommand) -> HandlerResult {
+    histories::start(leader).await?;
+    Ok(success(request).with_body(status::report(leader).encode()).into())
+}
+
+/// Deletes another history, and returns the leader's report.
+pub(crate) async fn delete_history(leader: &Leader, request: &RemotingCommand) -> HandlerResult {
+    let body = DeleteTierHistoryRequestBody::decode(&request.body)?;
+    let store = body.store_id.parse::<StoreId>().map_err(Refusal::system)?;
+    within_role(leader, histories::delete(&leader.log, store, body.force)).await??;
+    Ok(success(request).with_body(status::report(leader).encode()).into())
+}
+
+/// Runs `work` until the role ends, so that a slow bucket cannot delay a role change.
+async fn within_role<T>(replica: &Replica, work: impl Future<Output = T>) -> Result<T, Refusal> {
+    match race(replica.draining.stopped(), work).await {
+        Either::Left(()) => Err(Refusal::unavailable("the broker's role has ended; try again")),
+        Either::Right(result) => Ok(result),
+    }
 }
 
 /// Returns the runtime statistics of a leader with a tier. An unknown value is empty.

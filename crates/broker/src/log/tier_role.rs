@@ -1,18 +1,30 @@
-//! The identity under which a leader writes to the bucket, and the fencing of replaced leaders.
+//! The identity under which a leader writes to the bucket, and the check that precedes the first
+//! send to a new store.
+
+use std::time::Duration;
 
 use ha::{Epochs, ReplicaState};
-use tier::{EpochStart, HeadKey, History, StoreId, TierError, WriterId};
+use runtime::sync::Stop;
+use tier::{EpochStart, History, StoreId, WriterId};
 
-use crate::base::StartError;
+use crate::base::{Refusal, StartError};
 use crate::log::replica::Replica;
-use crate::log::tier::{REPLICA_STATE_FILE, Tier, TierStatus};
+use crate::log::tier::{REPLICA_STATE_FILE, SendGate, Tier, TierStatus};
+
+/// How long the first send to a new store waits for the bucket's listing.
+const LISTING_WAIT_MAX: Duration = Duration::from_secs(2);
 
 impl Replica {
     /// Resets the tier's status for a new role. A leader begins an epoch unless replication has done
     /// so. It must be called before the role appends anything.
     pub(crate) async fn begin_tier_role(&self) -> Result<(), StartError> {
         let Some(tier) = &self.tier else { return Ok(()) };
+        let machine = self.machine.clone();
+        tier.bucket.follow_directory(move || machine.state().tier.directory.clone());
         let mut status = TierStatus::default();
+        if self.is_leader() && self.is_new_store() {
+            status.send_gate = SendGate::Pending(Stop::new());
+        }
         match &self.ha {
             _ if !self.is_leader() => {}
             Some(ha) => status.epochs = history(&ha.leader_epochs().await?),
@@ -48,35 +60,59 @@ impl Replica {
         self.tier.as_ref().filter(|_| self.is_leader())?.status.lock().epochs.writer()
     }
 
-    /// Returns true unless the bucket shows that another broker has replaced this leader.
-    ///
-    /// # Errors
-    /// Returns an error if the bucket cannot be listed. The caller must then delete nothing.
-    pub(crate) async fn may_delete_objects(&self) -> Result<bool, TierError> {
-        let (Some(tier), Some(store), Some(writer)) =
-            (&self.tier, self.store_id(), self.writer_id())
-        else {
-            return Ok(false);
-        };
-        let heads = tier.bucket.list(&HeadKey::prefix(store)).await?;
-        let newest = heads.iter().filter_map(|object| HeadKey::parse(&object.key)).max();
-        let superseded = tier.bucket.list(&store.superseded()).await?;
-        let fence = match (superseded.first(), newest.filter(|head| head.writer > writer)) {
-            (Some(marker), _) => {
-                Some(format!("a restored store has taken over ({})", tier.bucket.url(&marker.key)))
-            }
-            (None, Some(head)) => {
-                Some(format!("a newer leader has written {}", tier.bucket.url(&head.to_string())))
-            }
-            (None, None) => None,
-        };
-        let mut status = tier.status.lock();
-        // The fence lasts until the role ends, because a later listing may be stale.
-        if let Some(cause) = fence.filter(|_| status.fence.is_none()) {
-            tracing::error!(cause, "this leader is fenced; it no longer deletes objects");
-            (status.fence, status.backed_up_to) = (Some(cause), None);
+    /// Returns true if this store has neither an id nor a message. An operator who promotes an empty
+    /// slave has already accepted the loss.
+    pub(crate) fn is_new_store(&self) -> bool {
+        self.store_id().is_none()
+            && self.ha.as_ref().is_none_or(|ha| ha.promotions() == 0)
+            && self.store.min_offset().0 == 0
+            && self
+                .store
+                .queues()
+                .iter()
+                .all(|queue| queue.appended_end().max(queue.known_end()).0 == 0)
+    }
+
+    fn send_gate(&self) -> SendGate {
+        self.tier.as_ref().map_or(SendGate::Open, |tier| tier.status.lock().send_gate.clone())
+    }
+
+    /// Waits briefly until a new store has searched the bucket for a backup.
+    pub(crate) async fn await_send_gate(&self) {
+        if let (Some(tier), SendGate::Pending(listed)) = (&self.tier, self.send_gate())
+            && Box::pin(self.clock.timeout(LISTING_WAIT_MAX, listed.stopped())).await.is_err()
+        {
+            tier.status.lock().open_pending_gate();
         }
-        Ok(status.fence.is_none())
+    }
+
+    /// Returns an error if a message could reuse the offsets of a backup.
+    pub(crate) fn check_send_gate(&self) -> Result<(), Refusal> {
+        let remark = match self.send_gate() {
+            SendGate::Open => return Ok(()),
+            SendGate::Pending(_) => "the new store is searching the bucket for a backup".to_owned(),
+            SendGate::Closed(url) => self.describe_unrestored(&url),
+        };
+        Err(Refusal::unavailable(remark))
+    }
+
+    /// Returns the cause and the fix if this leader rejects sends because of a backup.
+    pub(crate) fn unrestored_backup(&self) -> Option<String> {
+        let SendGate::Closed(url) = self.send_gate() else { return None };
+        Some(self.describe_unrestored(&url))
+    }
+
+    fn describe_unrestored(&self, url: &str) -> String {
+        format!("this store is new, but {url} has a backup; {}", self.unrestored_fix())
+    }
+
+    /// Returns the commands that make a new store accept sends.
+    pub(crate) fn unrestored_fix(&self) -> String {
+        format!(
+            "stop the broker, and mount its volume or run `hotfire store restore --take-over` on an \
+             empty directory. To continue without those messages, run `hotfire tier new-history {}`",
+            self.name
+        )
     }
 }
 

@@ -22,12 +22,13 @@ pub(crate) struct Writer {
 deref_to_replica!(Writer.replica);
 
 impl Writer {
-    /// Returns an error if a decommission has closed the broker to producers.
+    /// Returns an error if a decommission has closed the broker to producers, or if its backup must
+    /// be restored first.
     pub(crate) fn check_open(&self) -> Result<(), Refusal> {
         if self.decommission_state() >= DecommissionState::Closed {
             return Err(self.decommissioned());
         }
-        Ok(())
+        self.check_send_gate()
     }
 
     /// Returns an error if a decommission forbids all further messages.

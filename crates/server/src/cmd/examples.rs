@@ -101,6 +101,8 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("promote", "Replace a master that is down", "hotfire promote broker-a"),
     ("tier status", "Show how much of each log is backed up", "hotfire tier status"),
     ("tier status", "Find missing objects", "hotfire tier status broker-a --verify"),
+    ("tier new-history", "Continue without restoring the backup", "hotfire tier new-history broker-a"),
+    ("tier delete-history", "Delete the objects of a drill", "hotfire tier delete-history broker-a 5d1c0a7e93b2f648"),
     ("bench produce", "Send 1 KiB messages for 30 seconds", "hotfire bench produce --size 1024 --duration 30s"),
     ("bench consume", "Read the messages that `bench produce` sent", "hotfire bench consume"),
     ("bench pop", "Receive and acknowledge the messages that `bench produce` sent", "hotfire bench pop"),

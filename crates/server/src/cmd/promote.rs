@@ -12,6 +12,7 @@ use text::duration;
 use super::common::args::NameServers;
 use super::common::tool::Tool;
 use super::replicas::{ReplicaStatus, fetch_statuses, is_serving};
+use super::tier::warn_of_longer_backup;
 use crate::failure::Failure;
 use crate::term::output;
 
@@ -55,6 +56,7 @@ async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Fail
             return Err(still_reachable(member));
         }
     }
+    let backup_end = warn_of_longer_backup(tool, &chosen.address).await;
     let promoted = match args.accept_loss {
         true => tool.client.promote_accepting_loss(&chosen.address).await,
         false => tool.client.promote(&chosen.address).await,
@@ -85,6 +87,7 @@ async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Fail
         "id": chosen.id,
         "address": address,
         "end": status.end,
+        "backupEnd": backup_end,
         "result": if is_election { "election started" } else { "promoted" },
         "master": master,
     });

@@ -14,6 +14,7 @@ use text::grouped;
 use super::common::args::NameServers;
 use super::common::tool::Tool;
 use super::replicas::{ReplicaStatus, ReplicasArgs, Row, fetch_statuses, name, rows, status};
+use super::tier::warn_of_longer_backup;
 use crate::config::address::Address;
 use crate::config::broker::member_number;
 use crate::failure::Failure;
@@ -380,6 +381,7 @@ async fn plan_recovery(tool: &Tool, args: &ReplicaAcceptLossArgs) -> Result<Reco
 /// After confirmation, forces the surviving replica to become the leader without a quorum.
 async fn accept_loss(tool: &Tool, args: &ReplicaAcceptLossArgs) -> Result<String, Failure> {
     let loss = plan_recovery(tool, args).await?;
+    warn_of_longer_backup(tool, &loss.address).await;
     confirm(&loss.what, args.yes)?;
     let response = tool.client.change_members(&loss.address, &MemberChange::AcceptLoss).await;
     response.map_err(|error| tool.failed("failed to change the membership", &error))?;

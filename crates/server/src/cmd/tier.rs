@@ -1,21 +1,59 @@
-//! `hotfire tier`: shows the state of the backup and of tiered storage.
+//! `hotfire tier`: shows the state of the backup and of tiered storage, and manages the histories in
+//! the bucket.
 
 use clap::{Args, Subcommand};
-use hotfire_client::{Master, TierReport};
+use hotfire_client::{ClientError, Master, TierReport};
 use indicatif::HumanBytes;
+use protocol::ResponseCode;
 use text::grouped;
+use tier::StoreId;
 
 use super::common::admin::AdminSession;
 use super::common::args::NameServers;
+use super::common::tool::Tool;
 use crate::failure::Failure;
-use crate::term::escape;
+use crate::term::prompt::confirm;
 use crate::term::table::table;
+use crate::term::{escape, output};
 
 /// Subcommands of `tier`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TierCommand {
     /// Show how much of each broker's log is backed up and packed
     Status(TierStatusArgs),
+    /// Continue a fenced or new broker under a new store id, and keep the bucket's other history
+    NewHistory(TierHistoryArgs),
+    /// Delete another history of a broker from the bucket
+    DeleteHistory(TierDeleteHistoryArgs),
+}
+
+/// Arguments of `tier new-history`, which `tier delete-history` shares.
+#[derive(Debug, Args)]
+pub(crate) struct TierHistoryArgs {
+    #[command(flatten)]
+    pub(crate) servers: NameServers,
+    /// Broker name
+    #[arg(value_name = "BROKER")]
+    pub(crate) name: String,
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// Print the new status as a JSON object
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Arguments of `tier delete-history`.
+#[derive(Debug, Args)]
+pub(crate) struct TierDeleteHistoryArgs {
+    #[command(flatten)]
+    pub(crate) common: TierHistoryArgs,
+    /// Store id of the history, as `tier status` lists it
+    #[arg(value_name = "ID")]
+    pub(crate) store_id: StoreId,
+    /// Delete the history even if it was written within tierDeleteDelay
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 /// Arguments of `tier status`.
@@ -35,10 +73,85 @@ pub(crate) struct TierStatusArgs {
 }
 
 /// Runs a `tier` subcommand.
-pub(crate) async fn run(TierCommand::Status(args): TierCommand) -> Result<(), Failure> {
-    let session = AdminSession::start(&args.servers)?;
-    let result = status(&session, &args).await;
+pub(crate) async fn run(command: TierCommand) -> Result<(), Failure> {
+    let session = AdminSession::start(match &command {
+        TierCommand::Status(args) => &args.servers,
+        TierCommand::NewHistory(args) => &args.servers,
+        TierCommand::DeleteHistory(args) => &args.common.servers,
+    })?;
+    let result = match &command {
+        TierCommand::Status(args) => status(&session, args).await,
+        TierCommand::NewHistory(args) => new_history(&session, args).await,
+        TierCommand::DeleteHistory(args) => delete_history(&session, args).await,
+    };
     session.finish(result).await
+}
+
+async fn master_address(session: &AdminSession, name: &str) -> Result<String, Failure> {
+    let master = session.masters(Some(name)).await?.pop();
+    master.map(|master| master.address).ok_or_else(|| Failure::new(format!("{name} has no master")))
+}
+
+async fn new_history(session: &AdminSession, args: &TierHistoryArgs) -> Result<String, Failure> {
+    let name = &args.name;
+    let address = master_address(session, name).await?;
+    let what = format!(
+        "continue {name} without the messages that only the bucket's other history has, and reuse \
+         their offsets"
+    );
+    confirm(&what, args.yes)?;
+    let report = session.admin.start_tier_history(&address).await;
+    let report =
+        report.map_err(|error| session.tool.failed("failed to start a history", &error))?;
+    let store = escape::line(report.store_id.as_deref().unwrap_or_default());
+    let text = format!("{name} continues under store id {store}");
+    Ok(output::result_line(args.json, &serde_json::json!(report), &text))
+}
+
+async fn delete_history(
+    session: &AdminSession,
+    args: &TierDeleteHistoryArgs,
+) -> Result<String, Failure> {
+    let TierHistoryArgs { name, yes, json, .. } = &args.common;
+    let store = args.store_id.to_string();
+    let address = master_address(session, name).await?;
+    let what = format!(
+        "permanently delete the history {store} of {name} from the bucket. Any broker whose `hotfire \
+         tier status` shows that store id loses its backup and its tiered messages"
+    );
+    confirm(&what, *yes)?;
+    let report = session.admin.delete_tier_history(&address, &store, args.force).await;
+    let report =
+        report.map_err(|error| session.tool.failed("failed to delete the history", &error))?;
+    let text = format!("deleted the history {store} of {name}");
+    Ok(output::result_line(*json, &serde_json::json!(report), &text))
+}
+
+/// Prints a warning if the bucket has a longer log than the replica at `address`, which is about to
+/// lead. Returns the end of the backup, if it is known.
+pub(super) async fn warn_of_longer_backup(tool: &Tool, address: &str) -> Option<u64> {
+    let report = match tool.client.admin().backup_end(address).await {
+        Ok(report) => report,
+        Err(ClientError::Refused { code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. }) => {
+            return None;
+        }
+        Err(error) => {
+            output::warn(&format!("failed to check whether a backup has a longer log: {error}"));
+            return None;
+        }
+    };
+    let end = report.backed_up_to?;
+    if end > report.log_end {
+        output::warn(&format!(
+            "the backup in the bucket ends at offset {}, but the log of {address} ends at {}. The \
+             bucket keeps the longer log; recover its messages with `hotfire store restore -c FILE \
+             --store-id {} --data DIR`",
+            grouped(end),
+            grouped(report.log_end),
+            report.store_id.unwrap_or_default()
+        ));
+    }
+    Some(end)
 }
 
 async fn status(session: &AdminSession, args: &TierStatusArgs) -> Result<String, Failure> {
@@ -102,6 +215,12 @@ fn render(reports: &[TierReport]) -> String {
         "STATE",
     ];
     let mut text = table(&headings, rows);
+    for TierReport { broker, other_histories, .. } in reports {
+        for store in other_histories.iter().flatten() {
+            text += &escape::line(&format!("{broker}: the bucket also keeps the history {store}"));
+            text.push('\n');
+        }
+    }
     for TierReport { broker, missing, missing_count, .. } in reports {
         let Some(missing) = missing else { continue };
         let mut lines: Vec<String> = missing.iter().map(|url| format!("missing {url}")).collect();

@@ -62,7 +62,7 @@ impl<'a> History<'a> {
     /// Returns the offset of the queue's oldest message. Never reads the bucket.
     pub(crate) fn first_offset(&self, queue: &QueueHandle) -> u64 {
         let local = queue.min_offset().0;
-        if local == 0 || self.replica.tier.is_none() || !self.has_packs(queue) {
+        if local == 0 || !self.has_packs(queue) {
             return local;
         }
         local.min(self.replica.state().topics.queue_start(queue.topic(), queue.queue_id()))

@@ -74,6 +74,9 @@ impl BrokerService {
         if cx.decommission_state() == DecommissionState::Done && scope == Scope::All {
             return Some("the broker is decommissioned".to_owned());
         }
+        if let Some(cause) = cx.unrestored_backup().filter(|_| scope == Scope::All) {
+            return Some(cause);
+        }
         let is_unregistered =
             !cx.config().namesrv.is_empty() && !cx.registrar.servers.any_registered();
         if is_unregistered && scope == Scope::All {

@@ -146,6 +146,7 @@ const HELP: &[(&str, &str)] = &[
     ("hotfire_tier_backup_lag_bytes", "Committed CommitLog bytes that a restore would lack."),
     ("hotfire_tier_errors_total", "Bucket requests that failed or returned a corrupt object."),
     ("hotfire_tier_fenced", "1 if another broker has replaced this leader in the bucket."),
+    ("hotfire_tier_other_histories", "Other histories of this broker name that the bucket keeps."),
     ("hotfire_tier_stored_bytes", "Size of the backup and the packs in the bucket."),
     ("hotfire_tier_unpacked_bytes", "CommitLog bytes after the last packed segment."),
     (

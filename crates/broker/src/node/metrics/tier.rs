@@ -17,6 +17,9 @@ pub(super) fn collect(cx: &Context, page: &mut Page) {
     page.put("hotfire_tier_backup_lag_bytes", &labels, status::backup_lag(&report) as f64);
     page.put("hotfire_tier_unpacked_bytes", &labels, pack_summary(cx).unpacked_bytes as f64);
     page.put("hotfire_tier_fenced", &labels, f64::from(u8::from(report.fenced)));
+    if let Some(stores) = &report.other_histories {
+        page.put("hotfire_tier_other_histories", &labels, stores.len() as f64);
+    }
     if let Some(bytes) = report.bytes {
         page.put("hotfire_tier_stored_bytes", &labels, bytes as f64);
     }

@@ -5,16 +5,20 @@ use std::collections::BTreeMap;
 use runtime::Monotonic;
 use tier::{ChunkKey, HeadKey, StoreId, TierError};
 
+use super::histories;
 use super::policy::list_interval;
 use crate::log::Replica;
 use crate::log::tier::{Tier, TierStatus};
+use crate::services::tier::deletion::{Deleter, Reason};
 
-/// Periodically deletes the objects that have been unused for `tierDeleteDelay`.
+/// Periodically deletes the objects that have been unused for `tierDeleteDelay`, and lists the
+/// histories that stay.
 pub(super) async fn keep_deleting(replica: &Replica, tier: &Tier) {
     let mut unused_since = BTreeMap::new();
     loop {
         replica.clock.sleep(list_interval(&tier.config)).await;
-        let error = delete_due(replica, tier, &mut unused_since).await.err();
+        let deleted = delete_due(replica, tier, &mut unused_since).await;
+        let error = deleted.and(histories::refresh(replica, tier).await).err();
         if let Some(error) = error.as_ref().filter(|_| tier.status.lock().cleanup_error.is_none()) {
             tracing::warn!(%error, "failed to delete unused backup objects; retrying");
         }
@@ -33,12 +37,14 @@ async fn delete_due(
     let due = unused_since.iter().filter(|(_, at)| now.since(**at) >= tier.config.delete_delay);
     // In key order, a store's heads are deleted before the chunks that they need.
     let due: Vec<String> = due.map(|(key, _)| key.clone()).collect();
-    if due.is_empty() || !replica.may_delete_objects().await? {
+    if due.is_empty() {
         return Ok(());
     }
+    let Some(deleter) = Deleter::begin(replica, tier).await? else { return Ok(()) };
     for key in due {
-        tier.bucket.delete(&key).await?;
-        runtime::sometimes!("tier: an unused backup object was deleted");
+        if deleter.delete(&key, Reason::Replaced).await? {
+            runtime::sometimes!("tier: an unused backup object was deleted");
+        }
         unused_since.remove(&key);
     }
     Ok(())

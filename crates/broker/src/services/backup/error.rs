@@ -45,4 +45,12 @@ pub enum RestoreError {
     /// The store could not be written.
     #[error("failed to write the store: {0}")]
     Store(String),
+    /// The backup does not reach back to the requested time.
+    #[error("the earliest time that store {store} can restore is {}", text::utc(*earliest_ms))]
+    TooEarly {
+        /// The selected store.
+        store: tier::StoreId,
+        /// The time of its oldest head, in ms since the Unix epoch.
+        earliest_ms: u64,
+    },
 }

@@ -7,8 +7,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use bytes::Bytes;
-use message::record::View;
 use runtime::{Disk, Runtime};
 use state::{Change, change};
 use store::{
@@ -20,14 +18,18 @@ use tokio::sync::oneshot;
 
 use super::error::RestoreError;
 use super::policy::new_store_id;
+use super::replay::Replay;
 use super::source::{Backup, Source};
 use crate::base::{BrokerConfig, StartError, table_file};
 use crate::log::chunks::Received;
+use crate::log::last_run::LastRun;
 use crate::log::state_log::NO_HOST;
 use crate::log::tier::RESTORE_MARKER;
 
 /// The number of chunks that are downloaded at the same time.
 const DOWNLOADS: usize = 6;
+/// The maximum number of missing objects that a restore logs.
+const MISSING_LOGGED_MAX: usize = 10;
 /// The backoff while the store flushes its backlog.
 const BACKOFF_WHILE_BUSY: Duration = Duration::from_millis(10);
 
@@ -40,6 +42,8 @@ pub struct RestoreOptions {
     /// Whether the restored store fences its source, and deletes the source's objects when they
     /// expire. Otherwise it only reads them.
     pub take_over: bool,
+    /// Ends the restore before the first record after this time, in ms since the Unix epoch.
+    pub until_ms: Option<u64>,
 }
 
 /// The result of [`restore`].
@@ -58,13 +62,15 @@ pub struct Restored {
     pub last_record_ms: Option<u64>,
     /// The end of the backup, if a missing chunk has ended the restore earlier.
     pub end_after_gap: Option<u64>,
+    /// The number of indexes and packs that the store needs but the bucket lacks.
+    pub missing_objects: u64,
 }
 
 fn failed(error: impl ToString) -> RestoreError {
     RestoreError::Store(error.to_string())
 }
 
-/// Restores the newest backup of `config`'s broker name into its empty store. `progress` receives the
+/// Restores the backup of `config`'s broker name into its empty store. `progress` receives the
 /// number of restored log bytes and their total. Only `take_over` writes to the bucket.
 ///
 /// # Errors
@@ -84,8 +90,10 @@ pub async fn restore(
     let bucket = bucket.map_err(|error| config.tier_error(error))?;
     let kept = [Some(&tier.credentials_file), tier.ca_file.as_ref(), config.acl_file.as_ref()];
     check_empty(disk, config, &kept).await?;
+    let configured = bucket.directory();
     let source = Source { bucket, clock: runtime.clock.clone() };
-    let backup = source.find(options.store_id).await?;
+    let (source, newest) = source.find(options.store_id).await?;
+    let backup = source.plan(newest, options.until_ms).await?;
     let Backup { key, head, .. } = &backup;
     if head.segment_size != config.store.segment_size {
         let cause = format!("the backup has segments of {} bytes", head.segment_size);
@@ -93,7 +101,8 @@ pub async fn restore(
         return Err(refuse("mappedFileSizeCommitLog", value, cause).into());
     }
     let files = snapshot_files(&head.snapshot).await;
-    let files = files.map_err(|cause| source.bucket.corrupt(&key.to_string(), cause))?;
+    let (files, manifest) =
+        files.map_err(|cause| source.bucket.corrupt(&key.to_string(), cause))?;
 
     let marker = config.root_path(RESTORE_MARKER);
     if !config.store.root.is_empty() {
@@ -105,15 +114,27 @@ pub async fn restore(
         close(&store, store.begin_at_next_open(head.log_start).await.map_err(failed)).await?;
     }
     let store = open(runtime, config, ReplicationMode::Followed).await?;
-    let copied = copy_log(runtime, &source, &backup, &store, &mut progress).await;
-    let last_record_ms = close(&store, copied).await?;
+    let mut replay = Replay::new(manifest, head.log_start, key.position, options.until_ms);
+    let copied = copy_log(runtime, &source, &backup, &store, &mut replay, &mut progress).await;
+    let log_end = close(&store, copied).await?;
+    let missing = source.missing(replay.needed_objects()).await?;
+    for url in missing.iter().take(MISSING_LOGGED_MAX).map(|key| source.bucket.url(key)) {
+        tracing::error!(url, "an object is missing; its messages cannot be read");
+    }
 
     let store_id = new_store_id(&runtime.rng, &runtime.clock);
     let start =
         Change::TierStart { store_id: store_id.0, url: tier.url, takes_over: options.take_over };
+    let mut changes = vec![start];
+    // The objects may have been copied to another directory.
+    let directory = source.bucket.directory();
+    if replay.directory().unwrap_or(&configured) != directory {
+        changes.push(Change::TierDirectory { directory });
+    }
     let store = open(runtime, config, ReplicationMode::Ignored).await?;
-    close(&store, append_change(&store, start).await).await?;
+    close(&store, append_changes(&store, &changes).await).await?;
     disk.create_dir(&config.table_dir()).await.map_err(failed)?;
+    LastRun::mark_restored(disk, config).await.map_err(failed)?;
     for (name, text) in files {
         let path = config.table_path(&name);
         table_file::replace(disk, &path, text.as_bytes()).await.map_err(failed)?;
@@ -129,9 +150,10 @@ pub async fn restore(
         source: key.store,
         store_id,
         log_start: head.log_start,
-        log_end: backup.end,
-        last_record_ms,
-        end_after_gap: backup.end_after_gap,
+        log_end,
+        last_record_ms: replay.last_record_ms,
+        end_after_gap: backup.end_after_gap.filter(|_| replay.stopped_at.is_none()),
+        missing_objects: missing.len() as u64,
     })
 }
 
@@ -160,14 +182,16 @@ async fn check_empty(
     Ok(())
 }
 
-/// Validates a snapshot, and returns the contents of the files in `config/` by name.
-async fn snapshot_files(snapshot: &[u8]) -> Result<BTreeMap<String, String>, String> {
-    Received::from_whole(snapshot).await?;
+/// Validates a snapshot. Returns the contents of the files in `config/` by name, and the tier.
+async fn snapshot_files(
+    snapshot: &[u8],
+) -> Result<(BTreeMap<String, String>, state::Tier), String> {
+    let tier = Received::from_whole(snapshot).await?.state().tier.clone();
     let files: BTreeMap<String, String> =
         serde_json::from_slice(snapshot).map_err(|error| error.to_string())?;
     match files.keys().find(|name| !name.ends_with(".json") || name.contains(['/', '\\'])) {
         Some(name) => Err(format!("its snapshot has a file named {name:?}")),
-        None => Ok(files),
+        None => Ok((files, tier)),
     }
 }
 
@@ -193,42 +217,36 @@ async fn close<T>(store: &Store, result: Result<T, RestoreError>) -> Result<T, R
     result.and_then(|value| closed.map(|()| value).map_err(failed))
 }
 
-/// Appends the chunks, and returns the store time of the last record.
+/// Appends the chunks, and returns the end of the log.
 async fn copy_log(
     runtime: &Runtime,
     source: &Source,
     Backup { head, chunks, end, .. }: &Backup,
     store: &Store,
+    replay: &mut Replay,
     progress: &mut (impl FnMut(u64, u64) + Send),
-) -> Result<Option<u64>, RestoreError> {
+) -> Result<u64, RestoreError> {
     let offsets = ExpiredOffsets::new(head.log_start, head.queue_offsets.clone());
     store.adopt_expired_offsets(&offsets).await.map_err(failed)?;
     let (mut waiting, mut downloads) = (chunks.iter(), VecDeque::new());
-    let mut last_records = Bytes::new();
     progress(0, end - head.log_start);
-    loop {
+    while replay.stopped_at.is_none() {
         for key in waiting.by_ref().take(DOWNLOADS - downloads.len()) {
             downloads.push_back(download(runtime, source.clone(), *key));
         }
         let Some(next) = downloads.pop_front() else { break };
-        let part = next.await.map_err(failed)??;
-        if let Part::Records { bytes, .. } = &part
-            && View::parse(bytes).is_ok()
-        {
-            last_records = bytes.clone();
+        let part = replay.accept(next.await.map_err(failed)??.behind(store.replicated_to()));
+        if part.next() > store.replicated_to() {
+            append(runtime, store, part).await?;
         }
-        append(runtime, store, part).await?;
         store.advance_commit_point(store.replicated_to());
         progress(store.replicated_to() - head.log_start, end - head.log_start);
     }
-    if store.replicated_to() != *end {
+    let end = replay.stopped_at.unwrap_or(*end);
+    if store.replicated_to() != end {
         return Err(failed(format!("the log ends at {} instead of {end}", store.replicated_to())));
     }
-    let (mut rest, mut time_ms) = (&last_records[..], None);
-    while let Ok(view) = View::parse(rest) {
-        (rest, time_ms) = (&rest[view.store_size as usize..], Some(view.store_timestamp));
-    }
-    Ok(time_ms)
+    Ok(end)
 }
 
 /// Starts a download, which ends when its receiver is dropped.
@@ -265,8 +283,8 @@ async fn append(runtime: &Runtime, store: &Store, mut part: Part) -> Result<(), 
     }
 }
 
-async fn append_change(store: &Store, change: Change) -> Result<(), RestoreError> {
-    let (body, _) = change::encode([&change], store.state_len_max());
+async fn append_changes(store: &Store, changes: &[Change]) -> Result<(), RestoreError> {
+    let (body, _) = change::encode(changes, usize::MAX);
     loop {
         let appended = store.state_appender().append_state(&body, NO_HOST);
         match appended {

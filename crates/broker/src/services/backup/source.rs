@@ -1,12 +1,14 @@
 //! Selects and downloads the objects from which a store is restored.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use runtime::Clock;
 use store::Part;
-use tier::{Bucket, ChunkKey, ErrorKind, Head, HeadKey, Pace, StoreId, TierError, chunk};
+use tier::{Bucket, ChunkKey, ErrorKind, Head, HeadKey, SegmentKey, StoreId, TierError, chunk};
 
+use super::catalog;
 use super::error::RestoreError;
 use super::policy::{BACKOFF, BACKOFF_MAX};
 use crate::log::chunks::Received;
@@ -23,7 +25,7 @@ pub(super) struct Source {
     pub(super) clock: Clock,
 }
 
-/// The newest backup of one store.
+/// A head of one store, and the log that continues it.
 pub(super) struct Backup {
     pub(super) key: HeadKey,
     pub(super) head: Head,
@@ -35,7 +37,7 @@ pub(super) struct Backup {
     pub(super) end_after_gap: Option<u64>,
 }
 
-/// Returns true if a store was restored without taking over from its source.
+/// Returns true if a store was restored or forked without taking over from its source.
 async fn is_drill(head: &Head) -> bool {
     let received = Received::from_whole(&head.snapshot).await;
     received.is_ok_and(|it| {
@@ -45,37 +47,37 @@ async fn is_drill(head: &Head) -> bool {
 }
 
 impl Source {
-    /// Returns the newest backup of `wanted`, or of the only store that is not superseded.
-    pub(super) async fn find(&self, wanted: Option<StoreId>) -> Result<Backup, RestoreError> {
+    /// Returns the newest head of `wanted`, or of the only store that is not superseded, and the
+    /// source for its directory.
+    pub(super) async fn find(
+        &self,
+        wanted: Option<StoreId>,
+    ) -> Result<(Self, HeadKey), RestoreError> {
         let mut stores = Vec::new();
-        for store in self.retry(|| self.bucket.list_stores()).await? {
-            let (prefix, marker) = (HeadKey::prefix(store), store.superseded());
-            let heads = self.retry(|| self.bucket.list(&prefix)).await?;
-            let is_superseded = !self.retry(|| self.bucket.list(&marker)).await?.is_empty();
-            let newest = heads.iter().filter_map(|object| HeadKey::parse(&object.key)).max();
-            stores.extend(newest.map(|key| (key, is_superseded)));
+        for bucket in self.retry(|| self.bucket.with_former_directories()).await? {
+            for store in self.retry(|| bucket.list_stores()).await? {
+                let newest = self.retry(|| catalog::heads(&bucket, store)).await?.pop();
+                let marker = store.superseded();
+                let is_superseded = !self.retry(|| bucket.list(&marker)).await?.is_empty();
+                let source = Self { bucket: bucket.clone(), clock: self.clock.clone() };
+                stores.extend(newest.map(|key| (source, key, is_superseded)));
+            }
         }
-        let is_selected = |(key, is_superseded): &&(HeadKey, bool)| match wanted {
-            Some(wanted) => key.store == wanted,
-            None => !is_superseded,
-        };
-        let selected: Vec<HeadKey> = stores.iter().filter(is_selected).map(|it| it.0).collect();
+        let selected = Vec::from_iter(stores.iter().filter(|(_, key, is_superseded)| {
+            wanted.map_or(!is_superseded, |wanted| key.store == wanted)
+        }));
         let url = self.bucket.url("");
         match selected[..] {
-            [key] => return self.plan(key).await,
+            [(source, key, _)] => return Ok((source.clone(), *key)),
             _ if stores.is_empty() => return Err(RestoreError::NoBackup { url }),
             _ => {}
         }
         let mut choices = Vec::new();
-        for (key, is_superseded) in stores {
-            let state = match self.plan(key).await {
+        for (source, key, is_superseded) in stores {
+            let state = match source.plan(key, None).await {
                 Ok(Backup { head, end, .. }) => format!(
                     "{}log offsets {} to {end}, newest snapshot from {}",
-                    if is_drill(&head).await {
-                        "a drill (restored without a takeover); "
-                    } else {
-                        ""
-                    },
+                    if is_drill(&head).await { "a drill or a fork of another store; " } else { "" },
                     head.log_start,
                     text::utc(head.created_ms)
                 ),
@@ -87,10 +89,29 @@ impl Source {
         Err(RestoreError::StoreIdRequired { url, choices })
     }
 
-    async fn plan(&self, key: HeadKey) -> Result<Backup, RestoreError> {
-        let (name, prefix) = (key.to_string(), ChunkKey::prefix(key.store));
-        let head = self.retry(|| self.download(&name, Head::decode)).await?;
-        let listed = head.epochs.chunks(&self.retry(|| self.bucket.list(&prefix)).await?);
+    /// Selects the objects for a restore of the log that `newest` describes, up to `until_ms`.
+    pub(super) async fn plan(
+        &self,
+        newest: HeadKey,
+        until_ms: Option<u64>,
+    ) -> Result<Backup, RestoreError> {
+        let mut key = newest;
+        let mut head = self.head(key).await?;
+        let prefix = ChunkKey::prefix(key.store);
+        let listing = self.retry(|| self.bucket.list(&prefix)).await?;
+        let mut listed = head.epochs.chunks(&listing);
+        if let Some(until_ms) = until_ms.filter(|until_ms| *until_ms < head.created_ms) {
+            let (earlier_key, earlier) = self.head_before(newest, &head, until_ms).await?;
+            let own = earlier.epochs.chunks(&listing);
+            let end = own.iter().map(|chunk| chunk.to).max().max(Some(earlier_key.position));
+            if head.epochs.common_end(&earlier.epochs) < end {
+                // The newest log does not continue the log of that time.
+                listed.clear();
+            }
+            listed.extend(own);
+            listed.sort();
+            (key, head) = (earlier_key, earlier);
+        }
         let chunks = chunk::chain(&listed, head.log_start);
         let end = chunks.last().map_or(head.log_start, |last| last.to);
         if end < key.position {
@@ -99,6 +120,49 @@ impl Source {
         }
         let end_after_gap = listed.iter().map(|chunk| chunk.to).max().filter(|last| *last > end);
         Ok(Backup { key, head, chunks, end, end_after_gap })
+    }
+
+    async fn head(&self, key: HeadKey) -> Result<Head, TierError> {
+        let name = key.to_string();
+        self.retry(|| self.download(&name, Head::decode)).await
+    }
+
+    /// Returns the last head that was created at or before `until_ms`. A later snapshot could contain
+    /// the change that the restore must undo.
+    async fn head_before(
+        &self,
+        HeadKey { store, .. }: HeadKey,
+        newest: &Head,
+        until_ms: u64,
+    ) -> Result<(HeadKey, Head), RestoreError> {
+        let keys = self.retry(|| catalog::heads(&self.bucket, store)).await?;
+        let mut candidates = &keys[..];
+        let mut earliest_ms = newest.created_ms;
+        let mut found = None;
+        while let (before, [key, after @ ..]) = candidates.split_at(candidates.len() / 2) {
+            let head = self.head(*key).await?;
+            earliest_ms = earliest_ms.min(head.created_ms);
+            if head.created_ms <= until_ms {
+                found = Some((*key, head));
+                candidates = after;
+            } else {
+                candidates = before;
+            }
+        }
+        found.ok_or(RestoreError::TooEarly { store, earliest_ms })
+    }
+
+    /// Returns the indexes and packs among `needed` that the bucket lacks.
+    pub(super) async fn missing(&self, needed: Vec<String>) -> Result<BTreeSet<String>, TierError> {
+        let mut missing = BTreeSet::from_iter(needed);
+        let segments = missing.iter().filter_map(|key| SegmentKey::parse(key));
+        let prefixes = BTreeSet::from_iter(segments.map(|(key, _)| SegmentKey::prefix(key.store)));
+        for prefix in prefixes {
+            for object in self.retry(|| self.bucket.list(&prefix)).await? {
+                missing.remove(&object.key);
+            }
+        }
+        Ok(missing)
     }
 
     /// Downloads a chunk.
@@ -113,8 +177,8 @@ impl Source {
 
     /// Writes the object that fences the leaders of `store`.
     pub(super) async fn supersede(&self, store: StoreId) -> Result<(), TierError> {
-        let (key, text) = (store.superseded(), Bytes::from_static(b"{\"version\":1}\n"));
-        self.retry(|| self.bucket.put(&key, vec![text.clone()], Pace::default())).await
+        let key = store.superseded();
+        self.retry(|| self.bucket.put_marker(&key)).await
     }
 
     async fn download<T>(

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use protocol::body::TierReport;
-use tier::{ChunkKey, HeadKey, SegmentKey, TierError};
+use tier::{ChunkKey, HeadKey, SegmentKey, TierError, chunk};
 
+use super::catalog;
 use super::coverage::Coverage;
 use crate::log::Replica;
 use crate::log::tier::{Tier, TierStatus};
@@ -26,9 +27,36 @@ pub(crate) fn report(replica: &Replica) -> TierReport {
     (report.backed_up_to, report.packed_to) = (status.backed_up_to, Some(packs.packed_to));
     report.bytes = status.backup_bytes.map(|bytes| bytes + packs.stored_bytes);
     report.fenced = status.fence.is_some();
-    let fence = status.fence.map(|cause| format!("this leader is fenced: {cause}"));
+    let fence = status.fence.map(|fence| format!("this leader is fenced: {}", fence.cause));
+    report.other_histories =
+        status.other_histories.map(|stores| stores.iter().map(ToString::to_string).collect());
     report.error = fence.or(status.backup_error).or(status.pack_error).or(status.cleanup_error);
     report
+}
+
+/// Returns the offset that a restore reaches according to the bucket. It needs no leader.
+///
+/// # Errors
+/// Returns an error if the bucket cannot be read.
+pub(crate) async fn backup_end(replica: &Replica) -> Result<TierReport, TierError> {
+    let mut report = report(replica);
+    report.log_end = replica.store.replicated_to();
+    report.backed_up_to = None;
+    let Some(Tier { bucket, .. }) = replica.tier.as_deref() else { return Ok(report) };
+    let heads = match replica.store_id() {
+        Some(store) => Vec::from_iter(catalog::heads(bucket, store).await?.pop()),
+        None => catalog::list(bucket).await?,
+    };
+    for key in heads {
+        let (head, _) = catalog::read(bucket, key).await?;
+        let chunks = head.epochs.chunks(&bucket.list(&ChunkKey::prefix(key.store)).await?);
+        let end = chunk::chain(&chunks, head.log_start).last().map(|last| last.to);
+        if end > report.backed_up_to {
+            report.backed_up_to = end;
+            report.store_id = Some(key.store.to_string());
+        }
+    }
+    Ok(report)
 }
 
 /// Returns the number of committed log bytes that a restore would lack.

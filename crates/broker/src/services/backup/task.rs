@@ -1,14 +1,14 @@
-//! The leader's backup task, which records the store id and then uploads and deletes objects.
+//! The leader's backup task, which reconciles with the bucket and then uploads and deletes objects.
 
 use std::time::Duration;
 
+use runtime::Monotonic;
 use runtime::sync::race;
-use state::Change;
-use tier::StoreId;
 
-use super::cleanup;
-use super::policy::{BACKOFF, BACKOFF_MAX, new_store_id};
+use super::policy::{BACKOFF, BACKOFF_MAX, list_interval};
+use super::reconcile::Reconciler;
 use super::upload::Uploader;
+use super::{cleanup, histories};
 use crate::log::StateLog;
 use crate::log::snapshot::Snapshots;
 use crate::log::tier::Tier;
@@ -16,51 +16,67 @@ use crate::log::tier::Tier;
 /// Maintains the backup of a leader that has applied its log, until its role ends.
 pub(crate) async fn run(log: &StateLog, snapshots: &Snapshots) {
     let Some(tier) = log.tier.as_deref() else { return };
-    let working = async {
+    let Some(reconciler) = Reconciler::new(log, tier) else { return };
+    let next_listing = Monotonic::default();
+    let mut backup = Backup { snapshots, tier, reconciler, uploader: None, next_listing };
+    let uploading = async {
         let mut retry = Retry::new(log, tier);
-        let store = loop {
-            match start(log, tier).await {
-                Ok(store) => break store,
+        loop {
+            match backup.catch_up().await {
+                Ok(()) => {
+                    retry.succeeded();
+                    backup.wait().await;
+                }
                 Err(cause) => retry.failed(cause).await,
             }
-        };
-        let Some(mut uploader) = Uploader::new(snapshots, tier, store) else { return };
-        let uploading = async {
-            loop {
-                match uploader.catch_up().await {
-                    Ok(()) => {
-                        retry.succeeded();
-                        uploader.wait().await;
-                    }
-                    Err(cause) => retry.failed(cause).await,
-                }
-            }
-        };
-        race(uploading, cleanup::keep_deleting(log, tier)).await;
+        }
     };
-    race(log.draining.stopped(), Box::pin(working)).await;
+    let working = race(Box::pin(uploading), Box::pin(cleanup::keep_deleting(log, tier)));
+    race(log.draining.stopped(), working).await;
 }
 
-/// Makes the epoch durable and returns the store id, which the first leader chooses.
-async fn start(log: &StateLog, tier: &Tier) -> Result<StoreId, String> {
-    log.save_tier_epoch(tier).await?;
-    // The record of an earlier attempt may still be committed.
-    log.wait(log.last()).await.map_err(|refusal| refusal.remark)?;
-    let known = log.store_id();
-    if let Some(store) = known.filter(|_| log.state().tier.url == tier.config.url) {
-        return Ok(store);
+struct Backup<'a> {
+    snapshots: &'a Snapshots,
+    tier: &'a Tier,
+    reconciler: Reconciler<'a>,
+    /// `None` until the bucket has been compared with the log.
+    uploader: Option<Uploader<'a>>,
+    next_listing: Monotonic,
+}
+
+impl Backup<'_> {
+    /// Reconciles with the bucket if that is due, and then uploads the log.
+    async fn catch_up(&mut self) -> Result<(), String> {
+        let now = self.snapshots.clock.monotonic();
+        if now >= self.next_listing || self.reconciler.is_urgent() {
+            let comparison =
+                self.reconciler.reconcile().await.map_err(|error| error.to_string())?;
+            if self.uploader.as_ref().is_none_or(|uploader| uploader.store != comparison.store) {
+                self.uploader = Uploader::new(self.snapshots, self.tier, comparison.store);
+            }
+            if let Some(uploader) = &mut self.uploader {
+                uploader.set_listing(comparison);
+            }
+            self.next_listing = now + list_interval(&self.tier.config);
+        }
+        if let Some(uploader) = self.uploader.as_mut().filter(|_| self.reconciler.may_upload()) {
+            uploader.catch_up().await?;
+        }
+        if self.tier.status.lock().other_histories.is_none() {
+            histories::refresh(self.snapshots, self.tier)
+                .await
+                .map_err(|error| error.to_string())?;
+        }
+        Ok(())
     }
-    if !log.state().tier.segments.is_empty() {
-        let url = log.state().tier.url.clone();
-        return Err(format!("tierUrl must be {url}, where the tiered messages are stored"));
+
+    async fn wait(&mut self) {
+        if let Some(uploader) = self.uploader.as_mut().filter(|_| self.reconciler.may_upload()) {
+            return uploader.wait().await;
+        }
+        let due = self.snapshots.clock.sleep_until(self.next_listing);
+        race(self.tier.wake_backup.notified(), due).await;
     }
-    let store = known.unwrap_or_else(|| new_store_id(&log.rng, &log.clock));
-    let url = tier.config.url.clone();
-    let change = Change::TierStart { store_id: store.0, url, takes_over: false };
-    let submitted = log.submit(vec![change]).await;
-    submitted.map_err(|refusal| format!("failed to record the store id: {}", refusal.remark))?;
-    tracing::info!(%store, url = tier.config.url, "started the backup");
-    Ok(store)
 }
 
 /// Reports the failures of the uploader, and backs off after each.

@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use runtime::Monotonic;
-use runtime::sync::race;
+use runtime::sync::{Either, race};
 use store::Part;
 use tier::{ChunkKey, Head, HeadKey, History, Pace, StoreId, WriterId, chunk};
 
 use super::coverage::Coverage;
-use super::policy::list_interval;
 use crate::log::snapshot::Snapshots;
 use crate::log::tier::Tier;
+use crate::services::tier::comparison::Comparison;
 
 /// The number of log bytes that are read in one step.
 const READ_LEN: u64 = Pace::STEP_LEN as u64;
@@ -22,7 +22,7 @@ const BLANK_LEN: u64 = 8;
 pub(super) struct Uploader<'a> {
     snapshots: &'a Snapshots,
     tier: &'a Tier,
-    store: StoreId,
+    pub(super) store: StoreId,
     writer: WriterId,
     epochs: History,
     /// The parts of this log that are in the bucket.
@@ -35,7 +35,6 @@ pub(super) struct Uploader<'a> {
     /// The end of the last corrupt range. Its state changes are only in a later snapshot.
     corrupt_to: u64,
     next_upload: Monotonic,
-    next_listing: Monotonic,
 }
 
 #[derive(Clone)]
@@ -61,17 +60,12 @@ impl<'a> Uploader<'a> {
             pending_head: None,
             corrupt_to: 0,
             next_upload: Monotonic::default(),
-            next_listing: Monotonic::default(),
         })
     }
 
     /// Uploads the whole log if the interval has passed, and otherwise the full chunks.
     pub(super) async fn catch_up(&mut self) -> Result<(), String> {
         let (store, now) = (&self.snapshots.store, self.snapshots.clock.monotonic());
-        if now >= self.next_listing {
-            self.list().await?;
-            self.next_listing = now + list_interval(&self.tier.config);
-        }
         if now >= self.next_upload {
             self.upload_to(store.visible().reached()).await?;
         } else {
@@ -87,8 +81,8 @@ impl<'a> Uploader<'a> {
         Ok(())
     }
 
-    /// Waits until the next upload is due or a chunk is full.
-    pub(super) async fn wait(&self) {
+    /// Waits until the next upload is due or requested, or a chunk is full.
+    pub(super) async fn wait(&mut self) {
         let (store, full) = (&self.snapshots.store, self.next_offset() + chunk::LEN_MAX);
         let is_full = async {
             if store.visible().wait(full).await.is_err()
@@ -97,15 +91,14 @@ impl<'a> Uploader<'a> {
                 std::future::pending::<()>().await;
             }
         };
-        race(self.snapshots.clock.sleep_until(self.next_upload), is_full).await;
+        let due = race(self.snapshots.clock.sleep_until(self.next_upload), is_full);
+        if let Either::Left(()) = race(self.tier.wake_backup.notified(), due).await {
+            self.next_upload = Monotonic::default();
+        }
     }
 
-    /// Finds out what the bucket contains, so that lost objects are uploaded again.
-    async fn list(&mut self) -> Result<(), String> {
-        let bucket = &self.tier.bucket;
-        self.snapshots.may_delete_objects().await.map_err(text)?;
-        let chunks = bucket.list(&ChunkKey::prefix(self.store)).await.map_err(text)?;
-        let heads = bucket.list(&HeadKey::prefix(self.store)).await.map_err(text)?;
+    /// Records what the bucket contains, so that lost objects are uploaded again.
+    pub(super) fn set_listing(&mut self, Comparison { heads, chunks, .. }: Comparison) {
         self.coverage = self.epochs.chunks(&chunks).into_iter().collect();
         let is_listed = |key: HeadKey| heads.iter().any(|it| HeadKey::parse(&it.key) == Some(key));
         if let Some(lost) = self.head.take_if(|head| !is_listed(head.key)) {
@@ -114,7 +107,6 @@ impl<'a> Uploader<'a> {
         let bytes = chunks.iter().chain(&heads).map(|object| object.size).sum();
         self.tier.status.lock().backup_bytes = Some(bytes);
         self.publish();
-        Ok(())
     }
 
     /// Returns the start of the first segment that has not been released.
@@ -274,7 +266,7 @@ impl<'a> Uploader<'a> {
         let mut status = self.tier.status.lock();
         status.head = self.head.as_ref().map(|head| (head.key, head.log_start));
         // A restore would select the objects of the broker that has replaced this leader.
-        status.backed_up_to = reached.filter(|_| status.fence.is_none());
+        status.backed_up_to = reached.filter(|_| status.is_reconciled);
     }
 }
 

@@ -74,6 +74,7 @@ async fn store_with_permit(
     admission::check_name(&header.topic)?;
     // An earlier leader may have deleted the topic or revoked its write permission.
     sends.tables.wait_until_ready().await?;
+    sends.writer.await_send_gate().await;
     sends.writer.check_open()?;
     let topic = destination(&sends.tables, &header).await?;
     admission::check_permission(&sends.config(), &topic)?;

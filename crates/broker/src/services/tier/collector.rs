@@ -12,6 +12,7 @@ use runtime::Monotonic;
 use state::{Change, State};
 use tier::{SegmentKey, StoreId};
 
+use super::deletion::{Deleter, Reason};
 use super::packer::{BACKOFF, Packer};
 use super::summary::objects_of;
 use super::unused::Witnesses;
@@ -145,15 +146,22 @@ impl Collector<'_> {
         };
         let due = self.unreferenced.iter().filter(|(_, found)| is_due(found));
         let due: Vec<String> = due.map(|(key, _)| key.clone()).take(DELETIONS_MAX).collect();
-        if due.is_empty() || !packer.may_delete_objects().await.map_err(|it| it.to_string())? {
+        if due.is_empty() {
             return Ok(false);
         }
+        let deleter = Deleter::begin(packer, &packer.tier).await;
+        let Some(deleter) = deleter.map_err(|error| error.to_string())? else { return Ok(false) };
         for key in &due {
             if !packer.log.is_leading() || packer.lacks_majority().is_some() {
                 return Ok(false);
             }
-            if self.is_garbage(key) {
-                packer.tier.bucket.delete(key).await.map_err(|error| error.to_string())?;
+            // The next listing finds an object again that another history still needs.
+            if self.is_garbage(key)
+                && deleter
+                    .delete(key, Reason::Unreferenced)
+                    .await
+                    .map_err(|error| error.to_string())?
+            {
                 runtime::sometimes!("broker: an unused object was deleted");
             }
             self.unreferenced.remove(key);

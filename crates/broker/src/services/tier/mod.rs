@@ -2,9 +2,11 @@
 //! unused objects. [`crate::log::history`] reads the packs.
 //!
 //! *Invariant:* a segment is released only after records have been committed that expire each of its
-//! messages or add it to the manifest.
+//! messages or add it to the manifest, and after the backup contains that manifest entry.
 
 mod collector;
+pub(crate) mod comparison;
+pub(crate) mod deletion;
 mod packer;
 mod summary;
 mod unused;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use runtime::Monotonic;
@@ -26,6 +26,8 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 pub(super) const BACKOFF: Range<Duration> = Duration::from_millis(500)..Duration::from_secs(8);
 /// How long the cleaner waits for the approval of a release.
 const APPROVAL_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The interval at which a release checks the progress of the backup.
+const BACKUP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The time without appends after which segments are packed at full speed.
 const IDLE_TIME: Duration = Duration::from_secs(1);
 
@@ -42,6 +44,10 @@ pub(crate) struct Packer {
     approved: Watermark,
     /// The local segments that this leader has examined, by base.
     examined: Mutex<BTreeMap<u64, Topics>>,
+    /// For each local segment in the manifest, a log offset after the start of its `tierAdd` record.
+    recorded_at: Mutex<BTreeMap<u64, u64>>,
+    /// True if the cleaner has stopped waiting for an approval.
+    is_postponed: AtomicBool,
     /// The upload that may still be added to the manifest.
     pub(super) uploading: Mutex<Option<SegmentKey>>,
 }
@@ -59,7 +65,17 @@ impl Packer {
     pub(crate) fn new(log: &Arc<StateLog>) -> Option<Self> {
         let (tier, began) = (log.tier.clone()?, log.clock.monotonic());
         let (requested, approved, examined, uploading) = Default::default();
-        Some(Self { log: log.clone(), tier, began, requested, approved, examined, uploading })
+        Some(Self {
+            log: log.clone(),
+            tier,
+            began,
+            requested,
+            approved,
+            examined,
+            recorded_at: Mutex::default(),
+            is_postponed: false.into(),
+            uploading,
+        })
     }
 
     /// Waits briefly until no unexpired message before log offset `to` is only in the log.
@@ -70,12 +86,20 @@ impl Packer {
         if to <= self.store.min_offset().0 {
             return Ok(());
         }
+        if let Some(fence) = &self.tier.status.lock().fence {
+            return Err(format!("this leader is fenced: {}", fence.cause));
+        }
+        if let Some(url) = self.missing_tier_url() {
+            return Err(format!("tierUrl must be {url}, where the tiered messages are stored"));
+        }
         self.requested.raise_to(to);
         if self.clock.timeout(APPROVAL_WAIT_MAX, self.approved.wait(to)).await.is_ok() {
             return Ok(());
         }
         runtime::sometimes!("broker: a release waited for the bucket");
-        let cause = self.tier.status.lock().pack_error.clone();
+        self.is_postponed.store(true, Ordering::Relaxed);
+        let status = self.tier.status.lock();
+        let cause = status.pack_error.clone().or_else(|| status.backup_error.clone());
         Err(cause.unwrap_or_else(|| "its messages are still being uploaded".to_owned()))
     }
 
@@ -108,11 +132,15 @@ impl Packer {
         segments.retain(|segment| segment.end > start);
         let first = segments.first().map_or(start, |segment| segment.start);
         self.examined.lock().retain(|base, _| *base >= first);
+        self.recorded_at.lock().retain(|base, _| *base >= first);
         segments
     }
 
     /// Packs the topics that outlive the oldest unexamined segment. Returns false if there is none.
     async fn examine_next(&self) -> Result<bool, String> {
+        if !self.tier.status.lock().is_reconciled {
+            return Ok(false);
+        }
         let is_new = |segment: &Range<u64>| !self.examined.lock().contains_key(&segment.start);
         let Some(segment) = self.segments().into_iter().find(is_new) else { return Ok(false) };
         let packed = match self.packed_topics(&segment).await {
@@ -134,11 +162,12 @@ impl Packer {
     async fn approve_to(&self, to: u64) -> Result<(), String> {
         let mut approved = self.approved.reached().max(self.state().log_start.unwrap_or(0));
         for segment in self.segments().into_iter().filter(|segment| segment.start < to) {
-            let began = self.clock.monotonic();
-            self.prepare_release(&segment).await?;
+            if !self.prepare_release(&segment).await? {
+                break;
+            }
             approved = segment.end;
             self.approved.raise_to(approved);
-            if self.clock.monotonic().since(began) >= APPROVAL_WAIT_MAX {
+            if self.is_postponed.swap(false, Ordering::Relaxed) {
                 self.store.wake_cleaner();
             }
         }
@@ -146,8 +175,9 @@ impl Packer {
         Ok(())
     }
 
-    /// Expires or packs every message of `segment` that is not in a valid pack.
-    async fn prepare_release(&self, segment: &Range<u64>) -> Result<(), String> {
+    /// Expires or packs every message of `segment` that is not in a valid pack. Returns true if a
+    /// restore reaches all unexpired messages.
+    async fn prepare_release(&self, segment: &Range<u64>) -> Result<bool, String> {
         let known = self.examined.lock().get(&segment.start).cloned().unwrap_or_default();
         let topics = topics_of(&find_parts(self, segment).await?);
         let unpacked: Vec<String> = topics.difference(&known).cloned().collect();
@@ -156,19 +186,43 @@ impl Packer {
         let parts = find_parts(self, segment).await?;
         let topics = topics_of(&parts);
         if topics.is_empty() {
-            return Ok(());
+            return Ok(true);
+        }
+        if !self.tier.status.lock().is_reconciled {
+            return Ok(false);
+        }
+        if !self.await_backup(segment).await {
+            return Ok(false);
         }
         // An outage must not fill the disk with segments that were uploaded before it.
         let is_urgent = self.store.is_under_disk_pressure() || self.store.disk_full().is_some();
         if is_urgent && topics.is_subset(&known) && self.tier.status.lock().pack_error.is_some() {
-            return Ok(());
+            return Ok(true);
         }
         let packed = self.packed_topics(segment).await.map_err(|error| error.to_string())?;
         if !topics.is_subset(&packed.unwrap_or_default()) {
             runtime::sometimes!("broker: a segment was packed just before its release");
             self.pack(segment, &parts, topics).await?;
         }
-        Ok(())
+        Ok(self.await_backup(segment).await)
+    }
+
+    /// Returns true if the backup contains the manifest entry of `segment`, or if it has no entry.
+    fn is_backed_up(&self, segment: &Range<u64>) -> bool {
+        let position = self.recorded_at.lock().get(&segment.start).copied();
+        self.tier.status.lock().backed_up_to >= position
+    }
+
+    /// Waits briefly for [`Packer::is_backed_up`]. A restore finds packs only through the manifest.
+    async fn await_backup(&self, segment: &Range<u64>) -> bool {
+        let deadline = self.clock.monotonic() + APPROVAL_WAIT_MAX;
+        if !self.is_backed_up(segment) {
+            self.tier.wake_backup.notify_one();
+        }
+        while !self.is_backed_up(segment) && self.clock.monotonic() < deadline {
+            self.clock.sleep(BACKUP_POLL_INTERVAL).await;
+        }
+        self.is_backed_up(segment)
     }
 
     /// Verifies a segment's index and the lengths of its packs, and returns the completely packed
@@ -176,6 +230,7 @@ impl Packer {
     async fn packed_topics(&self, segment: &Range<u64>) -> Result<Option<Topics>, TierError> {
         let entry = self.state().tier.segments.get(&segment.start).cloned();
         let Some(entry) = entry else { return Ok(None) };
+        self.recorded_at.lock().entry(segment.start).or_insert(self.state().tier.position);
         match self.verify(&entry, true).await {
             Err(error) if error.is_lost() => {
                 runtime::sometimes!("broker: an object of a local segment was lost");
@@ -227,7 +282,10 @@ impl Packer {
                 self.verify(&entry, false).await.map_err(|error| error.to_string())?;
                 let mut changes = self.expire_deleted().await?;
                 changes.push(Change::TierAdd(entry));
-                self.log.submit(changes).await.map_err(|refusal| refusal.remark)?;
+                let submitted = self.log.submit(changes).await;
+                // A record with an unknown outcome can still be committed.
+                self.recorded_at.lock().insert(segment.start, self.store.appended().reached());
+                submitted.map_err(|refusal| refusal.remark)?;
                 runtime::sometimes!("broker: a segment was packed");
             }
             Ok(packed)

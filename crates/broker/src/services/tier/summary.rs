@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use state::{State, TierSegment};
 
-use crate::base::StartError;
+use crate::base::{Role, StartError};
 use crate::log::Replica;
 use crate::log::history::upload_of;
 
@@ -42,7 +42,8 @@ pub(crate) fn needed_objects(state: &State) -> Vec<String> {
     state.tier.segments.values().flat_map(objects_of).collect()
 }
 
-/// Checks that `tierUrl` names the bucket that contains the tiered messages, if there are any.
+/// Checks that `tierUrl` names the bucket that contains the tiered messages, if there are any. A
+/// replica that can follow starts anyway, because it may be needed for a quorum or a promotion.
 ///
 /// # Errors
 /// Returns an error that names the recorded URL.
@@ -53,6 +54,12 @@ pub(crate) fn check_url(replica: &Replica) -> Result<(), StartError> {
     // URL. It receives both with the leader's snapshot.
     let is_unknown = recorded.is_empty() && url.is_some();
     if count == 0 || is_unknown || url == Some(recorded.as_str()) {
+        return Ok(());
+    }
+    let config = replica.config();
+    if config.peers.is_some() || config.role == Role::Slave || !replica.is_leader() {
+        tracing::error!("this replica cannot read the tiered messages; set tierUrl={recorded}");
+        replica.store.set_tiered(None);
         return Ok(());
     }
     let cause = format!(

@@ -34,7 +34,7 @@ const CONDITIONAL: [&str; 16] = [
     "hotfire_grpc_call_seconds",
     "hotfire_quota_delayed_total",
     "hotfire_replica_behind_bytes",
-    "hotfire_tier_stored_bytes",
+    "hotfire_tier_other_histories",
     "rocketmq_brokeruntime_earliest_message_timestamp",
     "rocketmq_commit_messages_total",
     "rocketmq_consumer_lag_latency",

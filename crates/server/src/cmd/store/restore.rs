@@ -8,7 +8,7 @@ use broker::{RestoreError, RestoreOptions, Restored};
 use clap::Args;
 use indicatif::HumanBytes;
 use serde_json::json;
-use text::{format_duration, grouped, utc};
+use text::{Position, format_duration, grouped, utc};
 use tier::StoreId;
 
 use super::progress::Progress;
@@ -34,15 +34,27 @@ pub(crate) struct StoreRestoreArgs {
     /// option for a drill
     #[arg(long)]
     pub(crate) take_over: bool,
+    /// Restore the state at this time, such as 2027-01-01T09:00:00Z, or 10m for ten minutes ago. The
+    /// backup reaches back by tierDeleteDelay [default: the end of the backup]
+    #[arg(long, value_name = "TIME", value_parser = past_time)]
+    pub(crate) until: Option<u64>,
     /// Print the result as a JSON object
     #[arg(long)]
     pub(crate) json: bool,
 }
 
+fn past_time(text: &str) -> Result<u64, String> {
+    match text.parse::<Position>()? {
+        Position::Time(ms) => Ok(ms),
+        _ => Err("expected a time, such as 2027-01-01T09:00:00Z or 10m".to_owned()),
+    }
+}
+
 /// Restores the store and prints a summary.
 ///
 /// # Errors
-/// Fails with exit code 2 if the settings or options are invalid, or 1 if the restore fails.
+/// Fails with exit code 2 if the settings or options are invalid, or 1 if the restore fails or a
+/// drill finds that packs are missing.
 pub(crate) async fn run(args: StoreRestoreArgs) -> Result<(), Failure> {
     let settings = config::load(Role::Broker, args.config.file.as_deref(), &args.config.set)?;
     if settings.text("tierUrl").is_empty() {
@@ -57,6 +69,7 @@ pub(crate) async fn run(args: StoreRestoreArgs) -> Result<(), Failure> {
     let runtime = open_broker_runtime(&data, &config)?;
     let mut options = RestoreOptions::default();
     (options.store_id, options.take_over) = (args.store_id, args.take_over);
+    options.until_ms = args.until;
     let (started, mut progress) = (runtime.clock.monotonic(), None);
     let report = |done, total| {
         let bar = progress.get_or_insert_with(|| Progress::start(&runtime, total));
@@ -68,7 +81,15 @@ pub(crate) async fn run(args: StoreRestoreArgs) -> Result<(), Failure> {
     }
     let restored = restored.map_err(|error| to_failure(&data, &error))?;
     let elapsed = runtime.clock.monotonic().since(started);
-    output::write(render(&args, &data, &restored, elapsed).as_bytes()).map(drop)
+    output::write(render(&args, &data, &restored, elapsed).as_bytes())?;
+    // A recovery must continue with the remaining messages.
+    if restored.missing_objects > 0 && !args.take_over {
+        return Err(Failure::new("the store was restored, but the backup is incomplete").remedy(
+            "put the missing objects back, and check the bucket's lifecycle rules. `hotfire tier \
+             status --verify` lists the objects",
+        ));
+    }
+    Ok(())
 }
 
 fn to_failure(data: &Path, error: &RestoreError) -> Failure {
@@ -80,6 +101,9 @@ fn to_failure(data: &Path, error: &RestoreError) -> Failure {
         }
         RestoreError::NotEmpty { .. } => failure
             .remedy("move the directory aside, or pass --data DIR with an empty directory")
+            .usage_error(),
+        RestoreError::TooEarly { .. } => failure
+            .remedy("pass a later time to --until, or select an earlier store with --store-id")
             .usage_error(),
         RestoreError::Config(_) => failure.usage_error(),
         RestoreError::Bucket(_) | RestoreError::Store(_) => {
@@ -102,6 +126,7 @@ fn render(args: &StoreRestoreArgs, data: &Path, restored: &Restored, elapsed: Du
             "logEnd": log_end,
             "lastRecordMs": last_record_ms,
             "endAfterGap": end_after_gap,
+            "missingObjects": restored.missing_objects,
             "tookOver": args.take_over,
             "seconds": elapsed.as_secs_f64(),
         });
@@ -123,6 +148,12 @@ fn render(args: &StoreRestoreArgs, data: &Path, restored: &Restored, elapsed: Du
              offset {} were not restored",
             grouped(log_end),
             grouped(end)
+        ));
+    }
+    if restored.missing_objects > 0 {
+        lines.push(format!(
+            "warning: {} indexes and packs are missing from the bucket, so reads of their messages fail",
+            grouped(restored.missing_objects)
         ));
     }
     lines.push(

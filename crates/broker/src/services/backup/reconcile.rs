@@ -1,0 +1,287 @@
+//! Selects the store id under which a leader may write, before it writes.
+//!
+//! | The bucket has | The leader |
+//! |---|---|
+//! | A prefix of its log | Continues |
+//! | Records that its log lacks, or a newer epoch when its role begins | Forks: continues under a new id |
+//! | A backup, while the store is new | Rejects sends |
+//! | A takeover, or a newer epoch that appears later | Is fenced |
+//!
+//! A copy of an idle store finds a prefix of its log, and fences the original. A fenced leader
+//! therefore commits and uploads one record, which a deposed leader cannot do. The copy lacks that
+//! record, so it forks, and its marker lifts the fence.
+
+use std::collections::BTreeSet;
+
+use runtime::Monotonic;
+use state::Change;
+use tier::{ForkKey, HeadKey, StoreId, TierError, WriterId, keys};
+
+use super::catalog;
+use super::policy::new_store_id;
+use crate::base::Refusal;
+use crate::log::StateLog;
+use crate::log::tier::{Fence, SendGate, Tier};
+use crate::services::tier::comparison::{Comparison, compare};
+
+/// The first record version with `tierDirectory`.
+const DIRECTORY_SINCE: u32 = 4;
+
+/// The reason why a leader may not write to the bucket yet.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReconcileError {
+    #[error(transparent)]
+    Bucket(#[from] TierError),
+    #[error("failed to record the store's identity: {0}")]
+    Record(String),
+    #[error("tierUrl must be {0}, where the tiered messages are stored")]
+    WrongUrl(String),
+    #[error(
+        "{url} has none of this store's objects; restart with the previous brokerClusterName, \
+         brokerName and tierEndpoint. If the objects are lost, run `hotfire tier new-history {name}`"
+    )]
+    WrongDirectory { url: String, name: String },
+    #[error("{0}")]
+    Unrestored(String),
+}
+
+impl From<Refusal> for ReconcileError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Record(refusal.remark)
+    }
+}
+
+/// Reconciles one leader with the bucket.
+pub(super) struct Reconciler<'a> {
+    log: &'a StateLog,
+    tier: &'a Tier,
+    writer: WriterId,
+    /// True once this leader has written under its store id.
+    has_begun: bool,
+    /// True once the configured names lead a restore to the store's directory.
+    is_linked: bool,
+    /// The id of a fork that has not been completed.
+    next_id: Option<StoreId>,
+    fenced_since: Option<Monotonic>,
+    /// The newer leader against whose fence this leader has committed a record.
+    contested: Option<WriterId>,
+}
+
+impl<'a> Reconciler<'a> {
+    /// Returns `None` unless this replica leads.
+    pub(super) fn new(log: &'a StateLog, tier: &'a Tier) -> Option<Self> {
+        Some(Self {
+            log,
+            tier,
+            writer: log.writer_id()?,
+            has_begun: false,
+            is_linked: false,
+            next_id: None,
+            fenced_since: None,
+            contested: None,
+        })
+    }
+
+    /// Returns true if [`Reconciler::reconcile`] must not wait for the next listing.
+    pub(super) fn is_urgent(&self) -> bool {
+        let lacks_directory = self.can_record_directory();
+        let status = self.tier.status.lock();
+        status.wants_new_history
+            || self.next_id.is_some()
+            || status.fence.is_none() && (!status.is_reconciled || lacks_directory)
+    }
+
+    /// Returns true if this leader may upload chunks and heads.
+    pub(super) fn may_upload(&self) -> bool {
+        let status = self.tier.status.lock();
+        let newer = status.fence.as_ref().and_then(|fence| fence.writer);
+        status.is_reconciled || newer.is_some() && newer == self.contested
+    }
+
+    /// Compares the bucket with the log, and forks if necessary. Returns the listing of the store id
+    /// under which the leader continues.
+    pub(super) async fn reconcile(&mut self) -> Result<Comparison, ReconcileError> {
+        let identified = self.identify().await;
+        self.tier.status.lock().open_pending_gate();
+        let store = identified?;
+        if self.next_id == Some(store) {
+            self.finish_fork();
+        }
+        let mut comparison = compare(self.log, self.tier, store).await?;
+        if self.must_fork(&comparison) {
+            let fork = self.fork(&comparison).await?;
+            comparison = compare(self.log, self.tier, fork).await?;
+        }
+        let fence = self.tier.status.lock().fence.clone();
+        if let Some(fence) = fence {
+            self.contest(comparison.store, &fence).await?;
+            return Ok(comparison);
+        }
+        self.record_directory().await?;
+        self.fenced_since = None;
+        self.has_begun = true;
+        let mut status = self.tier.status.lock();
+        status.is_reconciled = status.fence.is_none();
+        Ok(comparison)
+    }
+
+    /// Makes the epoch durable and returns the store id, which the first leader chooses.
+    async fn identify(&mut self) -> Result<StoreId, ReconcileError> {
+        let log = self.log;
+        if let Err(cause) = log.save_tier_epoch(self.tier).await {
+            // Only a release frees a full disk. If the epoch is lost, the next leader forks.
+            log.store.disk_full().ok_or(ReconcileError::Record(cause))?;
+        }
+        if !self.has_begun || self.next_id.is_some() {
+            // The record of an earlier attempt may still be committed.
+            log.wait(log.last()).await?;
+        }
+        let is_requested = self.tier.status.lock().wants_new_history;
+        if log.is_new_store() && !is_requested {
+            self.check_for_backup().await?;
+        }
+        self.tier.status.lock().set_send_gate(SendGate::Open);
+        let state = log.state().tier.clone();
+        let known = log.store_id();
+        if let Some(store) = known.filter(|_| state.url == self.tier.config.url) {
+            if state.directory.is_none() && !self.has_begun && !is_requested {
+                self.check_directory(&state).await?;
+            }
+            return Ok(store);
+        }
+        if !state.segments.is_empty() {
+            return Err(ReconcileError::WrongUrl(state.url));
+        }
+        let store = known.unwrap_or_else(|| new_store_id(&log.rng, &log.clock));
+        self.record_id(store).await?;
+        self.tier.status.lock().wants_new_history = false;
+        tracing::info!(%store, url = self.tier.config.url, "started the backup");
+        Ok(store)
+    }
+
+    /// Closes a new store to sends if its broker name has a backup.
+    async fn check_for_backup(&self) -> Result<(), ReconcileError> {
+        for bucket in self.tier.bucket.with_former_directories().await? {
+            // A send can have stopped waiting for the listing.
+            if !catalog::list(&bucket).await?.is_empty() && self.log.is_new_store() {
+                self.tier.status.lock().set_send_gate(SendGate::Closed(bucket.url("")));
+                let cause = self.log.unrestored_backup().unwrap_or_default();
+                return Err(ReconcileError::Unrestored(cause));
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the broker was renamed before its directory could be recorded.
+    async fn check_directory(&self, state: &state::Tier) -> Result<(), ReconcileError> {
+        let Some(oldest) = state.segments.first().map(|(_, segment)| segment.store_id) else {
+            return Ok(());
+        };
+        if self.tier.bucket.list_stores().await?.contains(&StoreId(oldest)) {
+            return Ok(());
+        }
+        let url = self.tier.bucket.url("");
+        Err(ReconcileError::WrongDirectory { url, name: self.log.name.clone() })
+    }
+
+    fn can_record_directory(&self) -> bool {
+        self.log.state().tier.directory.is_none()
+            && self.log.supports_version(DIRECTORY_SINCE)
+            && self.log.store.disk_full().is_none()
+    }
+
+    /// Records the directory in the log. After a rename, also records it under the new names.
+    async fn record_directory(&mut self) -> Result<(), ReconcileError> {
+        let directory = self.tier.bucket.directory();
+        if self.can_record_directory() {
+            self.log.submit(vec![Change::TierDirectory { directory: directory.clone() }]).await?;
+        }
+        let configured = keys::directory(&self.log.cluster, &self.log.name);
+        if configured != directory && !self.is_linked {
+            let key = format!("{}{directory}", keys::STORED_IN);
+            self.tier.bucket.in_directory(&configured).put_marker(&key).await?;
+            self.is_linked = true;
+        }
+        Ok(())
+    }
+
+    async fn record_id(&self, store: StoreId) -> Result<(), Refusal> {
+        let url = self.tier.config.url.clone();
+        let change = Change::TierStart { store_id: store.0, url, takes_over: false };
+        self.log.submit(vec![change]).await.map(drop)
+    }
+
+    /// Returns true if `newer` was promoted in place of this master, which will then step down.
+    fn is_promoted(&self, newer: WriterId) -> bool {
+        self.log.config().peers.is_none()
+            && newer.epoch / ha::PROMOTION > self.writer.epoch / ha::PROMOTION
+    }
+
+    fn must_fork(&self, comparison: &Comparison) -> bool {
+        let status = self.tier.status.lock();
+        let has_marker = comparison.forks.iter().any(|marker| marker.writer == self.writer);
+        let has_conflict = match &status.fence {
+            None => comparison.diverged.is_some(),
+            Some(Fence { writer: None, .. }) => false,
+            Some(Fence { writer: Some(newer), .. }) => !self.has_begun && !self.is_promoted(*newer),
+        };
+        has_conflict || has_marker || status.wants_new_history || self.next_id.is_some()
+    }
+
+    /// Commits a record that the newer leader lacks. A replaced master first has time to step down,
+    /// but the record still precedes the newer leader's first deletion.
+    async fn contest(&mut self, store: StoreId, fence: &Fence) -> Result<(), Refusal> {
+        let Some(newer) = fence.writer.filter(|_| fence.writer != self.contested) else {
+            return Ok(());
+        };
+        let now = self.log.clock.monotonic();
+        let fenced_for = now.since(*self.fenced_since.get_or_insert(now));
+        if !self.is_promoted(newer) || fenced_for >= self.tier.config.delete_delay / 4 {
+            self.record_id(store).await?;
+            self.contested = Some(newer);
+        }
+        Ok(())
+    }
+
+    /// Continues under a new id. The markers keep the other history from deleting the shared packs.
+    async fn fork(&mut self, comparison: &Comparison) -> Result<StoreId, ReconcileError> {
+        let Comparison { store, diverged, .. } = *comparison;
+        if self.next_id.is_none() {
+            // A deposed leader cannot commit this record, and so leaves no marker.
+            self.record_id(store).await?;
+        }
+        let fork = *self.next_id.get_or_insert(new_store_id(&self.log.rng, &self.log.clock));
+        let heads = comparison.heads.iter().filter_map(|object| HeadKey::parse(&object.key));
+        let mut writers: BTreeSet<WriterId> = heads.map(|head| head.writer).collect();
+        writers.retain(|writer| {
+            diverged.is_some_and(|diverged| diverged < *writer && *writer < self.writer)
+                && !comparison.departed.contains(writer)
+        });
+        writers.insert(self.writer);
+        let offset = self.log.store.appended().reached();
+        for writer in writers {
+            let marker = ForkKey { store, fork, offset, writer };
+            self.tier.bucket.put_marker(&marker.to_string()).await?;
+        }
+        self.record_id(fork).await?;
+        tracing::warn!(
+            previous = %store,
+            store = %fork,
+            "the bucket has another history of this log; continuing under a new store id"
+        );
+        self.finish_fork();
+        Ok(fork)
+    }
+
+    /// Discards the progress under the previous id.
+    fn finish_fork(&mut self) {
+        self.next_id = None;
+        let mut status = self.tier.status.lock();
+        status.wants_new_history = false;
+        status.is_reconciled = false;
+        status.fence = None;
+        status.head = None;
+        status.backed_up_to = None;
+        status.other_histories = None;
+    }
+}
