@@ -13,6 +13,7 @@ pub mod layers;
 pub mod links;
 pub mod log_removal;
 pub mod manifests;
+pub mod object_deletions;
 pub mod pure_crates;
 pub mod selects;
 pub mod sources;

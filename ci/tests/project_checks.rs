@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use ci::manifests::Workspace;
 use ci::sources::{self, Source};
-use ci::{cycles, files, folders, io_crates, layers, links, pure_crates, selects};
+use ci::{
+    cycles, files, folders, io_crates, layers, links, object_deletions, pure_crates, selects,
+};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("ci/ has a parent").to_owned()
@@ -85,6 +87,7 @@ fn sources_pass_the_checks_of_imports_folders_selects_and_files() {
         folders::violations(&workspace, &sources),
         selects::violations(&sources),
         files::violations(&sources),
+        object_deletions::violations(&sources),
     ];
     assert_none(violations.concat());
 }
@@ -222,4 +225,14 @@ fn broken_links_and_anchors_are_detected() {
             "a.md:7: gone.txt: no such file",
         ]
     );
+}
+
+#[test]
+fn deletion_of_an_object_outside_its_module_is_detected() {
+    let count = |name: &str| {
+        let path = format!("crates/broker/src/services/tier/{name}.rs");
+        let text = "fn clean() { bucket.delete_object(key); }".to_owned();
+        object_deletions::violations(&[Source::parse("broker", &path, None, text)]).len()
+    };
+    assert_eq!(["collector", "deletion"].map(count), [1, 0]);
 }

@@ -54,7 +54,9 @@ const OPEN: [Code; 33] = [
 
 /// The samples that fail even for an administrator, because the broker is not in a replica group,
 /// has no expired transaction, or has no message at the queue offset.
-const INAPPLICABLE: [Code; 8] = [
+const INAPPLICABLE: [Code; 10] = [
+    Code::START_TIER_HISTORY,
+    Code::DELETE_TIER_HISTORY,
     Code::DEAD_LETTER_POPPED,
     Code::ACK_MESSAGE,
     Code::INVOKE_BROKER_TO_RESET_OFFSET,
@@ -197,6 +199,9 @@ pub(crate) fn samples(fields: &Value) -> Vec<RemotingCommand> {
         plain(Code::UPDATE_BROKER_CONFIG).with_body("brokerPermission=4"),
         post(Code::PREPARE_QUEUES, json!({ "offsets": [["CG", "New", 0]] })),
         post(Code::GET_DECOMMISSION_STATUS, json!({ "broker": "broker-a" })),
+        post(Code::GET_BACKUP_END, json!({})),
+        post(Code::START_TIER_HISTORY, json!({})),
+        post(Code::DELETE_TIER_HISTORY, json!({ "storeId": "0000000000000001" })),
         post(Code::GET_TIER_STATUS, json!({ "verify": true })),
         post(Code::SET_DECOMMISSION_STATE, json!({ "broker": "broker-a", "state": "draining" })),
         post(

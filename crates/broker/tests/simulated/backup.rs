@@ -1,5 +1,7 @@
 //! The backup of the log to a bucket, and restores from that backup.
 
+mod histories;
+
 use broker::{Broker, BrokerConfig, RestoreError, RestoreOptions, Restored, Role};
 use protocol::body::{TierReport, TierStatusRequestBody};
 use protocol::header::QueryConsumerOffsetRequestHeader;
@@ -100,7 +102,16 @@ impl Site {
     async fn restore_on(&self, at: usize, take_over: bool) -> Result<Restored, RestoreError> {
         let mut options = RestoreOptions::default();
         options.take_over = take_over;
-        let (runtime, config) = (self.control.runtime(&self.node(at)), self.single(at));
+        self.restore_with(at, self.single(at), options).await
+    }
+
+    async fn restore_with(
+        &self,
+        at: usize,
+        config: BrokerConfig,
+        options: RestoreOptions,
+    ) -> Result<Restored, RestoreError> {
+        let runtime = self.control.runtime(&self.node(at));
         let restoring = async move { broker::restore(&runtime, &config, options, |_, _| {}).await };
         self.control.on(&self.node(at), restoring).await.expect("the node is running")
     }

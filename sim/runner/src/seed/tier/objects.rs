@@ -40,14 +40,17 @@ fn number(value: &Value) -> u64 {
 
 /// Replays the manifest's records, and returns every object that it has ever referenced.
 fn references(log: &CompleteLog) -> BTreeMap<String, Reference> {
-    let (mut all, mut store) = (BTreeMap::<String, Reference>::new(), 0);
+    let mut all = BTreeMap::<String, Reference>::new();
+    // The store id of each segment's upload, which changes with a fork.
+    let mut stores = BTreeMap::new();
     for (at_ms, record) in &log.records {
         for add in record.changes("tierAdd") {
             let segment = number(&add["base"])..number(&add["end"]);
             for replaced in all.values_mut().filter(|it| it.segment == segment) {
                 replaced.ended_ms.get_or_insert(*at_ms);
             }
-            store = number(&add["store"]);
+            let store = number(&add["store"]);
+            stores.insert(segment.start, store);
             let packs = (0..number(&add["packs"])).map(|pack| format!("pack-{pack}"));
             for name in packs.chain(["index".to_owned()]) {
                 let reference = Reference { segment: segment.clone(), ended_ms: None };
@@ -55,6 +58,7 @@ fn references(log: &CompleteLog) -> BTreeMap<String, Reference> {
             }
         }
         for drop in record.changes("tierDrop") {
+            let store = stores.get(&number(&drop["base"])).copied().unwrap_or(0);
             let directory = directory(store, &drop);
             let packs = drop["packs"].as_array().into_iter().flatten();
             let packs: Vec<String> = packs.map(|it| format!("{directory}pack-{}", it[0])).collect();
@@ -92,6 +96,13 @@ pub(super) fn check_deletions(bucket: &Bucket, log: &CompleteLog) -> Result<(), 
         }
     }
     Ok(())
+}
+
+/// Returns true if the fork with the marker `forks/ID-OFFSET-WRITER` has written or may read `key`.
+fn is_kept_by(marker: &str, key: &str) -> bool {
+    let [_, offset, writer] = Vec::from_iter(marker.split('-'))[..] else { return false };
+    // All offsets have 20 digits.
+    key.contains(writer) || key.split_once("/segments/").is_some_and(|(_, name)| name < offset)
 }
 
 /// Waits until the objects that are unused at the end of `log` have been deleted.
@@ -134,7 +145,11 @@ pub(super) async fn await_cleanup(tier: &Tier, log: &CompleteLog) -> Result<(), 
         }
         tier.control.sleep(POLL_INTERVAL).await;
         let objects = tier.bucket.objects();
-        unused.retain(|key| objects.contains_key(key));
+        let markers = objects.keys().filter_map(|key| relative(key).strip_prefix(&store));
+        let markers = Vec::from_iter(markers.filter(|name| name.starts_with("forks/")));
+        unused.retain(|key| {
+            objects.contains_key(key) && !markers.iter().any(|marker| is_kept_by(marker, key))
+        });
     }
     Ok(())
 }
