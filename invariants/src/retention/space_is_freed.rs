@@ -23,7 +23,8 @@ const CLAIM: Claim = Claim {
     source: "fileReservedTime, diskSpaceCleanForciblyRatio; RocketMQ 28a6b2a (#1778): one \
              undeletable file blocks all other deletions",
     limits: "The last two segments with messages are exempt. Covers nodes that have run for a minute, \
-             with no disk error since startup and no clock fault on them or their leader. \
+             with no disk error since startup and no clock fault on them, on their leader, or on \
+             so many members that no running quorum has the right time. \
              Does not check the age of a \
              segment whose records are unknown. Tolerates disk usage of one percent above the \
              ratio. With a tier, a pending transaction expires after fileReservedTime.",
@@ -69,7 +70,21 @@ fn can_be_checked(world: &World<'_>, node: &str, now_ms: u64) -> bool {
         let at_rest = !entry.fault.is_disk_error();
         at_rest && (entry.fault.code() == "RT" || entry.at_ms + FREED_MS_MAX < now_ms)
     });
-    runs && is_calm && !world.had_wrong_clock(node)
+    runs && is_calm && !world.had_wrong_clock(node) && quorum_has_the_time(world, node)
+}
+
+/// Returns false if `node` is in a replica group whose running members with correct clocks are not a
+/// quorum. The leader then cannot distinguish a correct clock from a wrong clock.
+fn quorum_has_the_time(world: &World<'_>, node: &str) -> bool {
+    let replicas = world.copies_with(node);
+    let mut brokers = world.cluster.values();
+    let is_group = brokers.any(|broker| {
+        broker.replication == crate::cluster::Replication::Raft && broker.copies == replicas
+    });
+    let correct = replicas.iter().filter(|replica| {
+        world.ledger.down(&replica.node).is_none() && !world.had_wrong_clock(&replica.node)
+    });
+    !is_group || correct.count() > replicas.len() / 2
 }
 
 /// A CommitLog segment that retention may delete.

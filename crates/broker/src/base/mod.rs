@@ -8,6 +8,7 @@ pub(crate) mod limiter;
 pub(crate) mod pause;
 pub(crate) mod properties;
 pub(crate) mod response;
+pub(crate) mod retention_inputs;
 pub(crate) mod table_file;
 pub(crate) mod trusted_time;
 

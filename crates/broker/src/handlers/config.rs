@@ -9,13 +9,15 @@ use store::FlushMode;
 use crate::base::config::settings;
 use crate::base::{BrokerConfig, HandlerResult, success};
 use crate::handlers::context::Context;
+use crate::handlers::retention;
 
 /// Returns the settings as `name=value` lines.
-pub(crate) fn serve(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+pub(crate) async fn serve(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let state = format!("{}={}\n", DecommissionState::SETTING, cx.decommission_state().name());
     let mut reply = success(request).with_body(text(&cx.config(), cx.role.id) + &state);
     let version = cx.state().topics.data_version().encode();
     reply.ext_fields.insert("version", String::from_utf8_lossy(&version));
+    retention::add_preview(cx, None, request, &mut reply).await?;
     Ok(reply.into())
 }
 

@@ -2,11 +2,13 @@
 
 use crate::base::finding::Finding;
 use crate::handlers::context::Context;
+use crate::services::holds;
 
 async fn collect(cx: &Context) -> Vec<Finding> {
     let mut findings = Vec::new();
     findings.extend(cx.store.set_aside().into_iter().map(set_aside));
     findings.extend(crate::services::backup::findings::collect(cx));
+    findings.extend(holds::findings::collect(cx));
     findings
 }
 

@@ -30,6 +30,7 @@ pub(crate) mod quotas;
 pub(crate) mod relay;
 pub(crate) mod requests;
 pub(crate) mod reset_offset;
+pub(crate) mod retention;
 pub(crate) mod runtime_info;
 pub(crate) mod scaling;
 pub(crate) mod send;

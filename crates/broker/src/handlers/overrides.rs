@@ -18,6 +18,7 @@ use crate::base::config::settings;
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::authorize::Grant;
 use crate::handlers::context::{ActiveRole, Context, Leader};
+use crate::handlers::retention::{self, Target};
 use crate::services::cluster::forward::{self, Upstream};
 use crate::services::cluster::registration;
 use crate::services::overrides::edits::VIA_FILE;
@@ -35,7 +36,7 @@ const LOCAL_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Handles UPDATE_BROKER_CONFIG (25). Changes nothing if any setting is invalid.
 pub(crate) async fn change_settings(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let (own, changes) = (&cx.reconciler.settings, update::parse(request)?);
-    update::validate(&cx.config(), &changes)?;
+    let reserved_ms = update::validate(&cx.config(), &changes)?.store.retention.reserved_ms;
     let (local, shared): (Vec<_>, Vec<_>) = changes.iter().partition(|it| settings::is_local(it.0));
     let route = if shared.is_empty() { Route::Local } else { route(cx, request)? };
     let leader = match route {
@@ -56,7 +57,11 @@ pub(crate) async fn change_settings(cx: &Context, request: &RemotingCommand) -> 
     let setting =
         |(name, value): (&str, &str)| Override::Setting { name: name.into(), value: value.into() };
     let values = shared.into_iter().map(setting).collect();
-    let committed = commit(cx, leader, request, values, receiver(cx, request)).await?;
+    let sets_retention = changes.iter().any(|(name, _)| *name == protocol::retention::SETTING);
+    let target = sets_retention.then_some(Target::Default(reserved_ms));
+    let committing = Box::pin(commit(cx, leader, request, values, receiver(cx, request)));
+    let committed =
+        retention::with_holds(&leader.log, request, target.as_slice(), committing).await?;
     if forwarded_by(request).is_none() {
         update::apply(own, &local).await?;
     }

@@ -197,7 +197,7 @@ request_table! {
     GET_ALL_TOPIC_CONFIG => Any, Unaudited, Other, Ok(topics::all(&cx.tables, request));
     GET_SYSTEM_TOPIC_LIST_FROM_BROKER => Any, Unaudited, Other,
         Ok(topics::system_names(cx, request));
-    GET_TOPIC_CONFIG => Any, Unaudited, Other, topics::get(&cx.tables, request);
+    GET_TOPIC_CONFIG => Any, Unaudited, Other, topics::get(&cx.tables, request).await;
     UPDATE_AND_CREATE_TOPIC_LIST => Leader, Audited, Other,
         topics::serve_list(cx, cx.leader()?, request).await;
     UPDATE_AND_CREATE_SUBSCRIPTIONGROUP => Leader, Audited, Other,
@@ -218,7 +218,7 @@ request_table! {
         clean::unused_topics(cx, cx.leader()?, request).await;
 
     // Configuration and statistics
-    GET_BROKER_CONFIG => Any, Unaudited, Other, config::serve(cx, request);
+    GET_BROKER_CONFIG => Any, Unaudited, Other, config::serve(cx, request).await;
     UPDATE_BROKER_CONFIG => AnyOrLeader, Audited, Other, change_settings(cx, request).await;
     VIEW_BROKER_STATS_DATA => Any, Unaudited, Other, runtime_info::view(cx, request);
     GET_BROKER_RUNTIME_INFO => Any, Unaudited, Other, runtime_info::serve(cx, request).await;

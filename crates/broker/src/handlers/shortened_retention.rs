@@ -6,7 +6,9 @@ use protocol::body::{CreateTopicListRequestBody, TopicConfig};
 use protocol::{RemotingCommand, RequestCode};
 
 use crate::handlers::attributes;
+use crate::handlers::retention::consent;
 use crate::log::Replica;
+use crate::services::holds::change::Consent;
 
 type Attributes = BTreeMap<String, String>;
 
@@ -17,7 +19,9 @@ pub(crate) fn shortened_topics(replica: &Replica, request: &RemotingCommand) -> 
         let Some(known) = replica.state().topics.get(topic) else { return false };
         alter(&known.attributes).is_ok_and(|attributes| {
             let next = TopicConfig { attributes, ..TopicConfig::default() }.retention();
-            next.unwrap_or(replica.default_retention()) < replica.retention_of(topic)
+            // An update that repeats a postponed retention deletes nothing, unless it confirms it.
+            let applies = next != known.retention() || consent(request) == Consent::Confirmed;
+            applies && next.unwrap_or(replica.default_retention()) < replica.retention_of(topic)
         })
     };
     match request.request_code() {

@@ -20,6 +20,8 @@ use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::attributes;
 use crate::handlers::context::{Context, Leader};
 use crate::handlers::paging;
+use crate::handlers::retention::{self, Target};
+use crate::log::Ticket;
 use crate::services::cluster::registration::wait_until_registered;
 use crate::services::metadata::Tables;
 use crate::services::pop::retry_topic;
@@ -43,7 +45,7 @@ pub(crate) async fn serve(
     let current = known.map(|known| known.attributes.clone()).unwrap_or_default();
     let config = wanted(header, &current)?;
     expiry::check_retention(cx, &config)?;
-    let ticket = cx.tables.put_topics(&leader.log, vec![config]).await?;
+    let ticket = put(cx, leader, request, vec![config]).await?;
     wait_until_registered(&cx.registrar).await;
     leader.log.check_replicated(ticket)?;
     Ok(success(request).into())
@@ -69,10 +71,25 @@ pub(crate) async fn serve_list(
         expiry::check_retention(cx, &config)?;
         updated.insert(name, config);
     }
-    let ticket = cx.tables.put_topics(&leader.log, updated.into_values().collect()).await?;
+    let ticket = put(cx, leader, request, updated.into_values().collect()).await?;
     wait_until_registered(&cx.registrar).await;
     leader.log.check_replicated(ticket)?;
     Ok(success(request).into())
+}
+
+/// Commits `configs`, with the holds that their retentions need.
+async fn put(
+    cx: &Context,
+    leader: &Leader,
+    request: &RemotingCommand,
+    configs: Vec<TopicConfig>,
+) -> Result<Ticket, Refusal> {
+    let targets: Vec<_> = configs
+        .iter()
+        .map(|config| Target::Topic(&config.topic_name, config.retention()))
+        .collect();
+    let commit = cx.tables.put_topics(&leader.log, configs.clone());
+    retention::with_holds(&leader.log, request, &targets, commit).await
 }
 
 /// Creates a missing topic as a first send would, and responds once the topic is registered.
@@ -142,13 +159,15 @@ pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
 }
 
 /// Returns the configuration of one topic.
-pub(crate) fn get(tables: &Tables, request: &RemotingCommand) -> HandlerResult {
+pub(crate) async fn get(tables: &Tables, request: &RemotingCommand) -> HandlerResult {
     let header: TopicRequestHeader = request.header()?;
     let config = tables.topic(&header.topic).ok_or_else(|| {
         let remark = format!("No topic in this broker. topic: {}", header.topic);
         Refusal::new(ResponseCode::TOPIC_NOT_EXIST, remark)
     })?;
-    Ok(success(request).with_body(config.encode()).into())
+    let mut response = success(request).with_body(config.encode());
+    retention::add_preview(tables, Some(&header.topic), request, &mut response).await?;
+    Ok(response.into())
 }
 
 /// Returns the names of the system topics.

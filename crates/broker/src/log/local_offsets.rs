@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use serde::de::IgnoredAny;
 use state::{Fences, Offsets, QueueKey, QueueTable, Scope};
 
 use crate::log::mark;
@@ -22,7 +23,7 @@ impl PendingCommits {
 
     /// Decodes the commits of a follower whose log ends at `end`. Older versions send no position.
     pub(crate) fn decode(text: &[u8], end: u64) -> Result<Self, String> {
-        let position = mark::read::<()>(text)?.map_or(end, |mark| mark.position);
+        let position = mark::read::<IgnoredAny>(text)?.map_or(end, |mark| mark.position);
         Ok(Self { offsets: Offsets::from_json(text).map_err(|error| error.to_string())?, position })
     }
 }

@@ -9,6 +9,7 @@ use runtime::sync::{Mutex, Stop, Watermark};
 use state::{Change, Effect, Effects, QueueTable, Record, State, queue_key};
 use store::QueueStarts;
 
+use crate::base::retention_inputs::RetentionInputs;
 use crate::base::trusted_time::TrustedTime;
 use crate::log::checks::check_effect;
 use crate::log::compat_files::CompatFiles;
@@ -80,6 +81,9 @@ pub(crate) struct Machine {
     pub(crate) must_reopen: Stop,
     /// The time for expiry. Followers sample it too, because they can become the leader.
     pub(crate) trusted_time: TrustedTime,
+    pub(crate) retention_inputs: Mutex<RetentionInputs>,
+    /// Serializes a leader's changes of retention times and holds.
+    pub(crate) retention_changes: tokio::sync::Mutex<()>,
 }
 
 impl Machine {

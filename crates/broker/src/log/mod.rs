@@ -32,6 +32,7 @@ pub(crate) mod machine;
 pub(crate) mod mark;
 pub(crate) mod pending_work;
 pub(crate) mod replica;
+pub(crate) mod retention;
 pub(crate) mod snapshot;
 pub(crate) mod state_log;
 pub(crate) mod system_topics;

@@ -69,6 +69,9 @@ impl Snapshots {
 
     /// Adopts a leader's state despite its gap. The new base makes each follower install that state.
     pub(super) fn accept_gap(&self) {
+        if self.machine.lineage.lock().gap == Some(Gap::LostFiles) {
+            self.hold_after_lost_tables();
+        }
         let (mut local, mut lineage) = (self.machine.local.lock(), self.machine.lineage.lock());
         let cause = lineage.defect();
         if lineage.gap.take().is_some() {

@@ -22,7 +22,7 @@ use crate::log::applier::Cursor;
 use crate::log::deduplication::Deduplicator;
 use crate::log::last_run::LastRun;
 use crate::log::tier::Tier;
-use crate::log::{Replica, load};
+use crate::log::{Replica, load, retention};
 use crate::node::metrics::http;
 use crate::node::role::{RoleConfig, RunningRole};
 use crate::node::service::BrokerService;
@@ -529,7 +529,6 @@ async fn open_shared(
         progress.map_or(0, |offset| offset.max(0) as u64)
     });
     store.retain_from(saved.position);
-    store.enable_retention();
     let startup = Startup {
         wall_ms: clock.now_ms(),
         at: clock.monotonic(),
@@ -563,6 +562,7 @@ async fn open_shared(
         draining: Stop::new(),
         pause: Pause::new(),
     };
+    retention::rules::enable(&replica).await;
     Ok(Shared {
         latest: Arc::new(ArcSwap::from_pointee(replica)),
         cursor,

@@ -13,7 +13,7 @@ use crate::log::{digest_writer, gaps};
 use crate::services::cluster::registration;
 use crate::services::consume::lost_tail;
 use crate::services::retention::Retention;
-use crate::services::{expiry, transactions};
+use crate::services::{expiry, holds, transactions};
 
 /// A snapshot is written early after this many log bytes, because startup must scan them.
 const SNAPSHOT_DISTANCE: u64 = 256 << 20;
@@ -290,7 +290,8 @@ pub(crate) async fn check_transactions(leader: Arc<Leader>) {
 pub(crate) async fn lead_retention(leader: Arc<Leader>) {
     if becomes_ready(&leader).await {
         let segments = Retention::run(leader.log.clone(), leader.transactions.clone());
-        race(segments, expiry::keep_expiring(&leader.log)).await;
+        let deleting = race(segments, expiry::keep_expiring(&leader.log));
+        race(holds::task::keep_updating(&leader.log), deleting).await;
     }
 }
 

@@ -23,6 +23,7 @@ use crate::log::chunks::{self, Received};
 use crate::log::lineage::Gap;
 use crate::log::local_offsets::PendingCommits;
 use crate::log::replica::ResolvedRole;
+use crate::log::retention::reports;
 use crate::log::tier::REPLICA_STATE_FILE;
 use crate::log::{Replica, legacy};
 use crate::node::known_logs;
@@ -472,7 +473,8 @@ impl ha::Tables for ReplicatedTables {
     }
 
     fn commits(&self, again: bool) -> Option<Bytes> {
-        self.context().ok()?.machine.pending_commits(again).map(|it| it.encode())
+        let cx = self.context().ok()?;
+        reports::encode(&cx, again).or_else(|| Some(cx.machine.pending_commits(again)?.encode()))
     }
 
     fn foreign_master(&self) -> Boxed<'_, Foreign> {
@@ -534,9 +536,12 @@ impl ha::Tables for ReplicatedTables {
         let Some(leader) = self.context().ok().and_then(|cx| cx.as_leader().cloned()) else {
             return true;
         };
+        reports::receive(&leader, text);
         PendingCommits::decode(text, end)
             .inspect_err(|error| tracing::warn!(error, "failed to parse a slave's offset commits"))
             .ok()
-            .is_none_or(|commits| leader.log.merge(&commits))
+            .is_none_or(|commits| {
+                commits.offsets.committed.is_empty() || leader.log.merge(&commits)
+            })
     }
 }

@@ -20,6 +20,7 @@ use crate::handlers::context::{ActiveRole, Context, Leader, Shared};
 use crate::log::applier::{Applier, Cursor};
 use crate::log::deduplication::Deduplicator;
 use crate::log::replica::ResolvedRole;
+use crate::log::retention::file_history;
 use crate::log::snapshot::Snapshots;
 use crate::log::{Replica, StateLog, Writer, gaps, load};
 use crate::node::replication::{self, ReplicatedTables};
@@ -167,6 +168,7 @@ impl RunningRole {
         jobs.push(tasks.spawn("broker.verify", jobs::verify_state(cx.clone())));
         jobs.push(tasks.spawn("broker.expiry", jobs::expire_clients(cx.clone())));
         jobs.push(tasks.spawn("broker.disk_space", yield_to_free_space(Replica::clone(cx))));
+        jobs.push(tasks.spawn("broker.file_history", file_history::save(Replica::clone(cx))));
         jobs.push(tasks.spawn("broker.scrub", jobs::scrub_log(cx.clone())));
         jobs.push(tasks.spawn("broker.statistics", jobs::sample_statistics(cx.clone())));
         jobs.push(tasks.spawn("broker.overrides", jobs::write_overrides(cx.clone())));

@@ -16,10 +16,9 @@ use state::Change;
 use crate::base::Refusal;
 use crate::base::trusted_time::JUMP_WAIT;
 use crate::log::history::is_tiered_topic;
+use crate::log::retention::rules::CHECKS_PER_RETENTION;
 use crate::log::{Replica, StateLog};
 
-/// The number of times that a topic is checked within its retention.
-const CHECKS_PER_RETENTION: u32 = 100;
 /// The first record version with `expire`.
 const EXPIRY_SINCE: u32 = 3;
 /// An upper bound on the length of an `expire` record without its queues.
@@ -29,19 +28,6 @@ const QUEUE_LEN_MAX: usize = 32;
 
 /// The queue offsets of the newly expired messages of a topic, by queue ID.
 type Expired = BTreeMap<u32, Range<u64>>;
-
-impl Replica {
-    /// Returns the retention of the topics that have none of their own.
-    pub(crate) fn default_retention(&self) -> Duration {
-        Duration::from_millis(self.config().store.retention.reserved_ms)
-    }
-
-    /// Returns the time for which a topic keeps its messages.
-    pub(crate) fn retention_of(&self, topic: &str) -> Duration {
-        let own = self.state().topics.get(topic).and_then(|it| it.retention());
-        own.unwrap_or_else(|| self.default_retention())
-    }
-}
 
 /// Returns true if messages can outlive their segments, so that only `expire` records delete them.
 fn expires_all_topics(replica: &Replica) -> bool {
@@ -100,9 +86,9 @@ pub(crate) async fn expire_now(
 /// Returns an error that names `tierUrl` if the segments are deleted earlier.
 pub(crate) fn check_retention(replica: &Replica, config: &TopicConfig) -> Result<(), Refusal> {
     let (topic, limit) = (&config.topic_name, replica.default_retention());
-    let is_too_long = config
-        .retention()
-        .is_some_and(|retention| retention > limit && retention != replica.retention_of(topic));
+    let is_too_long = config.retention().is_some_and(|retention| {
+        retention > limit && retention != replica.configured_retention(topic)
+    });
     if is_too_long && !expires_all_topics(replica) {
         return Err(Refusal::system(format!(
             "the retention of {topic} exceeds fileReservedTime, which is {} hours; set tierUrl to \
@@ -176,7 +162,7 @@ async fn expire<'a>(log: &StateLog, topics: &'a [String]) -> Result<Vec<&'a str>
 
 /// Returns the expired messages of a topic, and false if a queue could not be searched.
 async fn find_expired(replica: &Replica, topic: &str, retention: Duration) -> (Expired, bool) {
-    let now_ms = replica.machine.trusted_time.now_ms(&replica.clock);
+    let Some(now_ms) = replica.trusted_now_ms(retention) else { return (Expired::new(), false) };
     let cutoff_ms = now_ms.saturating_sub(retention.as_millis() as u64);
     let (mut expired, mut is_complete) = (Expired::new(), true);
     for queue_id in replica.store.next_offsets(topic).into_keys() {

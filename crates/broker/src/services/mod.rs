@@ -8,6 +8,7 @@ pub(crate) mod consume;
 pub(crate) mod decommission;
 pub(crate) mod delay;
 pub(crate) mod expiry;
+pub(crate) mod holds;
 pub(crate) mod metadata;
 pub(crate) mod overrides;
 pub(crate) mod pop;

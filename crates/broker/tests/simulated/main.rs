@@ -52,6 +52,7 @@ mod replicas;
 mod replicated_accounts;
 mod replicated_state;
 mod reset;
+mod retention_mistakes;
 mod retry;
 mod scaling;
 mod scene;

@@ -6,6 +6,7 @@
 //! replicated state to the start of its local part is in a pack. A message that is not found there
 //! is therefore an error, and never a reason to move a consumer.
 
+mod expiry;
 mod keys;
 mod read;
 mod times;

@@ -83,21 +83,6 @@ impl History<'_> {
         Ok(later.saturating_sub(is_upper.into()).max(self.first_offset(queue)))
     }
 
-    /// Like [`store::Store::first_unexpired`], for both tiers.
-    pub(crate) async fn first_unexpired(
-        &self,
-        queue: &QueueHandle,
-        cutoff_ms: u64,
-    ) -> Result<u64, Refusal> {
-        // The store is searched first, because a segment can move to the bucket in between.
-        let local = self.replica.store.first_unexpired(queue, cutoff_ms).await?.0;
-        self.check_manifest(queue)?;
-        if !self.starts_in_tier(queue).await {
-            return Ok(local);
-        }
-        Ok(self.first_tiered_since(queue, cutoff_ms).await?.map_or(local, |it| it.min(local)))
-    }
-
     /// Returns the first offset whose message may have been stored at or after `time_ms`, or `None` if
     /// all packed messages of the queue are older. Usually reads one index and at most one block.
     async fn first_tiered_since(

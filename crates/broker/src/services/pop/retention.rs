@@ -79,7 +79,7 @@ impl Pops {
         };
         let queue = self.store.queue(of.topic, of.queue_id);
         let retention_ms = self.retention_of(of.topic).as_millis() as u64;
-        let now_ms = self.machine.trusted_time.now_ms(&self.clock);
+        let now_ms = self.trusted_now_ms(self.retention_of(of.topic)).unwrap_or(0);
         let cutoff_ms = now_ms.saturating_sub(retention_ms).saturating_sub(POSTPONED_MS_MAX);
         let from = self.history().first_unexpired(&queue, cutoff_ms).await?;
         let now = self.clock.monotonic();

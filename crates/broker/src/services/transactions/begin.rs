@@ -39,7 +39,7 @@ pub(crate) fn register_half(
     immunity_ms: u64,
 ) -> bool {
     // Add 1 ms, because both clocks truncate to whole milliseconds.
-    let wait_ms = immunity_ms.min(age_ms_max(&service.config()));
+    let wait_ms = immunity_ms.min(age_ms_max(service));
     let check_ms = monotonic_ms(&service.clock).saturating_add(wait_ms).saturating_add(1);
     let half = HalfMessage::new(location.physical.0, check_ms);
     let mut half_messages = service.half_messages();

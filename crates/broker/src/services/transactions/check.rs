@@ -93,8 +93,11 @@ async fn check(service: &Transactions, queue_offset: u64, half: HalfMessage) {
         return;
     }
     // Retention uses the wall clock.
-    let aside_ms = view.store_timestamp.saturating_add(age_ms_max(&service.config()));
-    let aside_in_ms = aside_ms.saturating_sub(service.clock.now_ms());
+    let aside_ms = view.store_timestamp.saturating_add(age_ms_max(service));
+    let mut aside_in_ms = aside_ms.saturating_sub(service.clock.now_ms());
+    if aside_in_ms == 0 && service.is_clock_in_doubt(service.default_retention(), aside_ms) {
+        aside_in_ms = service.config().transaction_check_interval_ms;
+    }
     if half.checks >= service.config().transaction_checks_max || aside_in_ms == 0 {
         if let Err(refusal) = set_aside(service, queue_offset, half, &view).await {
             tracing::debug!(?refusal, "failed to move an unresolved transaction; retrying later");
@@ -102,7 +105,7 @@ async fn check(service: &Transactions, queue_offset: u64, half: HalfMessage) {
         }
         return;
     }
-    if immunity_ms(&service.config(), view.properties) >= age_ms_max(&service.config()) {
+    if immunity_ms(&service.config(), view.properties) >= age_ms_max(service) {
         // The message will be set aside before its first check is due.
         half_messages().postpone(queue_offset, now_ms + aside_in_ms);
     } else if send_check(service, group, half, queue_offset, &view) {

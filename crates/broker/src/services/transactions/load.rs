@@ -119,7 +119,7 @@ impl Loader {
                 return;
             }
             let immunity_ms =
-                immunity_ms(&service.config(), view.properties).min(age_ms_max(&service.config()));
+                immunity_ms(&service.config(), view.properties).min(age_ms_max(service));
             let waited_ms = wall_ms.saturating_sub(view.store_timestamp);
             let counted = view.property(property::TRANSACTION_CHECK_TIMES);
             let counted = counted.and_then(|text| std::str::from_utf8(text).ok()?.parse().ok());

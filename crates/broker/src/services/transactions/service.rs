@@ -23,8 +23,9 @@ const BEFORE_RETENTION_MS: u64 = 3_600_000;
 
 /// Returns the age in ms at which a pending half message is set aside, so that retention does not
 /// delete it.
-pub(super) fn age_ms_max(config: &BrokerConfig) -> u64 {
-    let reserved_ms = config.store.retention.reserved_ms;
+pub(super) fn age_ms_max(service: &Transactions) -> u64 {
+    let reserved_ms = service.default_retention().as_millis() as u64;
+    let reserved_ms = reserved_ms.max(service.state().retention.held_ms(&[state::Hold::DEFAULT]));
     reserved_ms - BEFORE_RETENTION_MS.min(reserved_ms / 4)
 }
 

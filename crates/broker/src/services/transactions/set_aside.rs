@@ -64,7 +64,7 @@ pub(crate) async fn set_aside_before(service: &Transactions, end: u64) -> Result
             // `tierLocalTime` can be much shorter than the checks of a transaction.
             let can_wait = service.tier.is_some() && !store.is_under_disk_pressure();
             let grace_ms = if can_wait { u64::MAX } else { GRACE_MS };
-            if age_ms < grace_ms.min(age_ms_max(&service.config())) && store.disk_full().is_none() {
+            if age_ms < grace_ms.min(age_ms_max(service)) && store.disk_full().is_none() {
                 return Err(Refusal::system("a recent transaction in the segment is pending"));
             }
             set_aside(service, queue_offset, half, &view).await?;
