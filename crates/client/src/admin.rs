@@ -37,6 +37,8 @@ pub struct Admin(
     pub(crate) Client,
     /// The brokers selected by [`Admin::limited_to`].
     Option<Vec<Master>>,
+    /// The argument of [`Admin::with_retention_confirmed`].
+    Option<bool>,
 );
 
 /// A master broker.
@@ -75,7 +77,7 @@ pub struct Move {
 impl Client {
     /// Returns an administrative client that shares this client's connections.
     pub fn admin(&self) -> Admin {
-        Admin(self.clone(), None)
+        Admin(self.clone(), None, None)
     }
 }
 
@@ -84,7 +86,15 @@ impl Admin {
     /// other brokers are down.
     #[must_use]
     pub fn limited_to(&self, masters: Vec<Master>) -> Self {
-        Self(self.0.clone(), Some(masters))
+        Self(self.0.clone(), Some(masters), self.2)
+    }
+
+    /// Returns a client whose updates of topics and settings state whether the operator has confirmed
+    /// a shorter retention. A broker postpones an unconfirmed retention for 24 hours if it would
+    /// immediately delete unconsumed or tiered messages. By default, a change applies immediately.
+    #[must_use]
+    pub fn with_retention_confirmed(&self, is_confirmed: bool) -> Self {
+        Self(self.0.clone(), self.1.clone(), Some(is_confirmed))
     }
 
     /// Returns all clusters and brokers registered with the name server.
@@ -754,8 +764,11 @@ impl Admin {
     pub(crate) async fn get(
         &self,
         address: &str,
-        command: RemotingCommand,
+        mut command: RemotingCommand,
     ) -> Result<BrokerResponse, ClientError> {
+        if let Some(is_confirmed) = self.2 {
+            command.ext_fields.insert(protocol::retention::CONFIRMED, is_confirmed.to_string());
+        }
         let response = self.0.0.transport.request(address, command).await?;
         Ok(BrokerResponse { address: address.to_owned(), response })
     }

@@ -64,10 +64,11 @@ pub mod rebalance;
 mod registry;
 mod replies;
 mod reset_preview;
+#[cfg(feature = "tls")]
+mod retention;
 pub mod retry_policy;
 mod route_cache;
 mod scaling;
-#[cfg(feature = "tls")]
 mod secure;
 mod subscription;
 mod tier;
@@ -114,6 +115,7 @@ pub use protocol::route;
 pub use query::{KeyAnswer, KeyQuery};
 pub use quotas::distinct_quotas;
 pub use rebalance::{Allocation, MachineRooms};
+pub use retention::{PendingRetention, RetentionPreview};
 pub use scaling::{
     DecommissionOptions, DecommissionState, DecommissionStatus, JoinAction, JoinPlan, JoinStep,
     ScalingError,

@@ -100,7 +100,7 @@ routes! {
         "/broker/transfer" "name member" => brokers::transfer;
         "/topic/create" "name brokers queues writeQueues permission messageType retention"
             => topic_changes::create;
-        "/topic/update" "name brokers queues writeQueues permission messageType retention force"
+        "/topic/update" "name brokers queues writeQueues permission messageType retention force confirmRetention"
             => topic_changes::update;
         "/topic/purge" "name confirm" => topic_changes::purge;
         "/topic/delete" "name confirm" => topic_changes::delete;

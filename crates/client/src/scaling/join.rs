@@ -108,7 +108,9 @@ impl Admin {
     /// Returns an error if a request fails. Make a new plan to continue.
     pub async fn join(&self, plan: &JoinPlan) -> Result<(), ScalingError> {
         if !plan.settings.is_empty() {
-            self.change_settings_at(&plan.address, &plan.settings).await?;
+            self.with_retention_confirmed(false)
+                .change_settings_at(&plan.address, &plan.settings)
+                .await?;
         }
         plan.access.apply(self, &plan.address).await?;
         for quota in &plan.quotas {

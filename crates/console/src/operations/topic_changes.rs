@@ -93,7 +93,7 @@ async fn store(
     mut change: Change,
     configs: Vec<(Master, TopicConfig)>,
 ) -> Result<()> {
-    let admin = &cx.cluster.client.admin();
+    let admin = &cx.cluster.client.admin().with_retention_confirmed(confirms_retention(cx)?);
     let may_spread = cx.fields.lines("brokers").is_some();
     let put = |at: Master, config: TopicConfig| async move {
         if may_spread
@@ -153,16 +153,60 @@ pub(crate) async fn update(cx: &Context) -> Result<Outcome> {
         masters.retain(|(_, config)| config.is_some());
     }
     let mut configs = Vec::new();
+    let mut deleting = Vec::new();
     for (master, before) in masters {
         let after = apply_settings(cx, before.clone().unwrap_or_else(|| template.clone()))?;
+        if before.as_ref().is_some_and(|before| before.retention() != after.retention())
+            && !confirms_retention(cx)?
+        {
+            deleting.extend(describe_deleted(cx, &master, &after).await?);
+        }
         if !is_forced && before.is_some_and(|it| after.read_queue_nums < it.read_queue_nums) {
             check_removed_queues(cx, &master, &after).await?;
         }
         configs.push((master, after));
     }
+    let counts = deleting.join(", ");
+    if !deleting.is_empty() && !cx.is_api {
+        return Err(Error::conflict(t!(
+            "the retention would delete unconsumed or tiered messages ({counts}); no changes were made",
+            "该保留时长会删除未消费或已分层的消息（{counts}）；未做任何更改"
+        ))
+        .hint(t!("To delete them, select the option that applies the retention now.", "如需删除，请勾选“立即应用保留时长”。")));
+    }
     store(cx, change, configs).await?;
-    let message = t!("Topic {name} updated.", "已更新主题 {name}。");
+    let message = if deleting.is_empty() {
+        t!("Topic {name} updated.", "已更新主题 {name}。")
+    } else {
+        t!(
+            "Topic {name} updated. The retention would delete unconsumed or tiered messages ({counts}), so it applies in 24 hours. Set the previous retention to undo it, or pass confirmRetention to apply it now.",
+            "已更新主题 {name}。该保留时长会删除未消费或已分层的消息（{counts}），因此将在 24 小时后生效。设回原保留时长可撤销，传入 confirmRetention 可立即生效。"
+        )
+    };
     Ok(Outcome::new(message, link("/topic", &[("name", name)])))
+}
+
+fn confirms_retention(cx: &Context) -> Result<bool> {
+    Ok(cx.fields.flag("confirmRetention")?.unwrap_or(false))
+}
+
+/// Returns the broker name and the number of messages if the retention in `config` may delete any.
+async fn describe_deleted(
+    cx: &Context,
+    master: &Master,
+    config: &TopicConfig,
+) -> Result<Option<String>> {
+    let admin = cx.cluster.client.admin();
+    let count =
+        match cx.cluster.request(admin.preview_topic_retention_at(&master.address, config)).await {
+            Ok(None) => return Ok(None),
+            Ok(Some(preview)) => preview.messages,
+            // An account may be permitted to update a topic but not to read it.
+            Err(error) if error.is_denied() => None,
+            Err(error) => return Err(error),
+        };
+    let shown = count.map_or_else(|| "?".to_owned(), text::grouped);
+    Ok((count != Some(0)).then(|| format!("{}: {shown}", master.name)))
 }
 
 /// Returns an error if the queues that `config` removes contain messages.

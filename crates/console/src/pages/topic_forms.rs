@@ -90,6 +90,13 @@ pub(crate) fn update(cx: &Context, topic: &TopicDetails) -> Page {
     let inside = html! {
         (hidden("name", name))
         (settings(cx, hosts.first(), &brokers))
+        // The checkbox appears only after the first submission has shown the number of messages.
+        @if cx.is_post {
+            (checkbox(cx, "confirmRetention", t!(
+                "Apply the retention now, even if it deletes messages",
+                "立即应用保留时长，即使会删除消息"
+            ), false))
+        }
         (checkbox(cx, "force", t!(
             "Force: remove queues even if they contain messages",
             "强制：即使队列中仍有消息也将其移除"

@@ -40,6 +40,29 @@ fn test_message_is_sent_and_shown_with_its_consumption_status() {
 }
 
 #[test]
+fn retention_that_deletes_messages_needs_a_confirmation() {
+    run(29, LOOPBACK, None, async |fixture| {
+        fixture.send(Message::new(TOPIC, "first")).await;
+        let stored = async || {
+            fixture.control.sleep(30 * SECOND).await;
+            fixture.query(&format!("/topic?name={TOPIC}")).await["messages"].clone()
+        };
+        assert_eq!(stored().await, 1);
+        let page = format!("/topic/update?name={TOPIC}");
+        let form = format!("name={TOPIC}&retention=7s");
+        let rejected = fixture.post(&page, "/topic/update", &form).await;
+        assert!(rejected.body.contains(": 1); no changes were made"), "{}", rejected.body);
+        assert!(rejected.body.contains("confirmRetention"), "{}", rejected.body);
+        let update = serde_json::json!({ "name": TOPIC, "retention": "7s" });
+        let postponed = fixture.action("/topic/update", update).await.to_string();
+        assert!(postponed.contains("applies in 24 hours"), "{postponed}");
+        assert_eq!(stored().await, 1);
+        fixture.post(&page, "/topic/update", &format!("{form}&confirmRetention=true")).await;
+        assert_eq!(stored().await, 0);
+    });
+}
+
+#[test]
 fn offset_reset_matches_its_preview() {
     run(21, LOOPBACK, None, async |fixture| {
         let sent = fixture.send(Message::new(TOPIC, "first")).await;

@@ -13,6 +13,7 @@ use super::common::added_queues;
 use super::common::admin::AdminSession;
 use super::common::args::NameServers;
 use super::common::diagnosis::topic_not_found;
+use super::common::retention::NewRetention;
 use super::common::system_names::is_user_topic;
 use super::removed_queues;
 use crate::failure::Failure;
@@ -92,6 +93,10 @@ pub(crate) struct TopicPutArgs {
     /// fileReservedTime applies
     #[arg(long, value_name = "TIME", value_parser = TopicConfig::retention_attribute)]
     pub(crate) retention: Option<String>,
+    /// Apply a shorter retention immediately, even if it deletes unconsumed or tiered messages.
+    /// Otherwise a terminal prompts, and in a script such a retention applies after 24 hours
+    #[arg(long)]
+    pub(crate) yes: bool,
     /// Apply the change to this broker only
     #[arg(long, value_name = "NAME")]
     pub(crate) broker: Option<String>,
@@ -313,6 +318,23 @@ fn is_fifo(config: &TopicConfig) -> bool {
     config.order || config.attributes.get("message.type").is_some_and(|it| it == "FIFO")
 }
 
+/// Returns true if the operator has confirmed the deletions that `--retention` causes.
+async fn confirm_retention(
+    session: &AdminSession,
+    args: &TopicPutArgs,
+    masters: &[Master],
+    exists: bool,
+) -> Result<bool, Failure> {
+    let Some(time) = &args.retention else { return Ok(false) };
+    if !exists {
+        return Ok(args.yes);
+    }
+    let attributes = [(TopicConfig::RETENTION_KEY.to_owned(), time.clone())].into();
+    let config =
+        TopicConfig { topic_name: args.topic.clone(), attributes, ..TopicConfig::default() };
+    NewRetention::Topic(&config).confirm(&session.admin, masters, args.yes).await
+}
+
 /// Creates a topic, or updates an existing topic if `exists` is set.
 async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Result<String, Failure> {
     let name = &args.topic;
@@ -333,6 +355,8 @@ async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Resul
         }
         _ => {}
     }
+    let is_confirmed = confirm_retention(session, args, &masters, exists).await?;
+    let admin = session.admin.with_retention_confirmed(is_confirmed);
     for master in masters {
         let here = known.get(&master.name);
         if here.is_some() != exists {
@@ -377,7 +401,7 @@ async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Resul
         if here.is_none() && (args.broker.is_some() || !known.is_empty()) {
             added_queues::prepare(&session.admin, &master, std::slice::from_ref(&config)).await;
         }
-        let saved = session.admin.put_topic_at(&master.address, &config).await;
+        let saved = admin.put_topic_at(&master.address, &config).await;
         let Some(()) = session.or_miss(saved.map_err(failed)) else { continue };
         let verb = if exists { "updated" } else { "created" };
         let mut object = as_json(&config);
@@ -391,6 +415,13 @@ async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Resul
         }
         if let Some(time) = config.retention() {
             line += &format!("; retention {}", text::format_duration(time));
+        }
+        if args.retention.is_some()
+            && let Some(time_ms) =
+                NewRetention::Topic(&config).report_pending(&admin, &master).await
+        {
+            object["retentionAppliesAtMs"] = json!(time_ms);
+            line += &format!("; pending until {}", utc(time_ms));
         }
         // Print each result immediately, because the next broker may fail.
         output::write(output::result_line(args.json, &object, &line).as_bytes())?;

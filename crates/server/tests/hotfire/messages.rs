@@ -168,6 +168,26 @@ fn backlog_is_copied_as_json_and_then_purged() {
 }
 
 #[test]
+fn script_postpones_a_retention_that_deletes_unconsumed_messages() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &["--set", "brokerName=b"]);
+    server.text("produce -t T a b c");
+    assert_eq!(server.text("consume -t T --until-end").lines().count(), 3);
+    server.assert_fails("topic update T --retention 6M", "ambiguous");
+    let postponed = server.command("topic update T --retention 1ms", "");
+    assert!(text_of(&postponed).contains("pending until"));
+    let warning = String::from_utf8_lossy(&postponed.stderr);
+    assert!(
+        warning.contains("3 unconsumed") && warning.contains("--retention default"),
+        "{warning}"
+    );
+    server.text("topic update T --permission rw --yes");
+    assert!(server.text("cluster check").contains("retention-pending"));
+    server.text("topic update T --retention 1ms --yes");
+    assert!(!server.text("cluster check").contains("retention-pending"));
+}
+
+#[test]
 fn dead_letters_are_deleted_from_the_oldest() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);

@@ -7,7 +7,7 @@ use message::QueueOffset;
 use sim::{Node, World, fault};
 use store::{
     AppendError, Busy, FlushMode, GetRequest, GetStatus, Hours, QueueHandle, Retention, Store,
-    StoreConfig,
+    StoreConfig, StoreHandles,
 };
 
 use crate::harness::{append, open, read_all, small};
@@ -81,6 +81,43 @@ fn expired_segments_and_their_queue_files_stay_deleted_after_restart() {
         let queue = store.queue("Orders", 0);
         assert_eq!((queue.min_offset().0, queue.max_offset().0), (min, 41));
         assert_eq!(read_all(&store, &queue).await, there);
+    });
+}
+
+#[test]
+fn no_segment_is_deleted_until_retention_is_enabled() {
+    let world = World::new(2);
+    let node = world.node("broker");
+    world.block_on(async {
+        let runtime::Runtime { disk, clock, tasks, .. } = world.runtime(&node);
+        let opening = Store::open(StoreHandles { disk, clock, tasks }, expiring());
+        let store = world.on(&node, opening).await.unwrap().unwrap();
+        fill(&store, &store.queue("Orders", 0), 40).await;
+        fault::full_disk::fill(&world, &node, 95);
+        world.sleep(KEPT * 2).await;
+        assert_eq!(store.min_offset().0, 0);
+        store.enable_retention();
+        world.sleep(Duration::from_secs(30)).await;
+        assert_eq!(store.min_offset().0, 2 * (64 << 10));
+    });
+}
+
+#[test]
+fn segment_that_closes_while_the_clock_is_behind_does_not_expire_early() {
+    let world = World::new(2);
+    let node = world.node("broker");
+    world.block_on(async {
+        let store = open(&world, &node, expiring()).await.unwrap();
+        let queue = store.queue("Orders", 0);
+        fill(&store, &queue, 10).await;
+        fault::clock::jump(&world, &node, -86_400_000);
+        fill(&store, &queue, 10).await;
+        fault::clock::repair(&world, &node);
+        fill(&store, &queue, 20).await;
+        world.sleep(KEPT / 2).await;
+        assert_eq!(store.min_offset().0, 0);
+        world.sleep(KEPT).await;
+        assert_eq!(store.min_offset().0, 2 * (64 << 10));
     });
 }
 

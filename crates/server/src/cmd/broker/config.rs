@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use hotfire_client::{ClientError, Master};
+use hotfire_client::{Admin, ClientError, Master};
 use serde_json::json;
 
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
+use crate::cmd::common::retention::NewRetention;
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::table::table;
@@ -27,6 +28,10 @@ pub(crate) struct BrokerSettingsArgs {
     /// Settings to change. The changes apply immediately and persist across restarts
     #[arg(value_name = "KEY=VALUE", value_parser = setting)]
     pub(crate) set: Vec<(String, String)>,
+    /// Apply a shorter retention immediately, even if it deletes unconsumed or tiered messages.
+    /// Otherwise a terminal prompts, and in a script such a retention applies after 24 hours
+    #[arg(long)]
+    pub(crate) yes: bool,
     /// Print one JSON object per broker
     #[arg(long)]
     pub(crate) json: bool,
@@ -58,9 +63,10 @@ async fn settings(session: &AdminSession, args: &BrokerSettingsArgs) -> Result<S
     for master in targets {
         let name = &master.name;
         if !args.set.is_empty() {
-            let changed = session.admin.change_settings_at(&master.address, &args.set).await;
+            let admin = confirm_retention(session, args, std::slice::from_ref(&master)).await?;
+            let changed = admin.change_settings_at(&master.address, &args.set).await;
             changed.map_err(|error| change_failed(session, name, &error))?;
-            return Ok(changed_line(args, name));
+            return Ok(changed_line(&admin, args, &master).await);
         }
         let settings = session.admin.settings_at(&master.address).await;
         let Some(settings) = session.or_skip(name, settings)? else { continue };
@@ -77,13 +83,34 @@ async fn settings(session: &AdminSession, args: &BrokerSettingsArgs) -> Result<S
 /// Changes the settings on every replica of the selected brokers.
 async fn change_all(session: &AdminSession, args: &BrokerSettingsArgs) -> Result<String, Failure> {
     let survey = session.survey(args.broker.as_deref()).await?;
-    let outcome = session.admin.change_settings(&survey, &args.set).await;
+    let admin = confirm_retention(session, args, &survey.known.masters()).await?;
+    let outcome = admin.change_settings(&survey, &args.set).await;
     if let ([], [first, others @ ..]) = (&outcome.reached[..], &outcome.missed[..]) {
         session.record_missed(others);
         return Err(change_failed(session, &first.broker, &first.error));
     }
     session.record_missed(&outcome.missed);
-    Ok(outcome.reached.iter().map(|(master, ())| changed_line(args, &master.name)).collect())
+    let mut text = String::new();
+    for (master, ()) in &outcome.reached {
+        text += &changed_line(&admin, args, master).await;
+    }
+    Ok(text)
+}
+
+fn new_retention(args: &BrokerSettingsArgs) -> Option<NewRetention<'_>> {
+    let (_, hours) = args.set.iter().rfind(|(name, _)| name == protocol::retention::SETTING)?;
+    Some(NewRetention::Default(hours))
+}
+
+/// Returns a client whose requests state whether the operator has confirmed a new retention.
+async fn confirm_retention(
+    session: &AdminSession,
+    args: &BrokerSettingsArgs,
+    masters: &[Master],
+) -> Result<Admin, Failure> {
+    let Some(retention) = new_retention(args) else { return Ok(session.admin.clone()) };
+    let is_confirmed = retention.confirm(&session.admin, masters, args.yes).await?;
+    Ok(session.admin.with_retention_confirmed(is_confirmed))
 }
 
 async fn find_replica(
@@ -103,8 +130,14 @@ fn change_failed(session: &AdminSession, name: &str, error: &ClientError) -> Fai
     session.tool.failed(format!("failed to change the settings of {name}"), error)
 }
 
-fn changed_line(args: &BrokerSettingsArgs, name: &str) -> String {
+async fn changed_line(admin: &Admin, args: &BrokerSettingsArgs, master: &Master) -> String {
+    let name = &master.name;
     let changed: BTreeMap<_, _> = args.set.iter().cloned().collect();
-    let object = json!({ "broker": name, "changed": changed });
+    let mut object = json!({ "broker": name, "changed": changed });
+    if let Some(retention) = new_retention(args)
+        && let Some(time_ms) = retention.report_pending(admin, master).await
+    {
+        object["retentionAppliesAtMs"] = json!(time_ms);
+    }
     output::result_line(args.json, &object, &format!("changed {name}"))
 }

@@ -1,5 +1,6 @@
 //! `hotfire import`: creates and updates topics and consumer groups from a definitions file.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -13,6 +14,7 @@ use super::plan::{self, Difference};
 use crate::cmd::common::added_queues;
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
+use crate::cmd::common::retention::NewRetention;
 use crate::cmd::common::system_names::{is_user_group, is_user_topic};
 use crate::cmd::common::text_file;
 use crate::cmd::removed_queues;
@@ -41,7 +43,8 @@ pub(crate) struct ImportArgs {
     /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
-    /// Skip the confirmation prompt for changes to existing topics and consumer groups
+    /// Skip the confirmation prompt for changes to existing topics and consumer groups, including a
+    /// shorter retention that deletes messages
     #[arg(long)]
     yes: bool,
     /// Print one JSON object per change
@@ -63,6 +66,8 @@ struct BrokerPlan {
     changes: Vec<Change>,
     unchanged: u64,
     topics: Vec<TopicConfig>,
+    /// The topics whose deletions the plan has reported, and that the prompt therefore confirms.
+    shortened: BTreeSet<String>,
     groups: Vec<SubscriptionGroupConfig>,
     /// The consumption modes, each with its group and topic.
     modes: Vec<(String, String, ConsumeMode)>,
@@ -159,6 +164,13 @@ async fn plan_broker(
             output::warn(&format!("topic {name}: {warning}"));
         }
         let is_new = current.is_none();
+        if current.is_some_and(|current| current.retention() != config.retention())
+            && let Some(deleted) =
+                NewRetention::Topic(&config).describe_deleted(admin, master).await
+        {
+            output::warn(&format!("the new retention deletes {deleted}"));
+            plan.shortened.insert(name.clone());
+        }
         if plan.record(Change { kind: "topic", name: name.clone(), is_new, differences }) {
             plan.topics.push(config);
         }
@@ -244,9 +256,14 @@ async fn apply(admin: &Admin, master: &Master, plan: &BrokerPlan) -> Result<(), 
         advance(batch.len());
     }
     added_queues::prepare(admin, master, &plan.topics).await;
-    for batch in plan.topics.chunks(BATCH_MAX) {
-        admin.put_topics_at(&master.address, batch).await?;
-        advance(batch.len());
+    for is_confirmed in [false, true] {
+        let admin = admin.with_retention_confirmed(is_confirmed);
+        let mut topics = plan.topics.clone();
+        topics.retain(|config| plan.shortened.contains(&config.topic_name) == is_confirmed);
+        for batch in topics.chunks(BATCH_MAX) {
+            admin.put_topics_at(&master.address, batch).await?;
+            advance(batch.len());
+        }
     }
     for (group, topic, mode) in &plan.modes {
         admin.set_consume_mode_at(&master.address, group, topic, *mode).await?;
