@@ -4,6 +4,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "the tests run real processes on real files")]
 
+mod old_bucket;
+
 use std::fs;
 use std::io::Write;
 use std::net::TcpListener;
@@ -380,7 +382,7 @@ fn replica_group_of_56f54c8_elects_a_leader_and_is_intact() {
     }
 }
 
-/// Verifies a fixture of 575dd3ab, including its POP leases and its expired queue.
+/// Verifies a fixture of 575dd3ab or later, including its POP leases and its expired queue.
 fn verify_575dd3ab(cluster: Cluster, dir: &Path) {
     verify_manifest(&cluster, dir);
     let popped = tokio::runtime::Runtime::new().unwrap().block_on(async {
@@ -411,4 +413,59 @@ fn store_of_575dd3ab_is_intact_with_and_without_crash_recovery() {
 fn replica_group_of_575dd3ab_elects_a_leader_and_is_intact() {
     let dir = copy_fixture("575dd3ab/group");
     verify_575dd3ab(Cluster::group(dir.path()), dir.path());
+}
+
+#[test]
+fn store_of_ed714d92_is_intact_with_and_without_crash_recovery() {
+    for has_crashed in [false, true] {
+        let dir = copy_fixture("ed714d92/single");
+        if has_crashed {
+            mark_as_crashed(&dir.path().join("store"));
+        }
+        verify_575dd3ab(Cluster::single(dir.path()), dir.path());
+        verify_topic_configs("ed714d92/single/store", &dir.path().join("store"));
+    }
+}
+
+#[test]
+fn replica_group_of_ed714d92_elects_a_leader_and_is_intact() {
+    let dir = copy_fixture("ed714d92/group");
+    verify_575dd3ab(Cluster::group(dir.path()), dir.path());
+}
+
+/// Serves a fixture's bucket, and returns the settings of its broker.
+fn start_bucket(dir: &Path) -> Vec<String> {
+    let credentials = dir.join("credentials");
+    fs::write(&credentials, "accessKey=fixture\nsecretKey=fixture\n").unwrap();
+    vec![
+        "tierUrl=s3://tier/test".to_owned(),
+        format!("tierEndpoint=http://{}", old_bucket::serve(&dir.join("bucket"))),
+        format!("tierCredentialsFile={}", credentials.display()),
+    ]
+}
+
+/// Verifies a tiered fixture, whose topic `Quiet` is only in the bucket.
+fn verify_tiered(dir: &Path, store: &str, settings: Vec<String>) {
+    let cluster = Cluster::start(dir, &[(store, settings)]);
+    Messages::read(dir).verify_topic(&cluster, "Quiet", 10);
+    verify_manifest(&cluster, dir);
+    cluster.stop();
+}
+
+#[test]
+fn tiered_store_of_ed714d92_reads_its_bucket() {
+    let dir = copy_fixture("ed714d92/tiered");
+    verify_tiered(dir.path(), "store", start_bucket(dir.path()));
+}
+
+#[test]
+fn bucket_of_ed714d92_is_restored() {
+    let dir = copy_fixture("ed714d92/tiered");
+    let tier = start_bucket(dir.path());
+    let data = format!("--data={}", dir.path().join("restored").display());
+    let mut arguments = vec!["store", "restore", "--take-over", &data];
+    let settings = SETTINGS.into_iter().chain(tier.iter().map(String::as_str));
+    arguments.extend(settings.flat_map(|setting| ["--set", setting]));
+    assert!(Process::spawn(&arguments, Stdio::null()).succeeds("the restore"));
+    verify_tiered(dir.path(), "restored", tier);
 }
