@@ -98,7 +98,8 @@ impl Admin {
         };
         for name in survey.known.brokers.keys() {
             let with_settings = |replica| {
-                let read = all.iter().find(|read| std::ptr::eq(read.replica, replica));
+                let read =
+                    all.iter().find(|read| std::ptr::eq(read.replica, std::ptr::from_ref(replica)));
                 Member { replica, settings: read.and_then(|read| read.settings.as_ref()) }
             };
             let members: Vec<_> = survey.replicas_of(name).into_iter().map(with_settings).collect();
