@@ -24,7 +24,7 @@ const CLAIM: Claim = Claim {
              undeletable file blocks all other deletions",
     limits: "The last two segments with messages are exempt. Covers nodes that have run for a minute, \
              with no disk error since startup and no clock fault on them, on their leader, or on \
-             so many members that no running quorum has the right time. \
+             all running followers. \
              Does not check the age of a \
              segment whose records are unknown. Tolerates disk usage of one percent above the \
              ratio. With a tier, a pending transaction expires after fileReservedTime.",
@@ -70,21 +70,16 @@ fn can_be_checked(world: &World<'_>, node: &str, now_ms: u64) -> bool {
         let at_rest = !entry.fault.is_disk_error();
         at_rest && (entry.fault.code() == "RT" || entry.at_ms + FREED_MS_MAX < now_ms)
     });
-    runs && is_calm && !world.had_wrong_clock(node) && quorum_has_the_time(world, node)
+    runs && is_calm && !world.had_wrong_clock(node) && follower_confirms_time(world, node)
 }
 
-/// Returns false if `node` is in a replica group whose running members with correct clocks are not a
-/// quorum. The leader then cannot distinguish a correct clock from a wrong clock.
-fn quorum_has_the_time(world: &World<'_>, node: &str) -> bool {
-    let replicas = world.copies_with(node);
-    let mut brokers = world.cluster.values();
-    let is_group = brokers.any(|broker| {
-        broker.replication == crate::cluster::Replication::Raft && broker.copies == replicas
-    });
-    let correct = replicas.iter().filter(|replica| {
-        world.ledger.down(&replica.node).is_none() && !world.had_wrong_clock(&replica.node)
-    });
-    !is_group || correct.count() > replicas.len() / 2
+/// Returns false if other replicas run, and all of them have had a wrong clock. A leader never
+/// deletes by a time that its followers contradict.
+fn follower_confirms_time(world: &World<'_>, node: &str) -> bool {
+    let others = world.copies_with(node).iter().map(|replica| replica.node.as_str());
+    let running: Vec<_> =
+        others.filter(|other| *other != node && world.ledger.down(other).is_none()).collect();
+    running.is_empty() || running.iter().any(|other| !world.had_wrong_clock(other))
 }
 
 /// A CommitLog segment that retention may delete.

@@ -41,13 +41,15 @@ pub(crate) struct RetentionInputs {
     pub(crate) file: FileHistory,
     pub(crate) is_file_saved: bool,
     pub(crate) opened: Option<Monotonic>,
+    /// The wall time at `opened`.
+    pub(crate) opened_ms: u64,
     /// When this replica last sent a report.
     pub(crate) reported: Option<Monotonic>,
     /// The latest report of each voter or slave, with its arrival time.
     pub(crate) reports: BTreeMap<u64, (Report, Monotonic)>,
     /// The size of a majority of the replicas.
     pub(crate) quorum: usize,
-    /// True in a replica group, whose leader never trusts a time that no follower has reached.
+    /// True in a replica group, whose leader trusts no time without a follower's report.
     pub(crate) requires_report: bool,
 }
 
@@ -62,7 +64,7 @@ impl RetentionInputs {
     }
 
     /// Combines this replica's `wall_ms` and its locally trusted time with the followers' clocks. A
-    /// time that a majority has reached is trusted.
+    /// time that a majority has reached is trusted, and a time that no follower has reached is not.
     pub(crate) fn agreed_ms(
         &self,
         wall_ms: u64,
@@ -76,8 +78,7 @@ impl RetentionInputs {
             return local_ms.filter(|_| !self.requires_report);
         };
         let majority_ms = clocks.iter().nth_back(self.quorum.saturating_sub(2)).copied();
-        let limit_ms = if self.requires_report { latest_ms } else { wall_ms };
-        local_ms.max(majority_ms).map(|time_ms| time_ms.min(limit_ms))
+        local_ms.max(majority_ms).map(|time_ms| time_ms.min(latest_ms))
     }
 
     /// Returns the shortest `fileReservedTime` in ms that a majority of the replicas allows through

@@ -315,3 +315,35 @@ fn lost_topic_table_suspends_the_default_retention() {
         assert!(!reports(&cluster, "retention-pending").await);
     });
 }
+
+#[test]
+fn edited_file_waits_for_a_topics_own_retention_and_again_after_an_outage() {
+    run(11, async |cluster| {
+        restart(&cluster, 0, single(&cluster, WEEK_S)).await;
+        set_retention(&cluster, "7d", None).await;
+        fill(&cluster).await;
+        commit(&cluster, SENT).await;
+        cluster.control.sleep(40 * SECOND).await;
+        restart(&cluster, 0, single(&cluster, 20)).await;
+        assert_eq!(first_offset_after(&cluster, 30).await, 0);
+        advance_all_clocks(&cluster, 2 * DAY_MS);
+        restart(&cluster, 0, single(&cluster, 20)).await;
+        assert_eq!(first_offset_after(&cluster, 630).await, 0);
+        advance_all_clocks(&cluster, DAY_MS);
+        assert_eq!(first_offset_after(&cluster, 630).await, CLOSED);
+    });
+}
+
+#[test]
+fn slave_overrules_the_wrong_clock_of_its_master() {
+    run(12, async |cluster| {
+        for at in 0..2 {
+            restart(&cluster, at, keeping(3_000, cluster.replica(at))).await;
+        }
+        fill(&cluster).await;
+        clock::jump(&cluster.control, &cluster.node(0), 5 * DAY_MS);
+        assert_eq!(first_offset_after(&cluster, 650).await, 0);
+        clock::jump(&cluster.control, &cluster.node(1), 5 * DAY_MS);
+        assert_eq!(first_offset_after(&cluster, 20).await, CLOSED);
+    });
+}

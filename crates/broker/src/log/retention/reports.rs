@@ -53,7 +53,9 @@ pub(crate) fn update_quorum(leader: &Replica) {
     let election = leader.ha.as_ref().and_then(Ha::election);
     let replicas = leader.ha.as_ref().map_or(0, |ha| ha.other_replicas().len()) + 1;
     let quorum = election.map_or(replicas / 2 + 1, |election| election.majority());
-    let all_report = election.is_some() && leader.state().record_version >= RECORD_VERSION;
+    let all_report = election.is_some()
+        && leader.state().record_version >= RECORD_VERSION
+        && leader.supports_version(RECORD_VERSION);
     let mut inputs = leader.machine.retention_inputs.lock();
     inputs.quorum = quorum;
     inputs.requires_report = all_report && quorum > 1;

@@ -29,6 +29,7 @@ pub(crate) const HOUR_MS: u64 = 3_600_000;
 pub(crate) async fn enable(replica: &Replica) {
     file_history::load(replica).await;
     replica.machine.retention_inputs.lock().opened = Some(replica.clock.monotonic());
+    replica.machine.retention_inputs.lock().opened_ms = replica.clock.now_ms();
     replica.machine.trusted_time.now_ms(&replica.clock);
     replica.store.set_retention_rules(SegmentRules {
         machine: replica.machine.clone(),
@@ -79,7 +80,7 @@ impl Replica {
 
     /// Returns the time for which a topic keeps its messages.
     pub(crate) fn retention_of(&self, topic: &str) -> Duration {
-        let awaits_hold = self.is_tier_unrecorded();
+        let awaits_hold = self.is_tier_unrecorded() || self.is_restored_without_retention();
         let state = self.state();
         let own = state.topics.get(topic).and_then(|config| config.retention());
         let kept_ms = match own {
@@ -104,6 +105,14 @@ impl Replica {
             Some(default) => self.tier.is_some() && !default.is_tiered,
             None => self.machine.retention_inputs.lock().file.predates_tier,
         }
+    }
+
+    /// Returns true if the store was restored from the backup of a version that recorded no retention.
+    pub(crate) fn is_restored_without_retention(&self) -> bool {
+        let state = self.state();
+        state.retention.default.is_none()
+            && !state.tier.inherited.is_empty()
+            && runtime_default_ms(&state).is_none()
     }
 
     /// Returns the time by which data with this `retention` expires, or `None` if it must wait.

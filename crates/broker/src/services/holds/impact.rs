@@ -17,7 +17,8 @@ const COUNT_TIME_MAX: Duration = Duration::from_millis(1_500);
 #[derive(Clone, Copy, Default)]
 pub(super) struct Impact {
     pub(super) expired: u64,
-    /// The expired messages that are unconsumed, or are only in the bucket.
+    /// The expired messages that are unconsumed or only in the bucket, or whose topic has a longer
+    /// retention of its own.
     pub(super) protected: u64,
 }
 
@@ -28,8 +29,7 @@ pub(super) async fn count(
     topic: Option<&str>,
     retention_ms: u64,
 ) -> Option<Impact> {
-    let cutoff_ms = latest_clock_ms(replica).saturating_sub(retention_ms);
-    let counting = Box::pin(count_before(replica, topic, cutoff_ms));
+    let counting = Box::pin(count_older(replica, topic, retention_ms));
     let cause = match replica.clock.timeout(COUNT_TIME_MAX, counting).await {
         Ok(Ok(impact)) => return Some(impact),
         Ok(Err(refusal)) => refusal.remark,
@@ -46,11 +46,12 @@ pub(super) fn latest_clock_ms(replica: &Replica) -> u64 {
     reports.map(|report| report.wall_ms).fold(replica.clock.now_ms(), u64::max)
 }
 
-async fn count_before(
+async fn count_older(
     replica: &Replica,
     topic: Option<&str>,
-    cutoff_ms: u64,
+    retention_ms: u64,
 ) -> Result<Impact, Refusal> {
+    let cutoff_ms = latest_clock_ms(replica).saturating_sub(retention_ms);
     let store = &replica.store;
     let deletes_segments = topic.is_none() && replica.tier.is_none();
     let closed_to = store.closed_segments().last().map_or(0, |segment| segment.end);
@@ -64,7 +65,14 @@ async fn count_before(
         }
         if first < end {
             let local = queue.min_offset().0.clamp(first, end);
-            let consumed = consumed_to(replica, &queue).clamp(local, end);
+            let own = replica.own_retention(queue.topic());
+            let overrides_topic =
+                deletes_segments && own > Some(Duration::from_millis(retention_ms));
+            let consumed = if overrides_topic {
+                local
+            } else {
+                consumed_to(replica, &queue).clamp(local, end)
+            };
             impact.expired += end - first;
             impact.protected += (local - first) + (end - consumed);
         }

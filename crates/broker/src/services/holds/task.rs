@@ -13,12 +13,12 @@ use crate::log::{Replica, StateLog};
 
 /// The longest interval between two checks while a log with a backup has no recorded retention.
 const UNRECORDED_INTERVAL: Duration = Duration::from_millis(200);
-/// The difference between the wall clock and the trusted time that is logged, in ms.
+/// The difference between two clocks that is logged, in ms.
 const LOGGED_LAG_MS: u64 = 60_000;
 
 /// Runs on a leader that has applied its log. Never returns. Cancel safe.
 pub(crate) async fn keep_updating(log: &StateLog) {
-    let mut was_ahead = false;
+    let mut was_wrong = false;
     loop {
         reports::update_quorum(log);
         let mut interval = Duration::from_millis(log.config().store.retention.interval_ms);
@@ -29,14 +29,16 @@ pub(crate) async fn keep_updating(log: &StateLog) {
         }
         let trusted_ms = log.trusted_now_ms(Duration::ZERO);
         let ahead_ms = trusted_ms.map(|time_ms| log.clock.now_ms().saturating_sub(time_ms));
-        let is_ahead = ahead_ms > Some(LOGGED_LAG_MS);
-        if is_ahead && !was_ahead {
+        let behind_ms = impact::latest_clock_ms(log).saturating_sub(log.clock.now_ms());
+        let is_wrong = ahead_ms > Some(LOGGED_LAG_MS) || behind_ms > LOGGED_LAG_MS;
+        if is_wrong && !was_wrong {
             tracing::warn!(
                 ahead_ms,
-                "the clock has jumped or is ahead of the followers; retention uses the earlier time"
+                behind_ms,
+                "the clock has jumped or differs from a follower's; synchronise the clocks"
             );
         }
-        was_ahead = is_ahead;
+        was_wrong = is_wrong;
         log.clock.sleep(interval).await;
     }
 }
@@ -108,8 +110,7 @@ async fn holds_for(replica: &Replica, next_ms: u64) -> Vec<Change> {
         // The request that changed the setting has also changed the holds.
         return changes;
     }
-    if state.retention.default.is_none() && !state.tier.inherited.is_empty() {
-        // The store was restored from the backup of a version that recorded no retention.
+    if replica.is_restored_without_retention() {
         let messages = impact::count(replica, None, next_ms).await.map(|impact| impact.protected);
         if messages != Some(0) {
             let end = HoldEnd::Time(impact::latest_clock_ms(replica) + WAIT_MS);
@@ -128,9 +129,16 @@ async fn holds_for(replica: &Replica, next_ms: u64) -> Vec<Change> {
 /// Returns the changes that remove the expired holds, and that give a hold its deadline.
 fn advance_holds(replica: &Replica) -> Vec<Change> {
     let advance = |(key, hold): (&String, &Hold)| match hold.end {
+        HoldEnd::Time(end_ms) if key == Hold::NEW_TIER => {
+            let now_ms = replica.trusted_now_ms(replica.default_retention())?;
+            (now_ms >= end_ms).then(|| set_hold(key, None))
+        }
         HoldEnd::Time(end_ms) => {
             let now_ms = replica.trusted_now_ms(Duration::from_millis(WAIT_MS))?;
-            (now_ms >= end_ms).then(|| set_hold(key, None))
+            // After a restore or a long outage, the operator needs time to undo the change.
+            let renewed = Hold::new(hold.keeps_ms, HoldEnd::Time(now_ms + WAIT_MS), hold.messages);
+            let was_down = end_ms < startup_ms(replica, now_ms);
+            (now_ms >= end_ms).then(|| set_hold(key, was_down.then_some(renewed)))
         }
         HoldEnd::Segment(end) if replica.store.appended().reached() > end => {
             let kept_ms = replica.default_retention().as_millis() as u64;
@@ -140,4 +148,11 @@ fn advance_holds(replica: &Replica) -> Vec<Change> {
         _ => None,
     };
     replica.state().retention.holds.iter().filter_map(advance).collect()
+}
+
+/// Returns the time of the startup, by the clock of that moment or by `now_ms` if that is earlier.
+fn startup_ms(replica: &Replica, now_ms: u64) -> u64 {
+    let inputs = replica.machine.retention_inputs.lock();
+    let uptime = inputs.opened.map(|opened| replica.clock.monotonic().since(opened));
+    inputs.opened_ms.min(now_ms.saturating_sub(uptime.unwrap_or_default().as_millis() as u64))
 }
