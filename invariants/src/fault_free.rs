@@ -66,7 +66,10 @@ impl World<'_> {
             earlier.any(|entry| match &entry.fault {
                 Fault::DiskLost => true,
                 Fault::PowerLoss => replica.flush == Flush::Async,
-                Fault::Leads { .. } => index > 0 && broker.replication != Replication::Raft,
+                Fault::Leads { held_to } if broker.replication == Replication::Raft => {
+                    *held_to > 0 && replica.flush == Flush::Async
+                }
+                Fault::Leads { .. } => index > 0,
                 other => other.is_disk_error() || other.damage().is_some(),
             })
         })

@@ -196,8 +196,10 @@ impl Cluster {
 fn relocate_members(dir: &Path, addresses: &[String]) {
     let election = read_json(&dir.join("n0/election.json"));
     let members = election["decision"]["members"]["all"].as_object().unwrap();
-    for path in MEMBERS.map(|id| dir.join(id).join("replication.json")) {
-        let mut text = fs::read_to_string(&path).unwrap();
+    let paths =
+        ["replication.json", "epochs.json"].map(|name| MEMBERS.map(|id| dir.join(id).join(name)));
+    for path in paths.iter().flatten().filter(|path| path.exists()) {
+        let mut text = fs::read_to_string(path).unwrap();
         for (member, address) in members.values().zip(addresses) {
             text = text.replace(member["address"].as_str().unwrap(), address);
         }

@@ -129,6 +129,8 @@ pub enum Change {
     /// Takes over inherited stores, so that this store deletes their packs when they are unused.
     TierAdopt { store_ids: Vec<u64> },
     /// Records a possible loss of the log's tail, or a consumer's return after that loss.
+    /// It cannot wait for the versions of all replicas, because the lost replica reports none.
+    #[serde(skip)]
     LostTail(TailChange),
     /// Raises the log start, so that replicas may delete the segments before offset `to`.
     #[serde(skip)]
@@ -158,7 +160,6 @@ impl Change {
             Self::Override { values, .. } if values.iter().any(Override::uses_acl2) => 3,
             Self::PutQuota(_) | Self::DeleteQuota { .. } => 3,
             Self::SetRetention(_) | Self::SetHold { .. } => 4,
-            Self::LostTail(_) => 4,
             _ => FIRST_VERSION,
         }
     }
@@ -179,6 +180,7 @@ impl Change {
     fn optional_field(&self) -> Option<(&str, serde_json::Value)> {
         match self {
             Self::Release { to } => Some(("release", (*to).into())),
+            Self::LostTail(change) => Some(("lostTail", serde_json::json!(change))),
             Self::DigestRequest => Some(("digestRequest", true.into())),
             Self::Digest(digest) => Some(("digest", serde_json::json!(digest))),
             _ => None,
@@ -262,15 +264,20 @@ pub fn decode(body: &[u8]) -> Result<Vec<Change>, String> {
         #[serde(default, rename = "digestRequest")]
         digest_request: bool,
         digest: Option<Digest>,
+        #[serde(rename = "lostTail")]
+        lost_tail: Option<TailChange>,
     }
     let is_known = |version| matches!(version, FIRST_VERSION | 3..=NEWEST_VERSION);
     let unknown =
         |version| format!("it has version {version}, and this broker reads {NEWEST_VERSION}");
     match serde_json::from_slice::<Body>(body) {
-        Ok(Body { version, mut changes, release, digest_request, digest }) if is_known(version) => {
+        Ok(Body { version, mut changes, release, digest_request, digest, lost_tail })
+            if is_known(version) =>
+        {
             changes.extend(release.map(|to| Change::Release { to }));
             changes.extend(digest_request.then_some(Change::DigestRequest));
             changes.extend(digest.map(Change::Digest));
+            changes.extend(lost_tail.map(Change::LostTail));
             Ok(changes)
         }
         Ok(Body { version, .. }) => Err(unknown(version)),

@@ -9,8 +9,8 @@ impl State {
     /// Returns the hash of each part of the state, by name, without scanning a table.
     ///
     /// The hashes omit what may differ between replicas: data versions, `system_topics`, built-in
-    /// groups and the delay progress. They also omit the log start and the commit fences, which a
-    /// replica lacks if an older version applied their records.
+    /// groups and the delay progress. They also omit the log start, the lost tails and the commit
+    /// fences, which a replica lacks if an older version applied their records.
     pub fn digest(&self, system_topics: &BTreeSet<String>) -> BTreeMap<String, u64> {
         self.partial_digest(system_topics, |_| true)
     }
@@ -36,8 +36,6 @@ impl State {
         let parts = parts.into_iter().chain((self.tier.position > 0).then_some(tier));
         let retention: (&str, &dyn Fn() -> u64) = ("retention", &|| self.retention.hashed());
         let parts = parts.chain((!self.retention.is_empty()).then_some(retention));
-        let tails: (&str, &dyn Fn() -> u64) = ("lostTails", &|| self.lost_tails.hashed());
-        let parts = parts.chain((!self.lost_tails.is_empty()).then_some(tails));
         let selected = parts.filter(|(name, _)| includes(name));
         selected.map(|(name, hash)| (name.to_owned(), hash())).collect()
     }

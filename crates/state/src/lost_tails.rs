@@ -5,7 +5,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::hash::{self, Hashed};
 use crate::table::{QueueKey, QueueTable, Table, queue_key};
 
 /// The maximum number of losses. At the limit, the two oldest are merged.
@@ -113,12 +112,6 @@ impl LostTails {
         }
         self.losses.remove(older.0);
         self.losses.insert(*newer.0, merged);
-    }
-}
-
-impl Hashed for LostTails {
-    fn hashed(&self) -> u64 {
-        hash::of_words([self.takeover, self.losses.hashed(), self.resumed.hashed()])
     }
 }
 

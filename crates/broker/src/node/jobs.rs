@@ -46,16 +46,12 @@ pub(crate) async fn write_changes(leader: Arc<Leader>) {
 
 /// Moves the evidence of a lost tail from this replica's disk to the log.
 pub(crate) async fn record_lost_tail(cx: Arc<Context>) {
-    let unrecorded = &cx.pulls.rewinds.unrecorded;
     let recorded = async {
         let Some(leader) = cx.as_leader() else {
             // The log now continues that of a leader, which records its own losses.
             return cx.store.appended().wait(cx.role_start + 1).await.is_ok();
         };
-        if let Some(tail) = unrecorded.load_full() {
-            tail.record(&leader.log).await;
-            unrecorded.store(None);
-        }
+        cx.pulls.rewinds.record_loss(&leader.log).await;
         becomes_ready(leader).await
     };
     if race(cx.draining.stopped(), recorded).await == Either::Right(true) {

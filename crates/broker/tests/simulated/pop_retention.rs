@@ -68,12 +68,13 @@ fn expiry_waits_for_the_retry_of_a_leased_message() {
 
 #[test]
 fn abandoned_or_endless_lease_becomes_a_dead_letter_when_its_message_expires() {
-    for (invisible_time, seconds) in [(10_000, 100), (36_000_000, 6 * 3_600 + 100)] {
+    for (invisible_time, skipped_ms) in [(10_000, 0), (36_000_000, 6 * 3_600_000)] {
         run(2, config(FlushMode::Sync), async |scene| {
             let broker = scene.restart().await;
             fail_first(&scene, "15s", invisible_time).await;
             scene.send("unread").await;
-            assert_eq!(first_offset_after(&scene, seconds).await, 4);
+            sim::fault::clock::jump(&scene.control, &scene.broker, skipped_ms);
+            assert_eq!(first_offset_after(&scene, 700).await, 4);
             assert_is_dead_letter(&scene).await;
             assert_eq!(
                 Vec::from_iter(broker.store().unconsumed_deleted_by_group().into_values()),

@@ -403,3 +403,18 @@ fn decommission_refuses_to_shorten_the_retention_of_a_topic() {
         .await;
     });
 }
+
+#[test]
+fn commit_that_may_be_from_a_lost_tail_leaves_the_lag_of_a_decommission() {
+    run(23, config(FlushMode::Async), async |scene| {
+        let _broker = scene.power_cycle().await;
+        with_second_broker(&scene, async |scene, client| {
+            scene.send("new").await;
+            scene.commit("CG", 1).await;
+            assert_eq!(client.admin().decommission_status("broker-a").await.unwrap().lag, 1);
+            scene.pull(0).await;
+            assert_eq!(client.admin().decommission_status("broker-a").await.unwrap().lag, 0);
+        })
+        .await;
+    });
+}

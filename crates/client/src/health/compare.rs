@@ -47,7 +47,7 @@ struct Definitions<'a> {
     replica: &'a Replica,
     tables: BTreeMap<Kind, Table>,
     decommission: Option<DecommissionState>,
-    /// All settings, including those that are not replicated.
+    /// The replicated and the local settings.
     settings: Option<Table>,
 }
 

@@ -99,7 +99,8 @@ impl Admin {
         let clock = &self.0.0.clock;
         let mut run = Run {
             admin: self,
-            id: self.0.0.rng.next_u64(),
+            // The clients of one runtime draw the same random numbers.
+            id: self.0.0.rng.next_u64() ^ clock.monotonic().0.as_nanos() as u64,
             leader: None,
             name,
             options,

@@ -3,20 +3,36 @@
 
 use std::time::Duration;
 
-use ha::{Epochs, Ha};
-use state::{Change, QueueTable, TailChange};
+use ha::{Election, Epochs, Ha, PROMOTION};
+use message::group;
+use state::{Change, GroupOffset, QueueTable, State, TailChange, queue_key};
+use store::FlushMode;
 
 use crate::base::Refusal;
 use crate::log::{Replica, StateLog};
 
-/// The minimum jump of the epoch number in a takeover.
-const TAKEOVER_JUMP: u64 = 1_000_000;
 /// The time for which one leader keeps the losses.
 const KEPT_FOR: Duration = Duration::from_secs(72 * 3_600);
 /// The backoff after a record was rejected.
 const BACKOFF: Duration = Duration::from_secs(1);
 /// The maximum number of queues in one change, which must fit into the smallest record.
 const STAGED_MAX: usize = 16;
+
+/// The groups with which hotfire's tools read at arbitrary offsets.
+const TOOL_GROUPS: [&str; 4] =
+    ["hotfire-bench", "hotfire-console", "hotfire-consume", "hotfire-dlq"];
+
+/// Returns true for the groups of tools and of the broker, which are never moved back.
+pub(super) fn is_exempt(name: &str) -> bool {
+    TOOL_GROUPS.contains(&name) || group::BUILT_IN.contains(&name) || group::is_system(name)
+}
+
+/// Returns a group's committed offset, or the recorded queue end if that offset may be stale.
+pub(crate) fn consumed_offset(state: &State, topic: &str, group: &str, id: i32) -> Option<i64> {
+    let committed = state.offsets.get(topic, group, id)?;
+    let trusted = state.lost_tails.trusted_end(topic, &queue_key(topic, group, id));
+    Some(trusted.filter(|_| !is_exempt(group)).map_or(committed, |end| end.min(committed)))
+}
 
 /// A possible loss at the start of a leader's role.
 pub(crate) struct LostTail {
@@ -29,8 +45,8 @@ pub(crate) struct LostTail {
 /// Returns a number that changes with every promotion and `accept-loss`, because both make the epoch
 /// jump. Returns 0 if the log has had neither.
 fn takeover_of(ha: &Ha) -> u64 {
-    let number = ha.epoch() / TAKEOVER_JUMP;
-    if number == Epochs::of_term(0) / TAKEOVER_JUMP { 0 } else { number }
+    let number = ha.epoch() / PROMOTION;
+    if number == Epochs::of_term(0) / PROMOTION { 0 } else { number }
 }
 
 impl LostTail {
@@ -40,6 +56,11 @@ impl LostTail {
         let recorded = &replica.state().lost_tails;
         let takeover = replica.ha.as_ref().map_or(0, takeover_of);
         let has_taken_over = takeover != 0 && takeover != recorded.takeover();
+        // After a power loss on the other members, an intact but lagging member can be elected.
+        let may_lack_tail = may_lack_tail
+            || replica.config().store.flush == FlushMode::Async
+                && replica.role_start > 0
+                && replica.ha.as_ref().and_then(Ha::election).is_some_and(Election::may_lack_tail);
         if !(replica.is_leader() && (may_lack_tail || has_taken_over)) {
             return None;
         }
@@ -72,7 +93,6 @@ impl LostTail {
     async fn try_record(&self, log: &StateLog) -> Result<(), Refusal> {
         let loss = self.loss;
         let add = Change::LostTail(TailChange::Add { loss, takeover: self.takeover });
-        log.check_version(add.version())?;
         let mut changes = Vec::new();
         for (topic, ends) in self.ends.iter() {
             let ends: Vec<_> = ends.iter().map(|(id, end)| (*id, *end)).collect();
@@ -93,8 +113,17 @@ impl LostTail {
 pub(crate) async fn forget_later(log: &StateLog) {
     while log.state().lost_tails.latest().is_some() {
         log.clock.sleep(KEPT_FOR).await;
+        if has_stale_commit(&log.state()) {
+            continue;
+        }
         if let Err(refusal) = log.submit(vec![Change::LostTail(TailChange::Clear)]).await {
             tracing::debug!(cause = refusal.remark, "failed to clear the queue ends; retrying");
         }
     }
+}
+
+fn has_stale_commit(state: &State) -> bool {
+    state.offsets.all().any(|GroupOffset { topic, group, queue, offset }| {
+        consumed_offset(state, &topic, &group, queue) < Some(offset)
+    })
 }

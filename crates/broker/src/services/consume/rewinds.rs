@@ -16,7 +16,7 @@ use runtime::sync::Mutex;
 use state::{Change, QueueKey, TailChange, queue_key};
 use store::QueueHandle;
 
-use super::lost_tail::LostTail;
+use super::lost_tail::{LostTail, is_exempt};
 use super::positions;
 use crate::log::{Replica, StateLog};
 use crate::services::clients::registry::ClientRegistry;
@@ -26,9 +26,6 @@ use crate::services::clients::registry::ClientRegistry;
 const PER_CONNECTION_TIME: Duration = Duration::from_secs(120);
 /// The maximum number of remembered results of offset queries.
 const REPORTED_MAX: usize = 200_000;
-/// The groups with which hotfire's tools read at arbitrary offsets.
-const TOOL_GROUPS: [&str; 4] =
-    ["hotfire-bench", "hotfire-console", "hotfire-consume", "hotfire-dlq"];
 
 /// A consumer that has resumed during this role.
 struct Resumed {
@@ -48,7 +45,7 @@ pub(crate) struct Rewinds {
     log: Option<Arc<StateLog>>,
     clients: Arc<ClientRegistry>,
     /// This leader's loss, until the state includes it.
-    pub(crate) unrecorded: ArcSwapOption<LostTail>,
+    unrecorded: ArcSwapOption<LostTail>,
     resumed: Mutex<BTreeMap<QueueKey, Resumed>>,
     /// The result of the last offset query, by connection, topic and queue ID.
     reported: Mutex<BTreeMap<(u64, String, i32), i64>>,
@@ -72,6 +69,18 @@ impl Rewinds {
         }
     }
 
+    /// Appends this leader's loss, if any, and the consumers that resume meanwhile. Cancel safe.
+    pub(crate) async fn record_loss(&self, log: &StateLog) {
+        let Some(tail) = self.unrecorded.load_full() else { return };
+        tail.record(log).await;
+        self.unrecorded.store(None);
+        let mut resumed = self.resumed.lock();
+        let consumers: Vec<QueueKey> = resumed.keys().cloned().collect();
+        for consumer in consumers {
+            self.resume(&mut resumed, consumer, tail.loss, 0);
+        }
+    }
+
     fn latest_loss(&self) -> Option<u64> {
         let unrecorded = self.unrecorded.load().as_ref().map(|tail| tail.loss);
         unrecorded.or_else(|| self.replica.state().lost_tails.latest())
@@ -86,7 +95,7 @@ impl Rewinds {
     ) -> Option<i64> {
         let loss = self.latest_loss()?;
         let name = pull.consumer_group.as_str();
-        if TOOL_GROUPS.contains(&name) || group::BUILT_IN.contains(&name) {
+        if is_exempt(name) {
             return None;
         }
         let group = queue_key(&pull.topic, name, pull.queue_id);

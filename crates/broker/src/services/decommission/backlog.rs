@@ -42,11 +42,12 @@ impl Decommission {
     /// Returns the topics with their own retention whose stored messages would leave the cluster.
     fn retained_topics(&self) -> BTreeSet<String> {
         let is_retained = |queue: &QueueHandle| {
-            !is_copied(queue.topic())
-                && self
-                    .tables
-                    .topic(queue.topic())
-                    .is_some_and(|config| config.retention().is_some())
+            let name = queue.topic();
+            let has_own =
+                self.tables.topic(name).is_some_and(|config| config.retention().is_some());
+            // The removal of a topic's retention can still be pending.
+            (has_own || self.state().retention.held_ms(&[name]) > 0)
+                && !is_copied(name)
                 && queue.appended_end().0 > self.history().first_offset(queue)
         };
         self.queues()

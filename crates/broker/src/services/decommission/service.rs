@@ -14,6 +14,7 @@ use super::owner::Owner;
 use crate::base::Refusal;
 use crate::log::{StateLog, Writer, deref_to_replica};
 use crate::services::clients::registry::ClientRegistry;
+use crate::services::consume::lost_tail::consumed_offset;
 use crate::services::metadata::Tables;
 use crate::services::queues::first_offset;
 use crate::services::send::ordinary::Sends;
@@ -74,7 +75,8 @@ impl Decommission {
         queue: &QueueHandle,
         group: &str,
     ) -> Result<Range<u64>, Refusal> {
-        let committed = self.state().offsets.get(queue.topic(), group, queue.queue_id() as i32);
+        let committed =
+            consumed_offset(&self.state(), queue.topic(), group, queue.queue_id() as i32);
         self.stored_from(queue, committed)
     }
 

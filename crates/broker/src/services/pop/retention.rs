@@ -90,14 +90,17 @@ impl Pops {
     }
 
     async fn end_leases_in_log(&self, end: u64) -> Result<(), Refusal> {
+        // A full disk deletes the segment despite an error, so one queue must not stop the others.
+        let mut result = Ok(());
         for queue in self.store.queues() {
             if !self.popping_groups(queue.topic(), queue.queue_id()).is_empty() {
                 let deleted =
                     self.store.offsets_in(&queue, end..end).await.map_err(Refusal::system)?;
-                self.end_leases(queue.topic(), queue.queue_id(), deleted.end).await?;
+                result =
+                    result.and(self.end_leases(queue.topic(), queue.queue_id(), deleted.end).await);
             }
         }
-        Ok(())
+        result
     }
 
     /// Moves all leased messages before `end` to the dead letters, and waits until the groups'
