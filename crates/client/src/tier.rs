@@ -64,7 +64,7 @@ impl Admin {
     ///
     /// # Errors
     /// Returns an error if a third history depends on that history, or if it was written within
-    /// `tierDeleteDelay` and `force` is false.
+    /// 24 hours and `force` is false.
     pub async fn delete_tier_history(
         &self,
         address: &str,

@@ -234,7 +234,7 @@ fn backup_survives_power_failures_of_a_broker_that_flushes_asynchronously() {
 }
 
 #[test]
-fn takeover_fences_the_old_leader_and_deletes_its_backup() {
+fn takeover_fences_the_old_leader_and_keeps_its_history() {
     run(4, async |site| {
         site.launch(0, site.single(0)).await;
         site.send(0, "kept").await;
@@ -246,8 +246,8 @@ fn takeover_fences_the_old_leader_and_deletes_its_backup() {
         site.control.kill(&site.node(0));
         site.launch(1, site.single(1)).await;
         site.sleep(40).await;
-        let left = site.keys(&restored.source.to_string());
-        assert!(matches!(&left[..], [only] if only.ends_with("/superseded")), "{left:?}");
+        let others = site.report(1, false).await.other_histories;
+        assert_eq!(others, Some(vec![restored.source.to_string()]), "the old leader was running");
 
         // A drill adds a second store that is not superseded.
         site.restore_on(2, false).await.expect("one store is not superseded");
@@ -256,7 +256,7 @@ fn takeover_fences_the_old_leader_and_deletes_its_backup() {
         site.wipe(0);
         let refused = site.restore_on(0, false).await.expect_err("two stores qualify");
         assert!(
-            matches!(&refused, RestoreError::StoreIdRequired { choices, .. } if choices.len() == 2)
+            matches!(&refused, RestoreError::StoreIdRequired { choices, .. } if choices.len() == 3)
         );
         let refused = site.restore_on(2, false).await.expect_err("the store is in use");
         assert!(matches!(refused, RestoreError::NotEmpty { .. }), "{refused}");

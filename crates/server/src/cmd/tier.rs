@@ -51,7 +51,7 @@ pub(crate) struct TierDeleteHistoryArgs {
     /// Store id of the history, as `tier status` lists it
     #[arg(value_name = "ID")]
     pub(crate) store_id: StoreId,
-    /// Delete the history even if it was written within tierDeleteDelay
+    /// Delete the history even if it was written within the last 24 hours
     #[arg(long)]
     pub(crate) force: bool,
 }

@@ -17,6 +17,8 @@ use crate::services::tier::deletion::{Claims, Deleter, Reason};
 /// How long `hotfire tier new-history` waits for the backup task, and how often it checks.
 const START_WAIT_MAX: Duration = Duration::from_secs(30);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time after its last write for which a history is assumed to be in use.
+const IN_USE_TIME: Duration = Duration::from_secs(24 * 3_600);
 
 /// Lists the stores that only a command deletes, and logs the new ones.
 pub(super) async fn refresh(replica: &Replica, tier: &Tier) -> Result<Vec<StoreId>, TierError> {
@@ -177,9 +179,9 @@ async fn check_unused(
     }
     let written_ms = written_ms.max(last_record_ms(bucket, store).await.map_err(Refusal::system)?);
     let age_of = |ms| Duration::from_millis(replica.clock.now_ms().saturating_sub(ms));
-    if let Some(ms) = written_ms.filter(|ms| age_of(*ms) < tier.config.delete_delay) {
+    if let Some(ms) = written_ms.filter(|ms| age_of(*ms) < IN_USE_TIME) {
         return Err(Refusal::system(format!(
-            "{store} was written at {}, so a broker may still use it; wait for tierDeleteDelay, or \
+            "{store} was written at {}, so a broker may still use it; wait for 24 hours, or \
              pass --force if that broker is gone",
             text::utc(ms)
         )));

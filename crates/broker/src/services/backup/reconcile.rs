@@ -9,16 +9,18 @@
 //!
 //! A copy of an idle store finds a prefix of its log, and fences the original. A fenced leader
 //! therefore commits and uploads one record, which a deposed leader cannot do. The copy lacks that
-//! record, so it forks, and its marker lifts the fence.
+//! record, so it forks, and its marker lifts the fence. If the copy has stopped, the original forks.
+//! After a takeover, the record keeps the new owner from deleting the objects.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use runtime::Monotonic;
 use state::Change;
 use tier::{ForkKey, HeadKey, StoreId, TierError, WriterId, keys};
 
 use super::catalog;
-use super::policy::new_store_id;
+use super::policy::{list_interval, new_store_id};
 use crate::base::Refusal;
 use crate::log::StateLog;
 use crate::log::tier::{Fence, SendGate, Tier};
@@ -26,6 +28,9 @@ use crate::services::tier::comparison::{Comparison, compare};
 
 /// The first record version with `tierDirectory`.
 const DIRECTORY_SINCE: u32 = 4;
+
+/// The number of listings for which a leader waits for its copy to fork.
+const CONTEST_LISTINGS: u32 = 3;
 
 /// The reason why a leader may not write to the bucket yet.
 #[derive(Debug, thiserror::Error)]
@@ -63,8 +68,8 @@ pub(super) struct Reconciler<'a> {
     /// The id of a fork that has not been completed.
     next_id: Option<StoreId>,
     fenced_since: Option<Monotonic>,
-    /// The newer leader against whose fence this leader has committed a record.
-    contested: Option<WriterId>,
+    /// The fence against which this leader has committed a record, and the time of that record.
+    contested: Option<(Fence, Monotonic)>,
 }
 
 impl<'a> Reconciler<'a> {
@@ -94,8 +99,14 @@ impl<'a> Reconciler<'a> {
     /// Returns true if this leader may upload chunks and heads.
     pub(super) fn may_upload(&self) -> bool {
         let status = self.tier.status.lock();
-        let newer = status.fence.as_ref().and_then(|fence| fence.writer);
-        status.is_reconciled || newer.is_some() && newer == self.contested
+        status.is_reconciled
+            || status.fence.as_ref().is_some_and(|fence| self.contested_for(fence).is_some())
+    }
+
+    /// Returns the time since this leader has committed a record against `fence`.
+    fn contested_for(&self, fence: &Fence) -> Option<Duration> {
+        let (contested, at) = self.contested.as_ref()?;
+        (contested.cause == fence.cause).then(|| self.log.clock.monotonic().since(*at))
     }
 
     /// Compares the bucket with the log, and forks if necessary. Returns the listing of the store id
@@ -144,7 +155,7 @@ impl<'a> Reconciler<'a> {
         let state = log.state().tier.clone();
         let known = log.store_id();
         if let Some(store) = known.filter(|_| state.url == self.tier.config.url) {
-            if state.directory.is_none() && !self.has_begun && !is_requested {
+            if !self.has_begun && !is_requested {
                 self.check_directory(&state).await?;
             }
             return Ok(store);
@@ -172,12 +183,13 @@ impl<'a> Reconciler<'a> {
         Ok(())
     }
 
-    /// Fails if the broker was renamed before its directory could be recorded.
+    /// Fails if the endpoint is wrong, or if the broker was renamed before its directory was recorded.
     async fn check_directory(&self, state: &state::Tier) -> Result<(), ReconcileError> {
-        let Some(oldest) = state.segments.first().map(|(_, segment)| segment.store_id) else {
+        let Some(newest) = state.segments.last().map(|(_, segment)| segment.store_id) else {
             return Ok(());
         };
-        if self.tier.bucket.list_stores().await?.contains(&StoreId(oldest)) {
+        let stores = self.tier.bucket.list_stores().await?;
+        if stores.iter().any(|store| store.0 == newest || Some(store.0) == state.store_id) {
             return Ok(());
         }
         let url = self.tier.bucket.url("");
@@ -223,22 +235,27 @@ impl<'a> Reconciler<'a> {
         let has_conflict = match &status.fence {
             None => comparison.diverged.is_some(),
             Some(Fence { writer: None, .. }) => false,
-            Some(Fence { writer: Some(newer), .. }) => !self.has_begun && !self.is_promoted(*newer),
+            Some(fence @ Fence { writer: Some(newer), .. }) => {
+                let wait_max = list_interval(&self.tier.config) * CONTEST_LISTINGS;
+                !self.is_promoted(*newer)
+                    && (!self.has_begun || self.contested_for(fence) >= Some(wait_max))
+            }
         };
         has_conflict || has_marker || status.wants_new_history || self.next_id.is_some()
     }
 
-    /// Commits a record that the newer leader lacks. A replaced master first has time to step down,
-    /// but the record still precedes the newer leader's first deletion.
+    /// Commits a record that the other broker lacks. A replaced master first has time to step down,
+    /// but the record still precedes the other broker's first deletion.
     async fn contest(&mut self, store: StoreId, fence: &Fence) -> Result<(), Refusal> {
-        let Some(newer) = fence.writer.filter(|_| fence.writer != self.contested) else {
+        if self.contested_for(fence).is_some() {
             return Ok(());
-        };
+        }
+        let is_replaced = fence.writer.is_some_and(|newer| self.is_promoted(newer));
         let now = self.log.clock.monotonic();
         let fenced_for = now.since(*self.fenced_since.get_or_insert(now));
-        if !self.is_promoted(newer) || fenced_for >= self.tier.config.delete_delay / 4 {
+        if !is_replaced || fenced_for >= self.tier.config.delete_delay / 4 {
             self.record_id(store).await?;
-            self.contested = Some(newer);
+            self.contested = Some((fence.clone(), now));
         }
         Ok(())
     }

@@ -141,7 +141,7 @@ pub async fn restore(
     }
     disk.sync_dir(&config.store.root).await.map_err(failed)?;
     if options.take_over {
-        source.supersede(key.store).await?;
+        source.supersede(key.store, store_id, log_end).await?;
     }
     disk.remove_file(&marker).await.map_err(failed)?;
     disk.sync_dir(&config.store.root).await.map_err(failed)?;

@@ -6,7 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use runtime::Clock;
 use store::Part;
-use tier::{Bucket, ChunkKey, ErrorKind, Head, HeadKey, SegmentKey, StoreId, TierError, chunk};
+use tier::{
+    Bucket, ChunkKey, ErrorKind, ForkKey, Head, HeadKey, SegmentKey, StoreId, TierError, WriterId,
+    chunk,
+};
 
 use super::catalog;
 use super::error::RestoreError;
@@ -100,6 +103,17 @@ impl Source {
         let prefix = ChunkKey::prefix(key.store);
         let listing = self.retry(|| self.bucket.list(&prefix)).await?;
         let mut listed = head.epochs.chunks(&listing);
+        let mut keys = listing.iter().filter_map(|object| ChunkKey::parse(&object.key));
+        if let Some(other) =
+            keys.rfind(|chunk| head.epochs.end_of(chunk.writer).is_some_and(|end| chunk.to > end))
+        {
+            tracing::warn!(
+                chunk = self.bucket.url(&other.to_string()),
+                writer = %key.writer,
+                "two brokers have continued this log, and the newer writer's log is used; to restore \
+                 the log with this chunk, move that writer's heads out of the bucket"
+            );
+        }
         if let Some(until_ms) = until_ms.filter(|until_ms| *until_ms < head.created_ms) {
             let (earlier_key, earlier) = self.head_before(newest, &head, until_ms).await?;
             let own = earlier.epochs.chunks(&listing);
@@ -175,8 +189,17 @@ impl Source {
         })
     }
 
-    /// Writes the object that fences the leaders of `store`.
-    pub(super) async fn supersede(&self, store: StoreId) -> Result<(), TierError> {
+    /// Fences the leaders of `store`, which `fork` continues at `offset`. The fork marker keeps a
+    /// second takeover from deleting the packs of the first.
+    pub(super) async fn supersede(
+        &self,
+        store: StoreId,
+        fork: StoreId,
+        offset: u64,
+    ) -> Result<(), TierError> {
+        let writer = WriterId { epoch: 0, writer: 0 };
+        let marker = ForkKey { store, fork, offset, writer }.to_string();
+        self.retry(|| self.bucket.put_marker(&marker)).await?;
         let key = store.superseded();
         self.retry(|| self.bucket.put_marker(&key)).await
     }

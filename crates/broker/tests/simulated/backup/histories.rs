@@ -187,7 +187,7 @@ fn copy_that_starts_first_keeps_the_packs_of_production() {
         // Production takes over the packs, and deletes them only when they are unused.
         site.control.kill(&site.node(1));
         site.sleep(25).await;
-        site.delete_history(0, &original, false).await.expect("the copy has stopped");
+        site.delete_history(0, &original, true).await.expect("the copy has stopped");
         site.sleep(70).await;
         site.assert_serves(0, 0..30).await;
         site.purge(0).await;
@@ -368,7 +368,7 @@ fn restore_until_undoes_a_wrong_purge() {
         site.assert_serves(1, 0..31).await;
         assert_eq!(site.keys(&purged), objects, "the later messages stay recoverable");
 
-        site.delete_history(1, &purged, false).await.expect("the history is unused");
+        site.delete_history(1, &purged, true).await.expect("the history is unused");
         site.sleep(70).await;
         assert_eq!(site.keys("/pack-").len(), 2);
         assert_eq!(site.report(1, true).await.missing_count, Some(0));
@@ -390,5 +390,56 @@ fn member_without_the_tier_is_reported_and_leaves_the_leadership_to_others() {
         site.control.kill(&site.node(3 - leader));
         site.send_all(leader, 30..31).await;
         site.assert_serves(leader, 0..31).await;
+    });
+}
+
+#[test]
+fn leader_forks_if_a_stopped_copy_has_fenced_it() {
+    run(33, async |site| {
+        let original = site.start_production().await;
+        site.copy_disk(0, 1);
+        site.control.pause(&site.node(0));
+        site.launch_tiering(1).await;
+        assert_eq!(site.store_id(1).await, original);
+        site.control.kill(&site.node(1));
+        site.control.resume(&site.node(0));
+        site.send_all(0, 30..50).await;
+        site.assert_restores(&site.store_id(0).await, 0..50).await;
+    });
+}
+
+#[test]
+fn two_takeovers_delete_the_old_backup_but_not_their_shared_packs() {
+    run(34, async |site| {
+        let lost = site.start_production().await;
+        site.wipe(0);
+        let mut options = RestoreOptions::default();
+        options.store_id = lost.parse().ok();
+        options.take_over = true;
+        for at in [1, 2] {
+            site.restore_with(at, site.single(at), options).await.expect("a backup");
+        }
+        site.launch_tiering(2).await;
+        site.purge(2).await;
+        site.sleep(70).await;
+        assert_eq!(site.keys(&format!("{lost}/log/")), [""; 0]);
+        site.launch_tiering(1).await;
+        site.assert_serves(1, 0..30).await;
+    });
+}
+
+#[test]
+fn leader_with_the_wrong_endpoint_uploads_and_releases_nothing() {
+    run(35, async |site| {
+        site.start_production().await;
+        let log_start = site.report(0, false).await.log_start;
+        let staging = sim::Bucket::start(&site.control, &site.node(1));
+        let mut config = tiering(site.single(0));
+        config.properties.push(("tierEndpoint".into(), staging.endpoint()));
+        site.relaunch(0, config).await;
+        site.send_all(0, 30..60).await;
+        let report = site.report(0, false).await;
+        assert!(report.error.is_some_and(|error| error.contains("tierEndpoint")));
+        assert_eq!((report.log_start, staging.objects().len()), (log_start, 0));
     });
 }
