@@ -63,12 +63,31 @@ pub struct Provenance {
     pub epochs: Epochs,
     /// True if the log has no record.
     pub is_empty: bool,
+    /// True if the broker is configured with other names than its store has recorded.
+    pub is_renamed: bool,
 }
 
 impl Provenance {
     /// Combines the evidence.
     pub fn new(identity: Option<StoreIdentity>, epochs: Epochs, is_empty: bool) -> Self {
-        Self { identity, epochs, is_empty }
+        Self { identity, epochs, is_empty, is_renamed: false }
+    }
+
+    /// Compares the recorded names with the configured names.
+    #[must_use]
+    pub fn configured_as(self, cluster: &str, broker: &str) -> Self {
+        let is_renamed = self.identity.as_ref().is_some_and(|own| !own.has_names(cluster, broker));
+        Self { is_renamed, ..self }
+    }
+
+    /// Returns true if this store has continued the log of `other` under other names, as a staging
+    /// copy does. After a rename, the store with the former names has the older epochs instead.
+    fn is_clone_of(&self, other: &Self) -> bool {
+        self.is_renamed
+            && !other.is_renamed
+            && other.identity.is_some()
+            && !other.is_empty
+            && other.epochs.is_older_than(&self.epochs)
     }
 
     /// Returns true if both stores have the same log id.
@@ -82,6 +101,9 @@ impl Provenance {
     /// A shared epoch outweighs different ids, because two successive leaders can each create an
     /// id for a log that had none.
     pub fn is_foreign_to(&self, other: &Self) -> bool {
+        if self.is_clone_of(other) || other.is_clone_of(self) {
+            return true;
+        }
         if self.shares_id(other) || self.epochs.shares_epoch(&other.epochs) {
             return false;
         }
@@ -119,6 +141,18 @@ mod tests {
         }
         let identity = id.map(|id| StoreIdentity::new(id.into(), "c", broker, StoreMode::Group));
         Provenance::new(identity, epochs, false)
+    }
+
+    #[test]
+    fn a_copy_that_has_continued_under_another_name_is_foreign_unless_that_name_is_configured() {
+        let original = store(Some("1"), "a", Some(7));
+        let mut copy = store(Some("1"), "b", Some(7));
+        copy.epochs.begin_term(9, 8, (0, 100));
+        for (name, is_foreign) in [("a", true), ("b", false)] {
+            let [original, copy] =
+                [&original, &copy].map(|store| store.clone().configured_as("c", name));
+            assert_eq!(original.is_foreign_to(&copy), is_foreign);
+        }
     }
 
     #[test]

@@ -253,7 +253,8 @@ impl Ha {
             let is_doubtful = self.may_have_committed_tail(&leader.epochs);
             let committed = if is_doubtful { hello.end } else { store.visible().reached() };
             let common = hello.epochs.common(hello.end, &leader.epochs, u64::MAX);
-            if common.min(refused.log_start) >= Some(committed) {
+            let released = common.min(refused.log_start);
+            if released >= Some(committed) {
                 tracing::warn!(
                     end = hello.end,
                     at,
@@ -261,15 +262,16 @@ impl Ha {
                 );
                 return Ok(store.expire_at_next_open(at).await?);
             }
+            return Ok(store.set_aside_log_at_next_open(at, released.unwrap_or(0)).await?);
         }
         Ok(store.begin_at_next_open(at).await?)
     }
 
     /// Returns true if `leader` may lack acknowledged records that this replica does not know to be
-    /// committed. A group skips many terms when it is restored or accepts a loss.
+    /// committed, as any master may. A group skips many terms when it is restored or accepts a loss.
     fn may_have_committed_tail(&self, leader: &Epochs) -> bool {
         let skipped = leader.highest_term().saturating_sub(self.state().epochs.highest_term());
-        self.detached_at().is_some() || skipped >= SKIPPED_TERMS_MIN
+        self.election().is_none() || self.detached_at().is_some() || skipped >= SKIPPED_TERMS_MIN
     }
 
     /// Applies incoming frames until the connection ends. A master that recovers its log tail

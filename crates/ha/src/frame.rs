@@ -70,6 +70,7 @@ pub(crate) struct Hello {
 impl Hello {
     pub(crate) fn provenance(&self) -> Provenance {
         Provenance::new(self.identity.clone(), self.epochs.clone(), self.first == self.end)
+            .configured_as(&self.cluster, &self.name)
     }
 }
 

@@ -247,6 +247,7 @@ impl Ha {
         let identity = self.0.identity.lock().clone();
         let is_empty = self.0.store.replicated_to() == self.0.store.min_offset().0;
         Provenance::new(identity, self.state().epochs.clone(), is_empty)
+            .configured_as(&self.0.config.cluster, &self.0.config.name)
     }
 
     /// Returns this replica's identity, role and epoch.

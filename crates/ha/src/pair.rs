@@ -388,6 +388,11 @@ pub async fn role_at_startup_with_secret(
         if is_foreign(&own, &other) {
             continue;
         }
+        // Only the process that began an epoch leads it, so this store is a slave's or a copy.
+        let leads_own_epoch = other.is_leader && other.epoch.is_some() && other.epoch == info.epoch;
+        if leads_own_epoch && other.name == name && other.cluster == cluster {
+            return Some(slave_role(&other, id));
+        }
         if is_replaced_by(&info, &other) {
             return Some(slave_role(&other, id));
         }

@@ -55,6 +55,8 @@ impl KnownBrokers {
     pub(crate) fn record_log(&self, kv: &KvStore, name: &str, log: KnownLog, is_group: bool) {
         let mut logs = self.logs(kv, name);
         let earlier = logs.iter().position(|known| known.id == log.id).map(|at| logs.remove(at));
+        // Repeated starts on empty disks must not evict the epoch of a pair.
+        logs.sort_by_key(|known| known.epoch == 0);
         logs.insert(0, earlier.filter(|known| known.epoch > log.epoch && !is_group).unwrap_or(log));
         let texts: Vec<String> = logs.iter().take(LOGS_MAX).map(KnownLog::to_string).collect();
         self.put(kv, LOGS, name, &texts.join(","));

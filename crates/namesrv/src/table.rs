@@ -69,9 +69,14 @@ impl RouteTable {
         self.live.get_mut(address).into_iter().for_each(|live| live.is_member = true);
     }
 
+    /// Returns the address of the registered master of `broker_name`.
+    pub(crate) fn master_address(&self, broker_name: &str) -> Option<&String> {
+        self.brokers.get(broker_name)?.broker_addrs.get(&MASTER_ID)
+    }
+
     /// Returns the address of the registered master of `broker_name`, if it is an elected leader.
     pub(crate) fn elected_leader(&self, broker_name: &str) -> Option<String> {
-        let address = self.brokers.get(broker_name)?.broker_addrs.get(&MASTER_ID)?;
+        let address = self.master_address(broker_name)?;
         self.live.get(address)?.is_member.then(|| address.clone())
     }
 

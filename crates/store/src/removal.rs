@@ -13,7 +13,7 @@ use runtime::{Disk, EntryKind};
 use crate::error::if_exists;
 use crate::layout::{Layout, PAGE_LEN, join, segment_name};
 use crate::segment_set::{FileError, Segment, SegmentSet};
-use crate::set_aside::{SET_ASIDE_NOTE, SetAside};
+use crate::set_aside::{SET_ASIDE_NOTE, SetAside, SetAsideReason};
 
 /// The number of bytes that are copied or zeroed between yields.
 const STEP_LEN: u64 = 1 << 20;
@@ -34,6 +34,10 @@ pub(crate) enum Removal<'a> {
 }
 
 impl Removal<'_> {
+    fn is_saved_under_cut(self) -> bool {
+        matches!(self, Self::Doubtful(note, _) if note.reason == SetAsideReason::CommittedTail)
+    }
+
     /// Returns the directory that receives the segments, or `None` if they may be deleted.
     async fn destination(self, disk: &Disk) -> io::Result<Option<String>> {
         let Self::Doubtful(note, layout) = self else { return Ok(None) };
@@ -84,7 +88,14 @@ pub(crate) async fn remove_after(
 ) -> io::Result<()> {
     let destination = reason.destination(disk).await?;
     if let Some((directory, shared)) = destination.as_deref().zip(segments.find(offset)) {
-        copy(disk, &shared, directory).await?;
+        match copy(disk, &shared, directory).await {
+            Err(error)
+                if error.kind() == io::ErrorKind::StorageFull && reason.is_saved_under_cut() =>
+            {
+                tracing::error!(%error, "failed to set the first segment aside; its tail is only under cut/");
+            }
+            copied => copied?,
+        }
     }
     while let Some(last) = segments.last().filter(|last| last.base > offset) {
         unlink(disk, segments, last.base, destination.as_deref()).await?;
@@ -122,10 +133,11 @@ pub(crate) async fn zero_uncommitted(segment: &Segment, range: Range<u64>) -> io
     segment.verify_zeroed(range).await
 }
 
-/// Deletes a set-aside directory. The note goes last, so that an interrupted deletion is repeated.
-pub(crate) async fn delete_set_aside(disk: &Disk, directory: &str) -> io::Result<()> {
+/// Deletes the contents of a set-aside directory, except for its note.
+pub(crate) async fn empty_set_aside(disk: &Disk, directory: &str) -> io::Result<()> {
     let mut entries = disk.walk(directory).await?;
-    entries.sort_by_key(|entry| (entry.name != SET_ASIDE_NOTE, entry.name.len()));
+    entries.retain(|entry| entry.name != SET_ASIDE_NOTE);
+    entries.sort_by_key(|entry| entry.name.len());
     for entry in entries.iter().rev() {
         let path = join(directory, &entry.name);
         if entry.kind == EntryKind::Directory {
@@ -134,6 +146,13 @@ pub(crate) async fn delete_set_aside(disk: &Disk, directory: &str) -> io::Result
             disk.remove_file(&path).await?;
         }
     }
+    Ok(())
+}
+
+/// Deletes a set-aside directory. The note goes last, so that an interrupted deletion is repeated.
+pub(crate) async fn delete_set_aside(disk: &Disk, directory: &str) -> io::Result<()> {
+    empty_set_aside(disk, directory).await?;
+    disk.remove_file(&join(directory, SET_ASIDE_NOTE)).await?;
     disk.remove_dir(directory).await
 }
 

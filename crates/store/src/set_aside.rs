@@ -30,7 +30,7 @@ impl std::fmt::Display for SetAsideReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::CommittedTail => "the leader lacks messages that may have been acknowledged",
-            Self::Resynchronisation => "the replica had to replicate the whole log again",
+            Self::Resynchronisation => "the replica had to replicate the whole log again, and could not verify that these messages had expired",
             Self::CorruptTail => "recovery ended the log at a corrupt record",
         })
     }
@@ -47,9 +47,22 @@ pub struct SetAside {
     pub from: u64,
     /// The time of the removal, in ms since the Unix epoch.
     pub at_ms: u64,
+    /// True if a full disk has forced the deletion of the records, so that only the note remains.
+    #[serde(default)]
+    pub is_deleted: bool,
 }
 
 impl SetAside {
+    pub(crate) fn new(reason: SetAsideReason, from: u64, at_ms: u64) -> Self {
+        Self { reason, from, at_ms, is_deleted: false }
+    }
+
+    /// Replaces the note in its existing directory.
+    pub(crate) async fn save(&self, disk: &Disk, layout: &Layout) -> io::Result<()> {
+        disk.replace(&join(&self.directory(layout), SET_ASIDE_NOTE), &serde_json::to_vec(self)?)
+            .await
+    }
+
     /// Returns the directory's path, which ends like `2026-03-01T101500.250Z-4096`.
     pub(crate) fn directory(&self, layout: &Layout) -> String {
         let time = text::utc(self.at_ms).replace(':', "");
@@ -62,7 +75,7 @@ impl SetAside {
         let directory = self.directory(layout);
         let tables = join(&directory, "config");
         disk.create_dir(&tables).await?;
-        disk.replace(&join(&directory, SET_ASIDE_NOTE), &serde_json::to_vec(self)?).await?;
+        self.save(disk, layout).await?;
         for file in disk.list(&layout.config()).await? {
             if file.kind == EntryKind::File && file.name.ends_with(".json") {
                 let text = disk.read(&join(&layout.config(), &file.name)).await?;

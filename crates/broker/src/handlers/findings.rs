@@ -13,14 +13,22 @@ async fn collect(cx: &Context) -> Vec<Finding> {
 }
 
 fn set_aside((directory, note): (String, store::SetAside)) -> Finding {
-    Finding {
+    let finding = Finding {
         kind: "data-set-aside",
         name: String::new(),
         detail: format!("the log from offset {} was set aside, because {}", note.from, note.reason),
         fix: format!(
             "within seven days, run `hotfire store resend {directory}` in the replica's store \
-             directory, and then delete {directory}"
+             directory; delete the set-aside directory once the command has succeeded"
         ),
+    };
+    if !note.is_deleted {
+        return finding;
+    }
+    Finding {
+        detail: format!("{}; a full disk has since forced its deletion", finding.detail),
+        fix: format!("let the producers resend the messages, and then delete {directory}"),
+        ..finding
     }
 }
 

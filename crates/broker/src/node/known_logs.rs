@@ -1,7 +1,7 @@
 //! Compares a store with the logs that the name servers remember, before the store is opened.
 //!
-//! A broker also starts if no name server responds. The handshakes between replicas and the
-//! registration then perform the same checks.
+//! A broker also starts if no name server responds. The handshakes between replicas then keep
+//! different logs apart, and the registration compares the epochs.
 
 use std::time::Duration;
 
@@ -19,6 +19,9 @@ use crate::log::tier::REPLICA_STATE_FILE;
 /// How long a starting broker waits for the name servers.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a store with other names waits for a name server, as in a restart of the whole cluster.
+const RENAME_WAIT_MAX: Duration = Duration::from_secs(30);
+
 /// Fails if the store has recorded other names, and the configured name belongs to another log. A
 /// renamed broker passes, because its new name is unknown or has this log.
 pub(super) async fn refuse_foreign_store(
@@ -30,7 +33,17 @@ pub(super) async fn refuse_foreign_store(
     let Some(identity) = identity.filter(|own| !own.has_names(&config.cluster, name)) else {
         return Ok(());
     };
-    let logs = query(runtime, config).await;
+    let deadline = runtime.clock.monotonic() + RENAME_WAIT_MAX;
+    let logs = loop {
+        let logs = query(runtime, config).await;
+        if logs.is_some() || config.namesrv.is_empty() || runtime.clock.monotonic() >= deadline {
+            break logs.unwrap_or_default();
+        }
+        tracing::warn!(
+            "this store contains {identity}; waiting for a name server to check the new name"
+        );
+        runtime.clock.sleep(QUERY_TIMEOUT).await;
+    };
     let is_known = logs.iter().any(|log| log.id == identity.log_id);
     let Some(other) = logs.first().filter(|_| !is_known) else {
         tracing::warn!(
@@ -58,11 +71,12 @@ pub(super) async fn highest_epoch(
         return None;
     }
     let identity = load_identity(&runtime.disk, &config.root_path(REPLICA_STATE_FILE)).await?;
-    let logs = query(runtime, config).await.into_iter();
+    let logs = query(runtime, config).await?.into_iter();
     logs.filter(|log| log.id == identity.log_id).max_by_key(|log| log.epoch)
 }
 
-async fn query(runtime: &Runtime, config: &BrokerConfig) -> Vec<KnownLog> {
+/// Returns the logs of the configured name, or `None` if no name server responds.
+async fn query(runtime: &Runtime, config: &BrokerConfig) -> Option<Vec<KnownLog>> {
     let client = Client::new(runtime.into(), None, ClientConfig::default());
     let header = GetKvConfigRequestHeader { namespace: LOGS.into(), key: config.name.clone() };
     let request = RemotingCommand::request(RequestCode::GET_KV_CONFIG, &header);
@@ -72,8 +86,9 @@ async fn query(runtime: &Runtime, config: &BrokerConfig) -> Vec<KnownLog> {
     }
     let responses = join_all(requests).await;
     client.shutdown().await;
+    let has_response = responses.iter().any(Result::is_ok);
     let values = responses
         .into_iter()
         .filter_map(|response| response.ok()?.header::<GetKvConfigResponseHeader>().ok()?.value);
-    values.flat_map(|value| KnownLog::parse_all(&value)).collect()
+    has_response.then(|| values.flat_map(|value| KnownLog::parse_all(&value)).collect())
 }

@@ -108,6 +108,9 @@ pub(crate) async fn resolve_role(
         if known.epochs.is_empty() {
             registered = find_registered(runtime, config).await;
             known.peers.extend(registered.master);
+        } else if known.catch_up_to == Some(u64::MAX) && !known.peers.is_empty() {
+            // A copy of a master's store knows only the slaves, and the original may be running.
+            known.peers.extend(find_registered(runtime, config).await.master);
         }
         let (handles, secret) = (handles(runtime), config.cluster_secret.clone());
         if let Some(assigned) = role_at_startup_with_secret(&handles, own, &known, secret).await {

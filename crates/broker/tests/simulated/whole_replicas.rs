@@ -151,12 +151,8 @@ fn member_keeps_committed_records_after_an_unrecognised_snapshot() {
 fn group_continues_from_moved_stores_or_its_only_store() {
     type TakeBackup = fn(&Cluster, usize) -> Backup;
     let empty = |_: &Cluster, _| Backup::default();
-    let cases: [[TakeBackup; 3]; 4] = [
-        [copy, copy, copy],
-        [snapshot, copy, copy],
-        [empty, copy, empty],
-        [empty, snapshot, empty],
-    ];
+    let cases: [[TakeBackup; 3]; 3] =
+        [[copy, copy, copy], [snapshot, copy, copy], [empty, copy, empty]];
     for case in cases {
         run(4, async |cluster| {
             start(&cluster).await;
@@ -165,6 +161,24 @@ fn group_continues_from_moved_stores_or_its_only_store() {
             cluster.send(0, "second").await;
         });
     }
+}
+
+#[test]
+fn group_continues_from_its_only_disk_snapshot_after_accept_loss() {
+    run(4, async |cluster| {
+        start(&cluster).await;
+        let backups = [Backup::default(), snapshot(&cluster, 1), Backup::default()];
+        (0..3).for_each(|at| restore(&cluster, at, &backups[at]));
+        assert_blocked(&cluster, 1, "accept-loss broker-a`").await;
+        let header = protocol::header::ChangeMembersRequestHeader {
+            change: "acceptLoss".into(),
+            member: 0,
+            address: None,
+        };
+        let accept = RemotingCommand::request(RequestCode::CHANGE_MEMBERS, &header);
+        assert_eq!(cluster.code(1, accept).await, Some(ResponseCode::SUCCESS));
+        assert_eq!(bodies(&cluster).await, ["first"]);
+    });
 }
 
 #[test]

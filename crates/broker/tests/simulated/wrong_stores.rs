@@ -197,3 +197,26 @@ fn a_follower_deletes_its_log_once_the_leader_has_released_it() {
         assert!(!cluster.has_set_aside(1, "expired"));
     });
 }
+
+#[test]
+fn a_slave_or_a_copy_with_the_configuration_of_the_master_does_not_replace_it() {
+    for source in [0, 1] {
+        run(7, async |cluster| {
+            (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+            cluster.lead(0).await;
+            cluster.send(0, "shared").await;
+            let files = cluster.files(source);
+            cluster.send(0, "later").await;
+            let master = BrokerConfig {
+                role: Role::SyncMaster,
+                id: 0,
+                configured_id: 0,
+                ..cluster.replica(1)
+            };
+            cluster.restore(1, &files, "nothing", master);
+            cluster.control.sleep(60 * SECOND).await;
+            assert!(!cluster.status(1).await.leads);
+            assert_eq!(cluster.read(0, 0).await, ["shared", "later"]);
+        });
+    }
+}

@@ -88,7 +88,11 @@ impl Election {
             ended: Stop::new(),
             tasks: Mutex::default(),
         }));
-        let provenance = read_provenance(&election.0.handles, &election.0.config.path).await;
+        let Shared { handles, config, .. } = &*election.0;
+        let mut provenance = read_provenance(handles, &config.path).await;
+        // The election knows only the name of its group, which can differ from the broker name.
+        provenance.is_renamed =
+            provenance.identity.as_ref().is_some_and(|own| own.cluster != config.cluster);
         election.state().provenance = provenance;
         let driver = Driver::open(election.clone(), boot_id).await.map_err(ElectionError::File)?;
         election.spawn("ha.election", driver.run(inbox));

@@ -63,7 +63,10 @@ pub(crate) fn register(
         let remark = format!("registration rejected: {leader} leads {claimed} in a later epoch");
         return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
     }
+    let mut replaced_log = None;
     if let Some(log) = log {
+        let latest = state.known.logs(&state.kv, &header.broker_name).into_iter().next();
+        replaced_log = latest.filter(|latest| latest.id != log.id);
         state.known.record_log(&state.kv, &header.broker_name, log, write_names.is_some());
     }
     if write_names.is_some() {
@@ -83,6 +86,14 @@ pub(crate) fn register(
     }
     state.registrations.raise_to(state.registrations.reached() + 1);
     let mut response = RemotingCommand::response_to(request, ResponseCode::SUCCESS);
+    if let Some(KnownLog { id, .. }) = replaced_log {
+        let remark = format!(
+            "{claimed} had the log {id}, but {address} has another log; unless you have replaced or \
+             restored its store, stop the broker and mount the correct volume"
+        );
+        tracing::warn!("{remark}");
+        response = response.with_remark(remark);
+    }
     if let Some(other) = registered.conflict_with {
         let remark = format!(
             "two brokers claim the name {claimed}: {address} and {other}. Clients are routed to \
@@ -129,7 +140,12 @@ fn reject_replaced(
              broker's enableDLegerCommitLog and dLegerPeers, or change its brokerName"
         )));
     }
-    let is_later = |known: &KnownLog| known.id == log.id && (1..known.epoch).contains(&log.epoch);
+    // A replica without its replication settings has epoch 0. It may continue alone if the pair is down.
+    let has_rival =
+        state.table().master_address(name).is_some_and(|other| *other != master.broker_addr);
+    let is_later = |known: &KnownLog| {
+        known.id == log.id && known.epoch > log.epoch && (log.epoch > 0 || has_rival)
+    };
     let later = state.known.logs(&state.kv, name).into_iter().find(is_later)?;
     let remark = format!("registration rejected: another master has led {name} in a later epoch");
     let mut rejection = rejection.with_remark(remark);

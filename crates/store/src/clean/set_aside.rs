@@ -7,7 +7,7 @@ use runtime::sync::Mutex;
 use runtime::{Clock, Disk, Monotonic};
 
 use crate::layout::{Layout, join};
-use crate::removal::delete_set_aside;
+use crate::removal::{delete_set_aside, empty_set_aside};
 use crate::set_aside::{SetAside, list};
 
 /// How long a directory is kept, in ms.
@@ -47,13 +47,21 @@ impl SetAsideDirectories {
             return Ok(false);
         }
         self.refresh(disk, layout).await?;
-        let Some((directory, note)) = self.all().into_iter().next() else { return Ok(false) };
-        let is_due = self.has_expired(&note, clock) || needs_space;
-        if !is_due || disk.lock_holder(&join(&directory, "lock")).await?.is_some() {
+        let all = self.all();
+        let expired = all.first().filter(|(_, note)| self.has_expired(note, clock));
+        let with_records = all.iter().find(|(_, note)| needs_space && !note.is_deleted);
+        let Some((directory, note)) = expired.or(with_records) else { return Ok(false) };
+        if disk.lock_holder(&join(directory, "lock")).await?.is_some() {
             return Ok(false);
         }
         tracing::warn!(directory, needs_space, "deleting set-aside records");
-        delete_set_aside(disk, &directory).await?;
+        if expired.is_some() {
+            delete_set_aside(disk, directory).await?;
+        } else {
+            // The note stays, so that the cluster check reports the loss.
+            empty_set_aside(disk, directory).await?;
+            SetAside { is_deleted: true, ..*note }.save(disk, layout).await?;
+        }
         self.refresh(disk, layout).await.map(|()| true)
     }
 

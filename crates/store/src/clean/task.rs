@@ -222,7 +222,6 @@ impl Cleaner {
     /// # Errors
     /// Returns an error if the removal of a file could not be made durable, which fails the store.
     async fn pass(&self, stop: &Stop) -> Result<(), Closed> {
-        self.clean_set_aside().await;
         let conditions = self.conditions();
         self.guard(conditions.space);
         self.guard_elsewhere();
@@ -240,7 +239,11 @@ impl Cleaner {
         let selected = self.select(&conditions, leader, is_last_resort);
         let pause = Duration::from_millis(policy.delete_pause_ms);
         let mut removed = 0;
+        self.clean_set_aside(selected.first() == Some(&Reason::Forced), selected.is_empty()).await;
         for reason in &selected {
+            if *reason == Reason::Forced && removed > 0 {
+                self.clean_set_aside(true, false).await;
+            }
             let Some(first) = self.log.segments.first() else { break };
             let is_extended =
                 *reason == Reason::Expired && self.policy().reserved_ms > policy.reserved_ms;
@@ -298,13 +301,14 @@ impl Cleaner {
         Ok(())
     }
 
-    /// Deletes the set-aside directories that have expired, or whose space the log needs.
-    async fn clean_set_aside(&self) {
+    /// Deletes the set-aside directories that have expired, or whose space the log needs: before a
+    /// forced deletion, or on a full disk that has no segment to delete.
+    async fn clean_set_aside(&self, is_forcing: bool, is_idle: bool) {
         loop {
             let policy = self.policy();
             let space = self.space();
-            let needs_space = forces(space, &policy)
-                || is_above(space, policy.disk_warning_percent) == Some(true);
+            let is_full = is_above(space, policy.disk_warning_percent) == Some(true);
+            let needs_space = is_forcing && forces(space, &policy) || is_idle && is_full;
             let handles = (&self.disk, &self.clock);
             match self.state.set_aside.delete_oldest(handles, &self.layout, needs_space).await {
                 Ok(true) => {}

@@ -114,6 +114,11 @@ impl Survey {
         Ok(survey)
     }
 
+    /// Returns the offset of the first CommitLog segment.
+    pub fn log_start(&self) -> Option<u64> {
+        self.log.first().map(|segment| segment.base)
+    }
+
     /// Returns the total file length of all CommitLog segments.
     pub fn log_bytes(&self) -> u64 {
         self.log.iter().map(|segment| segment.len).sum()

@@ -17,7 +17,6 @@ use crate::layout::{join, segment_name};
 use crate::quarantine::Quarantine;
 use crate::removal::{self, Removal};
 use crate::segment_set::{Segment, SegmentSet};
-use crate::set_aside::SetAsideReason;
 
 /// What recovery knows about the durability of the log.
 pub(super) struct Durability {
@@ -137,7 +136,7 @@ pub(super) async fn truncate_and_sync(
     let from = durability.durable_to.min(end.offset);
     let tail = match segments.find(end.offset) {
         Some(tail) => {
-            truncate(disk, &segments, end, reason).await.map_err(failed)?;
+            removal::remove_after(disk, &segments, end.offset, reason).await.map_err(failed)?;
             make_room(&tail, end.offset).await.map_err(failed)?;
             clear(&tail, end.offset, durability).await.map_err(failed)?;
             tail
@@ -243,25 +242,5 @@ fn walk(
                 return Ok(End { offset, cause: bad.to_string(), is_plain });
             }
         }
-    }
-}
-
-/// Removes the segments after the one in which the log ends.
-async fn truncate(
-    disk: &Disk,
-    segments: &SegmentSet,
-    end: &End,
-    reason: Removal<'_>,
-) -> io::Result<()> {
-    let removed = removal::remove_after(disk, segments, end.offset, reason).await;
-    match (removed, reason) {
-        (Err(error), Removal::Doubtful(note, _))
-            if error.kind() == io::ErrorKind::StorageFull
-                && note.reason == SetAsideReason::CommittedTail =>
-        {
-            tracing::error!(%error, "failed to set the records aside; they remain only under cut/");
-            removal::remove_after(disk, segments, end.offset, Removal::Uncommitted).await
-        }
-        (removed, _) => removed,
     }
 }

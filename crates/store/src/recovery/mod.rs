@@ -191,8 +191,12 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     let reason = match plan {
         Some(Plan::TruncateTo(_)) => doubt.unwrap_or(Removal::Uncommitted),
         _ if torn::is_doubtful_end(&segments, end.offset) => {
-            let reason = SetAsideReason::CorruptTail;
-            Removal::Doubtful(SetAside { reason, from: end.offset, at_ms: clock.now_ms() }, layout)
+            let note = SetAside::new(SetAsideReason::CorruptTail, end.offset, clock.now_ms());
+            // With a plan, an interrupted recovery continues in the same directory.
+            let text = Plan::TruncateTo(end.offset).encode_with(Some(note));
+            let saved = disk.replace(&layout.plan(), text.as_bytes()).await;
+            saved.map_err(|error| OpenError::disk(&layout.plan(), error))?;
+            Removal::Doubtful(note, layout)
         }
         _ => Removal::Uncommitted,
     };
@@ -290,7 +294,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     let dispatcher = Dispatcher::new(log.clone(), shared, delay, at);
 
     create_abort_file(disk, layout).await?;
-    if plan.is_some() {
+    if plan.is_some() || matches!(reason, Removal::Doubtful(..)) {
         Plan::done(disk, layout).await?;
     }
     // Subtract 1 to force a checkpoint, so that a rebuilt index becomes durable even if nothing is

@@ -191,7 +191,15 @@ impl Store {
     /// Returns an error if the log has a record at or after `at`, or if an I/O operation fails. The
     /// log stays unchanged in that case.
     pub async fn begin_at_next_open(&self, at: u64) -> io::Result<()> {
-        let first = self.0.log.min_offset();
+        self.set_aside_log_at_next_open(at, 0).await
+    }
+
+    /// Like [`Store::begin_at_next_open`] for a log whose records before `released` need no recovery.
+    ///
+    /// # Errors
+    /// See [`Store::begin_at_next_open`].
+    pub async fn set_aside_log_at_next_open(&self, at: u64, released: u64) -> io::Result<()> {
+        let first = self.0.log.min_offset().max(released);
         let has_records = self.0.log.appended.reached() > first;
         self.plan_beginning(
             at,
@@ -224,7 +232,7 @@ impl Store {
     }
 
     fn note(&self, reason: SetAsideReason, from: u64) -> SetAside {
-        SetAside { reason, from, at_ms: self.0.clock.now_ms() }
+        SetAside::new(reason, from, self.0.clock.now_ms())
     }
 
     /// Returns the path and the note of each directory with set-aside records, oldest first.

@@ -75,8 +75,11 @@ fn a_directory_outlasts_a_clock_jump_but_not_seven_days_or_a_full_disk() {
                 fault::full_disk::fill(&world, &node, 95);
             }
             world.sleep(if is_full { HOUR / 60 } else { 6 * HOUR }).await;
-            assert_eq!(store.set_aside(), []);
-            assert!(world.disk_image(&node).cache.keys().all(|path| !path.contains("set-aside")));
+            let notes: Vec<bool> =
+                store.set_aside().iter().map(|(_, note)| note.is_deleted).collect();
+            assert_eq!(notes, Vec::from_iter(is_full.then_some(true)));
+            let files = world.disk_image(&node).cache;
+            assert_eq!(files.keys().filter(|path| path.contains("set-aside")).count(), notes.len());
         });
     }
 }

@@ -71,6 +71,15 @@ pub(crate) async fn run(args: StoreResendArgs) -> Result<(), Failure> {
     let note = read_note(&args.dir)?;
     let opened = open_with(&args.dir, &config::load(Role::Broker, None, &[])?, &[])?;
     let survey = survey(&opened, &args.dir).await?;
+    if survey.log_start() > Some(note.from) || survey.log_bytes() == 0 {
+        let failure = Failure::new(format!(
+            "the directory lacks the records at offset {}",
+            note.from
+        ))
+        .because("the disk was full")
+        .remedy("look for them under cut/ in the store, and send any later segments with --offset");
+        args.offset.ok_or(failure)?;
+    }
     let tool = Tool::start(args.servers.namesrv.clone())?;
     let config = ProducerConfig {
         body_size_max: BODY_SIZE_MAX,
@@ -182,11 +191,10 @@ impl Reader<'_> {
         };
         output::write(text.as_bytes())?;
         let dir = self.args.dir.display();
-        if self.counts.keys().any(|topic| is_internal(topic)) {
-            output::status(&format!(
-                "pending delayed messages, half messages, retries and dead letters are not sent; \
-                 read them with `hotfire store dump {dir} --topic TOPIC --json`"
-            ));
+        if !self.args.dry_run && self.counts.keys().any(|topic| is_internal(topic)) {
+            return Err(Failure::new("all ordinary messages were sent, but other records remain")
+                .because("delayed messages, half messages, retries and dead letters are not sent")
+                .remedy(format!("read them with `hotfire store dump {dir} --topic TOPIC --json` before you delete the directory")));
         }
         if self.unreadable > 0 {
             return Err(Failure::new(format!(
