@@ -23,7 +23,7 @@ jobs:
           as_root=(sudo --preserve-env env "PATH=$PATH" "HOME=$HOME")
           "${as_root[@]}" ci/deploy/release
           "${as_root[@]}" ci/deploy/artifacts tarball arm64 deb image
-          "${as_root[@]}" "HOTFIRE=$PWD/target/x86_64-unknown-linux-gnu/release/hotfire" ci/deploy/cluster
+          "${as_root[@]}" "HOTFIRE=$PWD/target/static/x86_64-unknown-linux-gnu/dist/hotfire" ci/deploy/cluster
           sudo chown -R "$USER" target
       - name: Package the chart with the published image as its default
         run: |

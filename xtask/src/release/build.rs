@@ -59,20 +59,22 @@ pub(super) fn missing_tools(architecture: &Architecture) -> Vec<String> {
 
 /// Builds the static binary and returns its path.
 pub(super) fn static_binary(architecture: &Architecture) -> Result<PathBuf> {
+    // In the usual directory, the profile's intermediate files would mix with the artifacts in `dist`.
+    let directory = target_directory()?.join("static");
     let target = architecture.rust_target();
     let mut flags = vec!["-Ctarget-feature=+crt-static".to_owned()];
     if !architecture.is_native() {
         flags.push(format!("-Clinker={}", architecture.tool("gcc")));
     }
     // Panic messages contain the paths of dependencies and generated code on the build machine.
-    let directory = target_directory()?;
     flags.push(format!("--remap-path-prefix={}=target", directory.display()));
     let home = std::env::home_dir().map(|home| home.join(".cargo"));
     if let Some(home) = std::env::var_os("CARGO_HOME").map(PathBuf::from).or(home) {
         flags.push(format!("--remap-path-prefix={}=cargo", home.display()));
     }
     let mut cargo = cargo();
-    cargo.args(["build", "--release", "--locked", "--package=hotfire", "--target", &target]);
+    cargo.args(["build", "--profile=dist", "--locked", "--package=hotfire", "--target", &target]);
+    cargo.arg("--target-dir").arg(&directory);
     stdout_of(cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")))?;
-    Ok(directory.join(target).join("release/hotfire"))
+    Ok(directory.join(target).join("dist/hotfire"))
 }
