@@ -123,7 +123,9 @@ impl Context<'_> {
         let (session, mut bodies) = (self.session, Vec::new());
         let end = session.query(Code::GET_MAX_OFFSET, json!({ "topic": topic })).await?;
         while from < end.number("offset")? {
-            let fields = json!({ "topic": topic, "consumerGroup": "Admin", "queueOffset": from });
+            // After a lost tail, only the group of a tool may start at any offset.
+            let fields =
+                json!({ "topic": topic, "consumerGroup": "TOOLS_CONSUMER", "queueOffset": from });
             let pulled = session.ok(session.pull_request(fields)).await?;
             bodies.extend(pulled.messages()?);
             from = pulled.number("nextBeginOffset")?.max(from + 1);

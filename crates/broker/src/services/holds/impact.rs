@@ -9,6 +9,7 @@ use store::QueueHandle;
 use crate::base::Refusal;
 use crate::log::Replica;
 use crate::log::history::is_tiered_topic;
+use crate::services::consume::lost_tail::consumed_offset;
 
 /// The time limit of a count. Clients time out after 3 s.
 const COUNT_TIME_MAX: Duration = Duration::from_millis(1_500);
@@ -100,6 +101,8 @@ fn consumed_to(replica: &Replica, queue: &QueueHandle) -> u64 {
     let offsets = &replica.state().offsets;
     let groups = offsets.groups_of(queue.topic());
     let groups = groups.iter().filter(|name| *name != group::TRANSACTION);
-    let committed = groups.map(|name| offsets.get(queue.topic(), name, queue.queue_id() as i32));
+    let committed = groups.map(|name| {
+        consumed_offset(&replica.state(), queue.topic(), name, queue.queue_id() as i32)
+    });
     committed.min().flatten().map_or(0, |offset| offset.max(0) as u64)
 }
