@@ -31,8 +31,18 @@ fn have_first_segment(cluster: &Cluster) -> [bool; 3] {
 #[test]
 fn followers_delete_what_the_leader_releases() {
     run(1, async |cluster| {
-        cluster.start(0, short_lived(cluster.member(0)));
-        (1..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        (0..3).for_each(|at| cluster.start(at, short_lived(cluster.member(at))));
+        cluster.lead(0).await;
+        for _ in 0..4 {
+            cluster.try_send(0, 1, &"x".repeat(20_000)).await;
+        }
+        // Once the log has recorded its retention, a longer time on the followers has no effect.
+        for at in 1..3 {
+            cluster.control.sleep(15 * SECOND).await;
+            cluster.control.kill(&cluster.node(at));
+            cluster.control.restart(&cluster.node(at));
+            cluster.start(at, cluster.member(at));
+        }
         cluster.lead(0).await;
         cluster.age().await;
         assert_eq!(have_first_segment(&cluster), [false; 3]);
