@@ -20,7 +20,7 @@ pub struct TierStatusRequestBody {
 pub struct DeleteTierHistoryRequestBody {
     /// The id of the store whose objects are deleted.
     pub store_id: String,
-    /// Whether a store that was written within `tierDeleteDelay` is deleted too.
+    /// Whether a store that was written within 24 hours is deleted too.
     pub force: bool,
 }
 
