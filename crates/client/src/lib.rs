@@ -64,11 +64,11 @@ pub mod rebalance;
 mod registry;
 mod replies;
 mod reset_preview;
-#[cfg(feature = "tls")]
 mod retention;
 pub mod retry_policy;
 mod route_cache;
 mod scaling;
+#[cfg(feature = "tls")]
 mod secure;
 mod subscription;
 mod tier;

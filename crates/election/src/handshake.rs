@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::decision::Decision;
+use crate::epochs::SKIPPED_TERMS_MIN;
 use crate::identity::Provenance;
 use crate::interface::ElectionConfig;
 use crate::members::Members;
@@ -48,6 +50,14 @@ impl Handshake {
             wants_keepalive: true,
             store: None,
         }
+    }
+
+    /// Returns true if the sender's log has continued in a restored group without the voter that
+    /// knows `decision`. A restore needs all voters, so one of the two stores is a copy.
+    pub fn is_restored_without(&self, decision: &Decision) -> bool {
+        let has_accepted_loss = self.since >= decision.members.since + SKIPPED_TERMS_MIN;
+        let term = self.store.as_ref().map_or(0, |store| store.epochs.highest_term());
+        term >= decision.term + SKIPPED_TERMS_MIN && !has_accepted_loss
     }
 
     /// Returns the sender's id, or the reason why a member of `ours` rejects the sender.

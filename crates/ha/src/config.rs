@@ -166,6 +166,10 @@ pub trait Tables: Send + Sync {
     fn master_denial(&self) -> Option<String> {
         None
     }
+    /// Returns true if the log was restored from a bucket.
+    fn is_restored(&self) -> bool {
+        false
+    }
     /// On a follower, returns true if it must reconnect to request a snapshot.
     fn needs_snapshot(&self) -> bool {
         false

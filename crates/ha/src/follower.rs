@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use election::commit_point::{catch_up_target, has_caught_up};
-use election::epochs::Epochs;
+use election::epochs::{Epochs, SKIPPED_TERMS_MIN};
 use runtime::Stream;
 use runtime::sync::yield_now;
 use store::{AppendError, Part, ReplicateError};
@@ -22,9 +22,6 @@ use crate::replica_state::UNKNOWN_END;
 pub(crate) const BACKOFF: Duration = Duration::from_millis(500);
 /// The backoff before an append is retried on a full or overloaded disk.
 const BACKOFF_WHILE_BUSY: Duration = Duration::from_millis(100);
-
-/// A difference in terms that elections alone do not explain.
-const SKIPPED_TERMS_MIN: u64 = 500_000;
 
 /// The reason why replication from a master stopped or could not start.
 #[derive(Debug, thiserror::Error)]

@@ -153,7 +153,9 @@ impl Ha {
         if !config.leads || !is_replaced_by(&self.node_info(), other) {
             return;
         }
-        if is_foreign(&self.provenance(), other) && self.has_had_slaves() {
+        if is_foreign(&self.provenance(), other)
+            && (self.has_had_slaves() || self.0.tables.is_restored())
+        {
             return;
         }
         tracing::warn!(

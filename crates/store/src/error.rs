@@ -74,6 +74,16 @@ pub enum OpenError {
         /// A suggestion for what to check first.
         hint: String,
     },
+    /// The CommitLog's own directory belongs to another store.
+    #[error(
+        "the CommitLog in {directory} belongs to another store, because its file log-volume differs \
+         from the file in the store's root; mount the correct volumes, or correct storePathCommitLog \
+         or storePathRootDir"
+    )]
+    ForeignLog {
+        /// The CommitLog's directory.
+        directory: String,
+    },
     /// An I/O operation failed.
     #[error("{what}: {source}; {}", remedy(source))]
     Disk {

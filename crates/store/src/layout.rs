@@ -9,6 +9,8 @@ pub(crate) const BLANK_HEAD_LEN: u64 = 8;
 pub(crate) const PAGE_LEN: u64 = 4096;
 /// The name of the parent of the set-aside directories.
 pub(crate) const SET_ASIDE: &str = "set-aside";
+/// The name of the files that bind a separate CommitLog directory to its store.
+pub(crate) const LOG_VOLUME: &str = "log-volume";
 
 /// The locations of the parts of a store that are outside its root, as paths on the store's
 /// [`Disk`](runtime::Disk). `None` selects RocketMQ's default path under the root.

@@ -44,6 +44,7 @@ mod hours;
 mod index;
 pub mod inspect;
 mod layout;
+mod log_volume;
 mod quarantine;
 mod rebuild_entry;
 mod recovery;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use runtime::sync::RwLock;
 use runtime::{Disk, EntryKind, SegmentFile};
 
-use crate::layout::{PAGE_LEN, SET_ASIDE, join, segment_base, segment_name};
+use crate::layout::{LOG_VOLUME, PAGE_LEN, SET_ASIDE, join, segment_base, segment_name};
 
 /// The number of zeroed bytes that are read back. Recovery stops at the first zeros.
 const VERIFIED_LEN: u64 = 1 << 20;
@@ -165,7 +165,7 @@ impl SegmentSet {
     pub(crate) async fn open(disk: &Disk, directory: String) -> io::Result<Self> {
         let set = Self { directory, segments: RwLock::default() };
         for entry in disk.list(&set.directory).await? {
-            if entry.name == SET_ASIDE {
+            if entry.name == SET_ASIDE || entry.name == LOG_VOLUME {
                 continue;
             }
             let Some(base) = segment_base(&entry.name).filter(|_| entry.kind == EntryKind::File)

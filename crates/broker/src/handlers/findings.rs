@@ -19,7 +19,7 @@ fn set_aside((directory, note): (String, store::SetAside)) -> Finding {
         detail: format!("the log from offset {} was set aside, because {}", note.from, note.reason),
         fix: format!(
             "within seven days, run `hotfire store resend {directory}` in the replica's store \
-             directory; delete the set-aside directory once the command has succeeded"
+             directory; delete the set-aside directory once you have recovered its messages"
         ),
     };
     if !note.is_deleted {

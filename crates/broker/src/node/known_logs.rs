@@ -44,8 +44,7 @@ pub(super) async fn refuse_foreign_store(
         );
         runtime.clock.sleep(QUERY_TIMEOUT).await;
     };
-    let is_known = logs.iter().any(|log| log.id == identity.log_id);
-    let Some(other) = logs.first().filter(|_| !is_known) else {
+    let Some(other) = logs.first().filter(|latest| latest.id != identity.log_id) else {
         tracing::warn!(
             "this store contains {identity}, and starts as {name} in cluster {}",
             config.cluster

@@ -442,6 +442,10 @@ impl ha::Tables for ReplicatedTables {
         lineage.is_ok_and(|it| it.defect().is_some() && it.gap != Some(Gap::Inherited))
     }
 
+    fn is_restored(&self) -> bool {
+        self.context().is_ok_and(|cx| !cx.state().tier.inherited.is_empty())
+    }
+
     fn record_version(&self) -> u32 {
         state::change::NEWEST_VERSION
     }

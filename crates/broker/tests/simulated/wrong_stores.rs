@@ -220,3 +220,30 @@ fn a_slave_or_a_copy_with_the_configuration_of_the_master_does_not_replace_it() 
         });
     }
 }
+
+#[test]
+fn an_intact_quorum_ignores_a_member_from_a_restored_copy_of_the_group() {
+    run(8, async |cluster| {
+        let take_volumes = || {
+            [0, 1, 2]
+                .map(|at| (cluster.files(at), cluster.control.file_identities(&cluster.node(at))))
+        };
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.lead(0).await;
+        let copies = take_volumes();
+        cluster.send(0, "production").await;
+        cluster.control.sleep(SECOND).await;
+        let production = take_volumes();
+        (0..3).for_each(|at| cluster.restore(at, &copies[at].0, "nothing", cluster.member(at)));
+        cluster.lead(0).await;
+        cluster.send(0, "staging").await;
+
+        cluster.reconfigure(0, cluster.member(0));
+        for (at, (files, identities)) in production.iter().enumerate().skip(1) {
+            cluster.restore(at, files, "nothing", cluster.member(at));
+            cluster.control.set_file_identities(&cluster.node(at), identities);
+        }
+        cluster.lead(1).await;
+        assert_eq!(cluster.read(1, 0).await, ["production"]);
+    });
+}

@@ -1,6 +1,6 @@
 //! The handle through which the broker queries and controls the election.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -75,6 +75,8 @@ pub(super) struct State {
     pub(super) refusals: BTreeMap<u64, String>,
     /// The stores of the peers that have rejected this member's store.
     pub(super) foreign: BTreeMap<u64, Provenance>,
+    /// The peers whose logs have continued in a restored group without this member.
+    pub(super) restored_peers: BTreeSet<u64>,
     /// The origin of this member's store while there is no `candidate`.
     pub(super) provenance: Provenance,
     /// The reason for which this member last rejected a peer.
@@ -177,7 +179,19 @@ impl Election {
 
     /// Returns a sentence that names the members an election is waiting for, if too few can vote.
     pub(crate) fn waiting_for(&self) -> Option<String> {
-        self.state().waiting_for.clone()
+        let waiting = self.state().waiting_for.clone()?;
+        Some(self.describe_foreign_peer().unwrap_or(waiting))
+    }
+
+    /// Returns the cause and the remedy if a running peer has another log.
+    fn describe_foreign_peer(&self) -> Option<String> {
+        let own = self.provenance();
+        let state = self.state();
+        let (id, theirs) = state.foreign.iter().find(|(_, theirs)| own.is_foreign_to(theirs))?;
+        Some(format!(
+            "this member has {own}, but n{} has {theirs}; stop the member with the wrong volume",
+            id.saturating_sub(1)
+        ))
     }
 
     pub(crate) fn voters(&self) -> Vec<Voter> {
@@ -287,6 +301,9 @@ impl Election {
     /// # Errors
     /// Returns a message for the operator if a quorum is available or this member's disk is new.
     pub async fn accept_loss(&self) -> Result<(), String> {
+        if let Some(cause) = self.describe_foreign_peer() {
+            return Err(cause);
+        }
         let response = self.request(Event::AcceptLoss).await.map_err(|error| error.to_string())?;
         response.ok_or("the broker is shutting down")?
     }

@@ -33,6 +33,9 @@ const IDLE_TICKS: u32 = 60;
 /// The keepalive: a single byte that is not the kind of any frame.
 const KEEPALIVE: u8 = 0;
 
+const RESTORED_COPY: &str = "the connecting broker's store has continued in a restored copy of this \
+    group; mount its correct volume. If the whole group was restored, start all restored members";
+
 /// Why a link ended without an I/O error.
 enum LinkEnd {
     Closed,
@@ -160,6 +163,19 @@ impl Election {
         self.send(Input::Message(from, message));
     }
 
+    /// Returns true if the store of peer `id` is from a restored copy of this group, such as a staging
+    /// cluster. If a quorum has such stores, this member's store is the outdated one instead.
+    fn is_restored_copy(&self, id: u64, handshake: &Handshake) -> bool {
+        let mut state = self.state();
+        let is_voter = state.is_complete && state.decision.members.votes(self.id());
+        if !is_voter || !handshake.is_restored_without(&state.decision) {
+            state.restored_peers.remove(&id);
+            return false;
+        }
+        state.restored_peers.insert(id);
+        state.restored_peers.len() < state.decision.members.quorum()
+    }
+
     async fn read(&self, mut stream: runtime::Stream) {
         let Ok(Some(first)) = self.0.auth.accept(&mut stream).await else { return };
         let Frame::Election(text) = first else {
@@ -181,11 +197,14 @@ impl Election {
         let foreign = theirs.filter(|theirs| own.is_foreign_to(theirs));
         let validate_member =
             || handshake?.validate(&self.0.config, &self.state().decision.members);
+        let sender = validate_member().ok().zip(handshake.ok());
+        let is_copy = sender.is_some_and(|(id, handshake)| self.is_restored_copy(id, handshake));
         let validate = || match (validate_member(), foreign) {
             (Ok(_), Some(theirs)) => Err(format!(
                 "the connecting broker has {theirs}, but its peer has {own}; mount the correct \
                  volume, or correct storePathRootDir"
             )),
+            (Ok(_), None) if is_copy => Err(RESTORED_COPY.to_owned()),
             (validated, _) => validated,
         };
         if let (Ok(id), Ok(handshake @ Handshake { is_assigned: true, .. })) =

@@ -143,10 +143,18 @@ fn reject_replaced(
     // A replica without its replication settings has epoch 0. It may continue alone if the pair is down.
     let has_rival =
         state.table().master_address(name).is_some_and(|other| *other != master.broker_addr);
+    let logs = state.known.logs(&state.kv, name);
+    let is_pair = logs.first().is_some_and(|latest| latest.epoch > 0);
+    if has_rival && is_pair && logs.iter().all(|known| known.id != log.id) {
+        return Some(rejection.with_remark(format!(
+            "registration rejected: {name} has a running master with another log; mount the correct \
+             volume, change brokerName, or stop that master"
+        )));
+    }
     let is_later = |known: &KnownLog| {
         known.id == log.id && known.epoch > log.epoch && (log.epoch > 0 || has_rival)
     };
-    let later = state.known.logs(&state.kv, name).into_iter().find(is_later)?;
+    let later = logs.into_iter().find(is_later)?;
     let remark = format!("registration rejected: another master has led {name} in a later epoch");
     let mut rejection = rejection.with_remark(remark);
     rejection.ext_fields.insert(LOG_FIELD, later.to_string());

@@ -77,8 +77,8 @@ async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Fail
     if !is_election {
         output::warn(
             "if the old master is still running but unreachable, it keeps accepting messages until \
-             it reconnects. It then becomes a slave and moves its unreplicated messages to cut/ in \
-             its store",
+             it reconnects. It then becomes a slave and sets its unreplicated messages aside; \
+             `hotfire cluster check` shows how to recover them",
         );
     }
     let text = format!("{master} is now the master of {name} and accepts sends");

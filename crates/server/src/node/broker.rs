@@ -109,7 +109,7 @@ fn to_failure(error: RunError) -> Failure {
         RunError::Start(error) => Failure::from_error("failed to start the broker", &error),
         RunError::Failed { reason } => Failure::new("the broker failed and stopped")
             .because(reason)
-            .remedy("check the disk, then restart the broker to recover acknowledged messages"),
+            .remedy("check the disk and its mount, then restart the broker to recover acknowledged messages"),
         RunError::Shutdown(error) => {
             Failure::from_error("failed to stop the broker cleanly", &error)
         }

@@ -132,7 +132,7 @@ impl Survey {
             ("commitlog" | "consumequeue", true) | ("checkpoint" | "lock" | "queues", false) => {}
             // Truncated records, work that is pending for the next startup, and an empty ring.
             ("cut" | "set-aside", true) | ("cut-to" | "rebuild-queues" | "ring.unused", false) => {}
-            ("log-start" | "lost-tail", false) => {}
+            ("log-start" | "log-volume" | "lost-tail", false) => {}
             ("ring", false) => self.has_ring = true,
             ("abort", false) => self.unclean = true,
             // If the index is configured to be elsewhere, a directory at the default path is not
@@ -217,7 +217,7 @@ impl Survey {
         for file in list(disk, dir).await? {
             let path = join(dir, &file.name);
             match segment_base(&file.name).filter(|_| !is_directory(&file)) {
-                None if file.name == crate::layout::SET_ASIDE => {}
+                None if matches!(file.name.as_str(), "set-aside" | "log-volume") => {}
                 None => self.foreign.push(path),
                 Some(_) if file.len == 0 => self.empty.push(path),
                 Some(_) if file.len == Entry::UNKNOWN_LEN => {

@@ -87,10 +87,20 @@ impl Store {
         if !self.quarantined().is_empty() {
             return Err(RollbackError::Quarantined);
         }
-        match target {
+        let timers = match target {
             RollbackTarget::Rocketmq4 => self.check_for_rocketmq_4().await.map(|()| 0),
             RollbackTarget::Rocketmq5 => self.hand_over_timers().await,
+        }?;
+        // RocketMQ accepts only segments in this directory.
+        let (disk, layout) = self.files();
+        if if_exists(
+            disk.remove_file(&join(&layout.commit_log(), crate::layout::LOG_VOLUME)).await,
+        )?
+        .is_some()
+        {
+            disk.sync_dir(&layout.commit_log()).await?;
         }
+        Ok(timers)
     }
 
     async fn check_for_rocketmq_4(&self) -> Result<(), RollbackError> {

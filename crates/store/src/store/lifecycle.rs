@@ -61,6 +61,7 @@ impl Store {
             let made = disk.create_dir(&directory).await;
             made.map_err(|error| OpenError::disk(&directory, error))?;
             locks.push(lock(&disk, directory).await?);
+            crate::log_volume::bind(&disk, &clock, &layout).await?;
         }
         // Open the ring even without direct I/O, because the previous process may have left data in
         // it.

@@ -123,3 +123,24 @@ fn two_stores_cannot_share_one_log() {
         assert!(matches!(second, Some(OpenError::Locked { .. })), "{second:?}");
     });
 }
+
+#[test]
+fn log_directory_of_another_store_is_refused_unchanged() {
+    let world = World::new(9);
+    let node = world.node("broker");
+    let config = |root: &str, log: &str| {
+        let mut config = StoreConfig { root: root.into(), ..small(FlushMode::Sync) };
+        config.paths.commit_log = Some(log.into());
+        config
+    };
+    world.block_on(async {
+        for (root, log) in [("a", "log-a"), ("b", "log-b")] {
+            open(&world, &node, config(root, log)).await.unwrap().shutdown().await.unwrap();
+        }
+        let before = world.disk_image(&node).cache;
+        let mixed = open(&world, &node, config("a", "log-b")).await;
+        assert!(matches!(mixed, Err(OpenError::ForeignLog { .. })));
+        assert_eq!(world.disk_image(&node).cache, before);
+        open(&world, &node, config("a", "log-a")).await.unwrap();
+    });
+}

@@ -228,6 +228,7 @@ async fn copy_log(
 ) -> Result<u64, RestoreError> {
     let offsets = ExpiredOffsets::new(head.log_start, head.queue_offsets.clone());
     store.adopt_expired_offsets(&offsets).await.map_err(failed)?;
+    store.clear_rebuilt_expired_offsets().await.map_err(failed)?;
     let (mut waiting, mut downloads) = (chunks.iter(), VecDeque::new());
     progress(0, end - head.log_start);
     while replay.stopped_at.is_none() {

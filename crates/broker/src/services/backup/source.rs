@@ -71,7 +71,13 @@ impl Source {
         }));
         let url = self.bucket.url("");
         match selected[..] {
-            [(source, key, _)] => return Ok((source.clone(), *key)),
+            [(source, key, _)] => {
+                // A store that has taken over has no head until it starts, so a drill can be the only choice.
+                let is_certain = wanted.is_some() || stores.len() == 1;
+                if is_certain || !is_drill(&source.head(*key).await?).await {
+                    return Ok((source.clone(), *key));
+                }
+            }
             _ if stores.is_empty() => return Err(RestoreError::NoBackup { url }),
             _ => {}
         }

@@ -9,6 +9,8 @@ use hotfire_client::{Producer, ProducerConfig, SendStatus};
 use message::record::View;
 use message::{Message, property, topic};
 use runtime::Runtime;
+use runtime::sync::{Either, race};
+use runtime_tokio::stop_requested;
 use serde_json::json;
 use store::inspect::{DumpRequest, Dumped, Survey, dump};
 use store::{SET_ASIDE_NOTE, SetAside};
@@ -96,10 +98,12 @@ pub(crate) async fn run(args: StoreResendArgs) -> Result<(), Failure> {
         unreadable: 0,
     };
     let progress = Progress::start(&opened.0, survey.log_bytes());
+    let mut current = args.offset.unwrap_or(note.from);
     let sending = async {
         loop {
             for stored in reader.read_batch(&opened.0, &survey).await? {
                 progress.done.store(stored.offset - note.from, Ordering::Relaxed);
+                current = stored.offset;
                 send(&tool, &producer, stored).await?;
             }
             if reader.next.is_none() {
@@ -107,7 +111,13 @@ pub(crate) async fn run(args: StoreResendArgs) -> Result<(), Failure> {
             }
         }
     };
-    let sent = sending.await;
+    let ended = race(stop_requested(), sending).await;
+    let sent = match ended {
+        Either::Right(sent) => sent,
+        Either::Left(_) => {
+            Err(Failure::new("interrupted").remedy(format!("resume with `--offset {current}`")))
+        }
+    };
     progress.finish().await;
     producer.shutdown().await;
     tool.client.shutdown().await;
@@ -162,7 +172,7 @@ impl Reader<'_> {
     /// Counts a record, and returns its message if it must be sent.
     fn select(&mut self, view: &View<'_>) -> Option<Stored> {
         let offset = view.physical_offset.0;
-        if offset < self.from || view.topic == topic::STATE {
+        if offset < self.from || [topic::STATE, topic::TRANS_OP_HALF].contains(&view.topic) {
             return None;
         }
         let Some(message) = to_message(view) else {
@@ -192,8 +202,8 @@ impl Reader<'_> {
         output::write(text.as_bytes())?;
         let dir = self.args.dir.display();
         if !self.args.dry_run && self.counts.keys().any(|topic| is_internal(topic)) {
-            return Err(Failure::new("all ordinary messages were sent, but other records remain")
-                .because("delayed messages, half messages, retries and dead letters are not sent")
+            return Err(Failure::new("all ordinary messages were sent, so do not repeat the command; other records remain")
+                .because("delayed messages, half messages, retries and dead letters are not sent, and may be pending")
                 .remedy(format!("read them with `hotfire store dump {dir} --topic TOPIC --json` before you delete the directory")));
         }
         if self.unreadable > 0 {

@@ -100,7 +100,10 @@ fn to_failure(data: &Path, error: &RestoreError) -> Failure {
             listed.remedy("pass --store-id ID").usage_error()
         }
         RestoreError::NotEmpty { .. } => failure
-            .remedy("move the directory aside, or pass --data DIR with an empty directory")
+            .remedy(
+                "pass --data DIR with an empty directory, and --set for storePathCommitLog and any \
+                 other storePath key in the file. Move a directory aside only if no broker uses it",
+            )
             .usage_error(),
         RestoreError::TooEarly { .. } => failure
             .remedy("pass a later time to --until, or select an earlier store with --store-id")
