@@ -62,6 +62,11 @@ impl World<'_> {
     pub(crate) fn may_rewind(&self, broker_name: &str, at_ms: u64) -> bool {
         let Some(broker) = self.cluster.get(broker_name) else { return false };
         broker.copies.iter().enumerate().any(|(index, replica)| {
+            // A broker cannot know that a copy of its store is complete.
+            let mut restores = self.ledger.restores.iter();
+            if restores.any(|(node, restored_ms)| *node == replica.node && *restored_ms <= at_ms) {
+                return true;
+            }
             let mut earlier = self.ledger.of(&replica.node).filter(|entry| entry.at_ms <= at_ms);
             earlier.any(|entry| match &entry.fault {
                 Fault::DiskLost => true,

@@ -295,6 +295,8 @@ pub struct Ledger {
     pub(crate) full_disks: Vec<(String, u64)>,
     /// The node and the path of each file that a fault has removed.
     pub(crate) lost_files: Vec<(String, String)>,
+    /// The nodes and true times at which a store was replaced by a copy.
+    pub(crate) restores: Vec<(String, u64)>,
     /// See [`Watch::retain_transactions`](crate::Watch::retain_transactions).
     pub(crate) transaction_retention_ms: u64,
 }

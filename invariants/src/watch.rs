@@ -92,6 +92,11 @@ impl Watch {
         self.ledger.lost_files.push((node.to_owned(), path.to_owned()));
     }
 
+    /// Records that an operator has replaced the store of `node` with a complete copy.
+    pub fn restored(&mut self, node: &str, at_ms: u64) {
+        self.ledger.restores.push((node.to_owned(), at_ms));
+    }
+
     /// Returns the history, the fault log and the configuration.
     pub fn world(&self) -> World<'_> {
         World { history: &self.history, ledger: &self.ledger, cluster: &self.cluster }

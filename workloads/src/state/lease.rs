@@ -78,7 +78,10 @@ impl Lease {
             _ => return Err(response.interrupted()),
         };
         if !is_valid && !self.is_dropped {
-            // Retention ends a lease too.
+            // Retention ends a lease too. It stores a dead letter before it deletes the message.
+            if self.is_dead_letter(session).await? {
+                return Ok(false);
+            }
             let min =
                 session.query(Code::GET_MIN_OFFSET, json!({ "topic": name, "queueId": QUEUE }));
             if min.await?.number("offset")? > self.delivery.offset {
@@ -87,6 +90,21 @@ impl Lease {
         }
         record_read(session, started_ms, self.key("validity"), is_valid.then_some(1));
         Ok(is_valid || self.is_dropped)
+    }
+
+    /// Returns true if the message is among the group's dead letters.
+    async fn is_dead_letter(&self, session: &Session) -> Step<bool> {
+        let topic = format!("%DLQ%{}", self.delivery.topic);
+        let end = session.query(Code::GET_MAX_OFFSET, json!({ "topic": topic })).await?;
+        for offset in (0..end.number("offset")?).rev() {
+            let fields =
+                json!({ "topic": topic, "consumerGroup": "TOOLS_CONSUMER", "queueOffset": offset });
+            let pulled = session.call(session.pull_request(fields)).await?;
+            if pulled.messages()?.contains(&self.delivery.body) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn key(&self, property: &str) -> StateKey {

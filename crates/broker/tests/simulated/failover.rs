@@ -102,8 +102,9 @@ impl Cluster {
     }
 
     pub(crate) async fn send(&self, at: usize, body: &str) {
-        let code = self.code(at, send_request(&send_header(""), body)).await;
-        assert_eq!(code, Some(ResponseCode::SUCCESS));
+        let response = self.request(at, send_request(&send_header(""), body)).await;
+        let code = response.as_ref().map(RemotingCommand::response_code);
+        assert_eq!(code, Some(ResponseCode::SUCCESS), "{response:?}");
     }
 
     /// Returns the first status of a broker, waiting up to two minutes for the broker to listen.
@@ -232,7 +233,7 @@ fn a_promoted_slave_fetches_a_longer_log_for_as_long_as_that_takes() {
         assert!(cluster.status(2).await.end < end);
         cluster.promote(2).await;
         let promoted = cluster.status(2).await;
-        assert_eq!((promoted.leads, promoted.end), (true, end));
+        assert_eq!((promoted.leads, promoted.epoch_start), (true, end));
     });
 }
 

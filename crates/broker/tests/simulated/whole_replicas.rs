@@ -177,6 +177,7 @@ fn group_continues_from_its_only_disk_snapshot_after_accept_loss() {
         };
         let accept = RemotingCommand::request(RequestCode::CHANGE_MEMBERS, &header);
         assert_eq!(cluster.code(1, accept).await, Some(ResponseCode::SUCCESS));
+        cluster.lead(0).await;
         assert_eq!(bodies(&cluster).await, ["first"]);
     });
 }

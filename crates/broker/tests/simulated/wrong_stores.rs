@@ -142,11 +142,21 @@ fn a_member_that_ran_alone_sets_its_messages_aside() {
             cluster.control.sleep(SECOND).await;
             let mut alone = BrokerConfig { role: Role::AsyncMaster, id: 0, ..cluster.replica(1) };
             alone.ha_listen.take_if(|_| !has_replication_port);
+            if has_replication_port {
+                // The broker would find the leader of its epoch, and follow it.
+                [0, 2].into_iter().for_each(|at| cluster.control.kill(&cluster.node(at)));
+            }
             cluster.reconfigure(1, alone);
             cluster.control.sleep(30 * SECOND).await;
             cluster.send(1, &"stray".repeat(4_000)).await;
+            if has_replication_port {
+                cluster.control.kill(&cluster.node(1));
+                [0, 2].into_iter().for_each(|at| cluster.reconfigure(at, config(at)));
+                cluster.lead(0).await;
+            } else {
+                assert!(cluster.reports(Kind::SeveralMasters).await);
+            }
             cluster.try_send(0, 0, "later").await;
-            assert!(cluster.reports(Kind::SeveralMasters).await);
 
             (0..count).for_each(|at| cluster.reconfigure(at, config(at)));
             cluster.lead(1).await;

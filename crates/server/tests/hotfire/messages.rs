@@ -173,7 +173,9 @@ fn script_postpones_a_retention_that_deletes_unconsumed_messages() {
     let server = Standalone::start(data.path(), &["--set", "brokerName=b"]);
     server.text("produce -t T a b c");
     assert_eq!(server.text("consume -t T --until-end").lines().count(), 3);
-    server.assert_fails("topic update T --retention 6M", "ambiguous");
+    let refused = server.command("topic update T --retention 6M", "");
+    assert_eq!(refused.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("ambiguous"));
     let postponed = server.command("topic update T --retention 1ms", "");
     assert!(text_of(&postponed).contains("pending until"));
     let warning = String::from_utf8_lossy(&postponed.stderr);

@@ -22,15 +22,22 @@ fn reported_directory(server: &Standalone) -> String {
     panic!("no replica has set data aside");
 }
 
+/// Starts a group with the topic `Orders`, and waits for its leader.
 fn start_group(data: &Path) -> Standalone {
-    Standalone::start(data, &["--cluster", "3"])
+    let group = Standalone::start(data, &["--cluster", "3"]);
+    for _ in 0..600 {
+        if group.command("topic create Orders --queues 1", "").status.success() {
+            return group;
+        }
+        std::thread::sleep(Duration::from_millis(200));
+    }
+    panic!("the group has no leader");
 }
 
 #[test]
 fn set_aside_messages_are_resent_and_their_directory_opens_as_a_store() {
     let data = tempfile::tempdir().unwrap();
     let group = start_group(data.path());
-    group.text("topic create Orders --queues 1");
     group.produce("Orders", "shared\n");
     stop(group);
     let member = data.path().join("member-3");

@@ -167,6 +167,11 @@ impl Observer {
         self.watch.lost_file(node, path);
     }
 
+    /// Records that the store of `node` was replaced with a copy.
+    pub(crate) fn restored(&mut self, node: &str) {
+        self.watch.restored(node, self.control.now_true_ms());
+    }
+
     /// Returns true if the run stays within the fault budget when `fault` hits `node`.
     pub(crate) fn permits(&self, node: &str, fault: &Fault) -> bool {
         self.budget.permits(self.watch.cluster(), node, fault)

@@ -118,7 +118,8 @@ impl Director {
     }
 
     /// Replaces the disk's contents with new copies of `files`.
-    pub(super) fn copy_files(&self, node: &Node, files: &DiskImage) {
+    pub(super) fn copy_files(&mut self, node: &Node, files: &DiskImage) {
+        self.observer.restored(node.name());
         wiped_disk::wipe(&self.control, node);
         for (path, bytes) in files {
             self.control.lay_file(node, path, bytes).expect("the path comes from this disk");
