@@ -60,6 +60,17 @@ pub(super) async fn wait_until_idle(director: &mut Director) {
     }
 }
 
+/// Returns true if the last message of any broker is a dead letter.
+pub(super) fn ends_with_dead_letter(director: &Director) -> bool {
+    let is_last = |log: &LogScan| {
+        let last = log.records.iter().rfind(|record| record.topic != message::topic::STATE);
+        last.is_some_and(|record| message::topic::is_dead_letter(&record.topic))
+    };
+    let mut known = Vec::new();
+    let mut brokers = director.servers().filter(|server| matches!(server.role, Role::Broker(_)));
+    brokers.any(|server| read_log(&director.control, &server.node, &mut known, is_last))
+}
+
 /// Applies `read` to the log of `node`. `known` keeps the decoded records for the next call.
 fn read_log<T>(
     control: &Control,

@@ -341,6 +341,10 @@ async fn end(
         delayed::wait_until_idle(director).await;
     } else {
         director.run_for(STATE_WRITE_TIME, |_| false).await;
+        // Retention turns leased messages into dead letters, also after the clients have left.
+        if delayed::ends_with_dead_letter(director) {
+            delayed::wait_until_idle(director).await;
+        }
     }
     let brokers = director.servers().filter(|server| matches!(server.role, Role::Broker(_)));
     let disks: Vec<NodeDisk> = brokers
