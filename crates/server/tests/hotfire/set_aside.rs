@@ -22,11 +22,11 @@ fn reported_directory(server: &Standalone) -> String {
     panic!("no replica has set data aside");
 }
 
-/// Starts a group with the topic `Orders`, and waits for its leader.
-fn start_group(data: &Path) -> Standalone {
+/// Starts a group, and waits until its leader has created `topic`.
+fn start_group(data: &Path, topic: &str) -> Standalone {
     let group = Standalone::start(data, &["--cluster", "3"]);
     for _ in 0..600 {
-        if group.command("topic create Orders --queues 1", "").status.success() {
+        if group.command(&format!("topic create {topic} --queues 1"), "").status.success() {
             return group;
         }
         std::thread::sleep(Duration::from_millis(200));
@@ -37,7 +37,7 @@ fn start_group(data: &Path) -> Standalone {
 #[test]
 fn set_aside_messages_are_resent_and_their_directory_opens_as_a_store() {
     let data = tempfile::tempdir().unwrap();
-    let group = start_group(data.path());
+    let group = start_group(data.path(), "Orders");
     group.produce("Orders", "shared\n");
     stop(group);
     let member = data.path().join("member-3");
@@ -48,7 +48,7 @@ fn set_aside_messages_are_resent_and_their_directory_opens_as_a_store() {
     alone.produce("Orders", &large);
     stop(alone);
 
-    let group = start_group(data.path());
+    let group = start_group(data.path(), "Later");
     let directory = member.join(reported_directory(&group));
     let stored = || group.text("consume -t Orders --from first --until-end");
     let resend = format!("store resend {}", directory.display());
