@@ -78,8 +78,8 @@ impl Ha {
         Some(Refused::new(cause))
     }
 
-    /// Waits until so many members have another log that this member cannot be part of a quorum,
-    /// and returns the cause. The broker must then stop, so that no consumer reads this log.
+    /// Waits until the members that may share this log are too few to form a quorum, and
+    /// returns the cause. The broker must then stop, so that no consumer reads this log.
     pub async fn wait_for_foreign_group(&self) -> String {
         let Some(election) = self.election() else { return std::future::pending().await };
         loop {
