@@ -8,6 +8,7 @@ use runtime_tokio::TokioRuntime;
 
 use crate::config::auth;
 use crate::config::broker::{Endpoints, broker_config};
+use crate::config::machine::ThisMachine;
 use crate::config::paths::{acl_file, data_dir, store_paths};
 use crate::config::tls::TlsSources;
 use crate::config::{self, ConfigError, Role, Settings, address, known, replicas};
@@ -135,7 +136,7 @@ async fn check_broker(settings: &Settings) -> Result<PathBuf, Failure> {
         .map_err(|wrong| settings.refuse("namesrvAddr", &format!("{configured}: {wrong}")))?;
     // Building the broker configuration detects conflicts between settings.
     let endpoints = Endpoints { listen: None, host_default: "0.0.0.0", namesrv };
-    let mut broker = broker_config(settings, endpoints)?;
+    let mut broker = broker_config(settings, endpoints, &ThisMachine)?;
     replicas::check(settings, &broker)?;
     check_tier(settings, &broker).await?;
     let data = data_dir(None, settings)?;

@@ -17,6 +17,7 @@ use crate::config::address::{self, namesrv_addresses};
 use crate::config::auth;
 use crate::config::broker::{Endpoints, broker_config};
 use crate::config::cluster::unauthenticated_traffic;
+use crate::config::machine::ThisMachine;
 use crate::config::paths::{data_dir, store_paths};
 use crate::config::{self, ConfigArgs, Role};
 use crate::failure::Failure;
@@ -109,7 +110,7 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
         flag => namesrv_addresses(flag)?,
     };
     let endpoints = Endpoints { listen: None, host_default: "0.0.0.0", namesrv: namesrv.clone() };
-    let mut broker = broker_config(&settings, endpoints)?;
+    let mut broker = broker_config(&settings, endpoints, &ThisMachine)?;
     auth::configure(&mut broker, &settings, args.config.file.as_deref(), &data)?;
     let paths = store_paths(&settings, &data)?;
     let log = paths.commit_log.map_or_else(|| data.join("commitlog"), PathBuf::from);

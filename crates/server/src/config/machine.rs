@@ -2,11 +2,21 @@
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
-pub(crate) use runtime_tokio::machine::memory_bytes;
+/// The machine of this process.
+pub(crate) struct ThisMachine;
 
-/// Returns the host name, which is RocketMQ's default broker name.
-pub(crate) fn host_name() -> String {
-    runtime_tokio::machine::host_name().unwrap_or_else(|| "DEFAULT_BROKER".to_owned())
+impl server_config::Machine for ThisMachine {
+    fn host_name(&self) -> String {
+        runtime_tokio::machine::host_name().unwrap_or_else(|| "DEFAULT_BROKER".to_owned())
+    }
+
+    fn address(&self) -> IpAddr {
+        address()
+    }
+
+    fn memory_bytes(&self) -> Option<u64> {
+        runtime_tokio::machine::memory_bytes()
+    }
 }
 
 /// Returns the address at which other machines most likely reach this machine: the default route's

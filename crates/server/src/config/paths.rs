@@ -1,5 +1,6 @@
 //! Resolves the paths of the store's components and of the ACL file from RocketMQ's keys.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use store::StorePaths;
@@ -73,12 +74,20 @@ pub(crate) fn store_paths(settings: &Settings, root: &Path) -> Result<StorePaths
         Ok((!is_below).then(|| path.to_string_lossy().into_owned()))
     };
     Ok(StorePaths {
-        commit_log: path("storePathCommitLog", "commitlog")?,
+        commit_log: path("storePathCommitLog", "commitlog")?.or_else(|| mounted_log(root)),
         queues: path("storePathConsumeQueue", "consumequeue")?,
         index: path("storePathIndex", "index")?,
         checkpoint: path("storeCheckpoint", "checkpoint")?,
         abort: path("abortFile", "abort")?,
     })
+}
+
+/// Returns the default CommitLog directory if it is a link or another file system. The store then
+/// checks that this volume belongs to `root`.
+fn mounted_log(root: &Path) -> Option<String> {
+    let log = std::path::absolute(root.join("commitlog")).ok()?;
+    let is_separate = log.metadata().ok()?.dev() != root.metadata().ok()?.dev() || log.is_symlink();
+    is_separate.then(|| log.to_string_lossy().into_owned())
 }
 
 /// Returns the path of the ACL file, or `None` unless `aclEnable` is true.
@@ -112,6 +121,20 @@ pub(crate) fn directories(paths: &StorePaths, acl_file: &Option<String>) -> Vec<
 mod tests {
     use super::*;
     use crate::config::{Role, load};
+
+    #[test]
+    fn a_linked_log_directory_is_a_separate_volume() {
+        let settings = load(Role::Broker, None, &[]).unwrap();
+        let [plain, linked] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let link = linked.path().join("commitlog");
+        std::fs::create_dir(plain.path().join("commitlog")).unwrap();
+        std::os::unix::fs::symlink(plain.path().join("commitlog"), &link).unwrap();
+        assert_eq!(store_paths(&settings, plain.path()).unwrap().commit_log, None);
+        assert_eq!(
+            store_paths(&settings, linked.path()).unwrap().commit_log.as_deref(),
+            link.to_str()
+        );
+    }
 
     fn paths(set: &[&str]) -> Result<StorePaths, ConfigError> {
         let set: Vec<String> = set.iter().map(ToString::to_string).collect();

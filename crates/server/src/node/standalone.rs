@@ -16,6 +16,7 @@ use super::{proxy_protocol, tier, tls};
 use crate::config::address::{Address, reachable};
 use crate::config::auth;
 use crate::config::broker::{Endpoints, broker_config};
+use crate::config::machine::ThisMachine;
 use crate::config::paths::store_paths;
 use crate::config::{ConfigArgs, Role, Settings, replicas};
 use crate::failure::Failure;
@@ -52,7 +53,7 @@ pub(crate) struct Servers {
 pub(crate) async fn start(options: Options, control: &Control) -> Result<Option<Servers>, Failure> {
     let Options { settings, sources, data, namesrv, listen, topology, console } = options;
     let endpoints = Endpoints { listen, host_default: "127.0.0.1", namesrv: Vec::new() };
-    let mut config = broker_config(&settings, endpoints)?;
+    let mut config = broker_config(&settings, endpoints, &ThisMachine)?;
     config.store.paths = store_paths(&settings, &data)?;
     auth::configure(&mut config, &settings, sources.file.as_deref(), &data)?;
     let others = topology.expand(&mut config)?;
@@ -74,7 +75,7 @@ pub(crate) async fn start(options: Options, control: &Control) -> Result<Option<
     let runtime = tier::exempt_bucket(runtime, plain, &config);
     let began = runtime.clock.monotonic();
     let shared = ["aclEnable", "clusterAuthMode"];
-    let mut properties = Settings::check(Role::Namesrv, Vec::new())?.all();
+    let mut properties = crate::config::load(Role::Namesrv, None, &[])?.all();
     properties.retain(|(name, _)| !shared.contains(&name.as_str()));
     properties
         .extend(settings.all().into_iter().filter(|(name, _)| shared.contains(&name.as_str())));

@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use super::common::banner::{grpc_address, metrics_url, next_command};
 use crate::config::auth;
 use crate::config::broker::{Endpoints, broker_config};
+use crate::config::machine::ThisMachine;
 use crate::config::paths::{data_dir, store_paths};
 use crate::config::{ConfigArgs, Role, address, replicas};
 use crate::failure::Failure;
@@ -86,7 +87,7 @@ pub(crate) async fn run(args: BrokerArgs, control: &Control) -> Result<(), Failu
     let data = data_dir(args.data, &settings)?;
     let listen = address::parse_optional_flag("--listen", args.listen)?;
     let endpoints = Endpoints { listen, host_default: "0.0.0.0", namesrv: namesrv.clone() };
-    let mut config = broker_config(&settings, endpoints)?;
+    let mut config = broker_config(&settings, endpoints, &ThisMachine)?;
     replicas::check(&settings, &config)?;
     config.store.paths = store_paths(&settings, &data)?;
     auth::configure(&mut config, &settings, args.config.file.as_deref(), &data)?;

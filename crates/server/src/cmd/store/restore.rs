@@ -13,6 +13,7 @@ use tier::StoreId;
 
 use super::progress::Progress;
 use crate::config::broker::{Endpoints, broker_config};
+use crate::config::machine::ThisMachine;
 use crate::config::paths::{data_dir, store_paths};
 use crate::config::{self, ConfigArgs, Role};
 use crate::failure::Failure;
@@ -63,7 +64,7 @@ pub(crate) async fn run(args: StoreRestoreArgs) -> Result<(), Failure> {
             .usage_error());
     }
     let endpoints = Endpoints { listen: None, host_default: "127.0.0.1", namesrv: Vec::new() };
-    let mut config = broker_config(&settings, endpoints)?;
+    let mut config = broker_config(&settings, endpoints, &ThisMachine)?;
     let data = data_dir(args.data.clone(), &settings)?;
     config.store.paths = store_paths(&settings, &data)?;
     let runtime = open_broker_runtime(&data, &config)?;

@@ -10,6 +10,7 @@ use store::{Retention, Store, StoreConfig, StoreHandles};
 
 use super::directory::{open, refuse_unsupported, survey};
 use crate::config::broker::{Endpoints, broker_config};
+use crate::config::machine::ThisMachine;
 use crate::config::{self, ConfigArgs, Role};
 use crate::failure::Failure;
 use crate::term::output;
@@ -55,7 +56,7 @@ pub(crate) async fn run(args: StoreRollbackArgs) -> Result<(), Failure> {
     }
     let settings = config::load(Role::Broker, args.config.file.as_deref(), &args.config.set)?;
     let endpoints = Endpoints { listen: None, host_default: "127.0.0.1", namesrv: Vec::new() };
-    let broker = broker_config(&settings, endpoints)?;
+    let broker = broker_config(&settings, endpoints, &ThisMachine)?;
     let configured = broker.store.clone();
     let opened = open(&args.dir, &args.config)?;
     refuse_unsupported(&opened, &args.dir).await?;

@@ -2,7 +2,7 @@
 
 mod broker;
 mod descriptions;
-pub(crate) mod harmless;
+pub mod harmless;
 mod namesrv;
 mod network;
 mod store;
@@ -11,11 +11,11 @@ mod unsupported;
 
 use super::key::{Key, Role};
 
-pub(crate) use descriptions::{advice, description};
-pub(crate) use unsupported::alternative;
+pub use descriptions::{advice, description};
+pub use unsupported::alternative;
 
 /// Returns the keys of the given server role, except those in the [`harmless`] groups.
-pub(crate) fn keys(role: Role) -> impl Iterator<Item = &'static Key> {
+pub fn keys(role: Role) -> impl Iterator<Item = &'static Key> {
     let tables: &[&[Key]] = match role {
         Role::Broker => {
             &[broker::KEYS, store::KEYS, tier::KEYS, network::KEYS, unsupported::BROKER]
@@ -26,13 +26,13 @@ pub(crate) fn keys(role: Role) -> impl Iterator<Item = &'static Key> {
 }
 
 /// Looks up a key by its exact name.
-pub(crate) fn find(role: Role, name: &str) -> Option<&'static Key> {
+pub fn find(role: Role, name: &str) -> Option<&'static Key> {
     keys(role).find(|key| key.name == name)
 }
 
 /// Returns the RocketMQ 4.9 name of a key that older versions spelled differently. RocketMQ 4.9
 /// ignores the old name, so its stores use the default file size even if the old key is set.
-pub(crate) fn renamed(name: &str) -> Option<&'static str> {
+pub fn renamed(name: &str) -> Option<&'static str> {
     match name {
         "mapedFileSizeCommitLog" => Some("mappedFileSizeCommitLog"),
         "mapedFileSizeConsumeQueue" => Some("mappedFileSizeConsumeQueue"),
@@ -41,7 +41,7 @@ pub(crate) fn renamed(name: &str) -> Option<&'static str> {
 }
 
 /// Returns the names of all keys of the given server role, including the harmless keys.
-pub(crate) fn names(role: Role) -> impl Iterator<Item = &'static str> {
+pub fn names(role: Role) -> impl Iterator<Item = &'static str> {
     keys(role).map(|key| key.name).chain(harmless::groups(role).flat_map(harmless::Group::names))
 }
 

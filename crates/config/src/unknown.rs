@@ -47,7 +47,7 @@ pub(super) struct Diagnosis {
 }
 
 /// Returns true if ignoring the key could weaken durability or security, or open the wrong files.
-pub(super) fn is_critical(key: &Key) -> bool {
+pub fn is_critical(key: &Key) -> bool {
     !key.effect.is_ignored()
         && (CRITICAL.contains(&key.name)
             || key.is_path()

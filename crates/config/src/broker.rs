@@ -7,18 +7,18 @@ use broker::{BrokerConfig, Peers, Role};
 use message::delay::Levels;
 use store::{FlushMode, HoursError, PoolConfig, Retention, StoreConfig};
 
-use crate::config::address::{Address, check_host};
-use crate::config::{ConfigError, Settings, cluster, machine, replicas, tier};
+use crate::address::{Address, check_host};
+use crate::{ConfigError, Machine, Settings, cluster, replicas, tier};
 
 /// Addresses from the command line, which take precedence over the configuration keys.
-pub(crate) struct Endpoints {
+pub struct Endpoints {
     /// The listen address, if one was given.
-    pub(crate) listen: Option<Address>,
+    pub listen: Option<Address>,
     /// The host to listen on, together with `listenPort`, if neither `listen` nor `bindAddress` is
     /// set.
-    pub(crate) host_default: &'static str,
+    pub host_default: &'static str,
     /// The name servers to register with.
-    pub(crate) namesrv: Vec<String>,
+    pub namesrv: Vec<String>,
 }
 
 /// The size of a ConsumeQueue entry in bytes. File sizes are configured in bytes and rounded up to
@@ -26,16 +26,17 @@ pub(crate) struct Endpoints {
 const QUEUE_ENTRY_LEN: u64 = 20;
 /// The election tick. With this value, followers detect an unresponsive leader after one to two
 /// seconds.
-pub(crate) const ELECTION_TICK_MS: u64 = 100;
+pub const ELECTION_TICK_MS: u64 = 100;
 
 /// Builds the broker configuration from `settings`. The store is placed at the root of the
 /// runtime's disk.
-pub(crate) fn broker_config(
+pub fn broker_config(
     settings: &Settings,
     endpoints: Endpoints,
+    machine: &dyn Machine,
 ) -> Result<BrokerConfig, ConfigError> {
     let name = match settings.text("brokerName") {
-        name if name.is_empty() => machine::host_name(),
+        name if name.is_empty() => machine.host_name(),
         name => name,
     };
     if settings.text("brokerClusterName").trim().is_empty() {
@@ -45,7 +46,7 @@ pub(crate) fn broker_config(
     let port = settings.number("listenPort").to_string();
     let host = settings.bind_host(endpoints.host_default);
     let listen = endpoints.listen.unwrap_or_else(|| Address::new(&host, &port));
-    let advertised = advertised(settings, &listen)?;
+    let advertised = advertised(settings, &listen, machine)?;
     let peers = peers(settings, &name)?;
     let (role, id) = if peers.is_some() { (Role::Slave, 0) } else { role_and_id(settings)? };
     let ha_listen = match &peers {
@@ -112,7 +113,7 @@ pub(crate) fn broker_config(
         pull_bytes_max: number_u32(settings, "maxTransferBytesOnMessageInMemory"),
         sends_in_flight_max: count(settings, "sendThreadPoolQueueCapacity"),
         pulls_in_flight_max: count(settings, "pullThreadPoolQueueCapacity"),
-        young_queue_bytes_max: young_queue_bytes_max(settings),
+        young_queue_bytes_max: young_queue_bytes_max(settings, machine),
         fast_failure: settings.flag("brokerFastFailureEnable"),
         send_wait_ms_max: settings.number("waitTimeMillsInSendQueue"),
         pull_wait_ms_max: settings.number("waitTimeMillsInPullQueue"),
@@ -120,7 +121,7 @@ pub(crate) fn broker_config(
         transaction_wait_ms_max: settings.number("waitTimeMillsInTransactionQueue"),
         vip_port: settings.flag("vipPortEnable"),
         metrics_listen: metrics_listen(settings),
-        ..BrokerConfig::new(&name, store_config(settings)?)
+        ..BrokerConfig::new(&name, store_config(settings, machine)?)
     })
 }
 
@@ -133,7 +134,7 @@ fn grpc_listen(settings: &Settings, listen: &Address) -> Option<String> {
 }
 
 /// Returns the listen address of the Prometheus endpoint, or `None` if the endpoint is disabled.
-pub(crate) fn metrics_listen(settings: &Settings) -> Option<String> {
+pub fn metrics_listen(settings: &Settings) -> Option<String> {
     let port = settings.number("metricsPromExporterPort").to_string();
     let host = match settings.text("metricsPromExporterHost") {
         host if host.is_empty() => "0.0.0.0".to_owned(),
@@ -143,7 +144,7 @@ pub(crate) fn metrics_listen(settings: &Settings) -> Option<String> {
     wanted.then(|| Address::new(&host, &port).to_string())
 }
 
-fn store_config(settings: &Settings) -> Result<StoreConfig, ConfigError> {
+fn store_config(settings: &Settings, machine: &dyn Machine) -> Result<StoreConfig, ConfigError> {
     Ok(StoreConfig {
         root: String::new(),
         segment_size: settings.number("mappedFileSizeCommitLog"),
@@ -173,7 +174,11 @@ fn store_config(settings: &Settings) -> Result<StoreConfig, ConfigError> {
         pool: settings.flag("transientStorePoolEnable").then(|| pool_config(settings)),
         warm: settings.flag("warmMapedFileEnable"),
         ring_len: ring_len(settings)?,
-        unbudgeted_len: if settings.flag("directIo") { young_queue_bytes_max(settings) } else { 0 },
+        unbudgeted_len: if settings.flag("directIo") {
+            young_queue_bytes_max(settings, machine)
+        } else {
+            0
+        },
         delay_levels: delay_levels(settings)?,
         delays_in_memory_max: settings.number("delaysInMemoryMax"),
         lock_held_ms_max: settings.number("osPageCacheBusyTimeOutMills"),
@@ -222,8 +227,8 @@ fn percent(settings: &Settings, name: &str) -> Result<u64, ConfigError> {
 
 /// Returns the size of the log tail within which a new consumer group starts at the beginning of a
 /// queue. As in RocketMQ, this is the share of memory that is assumed to cache the newest messages.
-fn young_queue_bytes_max(settings: &Settings) -> u64 {
-    let Some(memory) = machine::memory_bytes() else {
+fn young_queue_bytes_max(settings: &Settings, machine: &dyn Machine) -> u64 {
+    let Some(memory) = machine.memory_bytes() else {
         return BrokerConfig::new("", StoreConfig::default()).young_queue_bytes_max;
     };
     memory / 100 * settings.number("accessMessageInMemoryMaxRatio")
@@ -302,7 +307,7 @@ fn peers(settings: &Settings, name: &str) -> Result<Option<Peers>, ConfigError> 
 
 /// Converts a DLedger ID such as `n0` to the `brokerId` that the replica has as a follower (`n0` is
 /// 1).
-pub(crate) fn member_number(name: &str) -> Option<u64> {
+pub fn member_number(name: &str) -> Option<u64> {
     let number: u64 = name.trim().strip_prefix(['n', 'N'])?.parse().ok()?;
     number.checked_add(1)
 }
@@ -347,7 +352,11 @@ struct Advertised {
 
 /// Returns the advertised address: `brokerIP1` if set, or this machine's primary address if the
 /// broker listens on all interfaces. `None` means that the listen address is advertised.
-fn advertised(settings: &Settings, listen: &Address) -> Result<Option<Advertised>, ConfigError> {
+fn advertised(
+    settings: &Settings,
+    listen: &Address,
+    machine: &dyn Machine,
+) -> Result<Option<Advertised>, ConfigError> {
     let mapped_port = cluster::advertised_port(settings, "advertisedPort");
     let port = mapped_port.unwrap_or_else(|| listen.port.parse().unwrap_or(0));
     let everywhere = listen.host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified());
@@ -358,7 +367,7 @@ fn advertised(settings: &Settings, listen: &Address) -> Result<Option<Advertised
     let host = Address::new(&configured, "").host;
     if host.is_empty() {
         return Ok(everywhere.then(|| {
-            let ip = machine::address();
+            let ip = machine.address();
             if ip.is_loopback() {
                 tracing::warn!(
                     "this machine's only address is {ip}, so remote clients cannot reach the \
@@ -413,7 +422,8 @@ fn ring_len(settings: &Settings) -> Result<u64, ConfigError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{Role, load};
+    use crate::machine::TestMachine;
+    use crate::{Role, load};
 
     fn config(listen: Option<&str>, set: &[&str]) -> Result<BrokerConfig, ConfigError> {
         let set: Vec<String> = set.iter().map(ToString::to_string).collect();
@@ -421,7 +431,7 @@ mod tests {
         let listen = listen.map(|listen| Address::parse(listen).unwrap());
         let endpoints =
             Endpoints { listen, host_default: "0.0.0.0", namesrv: vec!["a:1".to_owned()] };
-        broker_config(&settings, endpoints)
+        broker_config(&settings, endpoints, &TestMachine)
     }
 
     #[test]
@@ -459,7 +469,7 @@ mod tests {
     #[test]
     fn new_group_start_window_scales_with_memory() {
         let young = |set: &[&str]| config(None, set).unwrap().young_queue_bytes_max;
-        let memory = machine::memory_bytes().expect("Linux reports the memory size");
+        let memory = TestMachine.memory_bytes().unwrap();
         assert_eq!(young(&[]), memory / 100 * 40);
         assert_eq!(young(&["accessMessageInMemoryMaxRatio=10"]), memory / 100 * 10);
     }

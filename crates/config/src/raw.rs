@@ -6,7 +6,7 @@ use thiserror::Error;
 
 /// The location where a setting was specified.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub enum Origin {
     /// A line in a configuration file.
     File {
         /// The file name, as given by the user.
@@ -20,7 +20,7 @@ pub(crate) enum Origin {
 
 impl Origin {
     /// Returns the line number if the origin is a file.
-    pub(crate) fn line(&self) -> Option<usize> {
+    pub fn line(&self) -> Option<usize> {
         match self {
             Origin::File { line, .. } => Some(*line),
             Origin::CommandLine => None,
@@ -29,7 +29,7 @@ impl Origin {
 
     /// Returns true if the origin is a Java properties file, where quotes and trailing comments are
     /// part of the raw value.
-    pub(crate) fn is_properties(&self) -> bool {
+    pub fn is_properties(&self) -> bool {
         matches!(self, Origin::File { name, .. } if !name.to_lowercase().ends_with(".toml"))
     }
 }
@@ -56,7 +56,7 @@ pub(crate) struct Pair {
 
 /// An error in the configuration.
 #[derive(Debug, Error)]
-pub(crate) enum ConfigError {
+pub enum ConfigError {
     /// The file is missing or unreadable.
     #[error("failed to read the configuration file {}: {source}", path.display())]
     Read {

@@ -1,6 +1,6 @@
 //! The store's keys (RocketMQ's `MessageStoreConfig`).
 
-use crate::config::key::Key;
+use crate::key::Key;
 
 /// The keys, in the order in which the configuration reference lists them.
 pub(crate) const KEYS: &[Key] = &[

@@ -1,7 +1,7 @@
 //! Network keys shared by brokers and name servers (RocketMQ's `NettyServerConfig` and
 //! `NettyClientConfig`).
 
-use crate::config::key::Key;
+use crate::key::Key;
 
 /// The keys, in the order in which the configuration reference lists them. Socket buffer sizes are
 /// ignored, because a fixed size disables the kernel's autotuning.

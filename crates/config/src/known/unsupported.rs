@@ -1,6 +1,6 @@
 //! RocketMQ 5 keys that enable a feature or restriction that hotfire lacks.
 
-use crate::config::key::Key;
+use crate::key::Key;
 
 /// The broker's keys.
 pub(crate) const BROKER: &[Key] = &[
@@ -29,7 +29,7 @@ pub(crate) const NAMESRV: &[Key] = &[
 ];
 
 /// Returns hotfire's alternative to a key that accepts only its default value, if there is one.
-pub(crate) fn alternative(name: &str) -> Option<&'static str> {
+pub fn alternative(name: &str) -> Option<&'static str> {
     Some(match name {
         "enableControllerMode"
         | "enableControllerInNamesrv"

@@ -2,7 +2,7 @@
 
 use broker::{BrokerConfig, Role};
 
-use crate::config::{ConfigError, Settings};
+use crate::{ConfigError, Settings};
 
 /// Returns the number of replicas, including the master, that must have a message before a
 /// `SYNC_MASTER` acknowledges it.
@@ -23,7 +23,7 @@ pub(super) fn lag_bytes_max(settings: &Settings) -> u64 {
 ///
 /// # Errors
 /// Returns an error that names the key whose guarantee the broker cannot provide.
-pub(crate) fn check(settings: &Settings, config: &BrokerConfig) -> Result<(), ConfigError> {
+pub fn check(settings: &Settings, config: &BrokerConfig) -> Result<(), ConfigError> {
     let waits_for_all = settings.flag("allAckInSyncStateSet");
     let (provided, cause) = match (&config.peers, config.role) {
         (Some(peers), _) => {
@@ -64,7 +64,7 @@ mod tests {
 
     fn settings(set: &str) -> Settings {
         let set: Vec<String> = set.split_whitespace().map(str::to_owned).collect();
-        crate::config::load(crate::config::Role::Broker, None, &set).unwrap()
+        crate::load(crate::Role::Broker, None, &set).unwrap()
     }
 
     #[test]

@@ -6,9 +6,9 @@ use std::io::Read;
 
 use broker::{AuthMode, BrokerConfig, ClusterSecret};
 
-use crate::config::address::{Address, check_host};
-use crate::config::decode::decode;
-use crate::config::{ConfigError, Settings};
+use crate::address::{Address, check_host};
+use crate::decode::decode;
+use crate::{ConfigError, Settings};
 
 const SECRET_FILE: &str = "clusterSecretFile";
 
@@ -18,7 +18,7 @@ const SECRET_FILE_LEN_MAX: usize = 4096;
 /// Returns the cluster secret, or `None` if neither `clusterSecret` nor `clusterSecretFile` is set.
 /// An empty value is an error, because it usually results from a missing template variable. No
 /// error contains the secret.
-pub(crate) fn secret(settings: &Settings) -> Result<Option<ClusterSecret>, ConfigError> {
+pub fn secret(settings: &Settings) -> Result<Option<ClusterSecret>, ConfigError> {
     let mode = match settings.text("clusterAuthMode").as_str() {
         "permissive" => AuthMode::Permissive,
         _ => AuthMode::Enforcing,
@@ -56,7 +56,7 @@ fn read_secret_file(settings: &Settings) -> Result<String, ConfigError> {
 
 /// Returns `brokerIP2` in the form in which it precedes a port. The key applies only if the broker
 /// `is_master_or_slave`, because the members of a replica group use `dLegerPeers`.
-pub(crate) fn replication_host(
+pub fn replication_host(
     settings: &Settings,
     is_master_or_slave: bool,
 ) -> Result<Option<String>, ConfigError> {
@@ -73,18 +73,21 @@ pub(crate) fn replication_host(
 }
 
 /// Returns the value of `advertisedPort` or `haAdvertisedPort`, or `None` if it is 0.
-pub(crate) fn advertised_port(settings: &Settings, key: &str) -> Option<u16> {
+pub fn advertised_port(settings: &Settings, key: &str) -> Option<u16> {
     u16::try_from(settings.number(key)).ok().filter(|port| *port > 0)
 }
 
 /// Cluster traffic that a broker's configuration leaves unauthenticated.
-pub(crate) struct OpenTraffic {
-    pub(crate) problem: String,
-    pub(crate) remedy: &'static str,
+#[non_exhaustive]
+pub struct OpenTraffic {
+    /// What an unauthenticated peer can do, and why.
+    pub problem: String,
+    /// The change that closes the traffic.
+    pub remedy: &'static str,
 }
 
 /// Describes the open cluster traffic of a broker that has ACL enabled or a permissive secret.
-pub(crate) fn unauthenticated_traffic(config: &BrokerConfig) -> Option<OpenTraffic> {
+pub fn unauthenticated_traffic(config: &BrokerConfig) -> Option<OpenTraffic> {
     let (cause, remedy) = match &config.cluster_secret {
         None if config.acl_file.is_some() => (
             "ACL is enabled, but clusterSecret is not set",
@@ -108,8 +111,9 @@ pub(crate) fn unauthenticated_traffic(config: &BrokerConfig) -> Option<OpenTraff
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::broker::{Endpoints, broker_config};
-    use crate::config::{Role, load};
+    use crate::broker::{Endpoints, broker_config};
+    use crate::machine::TestMachine;
+    use crate::{Role, load};
 
     const SECRET: &str = "clusterSecret=a-secret-of-the-cluster";
 
@@ -119,7 +123,8 @@ mod tests {
 
     fn config(set: &[&str]) -> Result<BrokerConfig, String> {
         let endpoints = Endpoints { listen: None, host_default: "10.0.0.1", namesrv: Vec::new() };
-        broker_config(&settings(Role::Broker, set), endpoints).map_err(|error| error.to_string())
+        broker_config(&settings(Role::Broker, set), endpoints, &TestMachine)
+            .map_err(|error| error.to_string())
     }
 
     #[test]

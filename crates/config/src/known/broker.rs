@@ -1,6 +1,6 @@
 //! The broker's keys (RocketMQ's `BrokerConfig`).
 
-use crate::config::key::Key;
+use crate::key::Key;
 
 /// The upper bound for the transaction timeout and the transaction check interval.
 const YEAR_MS: i64 = 31_536_000_000;

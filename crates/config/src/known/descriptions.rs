@@ -2,12 +2,12 @@
 
 /// Returns the description of a key, or an empty string if it has none. A test requires a
 /// description for every key.
-pub(crate) fn description(name: &str) -> &'static str {
+pub fn description(name: &str) -> &'static str {
     DESCRIPTIONS.iter().find(|(known, _)| *known == name).map_or("", |(_, text)| text)
 }
 
 /// Returns the advice for a user who has set an ignored key.
-pub(crate) fn advice(name: &str) -> &'static str {
+pub fn advice(name: &str) -> &'static str {
     let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
     if has(&["ThreadPool", "Threads", "ThreadNums", "PoolNums", "QueueCapacity", "Semaphore"]) {
         "remove the line; requests run as tasks, so there is no thread pool to size"
@@ -330,7 +330,10 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
          to start while this directory contains files.",
     ),
     ("readOnlyCommitLogStorePaths", "Additional read-only CommitLog directories."),
-    ("mappedFileSizeCommitLog", "Size of a CommitLog segment, in bytes."),
+    (
+        "mappedFileSizeCommitLog",
+        "Size of a CommitLog segment, in bytes. A log that is replicated or backed up keeps its size.",
+    ),
     (
         "mappedFileSizeConsumeQueue",
         "Size of a ConsumeQueue file, in bytes. Each message uses 20 bytes.",

@@ -15,7 +15,7 @@ const REMEDY: &str = "save the file as UTF-8";
 /// # Errors
 /// Returns an error with the line number if the file is binary or a setting is in an unsupported
 /// encoding.
-pub(crate) fn decode(
+pub fn decode(
     name: &str,
     bytes: &[u8],
     is_comment: fn(&str) -> bool,

@@ -8,10 +8,10 @@ use super::{known, unknown};
 
 /// The validated settings specified by the user. Keys that are not set have their default values.
 #[derive(Debug)]
-pub(crate) struct Settings {
+pub struct Settings {
     role: Role,
     /// Whether the settings were loaded from a configuration file, even an empty one.
-    pub(super) has_file: bool,
+    pub has_file: bool,
     set: BTreeMap<&'static str, (Value, Origin)>,
     /// The warnings about the ignored keys in `set`.
     warnings: Vec<String>,
@@ -103,38 +103,38 @@ impl Settings {
     }
 
     /// Returns one warning for each setting that was accepted but does not take effect as written.
-    pub(crate) fn warnings(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<String> {
         [&self.warnings[..], &self.notes, &self.unknown].concat()
     }
 
     /// Returns the warnings about known keys that are not apparent from [`Settings::set`].
-    pub(crate) fn notes(&self) -> &[String] {
+    pub fn notes(&self) -> &[String] {
         &self.notes
     }
 
     /// Returns the warnings about unknown keys.
-    pub(crate) fn unknown(&self) -> &[String] {
+    pub fn unknown(&self) -> &[String] {
         &self.unknown
     }
 
     /// Returns true if the key is set explicitly to the same value here and in `other`.
-    pub(crate) fn agrees_with(&self, other: &Settings, name: &str) -> bool {
+    pub fn agrees_with(&self, other: &Settings, name: &str) -> bool {
         self.is_set(name) && other.is_set(name) && self.value(name) == other.value(name)
     }
 
     /// Returns the host to listen on: `bindAddress`, or `default` if the key is not set.
-    pub(crate) fn bind_host(&self, default: &str) -> String {
+    pub fn bind_host(&self, default: &str) -> String {
         Some(self.text("bindAddress")).filter(|host| !host.is_empty()).unwrap_or(default.into())
     }
 
     /// Returns the kind of server that these settings configure.
-    pub(crate) fn role(&self) -> Role {
+    pub fn role(&self) -> Role {
         self.role
     }
 
     /// Returns every key with its effective value. Passwords are omitted, because any client that
     /// may query the configuration receives this list.
-    pub(crate) fn all(&self) -> Vec<(String, String)> {
+    pub fn all(&self) -> Vec<(String, String)> {
         let value = |key: &Key| match self.set.get(key.name) {
             Some((value, _)) => as_text(value),
             None => key.default.to_owned(),
@@ -145,7 +145,7 @@ impl Settings {
 
     /// Returns the key, value and origin of each explicit setting, sorted by line number. Passwords
     /// are masked.
-    pub(crate) fn set(&self) -> Vec<(&'static Key, String, &Origin)> {
+    pub fn set(&self) -> Vec<(&'static Key, String, &Origin)> {
         let key = |name: &str| known::find(self.role, name).expect("only known keys are set");
         let text = |key: &Key, value| if key.is_secret() { "***".into() } else { as_text(value) };
         let all =
@@ -157,18 +157,18 @@ impl Settings {
 
     /// Creates an error for a value that fails a later check, such as a conflict with another
     /// setting.
-    pub(crate) fn refuse(&self, name: &str, expected: &str) -> ConfigError {
+    pub fn refuse(&self, name: &str, expected: &str) -> ConfigError {
         let origin = self.set.get(name).map_or(&Origin::CommandLine, |(_, origin)| origin);
         ConfigError::Refused(vec![format!("{origin}: {name}: {expected}")])
     }
 
     /// Returns true if the key was set explicitly, even to its default value.
-    pub(crate) fn is_set(&self, name: &str) -> bool {
+    pub fn is_set(&self, name: &str) -> bool {
         self.set.contains_key(name)
     }
 
     /// Returns the value of a string key, or its default.
-    pub(crate) fn text(&self, name: &str) -> String {
+    pub fn text(&self, name: &str) -> String {
         match self.value(name) {
             Value::Text(text) => text,
             other => unreachable!("{name} was read as a string but is {other:?}"),
@@ -176,7 +176,7 @@ impl Settings {
     }
 
     /// Returns the value of a numeric key, or its default.
-    pub(crate) fn number(&self, name: &str) -> u64 {
+    pub fn number(&self, name: &str) -> u64 {
         match self.value(name) {
             Value::Number(number) => u64::try_from(number).unwrap_or(0),
             other => unreachable!("{name} was read as a number but is {other:?}"),
@@ -184,7 +184,7 @@ impl Settings {
     }
 
     /// Returns the value of a boolean key, or its default.
-    pub(crate) fn flag(&self, name: &str) -> bool {
+    pub fn flag(&self, name: &str) -> bool {
         match self.value(name) {
             Value::Flag(flag) => flag,
             other => unreachable!("{name} was read as a boolean but is {other:?}"),

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use broker::BrokerConfig;
 use tier::TierConfig;
 
-use crate::config::{ConfigError, Settings};
+use crate::{ConfigError, Settings};
 
 /// The CA bundles of Debian and Alpine, of Red Hat, of SUSE, and of macOS and the BSDs.
 const SYSTEM_BUNDLES: [&str; 4] = [
@@ -17,9 +17,7 @@ const SYSTEM_BUNDLES: [&str; 4] = [
 
 /// Returns all settings of a broker. The tier's paths are absolute, and `tierCaFile` defaults to the
 /// system's bundle if the endpoint uses TLS.
-pub(crate) fn resolved_properties(
-    settings: &Settings,
-) -> Result<Vec<(String, String)>, ConfigError> {
+pub fn resolved_properties(settings: &Settings) -> Result<Vec<(String, String)>, ConfigError> {
     let mut properties = settings.all();
     let config = TierConfig::from_properties(&properties).map_err(|it| refuse(settings, &it))?;
     let Some(config) = config else { return Ok(properties) };
@@ -40,12 +38,12 @@ pub(crate) fn resolved_properties(
 }
 
 /// Adds the origin of the setting to an error.
-pub(crate) fn refuse(settings: &Settings, error: &tier::ConfigError) -> ConfigError {
+pub fn refuse(settings: &Settings, error: &tier::ConfigError) -> ConfigError {
     settings.refuse(error.setting, &error.cause)
 }
 
 /// Returns the directories of the tier's files, which the runtime's disk must be able to access.
-pub(crate) fn directories(config: &BrokerConfig) -> Vec<PathBuf> {
+pub fn directories(config: &BrokerConfig) -> Vec<PathBuf> {
     let Ok(Some(tier)) = config.tier() else { return Vec::new() };
     let files = tier.ca_file.iter().chain([&tier.credentials_file]);
     files.filter_map(|file| Path::new(file).parent()).map(Path::to_owned).collect()

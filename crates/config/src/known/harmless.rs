@@ -1,30 +1,30 @@
 //! RocketMQ 5 keys that are safe to ignore with any value, grouped by reason.
 
-use crate::config::key::Role;
+use crate::key::Role;
 
 /// Keys that have no effect for the same reason.
-pub(crate) struct Group {
+pub struct Group {
     roles: &'static [Role],
     /// The reason, worded to follow "KEY has no effect: ".
-    pub(crate) reason: &'static str,
+    pub reason: &'static str,
     /// The key names, separated by spaces.
     names: &'static str,
 }
 
 impl Group {
     /// Returns the names of the group's keys.
-    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
+    pub fn names(&self) -> impl Iterator<Item = &'static str> + use<> {
         self.names.split(' ')
     }
 }
 
 /// Returns the groups of the given server role.
-pub(crate) fn groups(role: Role) -> impl Iterator<Item = &'static Group> {
+pub fn groups(role: Role) -> impl Iterator<Item = &'static Group> {
     GROUPS.iter().filter(move |group| group.roles.contains(&role))
 }
 
 /// Returns the reason why the key has no effect, or `None` if no group contains the key.
-pub(crate) fn reason(role: Role, name: &str) -> Option<&'static str> {
+pub fn reason(role: Role, name: &str) -> Option<&'static str> {
     groups(role).find(|group| group.names().any(|known| known == name)).map(|group| group.reason)
 }
 

@@ -2,7 +2,7 @@
 
 /// The kind of server being configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub enum Role {
     /// A broker, either on its own or in a standalone server.
     Broker,
     /// A name server.
@@ -20,7 +20,7 @@ impl std::fmt::Display for Role {
 
 /// The type of a key's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// `true` or `false`.
     Flag,
     /// An integer within an inclusive range.
@@ -38,7 +38,7 @@ pub(crate) enum Kind {
 
 /// How hotfire treats a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub enum Effect {
     /// The key takes effect.
     Supported,
     /// The key is accepted but ignored, because hotfire does not implement it.
@@ -52,12 +52,12 @@ pub(crate) enum Effect {
 
 impl Effect {
     /// Returns true if no value of the key changes the server's behaviour.
-    pub(crate) fn is_ignored(self) -> bool {
+    pub fn is_ignored(self) -> bool {
         matches!(self, Self::Unimplemented | Self::NotApplicable)
     }
 
     /// Returns the status shown in `hotfire config` and in the configuration reference.
-    pub(crate) fn label(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Supported => "supported",
             Self::Unimplemented => "ignored (not implemented)",
@@ -69,7 +69,7 @@ impl Effect {
 
 /// A parsed and validated configuration value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Value {
+pub enum Value {
     /// The value of a [`Kind::Flag`] key.
     Flag(bool),
     /// The value of a [`Kind::Number`] key.
@@ -80,17 +80,17 @@ pub(crate) enum Value {
 
 /// The definition of a configuration key.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Key {
+pub struct Key {
     /// The key's name, as in RocketMQ.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// The type of the key's value.
-    pub(crate) kind: Kind,
+    pub kind: Kind,
     /// The default value in configuration file syntax. Empty if the default depends on the machine.
-    pub(crate) default: &'static str,
+    pub default: &'static str,
     /// How hotfire treats the key.
-    pub(crate) effect: Effect,
+    pub effect: Effect,
     /// Whether an integer above the range is reduced to the maximum instead of being rejected.
-    pub(crate) is_capped: bool,
+    pub is_capped: bool,
 }
 
 impl Key {
@@ -145,7 +145,7 @@ impl Key {
     }
 
     /// Returns true if the value is a file or directory path.
-    pub(crate) fn is_path(&self) -> bool {
+    pub fn is_path(&self) -> bool {
         ["storePath", "kvConfigPath", "configStorePath", "storeCheckpoint", "abortFile"]
             .iter()
             .any(|name| self.name.starts_with(name))
@@ -155,7 +155,7 @@ impl Key {
     }
 
     /// Returns true if the value must never be displayed or sent to clients.
-    pub(crate) fn is_secret(&self) -> bool {
+    pub fn is_secret(&self) -> bool {
         [
             "Password",
             "Secret",
@@ -174,7 +174,7 @@ impl Key {
     ///
     /// # Errors
     /// Returns a message that explains how to write the value.
-    pub(crate) fn strip_decoration<'a>(&self, text: &'a str) -> Result<&'a str, String> {
+    pub fn strip_decoration<'a>(&self, text: &'a str) -> Result<&'a str, String> {
         let comment = text.match_indices('#').find(|(at, _)| text[..*at].ends_with([' ', '\t']));
         let value = comment.map_or(text, |(at, _)| text[..at].trim_end());
         let quotes = ['"', '\'', '\u{201c}', '\u{201d}'];
@@ -197,7 +197,7 @@ impl Key {
     }
 
     /// Parses and validates a value. The error describes the expected format.
-    pub(crate) fn parse(&self, text: &str) -> Result<Value, String> {
+    pub fn parse(&self, text: &str) -> Result<Value, String> {
         match self.kind {
             Kind::Text => Ok(Value::Text(text.to_owned())),
             Kind::Flag => match text.to_lowercase().as_str() {

@@ -1,6 +1,6 @@
 //! The keys of the backup and of tiered storage, which exist only in hotfire.
 
-use crate::config::key::Key;
+use crate::key::Key;
 
 /// Ten years in ms.
 const TIME_MAX: i64 = 10 * 365 * 86_400_000;
