@@ -278,6 +278,24 @@ impl Control {
         images
     }
 
+    /// Returns the cached files that [`Control::hide_files`] omits. Does not affect the run.
+    pub fn hidden_files(&self, node: &Node) -> BTreeMap<String, bytes::Bytes> {
+        let mut files = self.disk(node).images().cache;
+        files.retain(|path, _| self.0.env.journal.is_hidden(path));
+        files
+    }
+
+    /// Kills the processes of both nodes, and attaches each node's disk to the other node. The files
+    /// keep their identities, and a disk's events keep the name of its first node.
+    pub fn swap_disks(&self, one: &Node, other: &Node) {
+        self.kill(one);
+        self.kill(other);
+        for (node, disk) in [(one, self.disk(other)), (other, self.disk(one))] {
+            self.with(node, |machine| machine.disk = disk);
+            self.record(node, "disk-swap");
+        }
+    }
+
     /// Omits the files whose path contains `fragment` from all disk images and file events.
     pub fn hide_files(&self, fragment: &'static str) {
         self.0.env.journal.hide(fragment);

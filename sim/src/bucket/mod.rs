@@ -90,6 +90,8 @@ struct State {
     faults: BTreeMap<BucketFault, f64>,
     /// The clients that receive neither stale listings nor a wrong status 404.
     consistent: BTreeSet<IpAddr>,
+    /// The permission that the credentials lack.
+    denied: Option<&'static str>,
 }
 
 /// A handle to a bucket. Clones share its objects.
@@ -106,6 +108,8 @@ impl Bucket {
     pub const URL: &str = "s3://tier/test";
     /// The contents of a valid credentials file.
     pub const CREDENTIALS: &str = "accessKey=simulated\nsecretKey=simulated-secret\n";
+    /// The permissions that [`Bucket::deny`] can remove.
+    pub const PERMISSIONS: [&str; 4] = ["GET", "PUT", "DELETE", "LIST"];
 
     /// Starts to serve an empty bucket on `node`, which must stay alive.
     pub fn start(control: &Control, node: &Node) -> Self {
@@ -134,6 +138,11 @@ impl Bucket {
     /// Makes `fault` hit each later request with this probability. Zero ends the fault.
     pub fn inject(&self, fault: BucketFault, probability: f64) {
         self.state.lock().faults.insert(fault, probability);
+    }
+
+    /// Removes one of the [`Bucket::PERMISSIONS`]. `None` restores it.
+    pub fn deny(&self, permission: Option<&'static str>) {
+        self.state.lock().denied = permission;
     }
 
     /// Exempts `node` from stale listings and missing objects.

@@ -62,6 +62,10 @@ impl Bucket {
         }
         let path = request.path.trim_start_matches('/');
         let (name, key) = path.split_once('/').unwrap_or((path, ""));
+        let permission = if key.is_empty() { "LIST" } else { &request.method };
+        if self.state.lock().denied == Some(permission) {
+            return error(403, "AccessDenied");
+        }
         match request.method.as_str() {
             _ if name != super::NAME => error(404, "NoSuchBucket"),
             "GET" if key.is_empty() => self.list(client, request),

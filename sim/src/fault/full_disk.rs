@@ -27,3 +27,13 @@ pub fn fill(control: &Control, node: &Node, percent: u64) {
 pub fn used_percent(control: &Control, node: &Node) -> u64 {
     control.disk(node).used_percent()
 }
+
+/// Shrinks the node's disk to twice the size of its files, or to `bytes_min` if that is more, and lets
+/// other programs raise the usage to `percent`. Deleting a few files then lowers the usage noticeably.
+pub fn tighten(control: &Control, node: &Node, bytes_min: u64, percent: u64) {
+    let used = control.disk(node).shared().used().load(std::sync::atomic::Ordering::Relaxed);
+    let bytes = bytes_min.max(2 * used);
+    capacity(control, node, bytes);
+    let foreign_bytes = (bytes * percent / 100).saturating_sub(used);
+    control.disk(node).configure(|settings| settings.foreign_bytes = foreign_bytes);
+}

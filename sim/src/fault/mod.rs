@@ -7,6 +7,7 @@ pub mod bandwidth;
 pub mod bit_rot;
 pub mod clock;
 pub mod clog;
+pub mod firewall;
 pub mod full_disk;
 pub mod half_open;
 pub mod io_error;

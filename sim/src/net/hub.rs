@@ -1,6 +1,6 @@
 //! The network of a world: its hosts, links, listeners and connections.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, MutexGuard};
@@ -36,6 +36,8 @@ pub(super) struct State {
     pub(super) links: BTreeMap<(u32, u32), Link>,
     pub(super) listeners: BTreeMap<(u32, u16), Backlog>,
     pub(super) connections: BTreeMap<u64, Arc<Connection>>,
+    /// The node indexes and ports for which a firewall drops new connections.
+    blocked_ports: BTreeSet<(u32, u16)>,
     numbers: u64,
 }
 
@@ -154,6 +156,15 @@ impl State {
 impl Hub {
     pub(crate) fn new(env: SimEnv) -> Self {
         Self(Arc::new(Shared { env, state: Mutex::default(), opened: Notify::new() }))
+    }
+
+    pub(crate) fn block_port(&self, node: &Node, port: u16, is_blocked: bool) {
+        if is_blocked {
+            self.state().blocked_ports.insert((node.index(), port));
+        } else {
+            self.state().blocked_ports.remove(&(node.index(), port));
+            self.0.opened.notify_waiters();
+        }
     }
 
     pub(crate) fn env(&self) -> &SimEnv {
@@ -320,7 +331,9 @@ impl Hub {
         let mut state = self.state();
         let target = state.host_at(from, to.ip());
         let Some(target) = target else { return Ok(ConnectResult::Silence) };
-        if !state.is_open(env, from, &target) {
+        if !state.is_open(env, from, &target)
+            || state.blocked_ports.contains(&(target.index(), to.port()))
+        {
             return Ok(ConnectResult::Silence);
         }
         let link = state.link(env, from, &target);
