@@ -80,6 +80,13 @@ impl Provenance {
         Self { is_renamed, ..self }
     }
 
+    /// Ignores the recorded names of a replica that ran without its replication settings, because it
+    /// may also have lacked its names. Its own epochs have no rank, so it replaces no other log.
+    #[must_use]
+    pub fn detached(self, is_detached: bool) -> Self {
+        Self { is_renamed: self.is_renamed && !is_detached, ..self }
+    }
+
     /// Returns true if this store has continued the log of `other` under other names, as a staging
     /// copy does. After a rename, the store with the former names has the older epochs instead.
     fn is_clone_of(&self, other: &Self) -> bool {

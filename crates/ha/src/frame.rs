@@ -65,12 +65,16 @@ pub(crate) struct Hello {
     /// Whether the sender runs in a replica group. Older versions omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) is_member: Option<bool>,
+    /// Whether the sender has run without its replication settings, and has not rejoined yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_detached: bool,
 }
 
 impl Hello {
     pub(crate) fn provenance(&self) -> Provenance {
         Provenance::new(self.identity.clone(), self.epochs.clone(), self.first == self.end)
             .configured_as(&self.cluster, &self.name)
+            .detached(self.is_detached)
     }
 }
 

@@ -246,8 +246,10 @@ impl Ha {
     pub(crate) fn provenance(&self) -> Provenance {
         let identity = self.0.identity.lock().clone();
         let is_empty = self.0.store.replicated_to() == self.0.store.min_offset().0;
+        let is_detached = self.detached_at().is_some();
         Provenance::new(identity, self.state().epochs.clone(), is_empty)
             .configured_as(&self.0.config.cluster, &self.0.config.name)
+            .detached(is_detached)
     }
 
     /// Returns this replica's identity, role and epoch.
@@ -279,6 +281,7 @@ impl Ha {
     pub(crate) fn hello(&self, recovers_tail: bool) -> Hello {
         let Shared { config, store, tables, .. } = &*self.0;
         let summary = if recovers_tail { None } else { tables.state_summary() };
+        let is_detached = self.detached_at().is_some();
         Hello {
             version: VERSION,
             cluster: config.cluster.clone(),
@@ -296,6 +299,7 @@ impl Ha {
             recovers_state: false,
             identity: self.0.identity.lock().clone(),
             is_member: Some(self.election().is_some()),
+            is_detached,
         }
     }
 }

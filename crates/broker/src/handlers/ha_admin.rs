@@ -10,6 +10,7 @@ use serde_json::json;
 use crate::base::config::settings;
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
+use crate::services::cluster::registered_logs;
 
 /// Returns the replication status in RocketMQ 5's format, with the full status under the key
 /// `hotfire`.
@@ -57,8 +58,9 @@ pub(crate) async fn promote(cx: &Context, request: &RemotingCommand) -> HandlerR
     }
     let is_pair = ha.election().is_none();
     let accepts_loss = is_pair && request.ext_fields.get(ACCEPT_LOSS_FIELD) == Some("true");
-    if let Some(defect) = defect(cx, ha).or_else(|| lost_history(cx, ha)).filter(|_| !accepts_loss)
-    {
+    let foreign = if is_pair { foreign_log(cx, ha).await } else { None };
+    let defect = foreign.or_else(|| defect(cx, ha)).or_else(|| lost_history(cx, ha));
+    if let Some(defect) = defect.filter(|_| !accepts_loss) {
         let remedy = match is_pair {
             true => ". If no better replica is left, repeat `hotfire promote` with `--accept-loss`",
             false => "",
@@ -84,6 +86,25 @@ pub(crate) fn defect(cx: &Context, ha: &Ha) -> Option<String> {
                 .to_owned()
         })
     })
+}
+
+/// Returns the cause and the remedy if the name servers know this pair by another log. A master on a
+/// new disk has had no slave, so it registers with epoch 0 and does not prevent a promotion.
+async fn foreign_log(cx: &Context, ha: &Ha) -> Option<String> {
+    let own = ha.log_id()?;
+    let namesrvs = cx.registrar.servers.addresses();
+    let mut other = None;
+    for logs in registered_logs::query(cx.outbound.get()?, &namesrvs, &cx.name).await {
+        match logs.into_iter().find(|log| log.epoch > 0) {
+            Some(latest) if latest.id == own => return None,
+            latest => other = other.or(latest),
+        }
+    }
+    Some(format!(
+        "this slave has the log {own}, but the last master of {} had the log {}; mount the correct \
+         volume, or stop this slave and promote another slave",
+        cx.name, other?.id
+    ))
 }
 
 /// Returns the cause and the remedy if this slave has lost its epochs. As a master, it would refuse

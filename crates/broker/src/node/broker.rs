@@ -95,6 +95,7 @@ impl Broker {
         config: BrokerConfig,
         election: Option<Election>,
     ) -> Result<Broker, StartError> {
+        let config = super::segment_size::keep(&runtime.disk, config).await;
         let advertise = advertise(runtime, &config).await?;
         let store_handles = StoreHandles {
             disk: runtime.disk.clone(),

@@ -5,19 +5,14 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use ha::{ReplicaState, load_identity};
-use protocol::header::{GetKvConfigRequestHeader, GetKvConfigResponseHeader};
-use protocol::known_brokers::{KnownLog, LOGS};
-use protocol::{RemotingCommand, RequestCode};
+use protocol::known_brokers::KnownLog;
 use remoting::{Client, ClientConfig};
 use runtime::Runtime;
 
 use crate::base::{BrokerConfig, StartError};
 use crate::log::tier::REPLICA_STATE_FILE;
-
-/// How long a starting broker waits for the name servers.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+use crate::services::cluster::registered_logs::{self, QUERY_TIMEOUT};
 
 /// How long a store with other names waits for a name server, as in a restart of the whole cluster.
 const RENAME_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -77,17 +72,7 @@ pub(super) async fn highest_epoch(
 /// Returns the logs of the configured name, or `None` if no name server responds.
 async fn query(runtime: &Runtime, config: &BrokerConfig) -> Option<Vec<KnownLog>> {
     let client = Client::new(runtime.into(), None, ClientConfig::default());
-    let header = GetKvConfigRequestHeader { namespace: LOGS.into(), key: config.name.clone() };
-    let request = RemotingCommand::request(RequestCode::GET_KV_CONFIG, &header);
-    let mut requests = Vec::new();
-    for namesrv in &config.namesrv {
-        requests.push(client.request(namesrv, request.clone(), QUERY_TIMEOUT));
-    }
-    let responses = join_all(requests).await;
+    let responses = registered_logs::query(&client, &config.namesrv, &config.name).await;
     client.shutdown().await;
-    let has_response = responses.iter().any(Result::is_ok);
-    let values = responses
-        .into_iter()
-        .filter_map(|response| response.ok()?.header::<GetKvConfigResponseHeader>().ok()?.value);
-    has_response.then(|| values.flat_map(|value| KnownLog::parse_all(&value)).collect())
+    (!responses.is_empty()).then(|| responses.concat())
 }

@@ -8,5 +8,6 @@ mod known_logs;
 pub(crate) mod metrics;
 pub(crate) mod replication;
 pub(crate) mod role;
+mod segment_size;
 pub(crate) mod service;
 pub(crate) mod supervisor;

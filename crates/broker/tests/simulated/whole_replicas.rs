@@ -74,6 +74,16 @@ async fn leave_lagging_member_with(cluster: &Cluster, backup: impl FnOnce() -> B
     partition::heal_all(&cluster.control);
 }
 
+async fn accept_loss(cluster: &Cluster, at: usize) {
+    let header = protocol::header::ChangeMembersRequestHeader {
+        change: "acceptLoss".into(),
+        member: 0,
+        address: None,
+    };
+    let accept = RemotingCommand::request(RequestCode::CHANGE_MEMBERS, &header);
+    assert_eq!(cluster.code(at, accept).await, Some(ResponseCode::SUCCESS));
+}
+
 #[test]
 fn member_without_its_snapshot_waits_for_a_whole_member() {
     run(1, async |cluster| {
@@ -170,13 +180,7 @@ fn group_continues_from_its_only_disk_snapshot_after_accept_loss() {
         let backups = [Backup::default(), snapshot(&cluster, 1), Backup::default()];
         (0..3).for_each(|at| restore(&cluster, at, &backups[at]));
         assert_blocked(&cluster, 1, "accept-loss broker-a`").await;
-        let header = protocol::header::ChangeMembersRequestHeader {
-            change: "acceptLoss".into(),
-            member: 0,
-            address: None,
-        };
-        let accept = RemotingCommand::request(RequestCode::CHANGE_MEMBERS, &header);
-        assert_eq!(cluster.code(1, accept).await, Some(ResponseCode::SUCCESS));
+        accept_loss(&cluster, 1).await;
         cluster.lead(0).await;
         assert_eq!(bodies(&cluster).await, ["first"]);
     });
@@ -193,13 +197,7 @@ fn member_without_its_snapshot_fetches_the_state_after_accept_loss() {
         };
         leave_lagging_member_with(&cluster, without_snapshot).await;
         assert_blocked(&cluster, 2, "accept-loss broker-a`").await;
-        let header = protocol::header::ChangeMembersRequestHeader {
-            change: "acceptLoss".into(),
-            member: 0,
-            address: None,
-        };
-        let accept = RemotingCommand::request(RequestCode::CHANGE_MEMBERS, &header);
-        assert_eq!(cluster.code(1, accept).await, Some(ResponseCode::SUCCESS));
+        accept_loss(&cluster, 1).await;
         cluster.control.sleep(20 * SECOND).await;
         cluster.send(1, "continued").await;
         // Adopting its own state would have given the member a random base.

@@ -6,7 +6,7 @@ use broker::{Broker, BrokerConfig, Role};
 use bytes::Bytes;
 use hotfire_client::health::Kind;
 use hotfire_client::{Client, ClientConfig};
-use protocol::ResponseCode;
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use sim::fault::wiped_disk;
 
 use crate::aged::short_lived;
@@ -190,6 +190,64 @@ fn a_replaced_master_waits_for_its_successor_or_a_promotion() {
         assert!(!cluster.status(1).await.leads);
         assert_eq!(cluster.read(0, 0).await, ["shared", "later"]);
         assert!(cluster.has_set_aside(1, "abandoned"));
+    });
+}
+
+#[test]
+fn a_slave_with_the_log_of_another_pair_is_not_promoted() {
+    run(11, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.lead(0).await;
+        cluster.send(0, "staging").await;
+        let spare = cluster.control.node("spare");
+        (0..2).for_each(|at| cluster.control.kill(&cluster.node(at)));
+        cluster.control.swap_disks(&cluster.node(1), &spare);
+        wiped_disk::wipe(&cluster.control, &cluster.node(0));
+        (0..2).for_each(|at| cluster.restart(at));
+        cluster.lead(0).await;
+        cluster.send(0, "production").await;
+        cluster.control.sleep(60 * SECOND).await;
+        cluster.control.kill(&cluster.node(0));
+
+        for expected in [ResponseCode::SYSTEM_ERROR, ResponseCode::SUCCESS] {
+            cluster.control.swap_disks(&cluster.node(1), &spare);
+            cluster.restart(1);
+            cluster.control.sleep(10 * SECOND).await;
+            let promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
+            assert_eq!(cluster.code(1, promote).await, Some(expected));
+        }
+    });
+}
+
+#[test]
+fn a_member_that_ran_alone_under_another_name_rejoins() {
+    run(12, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.lead(1).await;
+        cluster.send(1, "shared").await;
+        cluster.lead(0).await;
+        let alone = BrokerConfig { role: Role::AsyncMaster, id: 0, ..cluster.replica(1) };
+        cluster.reconfigure(1, BrokerConfig { name: "host".into(), ha_listen: None, ..alone });
+        cluster.control.sleep(10 * SECOND).await;
+        cluster.reconfigure(1, cluster.member(1));
+        cluster.lead(1).await;
+        assert_eq!(cluster.read(1, 0).await, ["shared"]);
+    });
+}
+
+#[test]
+fn a_master_with_another_segment_size_keeps_the_size_of_its_log() {
+    run(13, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.lead(0).await;
+        let mut resized = cluster.replica(0);
+        resized.store.segment_size *= 2;
+        cluster.reconfigure(0, resized);
+        cluster.control.sleep(10 * SECOND).await;
+        for _ in 0..10 {
+            cluster.send(0, &"x".repeat(20_000)).await;
+        }
+        assert_eq!(cluster.status(1).await.end, cluster.status(0).await.end);
     });
 }
 

@@ -31,6 +31,9 @@ const DIRECTORY_SINCE: u32 = 4;
 
 /// The number of listings for which a leader waits for its copy to fork.
 const CONTEST_LISTINGS: u32 = 3;
+/// The interval at which a leader writes if the bucket has another history, in ms. It is a quarter of
+/// the time after which `hotfire tier delete-history` treats a history as unused.
+const HEARTBEAT_INTERVAL_MS: u64 = 6 * 3_600_000;
 
 /// The reason why a leader may not write to the bucket yet.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +73,8 @@ pub(super) struct Reconciler<'a> {
     fenced_since: Option<Monotonic>,
     /// The fence against which this leader has committed a record, and the time of that record.
     contested: Option<(Fence, Monotonic)>,
+    /// The wall time of the last heartbeat, or of the start of this role.
+    heartbeat_ms: u64,
 }
 
 impl<'a> Reconciler<'a> {
@@ -84,6 +89,7 @@ impl<'a> Reconciler<'a> {
             next_id: None,
             fenced_since: None,
             contested: None,
+            heartbeat_ms: log.clock.now_ms(),
         })
     }
 
@@ -129,6 +135,7 @@ impl<'a> Reconciler<'a> {
             return Ok(comparison);
         }
         self.record_directory().await?;
+        self.record_heartbeat(comparison.store).await;
         self.fenced_since = None;
         self.has_begun = true;
         let mut status = self.tier.status.lock();
@@ -215,6 +222,17 @@ impl<'a> Reconciler<'a> {
             self.is_linked = true;
         }
         Ok(())
+    }
+
+    /// Appends a record when it is due, so that a staging copy cannot mistake an idle store for an
+    /// abandoned store. The next listing repeats a failed attempt.
+    async fn record_heartbeat(&mut self, store: StoreId) {
+        let now_ms = self.log.clock.now_ms();
+        let is_alone = self.tier.status.lock().other_histories.as_ref().is_some_and(Vec::is_empty);
+        let is_due = !is_alone && now_ms.abs_diff(self.heartbeat_ms) >= HEARTBEAT_INTERVAL_MS;
+        if is_due && self.record_id(store).await.is_ok() {
+            self.heartbeat_ms = now_ms;
+        }
     }
 
     async fn record_id(&self, store: StoreId) -> Result<(), Refusal> {

@@ -4,6 +4,7 @@ pub(crate) mod discovery;
 pub(crate) mod forward;
 pub(crate) mod name_servers;
 pub(crate) mod namesrv_auth;
+pub(crate) mod registered_logs;
 pub(crate) mod registration;
 
 use crate::base::BrokerConfig;

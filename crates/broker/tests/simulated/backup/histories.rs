@@ -140,6 +140,11 @@ fn outdated_copy_forks_and_changes_no_object_of_production() {
         assert!(site.findings(0).await.contains(&format!("--store-id {copy}")));
 
         site.send_all(0, 60..61).await;
+        // Production is idle for longer than a day.
+        for at in 0..2 {
+            sim::fault::clock::jump(&site.control, &site.node(at), 25 * 3_600_000);
+        }
+        site.sleep(70).await;
         let refusal = site.delete_history(1, &production, false).await.expect_err("it is in use");
         assert!(refusal.contains("may still use it"), "{refusal}");
         site.delete_history(0, &production, true).await.expect_err("it is the broker's own store");

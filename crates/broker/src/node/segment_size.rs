@@ -1,0 +1,34 @@
+//! Keeps the segment size of a log that is replicated or backed up.
+//!
+//! A follower and a restore recreate the segments with one size. They cannot copy a log in which even
+//! one segment has another size.
+
+use ha::ReplicaState;
+use runtime::Disk;
+
+use crate::base::BrokerConfig;
+use crate::log::last_run::LastRun;
+use crate::log::tier::REPLICA_STATE_FILE;
+
+const SETTING: &str = "mappedFileSizeCommitLog";
+
+/// Returns `config` with the segment size of the previous run, unless the log may change its size.
+pub(super) async fn keep(disk: &Disk, mut config: BrokerConfig) -> BrokerConfig {
+    let configured = config.store.segment_size;
+    let recorded = LastRun::segment_size(disk, &config).await;
+    let Some(size) = recorded.filter(|size| *size != configured) else { return config };
+    // A log has epochs once it has been replicated or backed up.
+    let state = ReplicaState::load(disk, &config.root_path(REPLICA_STATE_FILE)).await;
+    if state.is_ok_and(|state| state.is_none_or(|state| state.epochs.is_empty())) {
+        return config;
+    }
+    tracing::warn!(
+        "{SETTING}={configured} has no effect, because this log is replicated or backed up with \
+         segments of {size} bytes; set {SETTING}={size}"
+    );
+    config.store.segment_size = size;
+    for (_, value) in config.properties.iter_mut().filter(|(key, _)| key == SETTING) {
+        *value = size.to_string();
+    }
+    config
+}
