@@ -1,7 +1,6 @@
 //! The predicate for fault-free periods, on which time limits and the freshness of reads depend.
 
 use crate::ledger::{Entry, Fault};
-use crate::promise::{Flush, Replication};
 use crate::world::{SETTLE_MS, World};
 
 /// How long a client may use a route to a former leader, in ms.
@@ -57,29 +56,6 @@ impl World<'_> {
             || self.is_fault_free(Faults::ExceptOnFollowers(broker_name), period)
     }
 
-    /// Returns true if a leader of `broker_name` may have had to assume a lost tail by `at_ms`. It then
-    /// moves consumers back, because it cannot know whether any message was lost.
-    pub(crate) fn may_rewind(&self, broker_name: &str, at_ms: u64) -> bool {
-        let Some(broker) = self.cluster.get(broker_name) else { return false };
-        broker.copies.iter().enumerate().any(|(index, replica)| {
-            // A broker cannot know that a copy of its store is complete.
-            let mut restores = self.ledger.restores.iter();
-            if restores.any(|(node, restored_ms)| *node == replica.node && *restored_ms <= at_ms) {
-                return true;
-            }
-            let mut earlier = self.ledger.of(&replica.node).filter(|entry| entry.at_ms <= at_ms);
-            earlier.any(|entry| match &entry.fault {
-                Fault::DiskLost => true,
-                Fault::PowerLoss => replica.flush == Flush::Async,
-                Fault::Leads { held_to } if broker.replication == Replication::Raft => {
-                    *held_to > 0 && replica.flush == Flush::Async
-                }
-                Fault::Leads { .. } => index > 0,
-                other => other.is_disk_error() || other.damage().is_some(),
-            })
-        })
-    }
-
     /// Returns true if no node had a fault during `period`, or shortly before it.
     pub(crate) fn is_settled(&self, period: (u64, u64)) -> bool {
         self.is_fault_free(Faults::All, (period.0.saturating_sub(SETTLE_MS), period.1))
@@ -131,6 +107,7 @@ impl World<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::promise::Flush;
     use crate::testing::{Run, deletion};
 
     #[test]

@@ -6,6 +6,9 @@ use std::ops::Range;
 
 use serde::Serialize;
 
+use crate::disk::Tables;
+use crate::lost_tail::LostTails;
+
 /// The assumed duration of a full disk in ms of true time, because the fault log does not record
 /// when it ends.
 const FULL_MS_MAX: u64 = 60_000;
@@ -297,6 +300,9 @@ pub struct Ledger {
     pub(crate) lost_files: Vec<(String, String)>,
     /// The nodes and true times at which a store was replaced by a copy.
     pub(crate) restores: Vec<(String, u64)>,
+    pub(crate) lost_tails: LostTails,
+    /// The log offset and the tables at which each base was first seen on a master.
+    pub(crate) adoptions: BTreeMap<u64, (u64, Tables)>,
     /// See [`Watch::retain_transactions`](crate::Watch::retain_transactions).
     pub(crate) transaction_retention_ms: u64,
 }

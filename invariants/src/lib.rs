@@ -35,6 +35,7 @@ pub mod ledger;
 mod legacy;
 mod liveness;
 mod long_poll;
+mod lost_tail;
 mod model;
 mod name_servers;
 mod order;

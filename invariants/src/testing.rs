@@ -223,6 +223,11 @@ pub(crate) fn state_disk(changes: &[&str]) -> NodeDisk {
     NodeDisk::new("n", DiskImage::from([(LOG.to_owned(), log.into())]))
 }
 
+/// Returns a disk whose only record declares a lost tail after offset `end` of [`queue`].
+pub(crate) fn lost_tail_disk(end: u64) -> NodeDisk {
+    state_disk(&[&format!(r#""lostTail":{{"stage":{{"loss":1,"topic":"t","ends":[[0,{end}]]}}}}"#)])
+}
+
 /// The commit horizon of a test broker that has a buffer pool.
 pub(crate) const COMMIT_MS: u64 = 300;
 
@@ -270,6 +275,10 @@ impl Run {
     /// Calls [`Watch::retain_transactions`].
     pub(crate) fn retain_transactions(&mut self, for_ms: u64) {
         self.watch.get_mut().retain_transactions(for_ms);
+    }
+
+    pub(crate) fn became_master(&mut self, disk: &NodeDisk) {
+        self.watch.became_master(disk);
     }
 
     /// Fsyncs the whole log of `node`.

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::disk::{DiskImage, LogScan, NodeDisk, Record};
+use crate::disk::{DiskImage, LogScan, NodeDisk, Record, Tables};
 use crate::history::Sent;
 use crate::history::{History, What};
 use crate::invariant::{Found, Invariant};
@@ -181,18 +181,23 @@ impl Watch {
 
     /// Records that `node` wrote `bytes` at an offset of a file. Only CommitLog segments matter.
     pub fn wrote(&mut self, at_ms: u64, node: &str, (path, offset): (&str, u64), bytes: &Bytes) {
-        if let Some((tree, replica, base)) = self.segment(node, path) {
-            let known = tree.records.len();
-            tree.write(at_ms, replica, base + offset, bytes);
-            let releases = Vec::from_iter(tree.records[known..].iter().filter_map(|it| {
-                Some(Release {
-                    to: it.record.release()?,
-                    node: node.to_owned(),
-                    at_ms,
-                    index: it.index,
-                })
-            }));
-            self.ledger.releases.extend(releases);
+        let Some((tree, replica, base)) = self.segment(node, path) else { return };
+        let known = tree.records.len();
+        tree.write(at_ms, replica, base + offset, bytes);
+        let Some(name) = self.replica(node).map(|(name, _)| name.to_owned()) else { return };
+        for written in &self.trees[&name].records[known..] {
+            let index = written.index;
+            let release = |to| Release { to, node: node.to_owned(), at_ms, index };
+            self.ledger.releases.extend(written.record.release().map(release));
+            self.ledger.lost_tails.observe((&name, node), at_ms, index, &written.record);
+        }
+    }
+
+    /// Records the tables of a broker that has just become a master. A promoted slave whose snapshot
+    /// is ahead of its log adopts that snapshot under a new base, without a record.
+    pub fn became_master(&mut self, disk: &NodeDisk) {
+        if let Some((base, tables)) = Tables::base_of(disk).zip(Tables::of(disk)) {
+            self.ledger.adoptions.entry(base).or_insert((disk.log.end, tables));
         }
     }
 

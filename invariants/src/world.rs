@@ -172,6 +172,19 @@ impl World<'_> {
         disk.clock_ms.map(|clock_ms| clock_ms.saturating_sub(now_ms.saturating_sub(at_ms)))
     }
 
+    /// Returns the time by which the replicas of `node` expire data at the true time `at_ms`. It is the
+    /// latest time that two running replicas have reached, and at most the true time.
+    pub(crate) fn retention_time(&self, node: &str, disks: &[NodeDisk], at_ms: u64) -> u64 {
+        let is_running_replica = |disk: &&NodeDisk| {
+            self.copies_with(node).iter().any(|replica| replica.node == disk.node)
+                && self.ledger.down(&disk.node).is_none()
+        };
+        let running = disks.iter().filter(is_running_replica);
+        let mut clocks = Vec::from_iter(running.filter_map(|disk| self.clock_at(disk, at_ms)));
+        clocks.sort_unstable();
+        clocks.into_iter().nth_back(1).map_or(at_ms, |agreed_ms| agreed_ms.min(at_ms))
+    }
+
     /// Returns the true time of the latest event or fault, in ms.
     pub fn now_ms(&self) -> u64 {
         let seen = self.history.events().last().map_or(0, |event| event.at_ms);

@@ -18,8 +18,9 @@ const CLAIM: Claim = Claim {
     sentence: "A restarted broadcast consumer resumes each queue at or after its locally persisted \
                offset, regardless of how it exited.",
     source: "RocketMQ's clients: a broadcast consumer stores its offsets in offsets.json",
-    limits: "A possible lost tail moves consumers back. C3 checks that each consumer receives \
-             every message, by treating it as its own group.",
+    limits: "A legal truncation can shorten the queue. C3 checks that each consumer receives \
+             every message, by treating it as its own group. A lost tail moves a consumer to the \
+             end that C11 checks.",
 };
 
 impl Invariant for BroadcastResumes {
@@ -37,10 +38,10 @@ impl Invariant for BroadcastResumes {
                 else {
                     return;
                 };
-                if model.keeps_reads(&queue.broker_name, (0, event.at_ms))
-                    && !model.may_rewind(&queue.broker_name, event.at_ms)
-                {
-                    found.check(to >= offset, [*written, event.index], || {
+                if model.keeps_reads(&queue.broker_name, (0, event.at_ms)) {
+                    let log = model.log(&queue.broker_name);
+                    let is_valid = to >= offset || log.is_rewind_target(queue, to.0, event.at_ms);
+                    found.check(is_valid, [*written, event.index], || {
                         format!(
                             "{group} had persisted offset {offset} of {queue}, but resumed at {to}"
                         )

@@ -111,9 +111,14 @@ impl Record {
 
     /// Returns the log offset below which this state record releases the log, if it does.
     pub fn release(&self) -> Option<u64> {
+        self.field("release")?.as_u64()
+    }
+
+    /// Returns an optional field of this state record's body.
+    pub(crate) fn field(&self, name: &str) -> Option<serde_json::Value> {
         let body = std::str::from_utf8(self.is_state().then(|| self.body())?).ok()?;
-        let body: serde_json::Value = body.contains("\"release\"").then(|| body.parse().ok())??;
-        body["release"].as_u64()
+        let mut body: serde_json::Value = body.contains(name).then(|| body.parse().ok())??;
+        body.get_mut(name).map(serde_json::Value::take)
     }
 
     /// Returns the changes of one kind in this state record.

@@ -51,6 +51,19 @@ impl Tables {
         Some(tables)
     }
 
+    /// Returns the base of the snapshot on `disk`, if a leader has adopted its tables.
+    pub(crate) fn base_of(disk: &NodeDisk) -> Option<u64> {
+        let file: Value = serde_json::from_slice(&snapshot(disk, "snapshot.json")?.0).ok()?;
+        file["hotfire"]["extra"]["base"].as_u64().filter(|base| *base != 0)
+    }
+
+    /// Replaces the topics, groups and offsets with those that a master has adopted.
+    pub(crate) fn adopt(&mut self, adopted: &Self) {
+        self.topics.clone_from(&adopted.topics);
+        self.groups.clone_from(&adopted.groups);
+        self.offsets.clone_from(&adopted.offsets);
+    }
+
     /// Applies a state record to the tables whose snapshots precede it. `from` has the positions of
     /// the topics, groups and offsets. Returns the new offsets by topic, group and queue.
     pub(crate) fn apply(

@@ -1,12 +1,13 @@
 //! The complete log of one broker name, from offset 0, with the events that removed parts of it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use message::{MessageQueue, PhysicalOffset};
 
 use super::tree::{LogTree, Written};
 use super::truncation::{self, Cause, Level, Truncated};
-use crate::disk::{DiskImage, LogScan, NodeDisk, QueueKey, Record};
+use crate::disk::{DiskImage, LogScan, NodeDisk, QueueKey, Record, Tables};
 use crate::history::{Seen, Sent};
 use crate::identity::Identity;
 use crate::ledger::{Fault, Ledger, Release};
@@ -246,14 +247,56 @@ impl<'a> Log<'a> {
                 .any(|(at_ms, start)| record.queue_offset < *start && period.contains(at_ms))
     }
 
-    /// Returns true if a visible record with the same queue offset was legally truncated. A consumer
-    /// that had passed the offset does not return to it, and the protocol cannot make it return.
+    /// Returns true if a visible record with the same queue offset was legally truncated.
     pub(crate) fn replaces_visible(&self, Written { record, .. }: &Written) -> bool {
         self.lost.keys().map(|index| &self.tree.records[*index]).any(|lost| {
             (&lost.record.topic, lost.record.queue_id, lost.record.queue_offset)
                 == (&record.topic, record.queue_id, record.queue_offset)
                 && self.meets(lost, self.visible())
         })
+    }
+
+    /// Returns true if an event up to `at_ms` may have removed visible records, as far as a leader
+    /// can know.
+    pub(crate) fn may_have_lost_visible(&self, at_ms: u64) -> bool {
+        truncation::may_have_lost_visible(self.broker, self.ledger, at_ms)
+    }
+
+    /// Returns true if a recorded lost tail moves a consumer of `queue` to `offset` at `at_ms`.
+    pub(crate) fn is_rewind_target(&self, queue: &MessageQueue, offset: u64, at_ms: u64) -> bool {
+        let previous = offset.checked_sub(1).and_then(|previous| self.at(queue, previous));
+        let is_start = previous.is_some_and(|written| self.is_trimmed(written, at_ms));
+        self.ledger.lost_tails.is_target(queue, offset, is_start, at_ms)
+    }
+
+    /// Returns the log offset and the tables of each adoption, by base. An adopted snapshot can differ
+    /// from the records before it only if a pair has legally lost records.
+    fn adoptions(&self) -> Option<&BTreeMap<u64, (u64, Tables)>> {
+        self.losses(Level::Local, (0, u64::MAX)).next().map(|_| &self.ledger.adoptions)
+    }
+
+    /// Returns the offsets that adoptions gave `group`. They may have been lowered to a queue's end.
+    pub(crate) fn adopted_offsets(&self, group: &str) -> impl Iterator<Item = u64> {
+        let all =
+            self.adoptions().into_iter().flatten().flat_map(|(_, (_, tables))| &tables.offsets);
+        all.filter(move |(key, _)| key.1 == group).flat_map(|(_, queues)| queues.values().copied())
+    }
+
+    /// Returns the tables at log offset `end` under `base`.
+    pub(crate) fn tables_at(&self, end: u64, base: Option<u64>) -> Tables {
+        let adoption = base.and_then(|base| self.adoptions()?.get(&base));
+        let mut tables = Tables::default();
+        let replay = |tables: &mut Tables, range: Range<u64>| {
+            for written in self.kept.iter().filter(|kept| range.contains(&kept.record.address)) {
+                tables.apply(&written.record, [0; 3]);
+            }
+        };
+        if let Some((offset, adopted)) = adoption {
+            replay(&mut tables, 0..*offset);
+            tables.adopt(adopted);
+        }
+        replay(&mut tables, adoption.map_or(0, |(offset, _)| *offset)..end);
+        tables
     }
 
     /// Returns true if enough replicas had stored a record by `at_ms` to give this guarantee.

@@ -168,3 +168,23 @@ pub(super) fn without_records(
     };
     ledger.entries().iter().filter_map(|it| of_entry(it).or_else(|| of_full_disk(it))).collect()
 }
+
+/// Returns true if `broker` had an event by `at_ms` after which a leader cannot rule out the loss of
+/// visible records.
+pub(super) fn may_have_lost_visible(broker: &Broker, ledger: &Ledger, at_ms: u64) -> bool {
+    broker.copies.iter().enumerate().any(|(index, replica)| {
+        let is_async = replica.flush == Flush::Async;
+        let is_cause = |entry: &Entry| match &entry.fault {
+            // A leader reports its role after its first records.
+            Fault::Leads { .. } if broker.replication == Replication::Raft => is_async,
+            Fault::Leads { .. } => index > 0,
+            _ if entry.at_ms > at_ms => false,
+            Fault::DiskLost => true,
+            Fault::PowerLoss => is_async,
+            other => other.is_disk_error() || other.damage().is_some(),
+        };
+        let is_restore =
+            |(node, from_ms): &(String, u64)| *node == replica.node && *from_ms <= at_ms;
+        ledger.of(&replica.node).any(is_cause) || ledger.restores.iter().any(is_restore)
+    })
+}

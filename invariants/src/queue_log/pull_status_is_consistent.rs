@@ -4,7 +4,7 @@ use crate::history::{Pull, PullStatus};
 use crate::prelude::*;
 
 /// Checks invariant Q7; see [`CLAIM`].
-pub(super) const CHECK: Stateless = Stateless { on_event, ..Stateless::new(&CLAIM) };
+pub(super) const CHECK: Stateless = Stateless { on_event, when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "Q7",
@@ -14,8 +14,8 @@ const CLAIM: Claim = Claim {
     source: "RocketMQ #1825, #2181, #3503",
     limits: "Covers pulls outside consumer groups. Just after startup, a broker may not know its \
              queue bounds, and then rejects pulls without reporting any. A slave may lag its \
-             master, so it may report no new messages for an offset beyond its end. After a \
-             possible lost tail, an offset inside the queue may be redirected backwards.",
+             master, so it may report no new messages for an offset beyond its end. A lost tail \
+             redirects a pull to the end that C11 checks.",
 };
 
 /// Returns the inconsistency in a pull response, if any. `may_lack` is true if a slave may have
@@ -53,14 +53,35 @@ fn wrong(pull: &Pull, may_lack: bool) -> Option<&'static str> {
     }
 }
 
+/// Returns true if the response moves the reader back within the queue.
+fn is_rewind(pull: &Pull) -> bool {
+    pull.status == PullStatus::Illegal
+        && (pull.min..pull.from).contains(&pull.next)
+        && pull.from <= pull.max
+}
+
+/// Checks the rewinds last, because a leader responds before it has recorded its lost tail.
+fn when_quiet(world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
+    for event in world.history.events() {
+        if let What::Pulled(pull @ Pull { queue, from, next, min, .. }) = &event.what
+            && is_rewind(pull)
+        {
+            let is_target =
+                world.ledger.lost_tails.is_target(queue, next.0, next == min, event.at_ms);
+            found.check(is_target, [event.index], || {
+                format!("a pull of {queue} was moved from offset {from} to {next}, where no lost tail began")
+            });
+        }
+    }
+}
+
 fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
     let What::Pulled(pull) = &event.what else { return };
+    if is_rewind(pull) {
+        return;
+    }
     let wrong = wrong(pull, world.copies_of(&pull.queue).len() > 1);
-    let is_rewind = pull.status == PullStatus::Illegal
-        && (pull.min..pull.from).contains(&pull.next)
-        && pull.next <= pull.max
-        && world.may_rewind(&pull.queue.broker_name, event.at_ms);
-    found.check(wrong.is_none() || is_rewind, [event.index], || {
+    found.check(wrong.is_none(), [event.index], || {
         let (from, next, min, max) = (pull.from, pull.next, pull.min, pull.max);
         let said = format!("{:?}, next {next}, min {min}, max {max}", pull.status);
         format!(
@@ -118,17 +139,19 @@ mod tests {
         ] {
             let mut run = Run::new(CHECK, Flush::Sync);
             let event = told(&mut run, status, from, next);
+            run.quiet(&[]);
             run.assert_red(&[event]);
         }
     }
 
     #[test]
-    fn only_a_power_loss_with_async_flush_permits_a_rewind() {
-        for flush in [Flush::Sync, Flush::Async] {
-            let mut run = Run::new(CHECK, flush);
-            run.fault(crate::ledger::Fault::PowerLoss);
-            told(&mut run, Illegal, 4, 3);
-            assert_eq!(run.has_violation(), flush == Flush::Sync);
+    fn a_rewind_must_end_at_the_recorded_end_of_the_queue() {
+        for next in 2..5 {
+            let mut run = Run::new(CHECK, Flush::Async);
+            told(&mut run, Illegal, 5, next);
+            run.write("n", &crate::testing::lost_tail_disk(3).image);
+            run.quiet(&[]);
+            assert_eq!(run.has_violation(), next != 3);
         }
     }
 

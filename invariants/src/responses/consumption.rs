@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::disk::{Record, Waiting};
+use crate::fault_free::Faults;
 use crate::history::{Event, Sent, What};
 use crate::identity::Identity;
 use crate::invariant::{Claim, Found, Rule};
@@ -14,6 +15,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule(&AT_LEAST_ONCE, every_message_is_processed),
     Rule(&COMMIT, commit_skips_no_message),
     Rule(&RETRY, retry_is_stored),
+    Rule(&LEASE, leased_message_is_resolved),
 ];
 
 /// The event index and the tags of a subscription.
@@ -84,7 +86,6 @@ impl<'a> Groups<'a> {
             || self.sent_back.contains(&(group, id, topic, offset))
             || log.records_of(id).any(|it| it.record.topic.strip_prefix("%DLQ%") == Some(group))
             || log.is_trimmed(written, at_ms)
-            || log.replaces_visible(written)
             || model.history.is_reset_past(group, (topic, written.record.queue_id), offset)
     }
 }
@@ -94,8 +95,7 @@ const AT_LEAST_ONCE: Claim = Claim {
     sentence: "When the groups have drained, each has processed or sent back every matching \
                message in the log that was sent after it subscribed.",
     source: "at-least-once delivery; Jepsen's unseen; RocketMQ #7927, #8158",
-    limits: "Retention and offset resets release a group from a message. So does a legal \
-             truncation of a visible message at the same queue offset.",
+    limits: "Retention and offset resets release a group from a message.",
 };
 
 fn every_message_is_processed(model: &Model<'_>, found: &mut Found) {
@@ -115,7 +115,8 @@ const COMMIT: Claim = Claim {
     sentence: "A group never commits past a matching message that it has neither processed nor \
                sent back for retry.",
     source: "the lowest in-flight offset is the upper bound for a commit",
-    limits: "Has the limits of C3, but also covers messages that retention deletes later.",
+    limits: "Has the limits of C3, but also covers messages that retention deletes later. A \
+             consumer can commit its offset from a lost tail until the broker moves it back.",
 };
 
 fn commit_skips_no_message(model: &Model<'_>, found: &mut Found) {
@@ -131,7 +132,8 @@ fn commit_skips_no_message(model: &Model<'_>, found: &mut Found) {
             *count += 1;
             let Some(sent) = groups.send_for(model, group, &written.record) else { continue };
             let is_finished =
-                groups.is_finished((model, log), (group, sent.id), written, event.at_ms);
+                groups.is_finished((model, log), (group, sent.id), written, event.at_ms)
+                    || log.replaces_visible(written);
             found.check(is_finished, [sent.started, event.index], || {
                 format!(
                     "{group} committed offset {offset} of {queue}, past the unprocessed {}",
@@ -170,5 +172,35 @@ fn retry_is_stored(model: &Model<'_>, found: &mut Found) {
         found.check(is_stored, [event.index], || {
             format!("{group} sent back {id}, which has no retry or dead letter")
         });
+    }
+}
+
+const LEASE: Claim = Claim {
+    id: "R12",
+    sentence: "A popped message ends processed or as a dead letter, even if its retention ends.",
+    source: "docs/guarantees.md, Consumption",
+    limits: "A legal truncation can remove the lease. A full or failing disk cannot store a dead \
+             letter.",
+};
+
+fn leased_message_is_resolved(model: &Model<'_>, found: &mut Found) {
+    let mut groups = Groups::default();
+    model.history.events().iter().for_each(|event| groups.apply(event));
+    for event in model.history.events() {
+        let What::Leased { group, queue, offset, asked_ms, .. } = &event.what else { continue };
+        let log = model.log(&queue.broker_name);
+        let expired = log.at(queue, offset.0).filter(|kept| log.is_trimmed(kept, model.drained_ms));
+        let Some((written, id)) = expired.and_then(|kept| Some((kept, kept.record.id?))) else {
+            continue;
+        };
+        let period = (*asked_ms, model.drained_ms);
+        if model.keeps_reads(log.name, period) && model.is_fault_free(Faults::Disks, period) {
+            // At time 0, retention has released the group from no message.
+            found.check(
+                groups.is_finished((model, log), (group, id), written, 0),
+                [event.index],
+                || format!("{id} expired after {group} had popped it, and is not a dead letter"),
+            );
+        }
     }
 }

@@ -3,6 +3,7 @@
 mod consumption;
 mod deferred;
 mod durable;
+mod lost_tails;
 mod messages;
 mod operations;
 mod queues;
@@ -23,6 +24,7 @@ fn rules() -> Vec<Rule> {
         tables::RULES,
         deferred::RULES,
         releases::RULES,
+        lost_tails::RULES,
         operations::RULES,
         scaling::RULES,
     ]

@@ -36,7 +36,8 @@ const OFFSETS: Claim = Claim {
                offsets that the log had in the last 10 s.",
     source: "RocketMQ #10176, #5905, #3503, #2708: the returned offset differs from the stored one",
     limits: "A slave keeps a commit until it reaches its master, and a follower's offsets can lag. \
-             C7 covers a group after an offset reset.",
+             C7 covers a group after an offset reset. A lost tail moves a consumer to the end \
+             that C11 checks.",
 };
 
 fn offsets_follow_the_log(model: &Model<'_>, found: &mut Found) {
@@ -73,9 +74,10 @@ fn offsets_follow_the_log(model: &Model<'_>, found: &mut Found) {
                 if model.is_fault_free(Faults::Delays, request)
                     && model.is_from_leader(&queue.broker_name, request)
                     && model.keeps_reads(&queue.broker_name, (0, request.1))
-                    && !model.may_rewind(&queue.broker_name, request.1)
                 {
-                    found.check(to.0 >= lowest, [event.index], || {
+                    let log = model.log(&queue.broker_name);
+                    let is_valid = to.0 >= lowest || log.is_rewind_target(queue, to.0, event.at_ms);
+                    found.check(is_valid, [event.index], || {
                         format!(
                             "{group} had committed offset {lowest} of {queue}, but resumed at {to}"
                         )
@@ -102,19 +104,14 @@ fn replicas_have_the_state(model: &Model<'_>, found: &mut Found) {
         for disk in log.disks.iter().filter(|disk| disk.log.is_valid()) {
             let Some(tables) = Tables::of(disk).filter(|it| !it.is_ahead_of_log) else { continue };
             found.about(Some(&disk.node));
-            let expected = by_end.entry(disk.log.end).or_insert_with(|| replay(log, disk.log.end));
+            let base = Tables::base_of(disk);
+            let expected = by_end
+                .entry((disk.log.end, base))
+                .or_insert_with(|| log.tables_at(disk.log.end, base));
             compare(log, disk, (expected, &tables), found);
             found.about(None);
         }
     }
-}
-
-fn replay(log: &Log<'_>, end: u64) -> Tables {
-    let mut tables = Tables::default();
-    for written in log.kept.iter().take_while(|it| it.record.address < end) {
-        tables.apply(&written.record, [0; 3]);
-    }
-    tables
 }
 
 fn compare(

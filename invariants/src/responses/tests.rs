@@ -8,9 +8,11 @@ use crate::half_log::HalfLog;
 use crate::history::{Asked, Boundary, ClusterOp, Outcome, Pull, PullStatus, Question, What};
 use crate::identity::Identity;
 use crate::invariant::Rule;
-use crate::ledger::Fault;
+use crate::ledger::{Deletion, Fault};
 use crate::promise::Flush;
-use crate::testing::{Run, changed, deletion, disk, placed, pull, queue, seen, state_disk};
+use crate::testing::{
+    Run, changed, deletion, disk, lost_tail_disk, placed, pull, queue, seen, state_disk,
+};
 
 const COMMIT: &str = r#"{"commit":{"topic":"t","group":"g","queue":0,"offset":5}}"#;
 
@@ -356,4 +358,52 @@ fn a_cluster_check_reports_exactly_the_brokers_with_dead_replicas() {
             operate(run, ClusterOp::Checked(reported.into_iter().collect()));
         });
     }
+}
+
+#[test]
+fn a_lost_tail_needs_a_cause_and_the_true_ends() {
+    detects("C11", unsynced, |run, has_bug| {
+        run.fault(if has_bug { Fault::ProcessKill } else { Fault::PowerLoss });
+        run.write("n", &lost_tail_disk(0).image);
+    });
+    detects("C11", unsynced, |run, has_bug| {
+        run.fault(Fault::PowerLoss);
+        run.write("n", &lost_tail_disk(u64::from(has_bug)).image);
+    });
+}
+
+#[test]
+fn retention_does_not_resolve_a_popped_message() {
+    detects("R12", sync, |run, has_bug| {
+        let id = run.send(0, 0);
+        run.event(What::Leased {
+            group: "g".into(),
+            consumer: "c".into(),
+            queue: queue(),
+            offset: QueueOffset(0),
+            asked_ms: run.now_ms(),
+            lasts_ms: 1,
+        });
+        if !has_bug {
+            run.event(What::Processed { group: "g".into(), consumer: "c".into(), id });
+        }
+        run.fault(Fault::Deleted(Deletion { at_ms: run.now_ms(), ..deletion() }));
+    });
+}
+
+#[test]
+fn an_adopted_snapshot_differs_from_the_log_only_after_a_legal_loss() {
+    detects("H7", Run::pair, |run, has_bug| {
+        let offsets = br#"{"offsetTable":{"t@g":{0:9}}}"#;
+        let base = br#"{"hotfire":{"position":0,"extra":{"base":7}}}"#;
+        let mut image = state_disk(&[COMMIT]).image;
+        image.insert("store/config/consumerOffset.json".into(), offsets.to_vec().into());
+        image.insert("store/config/snapshot.json".into(), base.to_vec().into());
+        let adopted = NodeDisk::new("slave", image);
+        let written: &[&str] = if has_bug { &[COMMIT] } else { &[COMMIT, COMMIT] };
+        run.write("n", &state_disk(written).image);
+        run.fault_on("slave", Fault::Leads { held_to: adopted.log.end });
+        run.became_master(&adopted);
+        run.quiet(&[adopted]);
+    });
 }

@@ -23,8 +23,7 @@ const CLAIM: Claim = Claim {
     source: "fileReservedTime, diskSpaceCleanForciblyRatio; RocketMQ 28a6b2a (#1778): one \
              undeletable file blocks all other deletions",
     limits: "The last two segments with messages are exempt. Covers nodes that have run for a minute, \
-             with no disk error since startup and no clock fault on them, on their leader, or on \
-             all running followers. \
+             with no disk error since startup and no clock fault on them or their leader. \
              Does not check the age of a \
              segment whose records are unknown. Tolerates disk usage of one percent above the \
              ratio. With a tier, a pending transaction expires after fileReservedTime.",
@@ -44,6 +43,7 @@ fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
             true => room.kept_ms.max(world.ledger.transaction_retention_ms),
             false => room.kept_ms,
         };
+        let now_ms = world.retention_time(&disk.node, disks, now_ms);
         let expired =
             |file: &&File| file.newest_ms.is_some_and(|at| at + kept_ms + FREED_MS_MAX < now_ms);
         let old = files.first().filter(expired);
@@ -70,16 +70,7 @@ fn can_be_checked(world: &World<'_>, node: &str, now_ms: u64) -> bool {
         let at_rest = !entry.fault.is_disk_error();
         at_rest && (entry.fault.code() == "RT" || entry.at_ms + FREED_MS_MAX < now_ms)
     });
-    runs && is_calm && !world.had_wrong_clock(node) && follower_confirms_time(world, node)
-}
-
-/// Returns false if other replicas run, and all of them have had a wrong clock. A leader never
-/// deletes by a time that its followers contradict.
-fn follower_confirms_time(world: &World<'_>, node: &str) -> bool {
-    let others = world.copies_with(node).iter().map(|replica| replica.node.as_str());
-    let running: Vec<_> =
-        others.filter(|other| *other != node && world.ledger.down(other).is_none()).collect();
-    running.is_empty() || running.iter().any(|other| !world.had_wrong_clock(other))
+    runs && is_calm && !world.had_wrong_clock(node)
 }
 
 /// A CommitLog segment that retention may delete.

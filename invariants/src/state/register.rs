@@ -75,7 +75,13 @@ fn check_reads(model: &Model<'_>, selects: fn(&StateKey) -> bool, found: &mut Fo
                 let Some(last) = writes.iter().rposition(is_guaranteed) else { continue };
                 // A request without a response can take effect at any later time.
                 let unknown = writes[..last].iter().filter(|it| it.acknowledged.is_none());
-                let holds = unknown.chain(&writes[last..]).any(|write| write.value == *value);
+                let mut values =
+                    Vec::from_iter(unknown.chain(&writes[last..]).map(|write| write.value));
+                if let StateKey::Offset(group) = key {
+                    let adopted = model.log(broker_name).adopted_offsets(group).map(Some);
+                    values.extend(adopted.filter(|offset| *offset > writes[last].value));
+                }
+                let holds = values.contains(value);
                 let events = writes[last].acknowledged.map(|(index, _)| index);
                 found.check(holds, events.into_iter().chain([event.index]), || {
                     let written = writes[last].value;

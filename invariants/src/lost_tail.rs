@@ -1,0 +1,82 @@
+//! The queue ends that leaders have recorded after a possible lost tail, decoded from the log writes.
+//!
+//! A broker may move a consumer back only to such an end. C11 checks the records themselves.
+
+use std::collections::BTreeMap;
+
+use message::MessageQueue;
+use serde::Deserialize;
+
+use crate::disk::{QueueKey, Record};
+
+/// How long after a group has resumed its other connections can still be moved back, in ms. It is
+/// the broker's 120 s and a client's timeout.
+const RESUME_MS: u64 = 150_000;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Change {
+    Stage { loss: u64, topic: String, ends: Vec<(u32, u64)> },
+    Add { loss: u64 },
+    Resume { consumer: (String, u32) },
+}
+
+/// One leader's declaration that its log may lack a tail.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LostTail {
+    /// The index of the declaration's last record in the broker's tree.
+    pub(crate) index: usize,
+    /// The ends of the queues that were not empty.
+    pub(crate) ends: BTreeMap<QueueKey, u64>,
+}
+
+/// The declarations of all brokers, including those that were truncated.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LostTails {
+    /// The declarations by broker name, writer and the log offset at which the writer's role began.
+    pub(crate) declared: BTreeMap<(String, String, u64), LostTail>,
+    /// The true times at which a consumer resumed in each queue.
+    resumed: BTreeMap<MessageQueue, Vec<u64>>,
+}
+
+impl LostTails {
+    /// Adds a record that `node` has created at `at_ms`, and that has `index` in the tree of `broker`.
+    pub(crate) fn observe(
+        &mut self,
+        (broker, node): (&str, &str),
+        at_ms: u64,
+        index: usize,
+        record: &Record,
+    ) {
+        let Some(Ok(change)) = record.field("lostTail").map(serde_json::from_value) else { return };
+        let (loss, topic, ends) = match change {
+            Change::Stage { loss, topic, ends } => (loss, topic, ends),
+            Change::Add { loss } => (loss, String::new(), Vec::new()),
+            Change::Resume { consumer: (key, queue_id) } => {
+                let topic = key.split('@').next().unwrap_or_default();
+                let queue = MessageQueue::new(topic, broker, queue_id);
+                return self.resumed.entry(queue).or_default().push(at_ms);
+            }
+        };
+        let tail = self.declared.entry((broker.to_owned(), node.to_owned(), loss - 1)).or_default();
+        tail.index = index;
+        tail.ends.extend(ends.into_iter().map(|(id, end)| ((topic.clone(), id), end)));
+    }
+
+    /// Returns true if a lost tail moves a consumer to `offset` at `at_ms`. The target is a recorded
+    /// end, or a later start of the queue. While a group resumes, it can also be the group's progress.
+    pub(crate) fn is_target(
+        &self,
+        queue: &MessageQueue,
+        offset: u64,
+        is_start: bool,
+        at_ms: u64,
+    ) -> bool {
+        let mut resumed = self.resumed.get(queue).into_iter().flatten();
+        let is_resuming = resumed.any(|from_ms| (*from_ms..from_ms + RESUME_MS).contains(&at_ms));
+        let key = (queue.topic.clone(), queue.queue_id);
+        let own = self.declared.iter().filter(|((broker, ..), _)| *broker == queue.broker_name);
+        let mut ends = own.map(|(_, tail)| tail.ends.get(&key).copied().unwrap_or(0));
+        ends.any(|end| end == offset || end < offset && (is_start || is_resuming))
+    }
+}

@@ -1,0 +1,38 @@
+//! A lost tail moves consumers back, so its record needs a cause and the true ends of the queues.
+
+use std::collections::BTreeMap;
+
+use crate::invariant::{Claim, Found, Rule};
+use crate::model::Model;
+
+pub(super) const RULES: &[Rule] = &[Rule(&TRUE_ENDS, lost_tail_is_true)];
+
+const TRUE_ENDS: Claim = Claim {
+    id: "C11",
+    sentence: "A leader records a lost tail only after an event that can lose visible messages, and \
+               with the ends that its queues had when its role began.",
+    source: "docs/guarantees.md, After a lost tail",
+    limits: "C3 checks that no necessary record is missing.",
+};
+
+fn lost_tail_is_true(model: &Model<'_>, found: &mut Found) {
+    for ((name, node, role_start), tail) in &model.ledger.lost_tails.declared {
+        let log = model.log(name);
+        found.check(log.may_have_lost_visible(log.tree.records[tail.index].at_ms()), [], || {
+            format!("{node} recorded a lost tail at log offset {role_start} without a cause")
+        });
+        let mut ends = BTreeMap::new();
+        for record in log.tree.path_to(Some(tail.index)).into_iter().map(|written| &written.record)
+        {
+            if record.is_queued() && record.span().end <= *role_start {
+                ends.insert((record.topic.clone(), record.queue_id), record.queue_offset + 1);
+            }
+        }
+        for (queue, recorded) in &tail.ends {
+            let end = ends.get(queue).copied().unwrap_or(0);
+            found.check(*recorded == end, [], || {
+                format!("{node} recorded {recorded} as the end of {queue:?}, which ended at {end}")
+            });
+        }
+    }
+}
