@@ -316,6 +316,12 @@ impl Session<'_> {
                 return;
             }
             let expires_ms = popped_ms + self.plan.lasts_ms;
+            // A late extension that runs out shows whether the new deadline survives a failover.
+            let abandons = way == 2 && self.rng.chance(0.3);
+            if abandons {
+                let wait_ms = expires_ms.saturating_sub(recorder.now_ms()).min(6_000) * 2 / 3;
+                clock.sleep(Duration::from_millis(wait_ms)).await;
+            }
             if self.rng.chance(STALL_CHANCE) {
                 let stall = expires_ms.saturating_sub(recorder.now_ms()) + self.rng.below(3_000);
                 race(self.stage.quiet.stopped(), clock.sleep(Duration::from_millis(stall))).await;
@@ -340,6 +346,9 @@ impl Session<'_> {
                 return;
             }
             self.leased(&popped, asked_ms);
+            if abandons {
+                return;
+            }
         }
         if let Some(id) = Seen::new(&queue.broker_name, &popped.message).id {
             let (group, consumer) = (group.clone(), self.consumer.clone());

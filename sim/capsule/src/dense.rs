@@ -64,6 +64,13 @@ const NEW_SLAVES_SHARE: f64 = 0.4;
 /// The bytes per second of that catch-up, which then takes several seconds.
 const CATCH_UP_RATE: u64 = 32 << 10;
 
+/// The share of the seeds in which the log I/O of every replica is slow throughout the faults.
+const SLOW_LOGS_SHARE: f64 = 0.08;
+/// The share of the single brokers whose disk is a few segments above the ratio for forced deletion.
+const TIGHT_DISK_SHARE: f64 = 0.3;
+/// The share of the seeds whose faults end after a random episode.
+const EARLY_STOP_SHARE: f64 = 0.3;
+
 /// Returns the faults of `plan`, sorted by time. Each seed uses a random subset of the kinds.
 pub(crate) fn strikes(plan: &Plan, rng: &Rng) -> Vec<Strike> {
     let Some(target) = plan.brokers.last() else { return Vec::new() };
@@ -172,6 +179,44 @@ pub(crate) fn add_early_promotions(plan: &mut Plan, rng: &Rng) {
     }
 }
 
+/// Delays all log I/O in some seeds, which widens the window between a write and its fsync.
+pub(crate) fn add_slow_logs(plan: &mut Plan, rng: &Rng) {
+    if !rng.chance(SLOW_LOGS_SHARE) {
+        return;
+    }
+    for broker in &plan.brokers {
+        for at_ms in (0..plan.phases.fault_ms).step_by(EPISODE_MS as usize) {
+            let [at, lasts] = [at_ms, EPISODE_MS - 1].map(Duration::from_millis);
+            let mut slow = Strike::new(at, SlowFiles, broker.node.clone(), lasts);
+            slow.files = "/commitlog/".to_owned();
+            slow.delay_ms = pick(&[20, 50, 150, 400], rng);
+            plan.strikes.push(slow);
+        }
+    }
+}
+
+/// Fills the disk of a single broker in some seeds, but only so far that deleting segments helps.
+pub(crate) fn add_tight_disk(plan: &mut Plan, rng: &Rng) {
+    let [broker] = &plan.brokers[..] else { return };
+    if rng.chance(TIGHT_DISK_SHARE) {
+        let episode = FULL_DISKS_EPISODES + rng.below(5);
+        let [at, lasts] = [episode * EPISODE_MS, 3 * EPISODE_MS].map(Duration::from_millis);
+        let mut fill = Strike::new(at, NearlyFullDisk, broker.node.clone(), lasts);
+        fill.whole_group = true;
+        fill.bytes = 50 * broker.segment_size;
+        fill.percent = 86 + rng.below(5);
+        plan.strikes.push(fill);
+    }
+}
+
+/// Ends the faults early in some seeds, because later restarts repair stuck state before a check sees it.
+pub(crate) fn stop_early(plan: &mut Plan, rng: &Rng) {
+    if rng.chance(EARLY_STOP_SHARE) {
+        plan.phases.fault_ms = (1 + rng.below(plan.phases.fault_ms / EPISODE_MS - 1)) * EPISODE_MS;
+        plan.strikes.retain(|strike| strike.at < Duration::from_millis(plan.phases.fault_ms));
+    }
+}
+
 /// Draws a fault within one episode, after which one member of a group is no longer whole.
 fn disk_fault(kind: Kind, node: String, rng: &Rng) -> Strike {
     let mut fault = strike(kind, node, EPISODE_MS, rng);
@@ -187,6 +232,6 @@ fn disk_fault(kind: Kind, node: String, rng: &Rng) -> Strike {
     fault
 }
 
-fn pick<T: Clone>(values: &[T], rng: &Rng) -> T {
+pub(crate) fn pick<T: Clone>(values: &[T], rng: &Rng) -> T {
     values[rng.below(values.len() as u64) as usize].clone()
 }

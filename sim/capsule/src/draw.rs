@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use runtime::Rng;
-use workloads::generator::{DENSE, EXPIRY, OPERATIONS, TIER};
+use workloads::generator::{DENSE, EXPIRY, MISTAKES, OPERATIONS, TIER};
 use workloads::scenario::{self, Group, Scenario};
 
 use crate::faults::strikes;
@@ -59,8 +59,14 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         plan.strikes.extend(crate::dense::strikes(&plan, &rng));
         if scenario.name == DENSE {
             crate::dense::add_early_promotions(&mut plan, &rng.stream("early promotions"));
+            crate::dense::add_slow_logs(&mut plan, &rng.stream("slow logs"));
+            crate::dense::add_tight_disk(&mut plan, &rng.stream("tight disk"));
+            crate::dense::stop_early(&mut plan, &rng.stream("early stop"));
         }
         plan.strikes.sort_by_key(|strike| strike.at);
+    }
+    if scenario.name == MISTAKES {
+        crate::mistakes::add(&mut plan, &rng.stream("mistakes"));
     }
     if scenario.name == TIER {
         crate::tier::add(&mut plan, &rng.stream("tier"));

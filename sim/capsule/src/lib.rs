@@ -10,6 +10,7 @@ mod capsule;
 mod dense;
 pub mod draw;
 mod faults;
+mod mistakes;
 mod operations;
 mod plan;
 pub mod shrink;
@@ -21,5 +22,5 @@ pub use plan::{
     BrokerPlan, BucketStrike, ClockOff, CutOff, Flush, Phases, Plan, Replication, TOGETHER,
     TierPlan,
 };
-pub use strike::{Danger, Strike};
+pub use strike::{Danger, Mistake, Strike};
 pub use tier::BUCKET;

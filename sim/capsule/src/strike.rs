@@ -44,7 +44,8 @@ pub struct Strike {
     /// The added or minimum delay, in ms.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub delay_ms: u64,
-    /// The bandwidth of a link in bytes per second, or the size of a slow reader's reads.
+    /// The bandwidth of a link in bytes per second, the size of a slow reader's reads, or the minimum
+    /// capacity to which a nearly full disk shrinks.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub bytes: u64,
     /// Selects one of the candidates, such as disk locations, that exist when the fault is
@@ -79,9 +80,33 @@ pub struct Strike {
     /// The name of the task that starts late.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub task: String,
+    /// If set, this fault is an operator's mistake, which is corrected after `lasts`. The runner
+    /// ignores `kind`, and draws the details from the stream that `place` selects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mistake: Option<Mistake>,
+    /// Whether all faults end after this `at_probe` fault, so that no later restart repairs its effect.
+    #[serde(default, skip_serializing_if = "is_false")]
+    pub heals: bool,
     /// All parameters encoded in one number, as in file format 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     amount: Option<i64>,
+}
+
+/// The inventory from which the runner generates an operator's mistake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Mistake {
+    /// The keys of the configuration file.
+    Settings,
+    /// The stores of the run.
+    Stores,
+    /// The methods of the admin client that change a cluster.
+    Commands,
+    /// The links, ports, disks, clocks and bucket permissions.
+    Devices,
+    /// The settings and the steps of a restore, which ends the run.
+    Restore,
 }
 
 /// A disk state in which a crash is especially likely to expose a bug.
@@ -124,6 +149,8 @@ impl Strike {
             probe: String::new(),
             branch: 0,
             task: String::new(),
+            mistake: None,
+            heals: false,
             amount: None,
         }
     }

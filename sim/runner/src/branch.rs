@@ -131,6 +131,7 @@ fn branch_plan(mut plan: Plan, probe: &str, hits: u64, number: u64) -> Plan {
     fault.count = 1 + rng.below(hits);
     fault.place = effects[number as usize % effects.len()];
     fault.branch = 1 + rng.below(1 << 32);
+    fault.heals = rng.chance(0.5);
     plan.strikes.insert(0, fault);
     plan
 }

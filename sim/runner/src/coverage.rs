@@ -15,6 +15,9 @@ use crate::totals::Totals;
 /// The path of the coverage thresholds, relative to the workspace root.
 const FLOORS: &str = "ci/coverage-floor.toml";
 
+/// The percentage of the seeds in which each invariant must perform a check.
+const JUDGED_PERCENT_MIN: u64 = 1;
+
 /// The coverage thresholds that a CI gate run must meet.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -103,8 +106,14 @@ impl Floors {
                 }
             }
         }
-        for id in totals.vacuous(invariants) {
-            missed.push(format!("{id} performed no checks"));
+        for id in invariants {
+            let judged = totals.judged_seeds.get(*id).copied().unwrap_or(0);
+            let required = (seeds * JUDGED_PERCENT_MIN / 100).max(1);
+            if judged < required {
+                let invariant = crate::seed::describe_invariant(id);
+                missed
+                    .push(format!("{invariant} judged {judged} seeds; the minimum is {required}"));
+            }
         }
         for goal in goals.iter().filter(|goal| !self.goals_elsewhere.contains_key(*goal)) {
             if totals.goals.get(goal).copied().unwrap_or(0) == 0 {
@@ -259,7 +268,7 @@ mod tests {
         assert!(kill.starts_with("kill: 0.0 faults per 1,000 seeds; the minimum is 20"), "{kill}");
         assert_eq!(
             (vacuous.as_str(), goal.as_str()),
-            ("D2 performed no checks", "probe never reached: another goal")
+            ("D2 judged 0 seeds; the minimum is 1", "probe never reached: another goal")
         );
         let unknown = Floors { faults: BTreeMap::new(), ..floors() };
         assert_eq!(unknown.missed(&totals(1), &["D1"], &goals).len(), 1);

@@ -41,7 +41,12 @@ pub(crate) fn check(options: &DeterminismOptions) -> Result<bool, RunnerError> {
             same += 1;
             // A violation is not a determinism failure, but it should still be reported.
             if let Some(broken) = first.broken.first() {
-                bar.suspend(|| println!("{job} is deterministic but violates {}", broken.id));
+                bar.suspend(|| {
+                    println!(
+                        "{job} is deterministic but violates {}: {}",
+                        broken.id, broken.sentence
+                    )
+                });
             }
         } else {
             differ.push((job, first, second));

@@ -22,10 +22,11 @@ const SUMMARIES_MAX: usize = 3;
 const LINES_MAX: usize = 40;
 /// The line limits for the sections of a summary.
 const DETAILS_MAX: usize = 4;
-const DERIVATION_MAX: usize = 6;
+const OTHERS_MAX: usize = 4;
+const DERIVATION_MAX: usize = 4;
 const LIFE_MAX: usize = 4;
-const LAST_MAX: usize = 3;
-const WORLD_MAX: usize = 4;
+const LAST_MAX: usize = 2;
+const WORLD_MAX: usize = 3;
 /// The width at which summary lines are truncated. The report files have longer lines.
 const COLUMNS_MAX: usize = 140;
 
@@ -131,7 +132,11 @@ fn groups(failures: &[SeedOutcome]) -> Vec<String> {
         rows.insert(0, ["failures by fingerprint", "seeds", "first run"].map(str::to_owned).into());
         rows.push(Vec::new());
     }
-    table::align(&rows)
+    let mut lines = table::align(&rows);
+    for (line, same) in lines.iter_mut().skip(1).zip(groups.values()) {
+        line.extend(same[0].broken.first().map(|first| format!("  {}", first.sentence)));
+    }
+    lines
 }
 
 /// Replays a run in two new processes and returns true if both have the same hash and fingerprint
@@ -196,13 +201,15 @@ pub(crate) fn summary(
     };
     if let Some(first) = outcome.broken.first() {
         let details: Vec<String> = first.details.lines().map(str::to_owned).collect();
-        part("  ", &[format!("{}: {}", first.id, first.sentence)], 1);
+        part("  ", &wrap(&format!("{}: {}", first.id, first.sentence)), 2);
         part("    ", &details, DETAILS_MAX);
-        let ids = outcome.broken.iter().map(|it| it.id.as_str()).filter(|id| *id != first.id);
-        let others = Vec::from_iter(BTreeSet::from_iter(ids));
-        if !others.is_empty() {
-            part("    ", &[format!("also violated: {}", others.join(", "))], 1);
-        }
+        let mut ids = BTreeSet::from([&first.id]);
+        let others = outcome.broken.iter().filter(|other| ids.insert(&other.id));
+        let others = others.flat_map(|other| {
+            let text = other.details.lines().next().unwrap_or_default();
+            [format!("also {}: {}", other.id, other.sentence), format!("  {text}")]
+        });
+        part("  ", &Vec::from_iter(others), OTHERS_MAX);
     }
     if let Some(culprit) = &outcome.culprit {
         part("    ", &culprit.derivation, DERIVATION_MAX);
@@ -242,6 +249,7 @@ fn write_details(reports: &Path, outcome: &SeedOutcome) -> Result<PathBuf, Runne
     std::fs::create_dir_all(&dir)
         .map_err(|source| RunnerError::File { path: dir.clone(), source })?;
     write(&dir.join("buggify.txt"), &join_lines(&outcome.buggify_lines()))?;
+    write(&dir.join("violations.txt"), &join_lines(&outcome.violation_lines()))?;
     write(&dir.join("world.txt"), &join_lines(&outcome.world))?;
     if let Some(culprit) = &outcome.culprit {
         write(&dir.join("derivation.txt"), &join_lines(&culprit.derivation))?;
@@ -256,6 +264,14 @@ fn write_details(reports: &Path, outcome: &SeedOutcome) -> Result<PathBuf, Runne
     let json = serde_json::to_string_pretty(outcome).expect("an outcome is serializable");
     write(&dir.join("outcome.json"), &json)?;
     Ok(dir)
+}
+
+/// Splits a sentence at the last space that fits into a line of the summary.
+fn wrap(text: &str) -> Vec<String> {
+    match text.get(..COLUMNS_MAX).and_then(|head| head.rfind(' ')) {
+        Some(at) => vec![text[..at].to_owned(), text[at..].to_owned()],
+        None => vec![text.to_owned()],
+    }
 }
 
 fn join_lines(lines: &[String]) -> String {

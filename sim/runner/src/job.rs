@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use sim_capsule::{Plan, draw};
-use workloads::generator::{self, DENSE, EXPIRY, GENERATED, GENERATED_ALL, OPERATIONS, TIER};
+use workloads::generator::{
+    self, DENSE, EXPIRY, GENERATED, GENERATED_ALL, MISTAKES, OPERATIONS, TIER,
+};
 use workloads::scenario;
 
 use crate::error::RunnerError;
@@ -58,7 +60,7 @@ pub(crate) struct ScenarioEntry {
     pub(crate) weight: u32,
 }
 
-/// Returns the named scenarios and the generated ones. The named scenarios together are a third
+/// Returns the named scenarios and the generated ones. The named scenarios together are about a third
 /// of the default mix, however many are added.
 pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
     let mut entries: Vec<ScenarioEntry> = scenario::all()
@@ -67,15 +69,16 @@ pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
         .collect();
     let named_weight: u32 = entries.iter().map(|entry| entry.weight).sum();
     let generated = [
-        (GENERATED, "a random topology, workloads, faults and settings", named_weight * 5 / 9),
-        (DENSE, "a dozen leader faults, many kinds of client, and retention", named_weight * 7 / 6),
+        (GENERATED, "a random topology, workloads, faults and settings", named_weight / 2),
+        (DENSE, "a dozen leader faults, many kinds of client, and retention", named_weight),
         (
             OPERATIONS,
             "rolling restarts, cluster-wide changes, join and decommission",
-            named_weight / 6,
+            named_weight / 5,
         ),
         (EXPIRY, "like `dense`, with retention by topic", named_weight / 36),
         (TIER, "like `expiry`, with a faulty bucket and restores", named_weight / 12),
+        (MISTAKES, "an operator confuses settings, stores and commands", named_weight * 3 / 10),
         (GENERATED_ALL, "like `generated`, including combinations without a guarantee", 0),
     ];
     entries.extend(generated.map(|(name, title, weight)| ScenarioEntry {

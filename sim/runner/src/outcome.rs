@@ -154,6 +154,17 @@ impl SeedOutcome {
         self.buggify.iter().map(|(site, count)| format!("{count} × {site}")).collect()
     }
 
+    /// Returns the complete text of every violation, below the sentence of its invariant.
+    pub(crate) fn violation_lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for same in self.broken.chunk_by(|one, next| one.id == next.id) {
+            lines.push(format!("{}: {}", same[0].id, same[0].sentence));
+            let details = same.iter().flat_map(|violation| violation.details.lines());
+            lines.extend(details.map(|line| format!("  {line}")));
+        }
+        lines
+    }
+
     /// Returns the fingerprint of the first violation, or an empty string if the seed passed.
     pub(crate) fn fingerprint(&self) -> String {
         let first = self.broken.first();

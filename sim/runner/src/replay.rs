@@ -60,13 +60,15 @@ pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
     Ok(outcome.passed() && same)
 }
 
-/// Prints the complete fault lists of a failed run, which its summary abbreviates.
+/// Prints the complete faults and violations of a failed run, which its summary abbreviates.
 fn print_faults(outcome: &SeedOutcome) {
     let buggify = outcome.buggify_lines();
     let mut sections = vec![("cluster and injected faults", &outcome.world), ("buggify", &buggify)];
     if let Some(culprit) = &outcome.culprit {
         sections.extend([("fault log", &culprit.ledger), ("disk faults", &culprit.disks)]);
     }
+    let violations = outcome.violation_lines();
+    sections.push(("violations", &violations));
     for (title, lines) in sections.into_iter().filter(|(_, lines)| !lines.is_empty()) {
         println!("{title}");
         lines.iter().for_each(|line| println!("  | {line}"));

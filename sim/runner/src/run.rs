@@ -129,7 +129,7 @@ fn finish(
     if !vacuous.is_empty() {
         println!(
             "these invariants performed no checks, so they are untested: {}",
-            vacuous.join(" ")
+            Vec::from_iter(vacuous.iter().map(|id| crate::seed::describe_invariant(id))).join("; ")
         );
     }
     if options.scenario.is_empty()

@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use crate::seed::describe_invariant;
 use crate::totals::percent_of;
 
 /// A directory of mutants and its section of the results page.
@@ -95,10 +96,11 @@ impl Verdict {
 
     fn cells(&self) -> (String, String) {
         match &self.fate {
-            Fate::Killed(Kill { invariant, scenario, seed, by_hint: true }) => {
-                (format!("{invariant} with the hint `{scenario}`"), seed.to_string())
-            }
-            Fate::Killed(kill) => (kill.invariant.clone(), kill.seed.to_string()),
+            Fate::Killed(Kill { invariant, scenario, seed, by_hint: true }) => (
+                format!("{} with the hint `{scenario}`", describe_invariant(invariant)),
+                seed.to_string(),
+            ),
+            Fate::Killed(kill) => (describe_invariant(&kill.invariant), kill.seed.to_string()),
             Fate::Survived => ("SURVIVED".to_owned(), "-".to_owned()),
             Fate::Skipped { test } => (format!("skipped; see the test `{test}`"), "-".to_owned()),
             Fate::Unbuilt => ("DOES NOT BUILD".to_owned(), "-".to_owned()),
@@ -190,7 +192,7 @@ mod tests {
             budget: 64,
             required: false,
             fate: Fate::Killed(Kill {
-                invariant: "D1".to_owned(),
+                invariant: "Z1".to_owned(),
                 scenario: "kill".to_owned(),
                 seed: seeds,
                 by_hint: false,
@@ -201,17 +203,17 @@ mod tests {
     #[test]
     fn a_result_updates_its_own_row_and_deleted_mutants_are_dropped() {
         let all = [vec!["M01-a".to_owned(), "M02-b".to_owned()], vec!["F01-c".to_owned()]];
-        let first = markdown("| M00-gone | D1 | 1 | 1 | x |", &all, &verdict("M01-a", 7));
-        assert!(first.contains("| M01-a | D1 | 7 | 64 | here |\n| M02-b | not tried yet |"));
+        let first = markdown("| M00-gone | Z1 | 1 | 1 | x |", &all, &verdict("M01-a", 7));
+        assert!(first.contains("| M01-a | Z1 | 7 | 64 | here |\n| M02-b | not tried yet |"));
         assert!(!first.contains("M00") && first.contains("1 of 2 killed; median seeds needed: 7"));
         let second = markdown(&first, &all, &verdict("M02-b", 9));
         assert!(
-            second.contains("| M01-a | D1 | 7 | 64 | here |\n| M02-b | D1 | 9 | 64 | here |\n")
+            second.contains("| M01-a | Z1 | 7 | 64 | here |\n| M02-b | Z1 | 9 | 64 | here |\n")
         );
         let third = markdown(&second, &all, &verdict("F01-c", 3));
         assert!(third.contains("2 of 2 killed; median seeds needed: 9.\n\n## Fresh"));
         assert!(third.ends_with(
-            "| F01-c | D1 | 3 | 64 | here |\n\n1 of 1 killed; median seeds needed: 3.\n"
+            "| F01-c | Z1 | 3 | 64 | here |\n\n1 of 1 killed; median seeds needed: 3.\n"
         ));
     }
 

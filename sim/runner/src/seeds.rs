@@ -10,6 +10,7 @@ use crate::host::this_program;
 use crate::job::Job;
 use crate::mutant_builder::workspace_root;
 use crate::mutant_runners::Runners;
+use crate::seed::describe_invariant;
 use crate::{entry, pool, process, search, variant};
 
 /// Runs every entry and returns true if all pass without a mutant.
@@ -31,7 +32,7 @@ pub(crate) fn check(options: &SeedsOptions) -> Result<bool, RunnerError> {
         let failure = process::run(&program, &job, None, &[]).failure_id();
         failed += usize::from(failure.is_some());
         let result = match (failure, &runners, &entry.mutant) {
-            (Some(invariant), ..) => format!("FAILS: violates {invariant}"),
+            (Some(invariant), ..) => format!("FAILS: violates {}", describe_invariant(&invariant)),
             (None, Some(runners), Some(id)) => {
                 format!("passes; {}", test_mutant(runners, id, &job, options.budget)?)
             }
@@ -52,7 +53,10 @@ fn test_mutant(runners: &Runners, id: &str, job: &Job, budget: u64) -> Result<St
     });
     Ok(match found.transpose()? {
         Some((invariant, seeds)) => {
-            format!("{id} killed by {invariant}, {seeds} of {budget} seeds")
+            format!(
+                "{id} killed in {seeds} of {budget} seeds by {}",
+                describe_invariant(&invariant)
+            )
         }
         None => format!("{id} SURVIVED {budget} seeds of the plan"),
     })

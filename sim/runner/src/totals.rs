@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::density::Density;
 use crate::outcome::SeedOutcome;
+use crate::seed::describe_invariant;
 use crate::table;
 
 /// The totals of one scenario.
@@ -59,6 +60,9 @@ pub(crate) struct Totals {
     pub(crate) scenarios: BTreeMap<String, ScenarioTotals>,
     /// The number of checks that each invariant performed.
     pub(crate) checks: BTreeMap<String, u64>,
+    /// The number of seeds in which each invariant performed a check.
+    #[serde(default)]
+    pub(crate) judged_seeds: BTreeMap<String, u64>,
     /// The number of injected faults of each class.
     pub(crate) faults: BTreeMap<String, u64>,
     /// The amount of each kind of degradation that violates no invariant, such as duplicate
@@ -98,6 +102,9 @@ impl Totals {
             self.note_failure(&outcome.fingerprint(), (1, outcome.seed));
         }
         merge(&mut self.checks, &outcome.checks);
+        for (id, checks) in &outcome.checks {
+            *self.judged_seeds.entry(id.clone()).or_default() += u64::from(*checks > 0);
+        }
         merge(&mut self.faults, &outcome.faults);
         merge(&mut self.harm, &outcome.harm);
         merge(&mut self.goals, &outcome.goals);
@@ -142,6 +149,7 @@ impl Totals {
             mine.cpu_ns += share.cpu_ns;
         }
         merge(&mut self.checks, &other.checks);
+        merge(&mut self.judged_seeds, &other.judged_seeds);
         merge(&mut self.faults, &other.faults);
         merge(&mut self.harm, &other.harm);
         merge(&mut self.goals, &other.goals);
@@ -197,9 +205,13 @@ impl Totals {
             lines.extend(table::wrap(counts.iter()));
         };
         section("injected faults", &self.faults);
-        section("checks made by each invariant", &self.checks);
         section("degradation that violates no invariant", &self.harm);
         section("probes reached", &self.goals);
+        lines.extend(["", "   checks   seeds  invariant"].map(str::to_owned));
+        for (id, checks) in self.checks.iter().filter(|(_, checks)| **checks > 0) {
+            let seeds = self.judged_seeds.get(id).unwrap_or(&0);
+            lines.push(format!("{checks:>9}  {seeds:>6}  {}", describe_invariant(id)));
+        }
         lines.push(String::new());
         lines.extend(self.density.lines());
         lines.push(String::new());

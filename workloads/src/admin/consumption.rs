@@ -94,8 +94,37 @@ async fn reset_offline_group(session: &Session) -> Step {
     committed().await?.has_field("offset", 0)?;
     let stale = session.pull_request(json!({ "queueOffset": 3 }));
     session.expect(stale, Status::PULL_OFFSET_MOVED).await?.has_field("nextBeginOffset", 0)?;
+    for delay_ms in [0, 1, 3] {
+        reset_during_pickup(session, delay_ms).await?;
+    }
     commit().await?;
     committed().await?.has_field("offset", 3)
+}
+
+/// Resets a group twice, and lets a consumer pull `delay_ms` after the second request. If that pull
+/// picks up the first reset, the second reset must remain pending.
+async fn reset_during_pickup(session: &Session, delay_ms: u64) -> Step {
+    let reset = |offset: u64| {
+        session
+            .query(Code::INVOKE_BROKER_TO_RESET_OFFSET, json!({ "timestamp": 0, "offset": offset }))
+    };
+    let pull = || {
+        session.expect(session.pull_request(json!({ "queueOffset": 3 })), Status::PULL_OFFSET_MOVED)
+    };
+    reset(0).await?;
+    let late_pull = async {
+        session.sleep(delay_ms).await;
+        pull().await
+    };
+    let (second, pickup) = futures_util::future::join(reset(1), late_pull).await;
+    second?;
+    if pickup?.number("nextBeginOffset")? == 0 {
+        sometimes!("admin: a consumer picked up a reset during the next reset");
+        session.query(Code::UPDATE_CONSUMER_OFFSET, json!({ "commitOffset": 3 })).await?;
+        session.query(Code::QUERY_CONSUMER_OFFSET, json!({})).await?.has_field("offset", 1)?;
+        pull().await?.has_field("nextBeginOffset", 1)?;
+    }
+    Ok(())
 }
 
 /// Checks the statistics of a group that has pulled four messages and committed offset 3.

@@ -8,6 +8,7 @@ mod dense;
 mod draw;
 mod exclusions;
 mod feature;
+mod mistakes;
 mod operations;
 mod storage;
 mod tables;
@@ -31,6 +32,8 @@ pub const OPERATIONS: &str = "operations";
 pub const EXPIRY: &str = "expiry";
 /// The name of the generated scenario like [`EXPIRY`] in which the brokers have a bucket.
 pub const TIER: &str = "tier";
+/// The name of the generated scenario in which an operator makes and corrects mistakes.
+pub const MISTAKES: &str = "mistakes";
 
 /// Returns the scenario that `rng` draws for one of the names above, or `None` for any other name.
 /// [`GENERATED`] and [`GENERATED_ALL`] differ only if the seed draws an excluded combination.
@@ -39,6 +42,7 @@ pub fn generate(name: &str, rng: &Rng) -> Option<Scenario> {
         DENSE => generate_dense(name, (dense::TOPOLOGIES, dense::OPTIONS), dense::WORKLOADS, rng),
         OPERATIONS => operations::generate(name, rng),
         EXPIRY | TIER => storage::generate(name, name == TIER, rng),
+        MISTAKES => mistakes::generate(name, rng),
         GENERATED => generate_swarm(name, EXCLUSIONS, rng),
         GENERATED_ALL => generate_swarm(name, &[], rng),
         _ => return None,

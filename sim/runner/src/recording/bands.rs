@@ -45,7 +45,8 @@ impl LaneEvent<'_> {
             "usual-reader" => "slow-reader",
             "clock-jump" | "clock-drift" => "clock",
             "cut" | "heal" => return "cut".to_owned(),
-            "node" | "kill" | "power-off" | "restart" | "listen" | "pause" | "resume" => "life",
+            "node" | "kill" | "power-off" | "restart" | "listen" | "pause" | "resume"
+            | "inspection" => "life",
             what => what,
         };
         // A link fault is a separate cause for each peer.
@@ -62,7 +63,8 @@ impl Bands {
     pub(super) fn take(&mut self, event: &LaneEvent<'_>) {
         let [first, second] = event.numbers;
         match event.what {
-            "node" | "kill" | "power-off" | "restart" | "listen" | "pause" | "resume" => {
+            "node" | "kill" | "power-off" | "restart" | "listen" | "pause" | "resume"
+            | "inspection" => {
                 self.update_life(event);
             }
             "cut" | "heal" => self.update_partition(event),
@@ -143,13 +145,16 @@ impl Bands {
             "power-off" => ("dark", "no power"),
             "pause" => ("paused", "paused"),
             "node" | "restart" if event.server => ("starting", "starting"),
+            "inspection" => ("starting", "inspected by the runner"),
             "listen" => ("", "serving"),
             "resume" if event.server => ("", "serving"),
             _ => ("", "running"),
         };
-        if matches!(event.what, "node" | "restart") {
+        if matches!(event.what, "node" | "restart" | "inspection") {
             let starts = self.starts.entry(event.lane).or_default();
-            *starts += 1;
+            // The process of an inspection runs no broker.
+            *starts =
+                if event.what == "inspection" { starts.saturating_sub(1) } else { *starts + 1 };
             let starts = starts.to_string();
             self.state(event.lane, event.at, "start", starts);
         }

@@ -79,11 +79,14 @@ impl RecordBuilder {
         match event.what {
             "violation" => {
                 if let Ok(broken) = serde_json::from_str::<ReportedViolation>(&text) {
-                    let words = format!("{}: {}", broken.id, broken.details);
+                    let words = format!("{}: {} {}", broken.id, broken.sentence, broken.details);
                     self.record.events[index as usize].text = words;
                     self.broken.push((at, broken));
                 }
                 return;
+            }
+            "inspection" => {
+                return self.happened(event, self.record.events[index as usize].lane, index);
             }
             "ledger" | "ledger-start" | "ledger-stop" | "log" | "log-warn" | "log-error"
             | "buggify" => return,

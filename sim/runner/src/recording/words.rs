@@ -10,7 +10,7 @@ pub(super) fn class(what: &str, is_note: bool) -> Class {
         "violation" => Class::Violation,
         "ledger" | "log" | "buggify" => Class::Fault,
         "log-warn" | "log-error" => Class::Log,
-        "ledger-start" | "ledger-stop" => Class::Life,
+        "ledger-start" | "ledger-stop" | "inspection" => Class::Life,
         _ if is_note => Class::Client,
         "send" | "deliver" | "accept" | "connect" | "close" | "shutdown" => Class::Net,
         "node" | "kill" | "power-off" | "restart" | "pause" | "resume" | "listen" => Class::Life,

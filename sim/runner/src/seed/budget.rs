@@ -17,6 +17,8 @@ use protocol::settings::REPLICATED;
 
 /// How long before it reports its role a master tries to reach its peers, in ms.
 const HANDOVER_MS: u64 = 10_000;
+/// How long a restarted master waits for its slaves, in ms: 5 s on the fastest simulated clock.
+const SLAVE_WAIT_MS: u64 = 4_500;
 
 /// One replica's share of the budget.
 #[derive(Clone, Copy, Debug, Default)]
@@ -141,7 +143,11 @@ impl Budget {
         let previous = &broker.served_by(entry.at_ms.saturating_sub(1), world.ledger).node;
         let has_spare = broker.copies.len() > in_sync;
         let has_undetected_loss = self.tokens.get(node).is_some_and(|it| !it.has_new_disk);
+        // A restarted master that leads before the end of its wait must have reached its slaves.
+        let started = world.ledger.of(node).rfind(|earlier| earlier.fault == Fault::Started);
+        let is_early = started.is_some_and(|start| entry.at_ms < start.at_ms + SLAVE_WAIT_MS);
         let may_lack_log = match fault {
+            Fault::Leads { .. } if previous == node && is_early => false,
             Fault::Leads { .. } if has_undetected_loss => !reaches_peers(node, ""),
             Fault::Leads { .. } => has_spare && previous != node && !reaches_peers(node, previous),
             Fault::SteppedDown { .. } => has_spare && !reaches_peers(node, ""),

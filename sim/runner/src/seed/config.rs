@@ -21,7 +21,7 @@ pub(super) const CREDENTIALS_FILE: &str = "tier-credentials";
 pub(crate) const SLAVES_PORT: u16 = 10_912;
 
 /// The election tick is longer than in production, because every tick adds messages to simulate.
-const ELECTION_TICK_MS: u64 = 300;
+pub(super) const ELECTION_TICK_MS: u64 = 300;
 
 /// Returns the addresses of the name servers on `nodes`.
 pub(crate) fn namesrv_addresses(nodes: &[Node]) -> Vec<String> {

@@ -176,7 +176,10 @@ fn apply_disk_fault(control: &Control, node: &Node, strike: &Strike) -> Option<V
             return Some(vec![Fault::NoSpace, stall(strike)]);
         }
         NemesisKind::NearlyFullDisk => {
-            full_disk::fill(control, node, strike.percent);
+            match strike.bytes {
+                0 => full_disk::fill(control, node, strike.percent),
+                bytes_min => full_disk::tighten(control, node, bytes_min, strike.percent),
+            }
             return Some(vec![Fault::NoSpace]);
         }
         NemesisKind::SyncError => sync_error::next(control, node, count),
@@ -303,7 +306,12 @@ pub(crate) fn undo(control: &Control, strike: &Strike) {
         NemesisKind::SlowFiles => slow_disk::files(control, &node, "", Duration::ZERO),
         NemesisKind::LateTask => late_task::delay(control, &node, "", Duration::ZERO),
         NemesisKind::FullDisk => full_disk::capacity(control, &node, CAPACITY),
-        NemesisKind::NearlyFullDisk => full_disk::fill(control, &node, 0),
+        NemesisKind::NearlyFullDisk => {
+            full_disk::fill(control, &node, 0);
+            if strike.bytes > 0 {
+                full_disk::capacity(control, &node, CAPACITY);
+            }
+        }
         NemesisKind::Pause => control.resume(&node),
         NemesisKind::ClockDrift => clock::drift(control, &node, 0),
         NemesisKind::WritebackError => sync_error::in_background(control, &node, 0.0),

@@ -14,8 +14,10 @@ mod director;
 mod divergence;
 mod expiry;
 mod inject;
+mod latencies;
 mod log;
 mod migration;
+mod mistakes;
 mod network_faults;
 mod newcomer;
 mod notes;
@@ -34,9 +36,23 @@ use crate::meter;
 use crate::outcome::SeedOutcome;
 use crate::sink::Sink;
 
+/// Returns the id and the sentence of every invariant.
+fn claims() -> Vec<(&'static str, &'static str)> {
+    let claims = invariants::all().into_iter().map(|invariant| invariant.claim());
+    let own = [verdict::EQUAL_STATE, wholeness::CLAIM, mistakes::CLAIM];
+    claims.map(|claim| (claim.id, claim.sentence)).chain(own).collect()
+}
+
+/// Returns an invariant's id followed by its sentence, or only `id` if the catalogue lacks it.
+pub(crate) fn describe_invariant(id: &str) -> String {
+    let claim = claims().into_iter().find(|(known, _)| *known == id);
+    claim
+        .map_or(id.to_owned(), |(_, sentence)| format!("{id} ({})", sentence.trim_end_matches('.')))
+}
+
 /// Returns the ids of all invariants.
 pub(crate) fn invariant_ids() -> Vec<&'static str> {
-    invariants::all().iter().map(|invariant| invariant.claim().id).collect()
+    claims().into_iter().map(|(id, _)| id).collect()
 }
 
 /// Runs one seed in this process and prints its outcome as one line of JSON.

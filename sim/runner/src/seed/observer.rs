@@ -172,6 +172,11 @@ impl Observer {
         self.watch.restored(node, self.control.now_true_ms());
     }
 
+    /// Shows the model the tables of a new master.
+    pub(crate) fn became_master(&mut self, node: &Node) {
+        self.watch.became_master(&NodeDisk::new(node.name(), self.control.disk_image(node).cache));
+    }
+
     /// Returns true if the run stays within the fault budget when `fault` hits `node`.
     pub(crate) fn permits(&self, node: &str, fault: &Fault) -> bool {
         self.budget.permits(self.watch.cluster(), node, fault)

@@ -27,7 +27,7 @@ use super::log::Log;
 use super::observer::Observer;
 use super::servers::{Role, Server};
 use super::tier::Tier;
-use super::{expiry, migration, newcomer, notes, offline, verdict};
+use super::{expiry, latencies, migration, mistakes, newcomer, notes, offline, verdict};
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 
 /// The node of the client that waits for consumers to drain and reads all queues back.
@@ -74,6 +74,9 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
             None => played.await,
         }
         director.observer.catch_up();
+        if plan.has_mistakes() {
+            return (director, stalls);
+        }
         stalls.extend(director.outage().map(|outage| verdict::stall(&outage, &director)));
         stalls.extend(tier.as_ref().and_then(|tier| tier.check_objects(&mut director)));
         if plan.cut_ms.is_none() && stalls.is_empty() && director.observer.failed().is_none() {
@@ -100,6 +103,12 @@ async fn play(
     stalls: &mut Vec<BrokenInvariant>,
 ) {
     notes::phase(&director.control, "prepare");
+    let mut site = plan.has_mistakes().then(|| mistakes::Site::new(&director.control, plan, tier));
+    if let Some(site) = &mut site
+        && let Err(violation) = mistakes::install(site, director).await
+    {
+        return stalls.push(violation);
+    }
     if !director.run_for(PREPARE_MAX, Director::all_up).await {
         stalls.push(verdict::stall("the servers did not start", director));
         return;
@@ -117,12 +126,19 @@ async fn play(
     }
     notes::phase(&director.control, "calm");
     director.run_for(Duration::from_millis(plan.phases.calm_ms), |_| false).await;
-    director.plan(&plan.strikes);
-    if let Some(tier) = tier {
-        tier.plan_faults(director);
-    }
     notes::phase(&director.control, "faults");
-    director.run_for(Duration::from_millis(plan.phases.fault_ms), |_| false).await;
+    if let Some(site) = &mut site {
+        if let Err(violation) = mistakes::make_all(site, director).await {
+            return stalls.push(violation);
+        }
+    } else {
+        director.plan(&plan.strikes);
+        if let Some(tier) = tier {
+            tier.plan_faults(director);
+        }
+        let has_ended = |director: &Director| director.control.elapsed() >= director.heals_at;
+        director.run_for(Duration::from_millis(plan.phases.fault_ms), has_ended).await;
+    }
     let dead: Vec<Node> =
         plan.stay_dead.iter().filter_map(|name| director.control.find(name)).collect();
     notes::phase(&director.control, "heal");
@@ -133,7 +149,11 @@ async fn play(
     let limit = Duration::from_millis(plan.phases.settle_ms);
     if settle(director, (limit, plan), &workloads, stalls).await {
         let rests = plan.traffic.iter().any(Traffic::stores_later);
-        end(director, &workloads, rests, stalls).await;
+        read_back(director, &workloads, stalls).await;
+        match &mut site {
+            Some(site) => stalls.extend(mistakes::judge(site, director).await.err()),
+            None => check_disks(director, rests).await,
+        }
     }
 }
 
@@ -199,7 +219,14 @@ fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Director {
     }
     let truth = control.clone();
     let recorder = Recorder::new(move || truth.now_true_ms()).overheard(notes::listener(control));
-    let mut watch = Watch::new(cluster, invariants::all());
+    latencies::vary(control, brokers.iter().map(|(node, _)| node));
+    let mut watch = if plan.has_mistakes() {
+        // The operator starts the brokers from their configuration files.
+        brokers.clear();
+        mistakes::watch(cluster)
+    } else {
+        Watch::new(cluster, invariants::all())
+    };
     watch.retain_transactions(brokers.first().map_or(0, |it| it.1.store.retention.reserved_ms));
     // All brokers of a run have the same retention policy.
     let policy = plan.brokers.first().map(super::config::retention).unwrap_or_default();
@@ -207,6 +234,7 @@ fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Director {
     let mut director = Director::new(control.clone(), observer, recorder);
     director.namesrv = addresses;
     director.starts_directly = plan.starts_directly;
+    director.has_mistakes = plan.has_mistakes();
     director.keeps_budget = plan.keeps_budget;
     director.is_rolling = plan.operator(Task::Restart).is_some();
     director.downtime_max =
@@ -313,12 +341,10 @@ async fn probe(
     }
 }
 
-/// Shuts down the clients, reads all queues back and checks the disks. With `rests`, it waits
-/// before the disk check until the brokers stop appending messages of their own.
-async fn end(
+/// Shuts down the clients, and reads all queues back.
+async fn read_back(
     director: &mut Director,
     workloads: &[Arc<dyn Workload>],
-    rests: bool,
     stalls: &mut Vec<BrokenInvariant>,
 ) {
     notes::phase(&director.control, "end");
@@ -337,6 +363,10 @@ async fn end(
         let what = format!("the queues could not be read back: {stuck}");
         stalls.push(verdict::stall(&what, director));
     }
+}
+
+/// Checks the disks. With `rests`, it first waits until the brokers stop appending messages of their own.
+async fn check_disks(director: &mut Director, rests: bool) {
     if rests {
         delayed::wait_until_idle(director).await;
     } else {

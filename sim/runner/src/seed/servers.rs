@@ -506,6 +506,9 @@ async fn open_alone(
     config: StoreConfig,
 ) -> Option<Result<(), String>> {
     let runtime = control.runtime(node);
+    let note =
+        format_args!("the runner opens the store without a broker, and then ends the process");
+    control.note(node.name(), "inspection", [0, 0], note);
     let handles = StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
     let opened = control.on(node, async move {
         let store = Store::open(handles, config).await.map_err(|error| error.to_string())?;

@@ -25,6 +25,9 @@ const MISMATCH: &str = "broker: a state digest differed";
 /// The `sometimes!` probe of a replica whose queue ends before the offset in a digest.
 const SHORT_QUEUE: &str = "broker: a digest revealed a short queue";
 
+pub(super) const EQUAL_STATE: (&str, &str) =
+    ("STATE", "Replicas at the same log offset have equal state.");
+
 /// Returns the outcome of a completed run.
 pub(crate) fn outcome(
     world: &World,
@@ -53,6 +56,7 @@ pub(crate) fn outcome(
         .chain([
             ("STATE".to_owned(), world.probes().state_comparisons()),
             ("WHOLE".to_owned(), director.wholeness.checks),
+            ("KEPT".to_owned(), director.kept_checks),
         ])
         .collect();
     let goals = world.probes().goals().into_iter();
@@ -144,8 +148,8 @@ fn divergence(world: &World, director: &Director) -> Option<BrokenInvariant> {
         .then(|| "a digest differed without an injected divergence".to_owned());
     let watch = director.observer.watch();
     Some(BrokenInvariant {
-        id: "STATE".to_owned(),
-        sentence: "Replicas at the same log offset have equal state.".to_owned(),
+        id: EQUAL_STATE.0.to_owned(),
+        sentence: EQUAL_STATE.1.to_owned(),
         details: world
             .probes()
             .divergence()

@@ -13,6 +13,9 @@ use runtime::sync::Mutex;
 use super::divergence;
 use crate::outcome::BrokenInvariant;
 
+pub(super) const CLAIM: (&str, &str) =
+    ("WHOLE", "A ready replica is whole, and a group repairs its replicas.");
+
 /// The result of `/readyz`: the log range of a ready member, or the reason why it is not ready.
 pub(crate) type Readiness = Result<Range<u64>, String>;
 
@@ -89,8 +92,8 @@ impl Wholeness {
     /// Returns the first violation if the run is within the fault budget.
     pub(crate) fn violation(&self, watch: &Watch) -> Option<BrokenInvariant> {
         Some(BrokenInvariant {
-            id: "WHOLE".to_owned(),
-            sentence: "A ready replica is whole, and a group repairs its replicas.".to_owned(),
+            id: CLAIM.0.to_owned(),
+            sentence: CLAIM.1.to_owned(),
             details: self.problem.clone().filter(|_| watch.beyond_budget().is_none())?,
             events: Vec::new(),
         })

@@ -5,6 +5,7 @@ mod acl_edits;
 mod branch;
 mod files;
 mod groups;
+mod manual;
 mod operations;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -91,6 +92,12 @@ pub(crate) struct Director {
     pub(crate) downtime_max: Duration,
     /// The number of faults that hit a leader or master.
     pub(crate) leader_faults: u64,
+    /// Whether an operator makes mistakes, during which the cluster may refuse to serve.
+    pub(crate) has_mistakes: bool,
+    /// The number of acknowledgements that were checked after those mistakes.
+    pub(crate) kept_checks: u64,
+    /// The time at which a branch ends the fault phase early.
+    pub(crate) heals_at: Duration,
     /// Signals producers to stop sending.
     pub(crate) quiet: Stop,
     /// Signals clients to shut down.
@@ -159,6 +166,9 @@ impl Director {
             is_rolling: false,
             downtime_max: DOWN.1,
             leader_faults: 0,
+            has_mistakes: false,
+            kept_checks: 0,
+            heals_at: Duration::MAX,
             quiet: Stop::new(),
             leave: Stop::new(),
             wholeness: Wholeness::default(),
@@ -262,7 +272,9 @@ impl Director {
         loop {
             self.record_possible_split_brain();
             self.observer.catch_up();
-            self.check_availability();
+            if !self.has_mistakes {
+                self.check_availability();
+            }
             self.reset_diverged_slaves();
             self.attend_stopped_groups();
             if done(self) {
@@ -643,7 +655,14 @@ impl Director {
             self.stops.insert(node.clone(), stop.clone());
             let (control, to) = (self.control.clone(), self.news.0.clone());
             let start = servers::start(control, server, (inspections, stop), to);
-            self.control.spawn_on(&self.stagehand, start);
+            let (control, target) = (self.control.clone(), node.clone());
+            let incarnation = control.incarnation(node);
+            self.control.spawn_on(&self.stagehand, async move {
+                // An operator can restart a server twice in the same instant.
+                if control.incarnation(&target) == incarnation {
+                    start.await;
+                }
+            });
             if let Some(crash_trigger) = self.recovery_crashes.remove(node) {
                 self.crash_when_triggered(node, crash_trigger);
             }
@@ -696,11 +715,15 @@ impl Director {
                 }
             }
             News::Revived { node, recovery } => {
+                self.log(&node, "had its store inspected by the runner; the broker starts now");
                 self.observer.recovered(&recovery);
                 self.observer.fault(node.name(), Fault::Started);
             }
             News::Leads { node, held_to, round } => {
                 self.log(&node, "became leader");
+                if self.has_static_role(&node) && self.observer.watch().beyond_budget().is_none() {
+                    self.observer.became_master(&node);
+                }
                 if let Some((broker, _)) = self.broker_of(&node) {
                     self.recorder.record(What::Led { broker, node: node.name().to_owned(), round });
                 }
@@ -756,7 +779,8 @@ impl Director {
         }
     }
 
-    fn log(&mut self, node: &Node, what: &str) {
+    /// Adds an action to the trace and to the failure report.
+    pub(crate) fn log(&mut self, node: &Node, what: &str) {
         self.control.note(node.name(), "log", [0, 0], format_args!("{what}"));
         let at = self.control.elapsed().as_secs_f64();
         self.log.push(format!("{at:>9.3} s  {:<12} {what}", node.name()));

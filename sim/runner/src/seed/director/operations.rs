@@ -373,6 +373,10 @@ impl Director {
         let kinds = [NemesisKind::Kill, NemesisKind::PowerFail, NemesisKind::Pause];
         (strike.kind, strike.at_leader) = (kinds[strike.place as usize % kinds.len()], false);
         node.name().clone_into(&mut strike.node);
+        if strike.heals {
+            self.agenda.retain(|_, step| !matches!(step, Step::Strike(_)));
+            self.heals_at = self.control.elapsed() + strike.lasts;
+        }
         self.strike(strike);
     }
 

@@ -23,7 +23,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) struct Tier {
     pub(super) control: Control,
     pub(super) plan: TierPlan,
-    pub(super) bucket: Bucket,
+    pub(crate) bucket: Bucket,
     /// The completed restores beside the running cluster.
     pub(super) drills: Arc<Mutex<Vec<Drill>>>,
 }
