@@ -250,6 +250,15 @@ pub(crate) struct Release {
     pub(crate) index: usize,
 }
 
+/// The tables of the first master that had a base, at log offset `offset`.
+#[derive(Clone, Debug)]
+pub(crate) struct Adoption {
+    pub(crate) node: String,
+    pub(crate) at_ms: u64,
+    pub(crate) offset: u64,
+    pub(crate) tables: Tables,
+}
+
 /// One entry of the fault log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Entry {
@@ -301,8 +310,8 @@ pub struct Ledger {
     /// The nodes and true times at which a store was replaced by a copy.
     pub(crate) restores: Vec<(String, u64)>,
     pub(crate) lost_tails: LostTails,
-    /// The log offset and the tables at which each base was first seen on a master.
-    pub(crate) adoptions: BTreeMap<u64, (u64, Tables)>,
+    /// The adoption of each base.
+    pub(crate) adoptions: BTreeMap<u64, Adoption>,
     /// See [`Watch::retain_transactions`](crate::Watch::retain_transactions).
     pub(crate) transaction_retention_ms: u64,
 }

@@ -26,6 +26,8 @@ enum Change {
 pub(crate) struct LostTail {
     /// The index of the declaration's last record in the broker's tree.
     pub(crate) index: usize,
+    /// Whether the leader has written all records of the declaration.
+    pub(crate) is_complete: bool,
     /// The ends of the queues that were not empty.
     pub(crate) ends: BTreeMap<QueueKey, u64>,
 }
@@ -49,6 +51,7 @@ impl LostTails {
         record: &Record,
     ) {
         let Some(Ok(change)) = record.field("lostTail").map(serde_json::from_value) else { return };
+        let is_last = matches!(change, Change::Add { .. });
         let (loss, topic, ends) = match change {
             Change::Stage { loss, topic, ends } => (loss, topic, ends),
             Change::Add { loss } => (loss, String::new(), Vec::new()),
@@ -60,6 +63,7 @@ impl LostTails {
         };
         let tail = self.declared.entry((broker.to_owned(), node.to_owned(), loss - 1)).or_default();
         tail.index = index;
+        tail.is_complete |= is_last;
         tail.ends.extend(ends.into_iter().map(|(id, end)| ((topic.clone(), id), end)));
     }
 

@@ -278,7 +278,7 @@ impl Run {
     }
 
     pub(crate) fn became_master(&mut self, disk: &NodeDisk) {
-        self.watch.became_master(disk);
+        self.watch.get_mut().became_master(disk);
     }
 
     /// Fsyncs the whole log of `node`.

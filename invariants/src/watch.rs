@@ -9,7 +9,7 @@ use crate::disk::{DiskImage, LogScan, NodeDisk, Record, Tables};
 use crate::history::Sent;
 use crate::history::{History, What};
 use crate::invariant::{Found, Invariant};
-use crate::ledger::{Fault, Ledger, Release};
+use crate::ledger::{Adoption, Fault, Ledger, Release};
 use crate::model::{LogTree, Losses, Model};
 use crate::promise::{Cluster, Excuse, Owed};
 use crate::violation::Violation;
@@ -197,7 +197,10 @@ impl Watch {
     /// is ahead of its log adopts that snapshot under a new base, without a record.
     pub fn became_master(&mut self, disk: &NodeDisk) {
         if let Some((base, tables)) = Tables::base_of(disk).zip(Tables::of(disk)) {
-            self.ledger.adoptions.entry(base).or_insert((disk.log.end, tables));
+            let at_ms = self.world().now_ms();
+            let adoption =
+                Adoption { node: disk.node.clone(), at_ms, offset: disk.log.end, tables };
+            self.ledger.adoptions.entry(base).or_insert(adoption);
         }
     }
 

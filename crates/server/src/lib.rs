@@ -37,7 +37,7 @@
 //! | `cli`, `run` | The list of subcommands, and the entry point that dispatches them |
 //! | `cmd` | One module per subcommand, with its arguments |
 //! | `node` | Starting, running and stopping servers, including [`Standalone`] |
-//! | `config` | RocketMQ's configuration keys and file formats |
+//! | `config` | The paths, TLS files and accounts that the settings select |
 //! | `term` | Terminal input and output: tables, colour, prompts and logging |
 //! | `failure` | The error type of all commands |
 

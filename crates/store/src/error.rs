@@ -76,9 +76,10 @@ pub enum OpenError {
     },
     /// The CommitLog's own directory belongs to another store.
     #[error(
-        "the CommitLog in {directory} belongs to another store, because its file log-volume differs \
-         from the file in the store's root; mount the correct volumes, or correct storePathCommitLog \
-         or storePathRootDir"
+        "the CommitLog in {directory} belongs to another store, because its file log-volume or its \
+         records do not match the store's root; mount the correct volumes, or correct \
+         storePathCommitLog or storePathRootDir. If they do belong together, give both directories \
+         a file log-volume with the same contents"
     )]
     ForeignLog {
         /// The CommitLog's directory.

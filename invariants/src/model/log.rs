@@ -10,7 +10,7 @@ use super::truncation::{self, Cause, Level, Truncated};
 use crate::disk::{DiskImage, LogScan, NodeDisk, QueueKey, Record, Tables};
 use crate::history::{Seen, Sent};
 use crate::identity::Identity;
-use crate::ledger::{Fault, Ledger, Release};
+use crate::ledger::{Adoption, Fault, Ledger, Release};
 use crate::outcome::Class;
 use crate::promise::{Broker, Flush, Replication};
 use crate::world::key_of;
@@ -269,33 +269,38 @@ impl<'a> Log<'a> {
         self.ledger.lost_tails.is_target(queue, offset, is_start, at_ms)
     }
 
-    /// Returns the log offset and the tables of each adoption, by base. An adopted snapshot can differ
-    /// from the records before it only if a pair has legally lost records.
-    fn adoptions(&self) -> Option<&BTreeMap<u64, (u64, Tables)>> {
-        self.losses(Level::Local, (0, u64::MAX)).next().map(|_| &self.ledger.adoptions)
+    /// Returns this broker's adoption of `base`. An adopted snapshot can differ from the records before
+    /// it only if a pair had legally lost records by then.
+    fn adoption(&self, base: u64) -> Option<&Adoption> {
+        let adoption = self.ledger.adoptions.get(&base)?;
+        self.broker.copies.iter().find(|replica| replica.node == adoption.node)?;
+        self.losses(Level::Local, (0, adoption.at_ms)).next().map(|_| adoption)
     }
 
-    /// Returns the offsets that adoptions gave `group`. They may have been lowered to a queue's end.
-    pub(crate) fn adopted_offsets(&self, group: &str) -> impl Iterator<Item = u64> {
-        let all =
-            self.adoptions().into_iter().flatten().flat_map(|(_, (_, tables))| &tables.offsets);
-        all.filter(move |(key, _)| key.1 == group).flat_map(|(_, queues)| queues.values().copied())
+    /// Returns the offsets that the adoptions during `period` gave `group`. An adoption lowers an offset
+    /// to the end of its queue.
+    pub(crate) fn adopted_offsets(&self, group: &str, period: Range<u64>) -> Vec<u64> {
+        let adoptions = self.ledger.adoptions.keys().filter_map(|base| self.adoption(*base));
+        let recent = adoptions.filter(|adoption| period.contains(&adoption.at_ms));
+        let own =
+            recent.flat_map(|adoption| &adoption.tables.offsets).filter(|(key, _)| key.1 == group);
+        own.flat_map(|(_, queues)| queues.values().copied()).collect()
     }
 
     /// Returns the tables at log offset `end` under `base`.
     pub(crate) fn tables_at(&self, end: u64, base: Option<u64>) -> Tables {
-        let adoption = base.and_then(|base| self.adoptions()?.get(&base));
+        let adoption = base.and_then(|base| self.adoption(base));
         let mut tables = Tables::default();
         let replay = |tables: &mut Tables, range: Range<u64>| {
             for written in self.kept.iter().filter(|kept| range.contains(&kept.record.address)) {
                 tables.apply(&written.record, [0; 3]);
             }
         };
-        if let Some((offset, adopted)) = adoption {
+        if let Some(Adoption { offset, tables: adopted, .. }) = adoption {
             replay(&mut tables, 0..*offset);
             tables.adopt(adopted);
         }
-        replay(&mut tables, adoption.map_or(0, |(offset, _)| *offset)..end);
+        replay(&mut tables, adoption.map_or(0, |adoption| adoption.offset)..end);
         tables
     }
 

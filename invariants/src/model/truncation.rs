@@ -13,6 +13,9 @@ use super::tree::Written;
 use crate::ledger::{Entry, Fault, Ledger};
 use crate::promise::{Broker, Flush, Replication};
 
+/// The time from the first records of a leader until the fault log shows its role, in ms.
+const ROLE_REPORT_MS: u64 = 30_000;
+
 /// The guarantee that a response gives for a record, from the weakest to the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
@@ -175,10 +178,11 @@ pub(super) fn may_have_lost_visible(broker: &Broker, ledger: &Ledger, at_ms: u64
     broker.copies.iter().enumerate().any(|(index, replica)| {
         let is_async = replica.flush == Flush::Async;
         let is_cause = |entry: &Entry| match &entry.fault {
-            // A leader reports its role after its first records.
-            Fault::Leads { .. } if broker.replication == Replication::Raft => is_async,
+            _ if entry.at_ms > at_ms + ROLE_REPORT_MS => false,
+            Fault::Leads { held_to } if broker.replication == Replication::Raft => {
+                is_async && *held_to > 0
+            }
             Fault::Leads { .. } => index > 0,
-            _ if entry.at_ms > at_ms => false,
             Fault::DiskLost => true,
             Fault::PowerLoss => is_async,
             other => other.is_disk_error() || other.damage().is_some(),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::disk::Tables;
 use crate::invariant::{Claim, Found, Rule};
 use crate::model::Model;
 
@@ -22,13 +23,19 @@ fn lost_tail_is_true(model: &Model<'_>, found: &mut Found) {
             format!("{node} recorded a lost tail at log offset {role_start} without a cause")
         });
         let mut ends = BTreeMap::new();
+        let mut tables = Tables::default();
         for record in log.tree.path_to(Some(tail.index)).into_iter().map(|written| &written.record)
         {
+            tables.apply(record, [0; 3]);
             if record.is_queued() && record.span().end <= *role_start {
                 ends.insert((record.topic.clone(), record.queue_id), record.queue_offset + 1);
             }
         }
-        for (queue, recorded) in &tail.ends {
+        let existing = ends
+            .keys()
+            .filter(|(topic, _)| tail.is_complete && !tables.deleted_topics.contains(topic));
+        for queue in tail.ends.keys().chain(existing) {
+            let recorded = tail.ends.get(queue).unwrap_or(&0);
             let end = ends.get(queue).copied().unwrap_or(0);
             found.check(*recorded == end, [], || {
                 format!("{node} recorded {recorded} as the end of {queue:?}, which ended at {end}")

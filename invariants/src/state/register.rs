@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use crate::history::{StateEvent, StateKey, StateOp, What};
 use crate::invariant::{Claim, Found, Rule};
 use crate::model::Model;
+use crate::world::SETTLE_MS;
 
 pub(super) const RULES: [Rule; 4] = [
     Rule(&TOPIC, |model, found| check_reads(model, |key| matches!(key, StateKey::Topic(_)), found)),
@@ -78,8 +79,13 @@ fn check_reads(model: &Model<'_>, selects: fn(&StateKey) -> bool, found: &mut Fo
                 let mut values =
                     Vec::from_iter(unknown.chain(&writes[last..]).map(|write| write.value));
                 if let StateKey::Offset(group) = key {
-                    let adopted = model.log(broker_name).adopted_offsets(group).map(Some);
-                    values.extend(adopted.filter(|offset| *offset > writes[last].value));
+                    let written_ms = writes[last]
+                        .acknowledged
+                        .map_or(0, |(index, _)| model.history.events()[index].at_ms);
+                    let adopted = model
+                        .log(broker_name)
+                        .adopted_offsets(group, written_ms..event.at_ms + SETTLE_MS);
+                    values.extend(adopted.into_iter().map(Some));
                 }
                 let holds = values.contains(value);
                 let events = writes[last].acknowledged.map(|(index, _)| index);

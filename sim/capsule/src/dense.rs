@@ -6,7 +6,7 @@ use runtime::Rng;
 use workloads::scenario::NemesisKind::{self as Kind, *};
 
 use crate::faults::{LOST_GROUP_FILES, strike};
-use crate::plan::{Plan, Replication};
+use crate::plan::{Flush, Plan, Replication};
 use crate::strike::Strike;
 
 /// The interval between two episodes, in ms. It is just long enough for an election.
@@ -67,7 +67,7 @@ const CATCH_UP_RATE: u64 = 32 << 10;
 /// The share of the seeds in which the log I/O of every replica is slow throughout the faults.
 const SLOW_LOGS_SHARE: f64 = 0.08;
 /// The share of the single brokers whose disk is a few segments above the ratio for forced deletion.
-const TIGHT_DISK_SHARE: f64 = 0.3;
+const TIGHT_DISK_SHARE: f64 = 0.4;
 /// The share of the seeds whose faults end after a random episode.
 const EARLY_STOP_SHARE: f64 = 0.3;
 
@@ -179,6 +179,29 @@ pub(crate) fn add_early_promotions(plan: &mut Plan, rng: &Rng) {
     }
 }
 
+/// Refuses connections after power failures of a synchronous master with ASYNC_FLUSH, which must then
+/// wait for the acknowledged tail that only its slaves have.
+pub(crate) fn add_absent_slaves(plan: &mut Plan, rng: &Rng) {
+    let mut replicas = plan.brokers.clone();
+    replicas.retain(|broker| {
+        broker.replication == Replication::SyncMaster && broker.flush == Flush::Async
+    });
+    let Some(first) = replicas.first().filter(|_| rng.chance(0.6)) else { return };
+    for episode in (0..plan.phases.fault_ms / EPISODE_MS).step_by(3) {
+        let at = Duration::from_millis(episode * EPISODE_MS);
+        let mut failure = Strike::new(at, PowerFail, first.node.clone(), Duration::ZERO);
+        failure.at_leader = true;
+        plan.strikes.push(failure);
+        for broker in &replicas {
+            // The fault outlasts the master's downtime, but not its wait.
+            let mut refusal =
+                Strike::new(at, Refuse, broker.node.clone(), Duration::from_millis(3_500));
+            refusal.percent = 100;
+            plan.strikes.push(refusal);
+        }
+    }
+}
+
 /// Delays all log I/O in some seeds, which widens the window between a write and its fsync.
 pub(crate) fn add_slow_logs(plan: &mut Plan, rng: &Rng) {
     if !rng.chance(SLOW_LOGS_SHARE) {
@@ -197,14 +220,16 @@ pub(crate) fn add_slow_logs(plan: &mut Plan, rng: &Rng) {
 
 /// Fills the disk of a single broker in some seeds, but only so far that deleting segments helps.
 pub(crate) fn add_tight_disk(plan: &mut Plan, rng: &Rng) {
-    let [broker] = &plan.brokers[..] else { return };
+    let [broker] = &mut plan.brokers[..] else { return };
     if rng.chance(TIGHT_DISK_SHARE) {
-        let episode = FULL_DISKS_EPISODES + rng.below(5);
+        let episode = 6 + rng.below(4);
         let [at, lasts] = [episode * EPISODE_MS, 3 * EPISODE_MS].map(Duration::from_millis);
         let mut fill = Strike::new(at, NearlyFullDisk, broker.node.clone(), lasts);
         fill.whole_group = true;
-        fill.bytes = 50 * broker.segment_size;
-        fill.percent = 86 + rng.below(5);
+        // Otherwise the segments would have expired anyway.
+        broker.kept_ms = None;
+        fill.bytes = 36 * broker.segment_size;
+        fill.percent = 86 + rng.below(4);
         plan.strikes.push(fill);
     }
 }

@@ -59,6 +59,7 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         plan.strikes.extend(crate::dense::strikes(&plan, &rng));
         if scenario.name == DENSE {
             crate::dense::add_early_promotions(&mut plan, &rng.stream("early promotions"));
+            crate::dense::add_absent_slaves(&mut plan, &rng.stream("absent slaves"));
             crate::dense::add_slow_logs(&mut plan, &rng.stream("slow logs"));
             crate::dense::add_tight_disk(&mut plan, &rng.stream("tight disk"));
             crate::dense::stop_early(&mut plan, &rng.stream("early stop"));

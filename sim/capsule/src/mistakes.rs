@@ -12,7 +12,7 @@ use crate::strike::{Mistake, Strike};
 
 /// The inventories with their weights. A device takes the time of five other mistakes.
 const INVENTORIES: [(Mistake, usize); 4] =
-    [(Mistake::Settings, 8), (Mistake::Stores, 7), (Mistake::Commands, 4), (Mistake::Devices, 1)];
+    [(Mistake::Settings, 6), (Mistake::Stores, 6), (Mistake::Commands, 2), (Mistake::Devices, 1)];
 
 /// Longer than every timeout, of which a name server's 120 s for a silent broker is the longest.
 const DEVICE_MS: u64 = 135_000;

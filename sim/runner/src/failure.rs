@@ -58,7 +58,7 @@ pub(crate) fn report_all(
         if is_printed {
             printed.push(print);
             summary.iter().for_each(|line| println!("{line}"));
-            println!("  report: {}\n", dir.display());
+            println!("  report: {} (start with violations.txt)\n", dir.display());
         }
     }
     groups(failures).iter().for_each(|line| println!("{line}"));

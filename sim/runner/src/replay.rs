@@ -53,7 +53,7 @@ pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
         let (dir, summary) = failure::write_report(&outcome, &reporting, Some(same))?;
         print_faults(&outcome);
         summary.iter().for_each(|line| println!("{line}"));
-        println!("  report: {}", dir.display());
+        println!("  report: {} (start with violations.txt)", dir.display());
     }
     let verdict = if same { "the same hash" } else { "NOT DETERMINISTIC: a different history" };
     println!("  replayed in two other processes: {verdict}");

@@ -239,6 +239,6 @@ mod tests {
         let survivor = Verdict { fate: Fate::Survived, ..verdict("F01-c", 0) };
         assert_eq!(survivor.line(), "F01-c: SURVIVED 64 seeds");
         assert_eq!(sum(&[survivor.row()]), "0 of 1 killed.");
-        assert_eq!(verdict("F01-c", 3).line(), "F01-c: killed by D1, 3 of 64 seeds");
+        assert_eq!(verdict("F01-c", 3).line(), "F01-c: killed by Z1, 3 of 64 seeds");
     }
 }

@@ -33,7 +33,7 @@ const WORKLOADS: &[WorkloadRow] = &[
         Run::Transact { producers: exactly(1), messages: span(20, 40), members: exactly(1) },
     ),
     (Create, 20, &[], Run::Create { creators: exactly(1), creations: span(10, 20) }),
-    (Consume, 50, &[], consume(Consume)),
+    (Consume, 70, &[], consume(Consume)),
     (Pop, 25, &[], Run::Pop { groups: exactly(1), members: exactly(1) }),
 ];
 

@@ -91,7 +91,8 @@ pub(crate) fn defect(cx: &Context, ha: &Ha) -> Option<String> {
 /// Returns the cause and the remedy if the name servers know this pair by another log. A master on a
 /// new disk has had no slave, so it registers with epoch 0 and does not prevent a promotion.
 async fn foreign_log(cx: &Context, ha: &Ha) -> Option<String> {
-    let own = ha.log_id()?;
+    // A slave receives its id in its first handshake with a master that registers one.
+    let own = ha.log_id().or_else(|| (ha.epoch() > 0).then(|| "of an older version".to_owned()))?;
     let namesrvs = cx.registrar.servers.addresses();
     let mut other = None;
     for logs in registered_logs::query(cx.outbound.get()?, &namesrvs, &cx.name).await {
@@ -101,8 +102,8 @@ async fn foreign_log(cx: &Context, ha: &Ha) -> Option<String> {
         }
     }
     Some(format!(
-        "this slave has the log {own}, but the last master of {} had the log {}; mount the correct \
-         volume, or stop this slave and promote another slave",
+        "this slave has the log {own}, but the last master of {} had the log {}, so one of them was on \
+         a wrong volume; mount the correct volumes, or stop this slave and promote another slave",
         cx.name, other?.id
     ))
 }

@@ -47,8 +47,9 @@ pub(crate) async fn query(
         let _ = log.wait_until(ticket, deadline).await;
     }
     let committed = cx.machine.offset(&header.topic, &header.consumer_group, header.queue_id);
+    let queue = (header.topic.as_str(), header.consumer_group.as_str(), header.queue_id);
     let offset = match committed {
-        Some(offset) => offset,
+        Some(offset) => offset.min(cx.pulls.rewinds.highest_start(queue)),
         None => starting_offset(cx, connection, &header).await?.ok_or_else(|| {
             cx.pulls.rewinds.trust_group(&header.topic, &header.consumer_group, header.queue_id);
             let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
@@ -95,6 +96,7 @@ async fn starting_offset(
 /// Queues the commit in `request`, and returns a future for the response.
 pub(crate) fn begin_commit(
     cx: &Context,
+    connection: &Connection,
     request: &RemotingCommand,
 ) -> Result<impl Future<Output = Result<RemotingCommand, Refusal>> + use<>, Refusal> {
     let header: UpdateConsumerOffsetRequestHeader = request.header()?;
@@ -113,7 +115,8 @@ pub(crate) fn begin_commit(
         let remark = "the commit was not stored, because it may precede a reset or a deletion";
         return Err(Refusal::busy(remark.to_owned(), RETRY_AFTER_OVERLOAD_MS));
     }
-    let ticket = commit::queue(&cx.pulls, (&header.topic, &header.consumer_group, id), offset)?;
+    let ticket =
+        commit::queue(&cx.pulls, connection, (&header.topic, &header.consumer_group, id), offset)?;
     let (log, machine, reply) = (cx.tables.log.clone(), cx.machine.clone(), success(request));
     let deadline = cx.clock.monotonic() + cx.ack_timeout();
     let is_replaced = ticket.is_none() && cx.ha.as_ref().is_some_and(ha::Ha::is_recently_replaced);
@@ -137,8 +140,12 @@ pub(crate) fn begin_commit(
 }
 
 /// Applies an offset commit that the connection's task left to the ordinary path.
-pub(crate) async fn update(cx: &Context, request: &RemotingCommand) -> HandlerResult {
-    let reply = begin_commit(cx, request)?;
+pub(crate) async fn update(
+    cx: &Context,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> HandlerResult {
+    let reply = begin_commit(cx, connection, request)?;
     Ok(if request.is_oneway() { success(request) } else { reply.await? }.into())
 }
 

@@ -111,7 +111,7 @@ request_table! {
     PULL_MESSAGE | LITE_PULL_MESSAGE => Any, Unaudited, Pull,
         pull::serve(cx, connection, request).await;
     QUERY_CONSUMER_OFFSET => Any, Unaudited, Other, offsets::query(cx, connection, request).await;
-    UPDATE_CONSUMER_OFFSET => LeaderOrPair, Unaudited, Other, offsets::update(cx, request).await;
+    UPDATE_CONSUMER_OFFSET => LeaderOrPair, Unaudited, Other, offsets::update(cx, connection, request).await;
     GET_ALL_CONSUMER_OFFSET => Any, Unaudited, Other, Ok(offsets::all(cx, request));
     GET_ALL_DELAY_OFFSET => Any, Unaudited, Other, Ok(offsets::delays(cx, request));
     GET_TOPIC_STATS_INFO => Any, Unaudited, Other, progress::topic(cx, request).await;

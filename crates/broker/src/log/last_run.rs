@@ -1,5 +1,5 @@
 //! `config/lastRun.json`, which shows whether the log may have lost visible messages while the broker
-//! was down, and which segment size the log has.
+//! was down.
 
 use std::io::{self, ErrorKind};
 
@@ -20,7 +20,6 @@ struct Contents {
     unflushed_in_boot: Option<String>,
     /// True from the detection of a possible loss until the log has a record of that loss.
     may_lack_tail: bool,
-    segment_size: Option<u64>,
 }
 
 /// The file of a running broker.
@@ -43,21 +42,13 @@ impl LastRun {
             identity: None,
             unflushed_in_boot: is_async.then(|| disk.boot_id().unwrap_or_default()),
             may_lack_tail: may_lack_tail || is_truncated,
-            segment_size: Some(config.store.segment_size),
         };
         Self { disk: disk.clone(), path, contents: contents.into() }
     }
 
-    /// Returns the segment size of the previous run, if the file is readable and has it.
-    pub(crate) async fn segment_size(disk: &Disk, config: &BrokerConfig) -> Option<u64> {
-        let bytes = disk.read(&config.table_path(FILE)).await.ok()?;
-        serde_json::from_slice::<Contents>(&bytes).ok()?.segment_size
-    }
-
     /// Marks a store that was restored from a bucket.
     pub(crate) async fn mark_restored(disk: &Disk, config: &BrokerConfig) -> io::Result<()> {
-        let segment_size = Some(config.store.segment_size);
-        let contents = Contents { may_lack_tail: true, segment_size, ..Contents::default() };
+        let contents = Contents { may_lack_tail: true, ..Contents::default() };
         write(disk, &config.table_path(FILE), contents).await
     }
 

@@ -7,15 +7,14 @@ use ha::ReplicaState;
 use runtime::Disk;
 
 use crate::base::BrokerConfig;
-use crate::log::last_run::LastRun;
 use crate::log::tier::REPLICA_STATE_FILE;
 
 const SETTING: &str = "mappedFileSizeCommitLog";
 
-/// Returns `config` with the segment size of the previous run, unless the log may change its size.
+/// Returns `config` with the size of the existing segments, unless the log may change its size.
 pub(super) async fn keep(disk: &Disk, mut config: BrokerConfig) -> BrokerConfig {
     let configured = config.store.segment_size;
-    let recorded = LastRun::segment_size(disk, &config).await;
+    let recorded = current_size(disk, &config).await;
     let Some(size) = recorded.filter(|size| *size != configured) else { return config };
     // A log has epochs once it has been replicated or backed up.
     let state = ReplicaState::load(disk, &config.root_path(REPLICA_STATE_FILE)).await;
@@ -31,4 +30,17 @@ pub(super) async fn keep(disk: &Disk, mut config: BrokerConfig) -> BrokerConfig 
         *value = size.to_string();
     }
     config
+}
+
+/// Returns the length of the last two segments if they agree. A log with records has at least two,
+/// because the next segment is created in advance. Recovery reports an unreadable directory.
+async fn current_size(disk: &Disk, config: &BrokerConfig) -> Option<u64> {
+    let directory =
+        config.store.paths.commit_log.clone().unwrap_or_else(|| config.root_path("commitlog"));
+    let files = disk.list(&directory).await.ok()?.into_iter().filter(|file| file.len > 0);
+    let mut segments =
+        Vec::from_iter(files.filter_map(|file| Some((file.name.parse::<u64>().ok()?, file.len))));
+    segments.sort_unstable();
+    let [.., (base, size), last] = segments[..] else { return None };
+    (Some(last) == base.checked_add(size).map(|end| (end, size))).then_some(size)
 }

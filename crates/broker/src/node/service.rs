@@ -36,7 +36,7 @@ impl Service for BrokerService {
     fn fast_path(&self, connection: &Connection) -> Option<Box<dyn FastPath>> {
         let cx = self.context();
         let (born, store) = (connection.peer_addr(), cx.store_host(connection.local_addr()));
-        Some(Box::new(ConnectionPath::new(cx, Hosts { born, store })))
+        Some(Box::new(ConnectionPath::new(cx, connection.clone(), Hosts { born, store })))
     }
 
     fn serve(

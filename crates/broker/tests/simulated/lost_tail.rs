@@ -104,6 +104,12 @@ fn offset_from_before_a_power_loss_is_rewound_once_even_if_it_was_committed() {
         assert_eq!(scene.committed("CG").await, Ok(1));
         assert_eq!(scene.pull(1).await.bodies(), NEW);
         assert_eq!(moved_to(scene.another_client().pull(3).await), Some(1), "a second consumer");
+        assert_eq!(
+            moved_to(scene.another_client().pull(5).await),
+            Some(1),
+            "a pull is no progress"
+        );
+        scene.commit("CG", 5).await;
         assert_eq!(moved_to(scene.another_client().pull(5).await), None, "a reconnection");
 
         scene.control.sleep(15 * SECOND).await;
@@ -114,6 +120,21 @@ fn offset_from_before_a_power_loss_is_rewound_once_even_if_it_was_committed() {
         let end = GetMaxOffsetRequestHeader { topic: TOPIC.into(), ..Default::default() };
         scene.request(RequestCode::GET_MAX_OFFSET, &end).await;
         assert_eq!(moved_to(scene.pull_as(header("from-last", 5)).await), None);
+    });
+}
+
+#[test]
+fn stale_commit_of_a_former_owner_is_not_the_start_of_the_next_owner() {
+    run(5, config(FlushMode::Async), async |scene| {
+        send_all(&scene, &["old"]).await;
+        let _broker = scene.power_cycle().await;
+        send_all(&scene, &NEW).await;
+        assert_eq!(scene.pull(1).await.bodies(), NEW);
+        scene.another_client().commit("CG", 3).await;
+        assert_eq!(scene.committed("CG").await, Ok(1));
+        assert_eq!(moved_to(scene.another_client().pull(3).await), Some(1));
+        scene.commit("CG", 3).await;
+        assert_eq!(scene.committed("CG").await, Ok(3));
     });
 }
 

@@ -240,6 +240,8 @@ fn a_master_with_another_segment_size_keeps_the_size_of_its_log() {
     run(13, async |cluster| {
         (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
         cluster.lead(0).await;
+        cluster.send(0, "first").await;
+        cluster.control.sleep(SECOND).await;
         let mut resized = cluster.replica(0);
         resized.store.segment_size *= 2;
         cluster.reconfigure(0, resized);

@@ -61,8 +61,8 @@ impl Store {
             let made = disk.create_dir(&directory).await;
             made.map_err(|error| OpenError::disk(&directory, error))?;
             locks.push(lock(&disk, directory).await?);
-            crate::log_volume::bind(&disk, &clock, &layout).await?;
         }
+        let log_token = crate::log_volume::check(&disk, &clock, &layout).await?;
         // Open the ring even without direct I/O, because the previous process may have left data in
         // it.
         let ring = disk.open_ring(&layout.ring(), &layout.commit_log(), config.ring_len).await;
@@ -70,6 +70,9 @@ impl Store {
         locks.insert(0, ring.map_err(|error| OpenError::disk(&layout.ring(), error))?);
         let context = RecoveryContext { disk, clock, layout, config };
         let recovered = recover(&context).await?;
+        if let Some(token) = log_token {
+            crate::log_volume::bind(&context.disk, &context.layout, token).await?;
+        }
         let RecoveryContext { disk, clock, layout, config } = context;
         let Recovered { log, queues, index, delays, deleter, expired, dispatcher, checkpointed } =
             recovered;

@@ -144,3 +144,29 @@ fn log_directory_of_another_store_is_refused_unchanged() {
         open(&world, &node, config("a", "log-a")).await.unwrap();
     });
 }
+
+#[test]
+fn foreign_log_without_a_token_is_refused_and_stays_unbound() {
+    let world = World::new(9);
+    let node = world.node("broker");
+    let config = |root: &str, log: &str| {
+        let mut config = StoreConfig { root: root.into(), ..small(FlushMode::Sync) };
+        config.paths.commit_log = Some(log.into());
+        config
+    };
+    world.block_on(async {
+        for (root, log, len) in [("a", "log-a", 100), ("b", "log-b", 900)] {
+            let store = open(&world, &node, config(root, log)).await.unwrap();
+            append(&store, &store.queue("t", 0), &vec![7; len]).await.unwrap();
+            store.shutdown().await.unwrap();
+        }
+        sim::fault::lost_files::remove(&world.control(), &node, |path| {
+            path.ends_with("log-volume")
+        });
+        let before = world.disk_image(&node).cache;
+        let mixed = open(&world, &node, config("a", "log-b")).await;
+        assert!(matches!(mixed, Err(OpenError::ForeignLog { .. })));
+        assert_eq!(world.disk_image(&node).cache, before);
+        open(&world, &node, config("b", "log-b")).await.unwrap();
+    });
+}

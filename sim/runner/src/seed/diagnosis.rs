@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use invariants::derivation;
 use invariants::history::{Event, What};
 use invariants::identity::Identity;
+use invariants::ledger::{Entry, Fault, Ledger};
 use invariants::violation::Violation;
 use sim::Incident;
 
@@ -34,7 +35,10 @@ pub(super) fn of(director: &Director, log: &Log, violation: Option<&Violation>) 
     let skip = life.len().saturating_sub(LIFE_MAX);
     let sent = ids.iter().find_map(|id| history.sent(*id));
     let derivation = sent.map(|sent| watch.explain(sent, epoch_ms)).unwrap_or_default();
-    let ledger = ledger.entries().iter().map(|entry| derivation::told(entry, epoch_ms));
+    let ledger = ledger.entries().iter().map(|entry| {
+        let label = if is_inspection(ledger, entry) { " for the runner's inspection" } else { "" };
+        derivation::told(entry, epoch_ms) + label
+    });
     Diagnosis {
         derivation: derivation.iter().map(|line| short(line)).collect(),
         life: life[skip..].iter().map(|event| line(event, epoch_ms)).collect(),
@@ -103,4 +107,11 @@ fn names(what: &What, id: Identity) -> bool {
         | What::Failed { id: other, .. } => *other == id,
         other => other.seen().iter().any(|seen| seen.id == Some(id)),
     }
+}
+
+/// Returns true if `entry` is the start of an inspection, which the broker's start follows without an exit.
+fn is_inspection(ledger: &Ledger, entry: &Entry) -> bool {
+    let is_start = |entry: &Entry| entry.fault == Fault::Started;
+    let mut later = ledger.of(&entry.node).filter(|later| later.index > entry.index);
+    is_start(entry) && later.find(|next| is_start(next) || next.fault.ends()).is_some_and(is_start)
 }

@@ -105,9 +105,9 @@ async fn play(
     notes::phase(&director.control, "prepare");
     let mut site = plan.has_mistakes().then(|| mistakes::Site::new(&director.control, plan, tier));
     if let Some(site) = &mut site
-        && let Err(violation) = mistakes::install(site, director).await
+        && let Err(details) = mistakes::install(site, director).await
     {
-        return stalls.push(violation);
+        return stalls.push(mistakes::violation(details));
     }
     if !director.run_for(PREPARE_MAX, Director::all_up).await {
         stalls.push(verdict::stall("the servers did not start", director));
@@ -128,8 +128,8 @@ async fn play(
     director.run_for(Duration::from_millis(plan.phases.calm_ms), |_| false).await;
     notes::phase(&director.control, "faults");
     if let Some(site) = &mut site {
-        if let Err(violation) = mistakes::make_all(site, director).await {
-            return stalls.push(violation);
+        if let Err(details) = mistakes::make_all(site, director).await {
+            return stalls.push(mistakes::violation(details));
         }
     } else {
         director.plan(&plan.strikes);
@@ -151,7 +151,9 @@ async fn play(
         let rests = plan.traffic.iter().any(Traffic::stores_later);
         read_back(director, &workloads, stalls).await;
         match &mut site {
-            Some(site) => stalls.extend(mistakes::judge(site, director).await.err()),
+            Some(site) => {
+                stalls.extend(mistakes::judge(site, director).await.err().map(mistakes::violation))
+            }
             None => check_disks(director, rests).await,
         }
     }

@@ -17,7 +17,7 @@ use protocol::header::{
     PullMessageRequestHeader, QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader,
 };
 use protocol::{RemotingCommand, RequestCode};
-use remoting::Outbox;
+use remoting::{Connection, Outbox};
 use runtime::Boxed;
 
 use crate::base::response::request_code;
@@ -52,37 +52,41 @@ impl OffsetResponses {
     /// Accepts an offset commit or a query for a known offset, and returns true if it did. Other
     /// and malformed requests are left to the ordinary path. Pulls are left as well, after their
     /// commit has been queued.
-    pub(crate) fn accept(&mut self, cx: &Context, frame: &Frame) -> bool {
+    pub(crate) fn accept(&mut self, cx: &Context, connection: &Connection, frame: &Frame) -> bool {
         if let Some(pull) = pull_request_commit(frame) {
             if pull.sys_flag & COMMIT_OFFSET != 0 {
                 // The consumer's next commit repeats a rejected one.
-                let _ =
-                    commit::queue(&cx.pulls, (pull.topic, pull.group, pull.queue_id), pull.offset);
+                let _ = commit::queue(
+                    &cx.pulls,
+                    connection,
+                    (pull.topic, pull.group, pull.queue_id),
+                    pull.offset,
+                );
             }
             return false;
         }
         match request_code(frame) {
             // Without a quorum, the ordinary path rejects the commit.
             Some(RequestCode::UPDATE_CONSUMER_OFFSET) => {
-                cx.lacks_majority().is_none() && self.accept_commit(cx, frame)
+                cx.lacks_majority().is_none() && self.accept_commit(cx, connection, frame)
             }
             Some(RequestCode::QUERY_CONSUMER_OFFSET) => self.accept_query(cx, frame),
             Some(RequestCode::PULL_MESSAGE | RequestCode::LITE_PULL_MESSAGE) => {
-                apply_pull_commit(cx, frame);
+                apply_pull_commit(cx, connection, frame);
                 false
             }
             _ => false,
         }
     }
 
-    fn accept_commit(&mut self, cx: &Context, frame: &Frame) -> bool {
+    fn accept_commit(&mut self, cx: &Context, connection: &Connection, frame: &Frame) -> bool {
         let Ok(request) = frame.decode() else { return false };
 
         // A follower forwards a commit that needs a response, because only the leader can confirm it.
         if !request.is_oneway() && cx.upstream().is_some() {
             return false;
         }
-        let Ok(reply) = begin_commit(cx, &request) else { return false };
+        let Ok(reply) = begin_commit(cx, connection, &request) else { return false };
         if !request.is_oneway() {
             let reply = async move { reply.await.unwrap_or_else(|error| error.reply_to(&request)) };
             self.0.push_back(Box::pin(reply));
@@ -102,6 +106,7 @@ impl OffsetResponses {
             return false;
         };
         let deadline = cx.clock.monotonic() + QUERY_WAIT_MAX;
+        let highest = cx.pulls.rewinds.highest_start((&topic, &consumer_group, queue_id));
         self.0.push_back(Box::pin(async move {
             let mut offset = known;
             // The previous owner of the queue may just have committed. If that commit is stuck,
@@ -111,6 +116,7 @@ impl OffsetResponses {
             {
                 offset = log.machine.offset(&topic, &consumer_group, queue_id).unwrap_or(known);
             }
+            let offset = offset.min(highest);
             success(&request).with_header(&QueryConsumerOffsetResponseHeader { offset })
         }));
         true
@@ -118,11 +124,16 @@ impl OffsetResponses {
 }
 
 /// Queues the offset commit of a pull whose header cannot be scanned in place.
-fn apply_pull_commit(cx: &Context, frame: &Frame) {
+fn apply_pull_commit(cx: &Context, connection: &Connection, frame: &Frame) {
     let Ok(request) = frame.decode() else { return };
     let Ok(header) = request.header::<PullMessageRequestHeader>() else { return };
     if header.sys_flag & COMMIT_OFFSET != 0 {
         let (topic, group) = (&header.topic, &header.consumer_group);
-        let _ = commit::queue(&cx.pulls, (topic, group, header.queue_id), header.commit_offset);
+        let _ = commit::queue(
+            &cx.pulls,
+            connection,
+            (topic, group, header.queue_id),
+            header.commit_offset,
+        );
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use acl::SendVerifier;
 use protocol::frame::Frame;
-use remoting::{FastPath, Outbox};
+use remoting::{Connection, FastPath, Outbox};
 use runtime::Boxed;
 
 use crate::handlers::authorize::allows_fast_path;
@@ -30,6 +30,7 @@ struct HeldSends {
 /// The fast path of one connection.
 pub(crate) struct ConnectionPath {
     cx: Arc<Context>,
+    connection: Connection,
     hosts: Hosts,
     verifier: Option<Box<SendVerifier>>,
     offset_responses: OffsetResponses,
@@ -47,13 +48,14 @@ pub(crate) struct ConnectionPath {
 }
 
 impl ConnectionPath {
-    pub(crate) fn new(cx: Arc<Context>, hosts: Hosts) -> Self {
+    pub(crate) fn new(cx: Arc<Context>, connection: Connection, hosts: Hosts) -> Self {
         let sends = cx.as_leader().map(|leader| FastSendPath::new(leader.sends.clone(), hosts));
         let forwarder = cx.upstream().cloned().map(Forwarder::new);
         let (verifier, offset_responses, resumed, held, has_held) = Default::default();
         let throttled = ThrottledResponses::default();
         Self {
             cx,
+            connection,
             hosts,
             throttled,
             verifier,
@@ -72,7 +74,7 @@ impl ConnectionPath {
         let context = &mut task::Context::from_waker(Waker::noop());
         while self.sends.as_mut().is_some_and(|it| it.pending.poll(context, out).is_ready()) {}
         if self.pending_sends() == 0 {
-            let next = Self::new(self.cx.latest().clone(), self.hosts);
+            let next = Self::new(self.cx.latest().clone(), self.connection.clone(), self.hosts);
             let previous = std::mem::replace(self, next);
             (self.offset_responses, self.throttled) =
                 (previous.offset_responses, previous.throttled);
@@ -173,7 +175,7 @@ impl FastPath for ConnectionPath {
             sends.serve(frames, read, skips_sends, out);
         }
         let latest = self.cx.latest();
-        frames.retain(|frame| !self.offset_responses.accept(latest, frame));
+        frames.retain(|frame| !self.offset_responses.accept(latest, &self.connection, frame));
         frames.extend(denied);
     }
 

@@ -31,7 +31,7 @@ const DIRECTORY_SINCE: u32 = 4;
 
 /// The number of listings for which a leader waits for its copy to fork.
 const CONTEST_LISTINGS: u32 = 3;
-/// The interval at which a leader writes if the bucket has another history, in ms. It is a quarter of
+/// The interval at which even an idle leader writes, in ms. It is a quarter of
 /// the time after which `hotfire tier delete-history` treats a history as unused.
 const HEARTBEAT_INTERVAL_MS: u64 = 6 * 3_600_000;
 
@@ -228,8 +228,7 @@ impl<'a> Reconciler<'a> {
     /// abandoned store. The next listing repeats a failed attempt.
     async fn record_heartbeat(&mut self, store: StoreId) {
         let now_ms = self.log.clock.now_ms();
-        let is_alone = self.tier.status.lock().other_histories.as_ref().is_some_and(Vec::is_empty);
-        let is_due = !is_alone && now_ms.abs_diff(self.heartbeat_ms) >= HEARTBEAT_INTERVAL_MS;
+        let is_due = now_ms.abs_diff(self.heartbeat_ms) >= HEARTBEAT_INTERVAL_MS;
         if is_due && self.record_id(store).await.is_ok() {
             self.heartbeat_ms = now_ms;
         }

@@ -167,7 +167,13 @@ async fn check_empty(
     let elsewhere = [&paths.commit_log, &paths.queues, &paths.index].into_iter().flatten();
     let directories: Vec<&String> = elsewhere.chain([&config.store.root]).collect();
     let names = kept.iter().flatten().filter_map(|path| path.rsplit('/').next());
-    let names: Vec<&str> = names.chain(["lost+found"]).collect();
+    // A volume that is mounted inside the root is checked as a directory of its own.
+    let mount = paths
+        .commit_log
+        .as_deref()
+        .filter(|path| path.ends_with("/commitlog"))
+        .map(|_| "commitlog");
+    let names: Vec<&str> = names.chain(mount).chain(["lost+found", "log-volume"]).collect();
     for directory in directories {
         let entries = match disk.list(directory).await {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use remoting::Connection;
 use state::{Change, GroupOffset, queue_key};
 
 use crate::base::Refusal;
@@ -27,9 +28,11 @@ pub(crate) async fn wait_for_received(pulls: &Pulls) {
 /// invalid, or this broker is a follower, which keeps the commit for its leader.
 pub(crate) fn queue(
     pulls: &Pulls,
+    connection: &Connection,
     queue: (&str, &str, i32),
     offset: i64,
 ) -> Result<Option<Ticket>, Refusal> {
+    pulls.rewinds.record_commit(connection, queue, offset);
     let (topic, group, id) = queue;
     let Some(log) = pulls.tables.log.as_ref().filter(|_| offset >= 0 && id >= 0) else {
         let key = queue_key(topic, group, id);

@@ -35,6 +35,8 @@ struct Resumed {
     checked_until: Monotonic,
     /// The connections that have pulled at a valid offset.
     connections: BTreeSet<u64>,
+    /// Whether the last commit is beyond `trusted_end`, and is not from one of `connections`.
+    may_have_stale_commit: bool,
     is_logged: bool,
 }
 
@@ -109,7 +111,7 @@ impl Rewinds {
         let current = |key| resumed.get(key).filter(|entry| entry.loss == loss);
         let trusted_end = match current(&consumer) {
             Some(entry) if now >= entry.checked_until => i64::MAX,
-            Some(entry) => entry.trusted_end.max(self.delivered_end(&group, pull.queue_offset)),
+            Some(entry) => self.delivered_end(entry, &group),
             None => self.recorded_end(&pull.topic, &consumer)?,
         };
         let trusted_end = trusted_end.max(self.replica.history().first_offset(queue) as i64);
@@ -132,6 +134,46 @@ impl Rewinds {
             }
         }
         None
+    }
+
+    /// Records the origin of a commit before it is queued. The former owner of a queue commits its
+    /// stale offset without another pull.
+    pub(crate) fn record_commit(
+        &self,
+        connection: &Connection,
+        queue: (&str, &str, i32),
+        offset: i64,
+    ) {
+        self.while_checked(queue, |entry, group| {
+            if entry.connections.contains(&connection.id()) {
+                entry.may_have_stale_commit = false;
+            } else {
+                entry.trusted_end = self.delivered_end(entry, group);
+                entry.may_have_stale_commit = offset > entry.trusted_end;
+            }
+        });
+    }
+
+    /// Returns the highest offset that an offset query may return. The new owner of a queue may
+    /// already be trusted, so its pull would not be moved back.
+    pub(crate) fn highest_start(&self, queue: (&str, &str, i32)) -> i64 {
+        let limit = self.while_checked(queue, |entry, _| {
+            entry.may_have_stale_commit.then_some(entry.trusted_end)
+        });
+        limit.flatten().unwrap_or(i64::MAX)
+    }
+
+    /// Calls `action` if the group's connections are still checked separately.
+    fn while_checked<T>(
+        &self,
+        (topic, group, queue_id): (&str, &str, i32),
+        action: impl FnOnce(&mut Resumed, &QueueKey) -> T,
+    ) -> Option<T> {
+        let loss = self.latest_loss()?;
+        let key = queue_key(topic, group, queue_id);
+        let mut resumed = self.resumed.lock();
+        let entry = resumed.get_mut(&key).filter(|entry| entry.loss == loss)?;
+        (self.replica.clock.monotonic() < entry.checked_until).then(|| action(entry, &key))
     }
 
     /// Trusts all offsets of a group that is new to a queue, or whose offset was reset.
@@ -167,11 +209,18 @@ impl Rewinds {
         unrecorded.into_iter().chain(recorded).min()
     }
 
-    /// Returns the offset up to which a new connection at `from` continues its group's progress.
-    fn delivered_end(&self, group: &QueueKey, from: i64) -> i64 {
+    /// Returns the offset up to which a new connection continues its group's progress. A pull alone
+    /// is no progress, because a consumer discards its result when it loses the queue.
+    fn delivered_end(&self, entry: &Resumed, group: &QueueKey) -> i64 {
         let pulled = positions::pulled(&self.replica.machine, group);
-        let committed = self.replica.state().offsets.committed.get_in(group).copied();
-        if pulled == Some(from) { from } else { pulled.min(committed).unwrap_or(0) }
+        let committed = self.committed(group).filter(|_| !entry.may_have_stale_commit);
+        entry.trusted_end.max(pulled.min(committed).unwrap_or(0))
+    }
+
+    /// Returns the group's last commit, which may not be applied yet.
+    fn committed(&self, group: &QueueKey) -> Option<i64> {
+        let queued = self.log.as_ref().and_then(|log| log.queued_offset(group));
+        queued.or_else(|| self.replica.state().offsets.committed.get_in(group).copied())
     }
 
     /// Undoes a stale commit, so that the next owner of the queue does not start there.
@@ -200,6 +249,7 @@ impl Rewinds {
             trusted_end,
             checked_until: self.replica.clock.monotonic() + PER_CONNECTION_TIME,
             connections: BTreeSet::new(),
+            may_have_stale_commit: self.committed(&consumer) > Some(trusted_end),
             is_logged: false,
         };
         let entry = resumed.entry(consumer.clone()).or_insert_with(new);

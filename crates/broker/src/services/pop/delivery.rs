@@ -405,7 +405,7 @@ impl Selection {
         count: usize,
         budget: &mut Budget,
     ) -> Result<(), Refusal> {
-        let mut next = self.update.next;
+        let mut next = self.update.next.max(pops.first_unreleased(&self.queue).await?);
         let mut new = read(pops, &self.queue, next, count as u64, budget.left(), filter).await?;
         if new.status == GetStatus::OffsetTooSmall {
             // Retention or a purge has deleted the next message, but later messages may exist.

@@ -63,6 +63,19 @@ impl PendingWork for Pops {
 }
 
 impl Pops {
+    /// Returns the first offset of `queue` that may get a new lease. A new leader can still have
+    /// segments that its predecessor has released, and deletes them without ending their leases.
+    pub(super) async fn first_unreleased(
+        &self,
+        queue: &store::QueueHandle,
+    ) -> Result<u64, Refusal> {
+        let start = self.store.log_start().unwrap_or(0);
+        if self.tier.is_some() || start <= self.store.min_offset().0 {
+            return Ok(0);
+        }
+        Ok(self.store.offsets_in(queue, start..start).await.map_err(Refusal::system)?.end)
+    }
+
     fn popping_groups(&self, topic: &str, queue_id: u32) -> Vec<String> {
         let offsets = &self.state().offsets;
         let mut groups = offsets.groups_of(topic);

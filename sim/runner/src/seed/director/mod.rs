@@ -721,13 +721,13 @@ impl Director {
             }
             News::Leads { node, held_to, round } => {
                 self.log(&node, "became leader");
-                if self.has_static_role(&node) && self.observer.watch().beyond_budget().is_none() {
-                    self.observer.became_master(&node);
-                }
                 if let Some((broker, _)) = self.broker_of(&node) {
                     self.recorder.record(What::Led { broker, node: node.name().to_owned(), round });
                 }
                 self.observer.fault(node.name(), Fault::Leads { held_to });
+                if self.has_static_role(&node) && self.observer.watch().beyond_budget().is_none() {
+                    self.observer.became_master(&node);
+                }
                 self.starting_masters.remove(&node);
                 // A leader that restarts and still leads keeps its original start time.
                 self.leading.entry(node.clone()).or_insert(self.control.now_true_ms());

@@ -22,11 +22,10 @@ use invariants::promise::Cluster;
 use sim::fault::clock;
 use sim_capsule::Mistake;
 
-use self::operator::Operator;
-pub(super) use self::rule::CLAIM;
+use self::operator::{Operator, Step};
+pub(super) use self::rule::{CLAIM, violation};
 pub(super) use self::site::Site;
 use super::director::Director;
-use crate::outcome::BrokenInvariant;
 
 /// The invariants that hold with any configuration: no message is invented or altered.
 const INVARIANTS: [&str; 5] = ["I1", "P1", "P2", "P5", "T3"];
@@ -44,30 +43,24 @@ pub(super) fn watch(cluster: Cluster) -> Watch {
 }
 
 /// Starts the brokers some days in the past, and creates the topics.
-pub(super) async fn install(
-    site: &mut Site,
-    director: &mut Director,
-) -> Result<(), BrokenInvariant> {
+pub(super) async fn install(site: &mut Site, director: &mut Director) -> Step {
     let mut operator = Operator::new(site, director, "install");
     for node in operator.site.brokers() {
         clock::jump(&operator.control, &node, -AGE_MS);
         operator.start(&node);
     }
-    operator.await_recovery().await.map_err(rule::violation)?;
-    commands::create_definitions(&mut operator).await.map_err(rule::violation)
+    operator.await_recovery().await?;
+    commands::create_definitions(&mut operator).await
 }
 
 /// Restarts the cluster in the present, and then makes and corrects each mistake of the plan.
-pub(super) async fn make_all(
-    site: &mut Site,
-    director: &mut Director,
-) -> Result<(), BrokenInvariant> {
+pub(super) async fn make_all(site: &mut Site, director: &mut Director) -> Step {
     let mut operator = Operator::new(site, director, "restart");
     for node in operator.site.brokers() {
         clock::repair(&operator.control, &node);
         operator.start(&node);
     }
-    operator.await_recovery().await.map_err(rule::violation)?;
+    operator.await_recovery().await?;
     for strike in site.plan.strikes.clone() {
         let Some(mistake) = strike.mistake.filter(|kind| *kind != Mistake::Restore) else {
             continue;
@@ -77,25 +70,31 @@ pub(super) async fn make_all(
         let node = operator.begin(&strike).await;
         match mistake {
             Mistake::Settings => settings::make(&mut operator, &node).await,
-            Mistake::Stores => stores::make(&mut operator, &node).await.map_err(rule::violation)?,
-            Mistake::Commands => {
-                commands::make(&mut operator, &node).await.map_err(rule::violation)?
-            }
+            Mistake::Stores => stores::make(&mut operator, &node).await?,
+            Mistake::Commands => commands::make(&mut operator, &node).await?,
             Mistake::Devices => devices::make(&mut operator, &node).await,
             other => unreachable!("{other:?} has no generator"),
         }
-        operator.await_recovery().await.map_err(rule::violation)?;
+        operator.await_recovery().await?;
+        rule::collect_set_aside(&mut operator).await?;
         operator.finish();
     }
     Ok(())
 }
 
 /// Applies the rule after the final read, and again after a restore if the plan has one.
-pub(super) async fn judge(site: &mut Site, director: &mut Director) -> Result<(), BrokenInvariant> {
-    rule::check(&mut Operator::new(site, director, "rule")).await.map_err(rule::violation)?;
+pub(super) async fn judge(site: &mut Site, director: &mut Director) -> Step {
+    let mut operator = Operator::new(site, director, "rule");
+    let readable = rule::readable(&mut operator, 0);
+    let recovered = if rule::is_complete(&operator, &readable) {
+        rule::Readable::new()
+    } else {
+        restore::recover_other_histories(&mut operator).await?
+    };
+    rule::check(&mut operator, &readable, recovered).await?;
     let restore = site.plan.strikes.iter().find(|strike| strike.mistake == Some(Mistake::Restore));
     let Some(strike) = restore.cloned() else { return Ok(()) };
     let mut operator = Operator::new(site, director, &strike.place.to_string());
     let node = operator.begin(&strike).await;
-    restore::make(&mut operator, &node).await.map_err(rule::violation)
+    restore::make(&mut operator, &node, readable).await
 }

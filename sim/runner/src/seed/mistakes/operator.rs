@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use hotfire_client::health::Kind;
+use hotfire_client::health::Finding;
 use hotfire_client::{Client, ClientConfig};
 use protocol::replication::FullStatus;
 use runtime::sync::{Either, race};
@@ -66,7 +66,12 @@ impl<'a> Operator<'a> {
         self.leader(&node).await.filter(|_| strike.at_leader).unwrap_or(node)
     }
 
+    fn consumers(&self) -> Vec<Node> {
+        self.control.nodes().into_iter().filter(|node| node.name().contains("-member-")).collect()
+    }
+
     pub(super) fn finish(mut self) {
+        self.consumers().iter().for_each(|consumer| self.control.resume(consumer));
         self.episode.period.end = self.control.now_true_ms();
         self.site.episodes.push(self.episode);
     }
@@ -120,6 +125,10 @@ impl<'a> Operator<'a> {
 
     /// Starts a broker whose file or store is wrong. Only its own acknowledgements may be set aside.
     pub(super) fn start_mistaken(&mut self, node: &Node, file: ConfigFile) {
+        let files = self.site.files.get(node).into_iter().chain([&file]);
+        self.episode
+            .names
+            .extend(files.filter_map(|file| file.get("brokerName")).map(str::to_owned));
         let advertised = file.parse(node).ok().and_then(|config| config.advertise?.parse().ok());
         self.episode
             .mistaken
@@ -223,13 +232,17 @@ impl<'a> Operator<'a> {
         self.director.log(node, &format!("has no master, so a slave is promoted: {result:?}"));
     }
 
-    /// In some episodes, keeps `node` down for a while, so that it lags when the mistake begins.
+    /// In some episodes, keeps `node` down for a while, so that it lags when the mistake begins. The
+    /// consumers may then pause, and return with their old offsets after the recovery.
     pub(super) async fn maybe_lag(&mut self, node: &Node) {
-        if self.rng.chance(0.4) {
+        if self.rng.chance(0.6) {
             self.director.log(node, "is down before the mistake");
             self.stop(node);
             self.sleep(Duration::from_secs(7)).await;
             self.start(node);
+            if self.rng.chance(0.7) {
+                self.consumers().iter().for_each(|consumer| self.control.pause(consumer));
+            }
         }
     }
 
@@ -248,7 +261,8 @@ impl<'a> Operator<'a> {
         }
         self.sleep(self.lasts - first_part + Duration::from_secs(1)).await;
         // The check itself can fail during a mistake.
-        self.episode.findings = self.findings().await.unwrap_or_default();
+        let findings = self.findings().await.unwrap_or_default();
+        self.episode.findings = findings.iter().map(|finding| finding.kind).collect();
         self.director
             .log(node, &format!("is corrected after the findings {:?}", self.episode.findings));
     }
@@ -263,13 +277,10 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Returns the kinds of finding that `cluster check` reports.
-    pub(super) async fn findings(&mut self) -> Step<Vec<Kind>> {
+    /// Returns the findings that `cluster check` reports.
+    pub(super) async fn findings(&mut self) -> Step<Vec<Finding>> {
         self.run(&|client| {
-            Box::pin(async move {
-                let findings = client.admin().check_cluster().await?.findings;
-                Ok(findings.iter().map(|finding| finding.kind).collect())
-            })
+            Box::pin(async move { Ok(client.admin().check_cluster().await?.findings) })
         })
         .await
     }

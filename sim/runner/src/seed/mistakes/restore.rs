@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use broker::RestoreOptions;
+use protocol::body::TierReport;
 use runtime::Boxed;
 use sim::Node;
 use sim::fault::wiped_disk;
@@ -11,19 +12,19 @@ use workloads::{Stage, settle};
 use super::commands::Misuse;
 use super::config_file::ConfigFile;
 use super::operator::{Attempt, Operator, Step};
+use super::rule::{self, Readable};
+use super::settings;
 use super::site::address;
 use super::staging::Staging;
-use super::{rule, settings};
 use crate::seed::config::lay_credentials;
 
 const STARTUP_TIME: Duration = Duration::from_secs(40);
 
 /// Checks that the corrected broker serves every message that the broker name of `node` has served.
-pub(super) async fn make(operator: &mut Operator<'_>, node: &Node) -> Step {
+pub(super) async fn make(operator: &mut Operator<'_>, node: &Node, mut expected: Readable) -> Step {
     let mut options = RestoreOptions::default();
-    options.store_id = await_backup(operator, node).await?.parse().ok();
+    options.store_id = await_backup(operator, node).await?.store_id.and_then(|id| id.parse().ok());
     options.take_over = operator.site.plan.tier.as_ref().is_some_and(|tier| tier.takes_over);
-    let mut expected = rule::readable(operator, 0);
     expected.retain(|_, name| name == operator.site.broker(node).name());
     operator.site.brokers().iter().for_each(|broker| operator.stop(broker));
 
@@ -62,15 +63,7 @@ pub(super) async fn make(operator: &mut Operator<'_>, node: &Node) -> Step {
         operator.start_with(&machine, correct);
         operator.sleep(STARTUP_TIME).await;
     }
-    let first_event = operator.director.observer.watch().history().events().len();
-    let stage = Stage { namesrv: staging.namesrv, ..operator.director.stage(&staging.node) };
-    let topics = operator.site.topics();
-    let read = async move {
-        let result = settle::read_back(&stage, &topics, STARTUP_TIME).await;
-        result.map_err(|stuck| format!("the restored broker cannot be read: {}", stuck[0]).into())
-    };
-    operator.run_on(&staging.node, Box::pin(read)).await?;
-    let restored = rule::readable(operator, first_event);
+    let restored = read_back(operator, &staging).await?;
     expected.retain(|id, _| !restored.contains_key(id));
     match expected.keys().next() {
         Some(id) => {
@@ -80,17 +73,56 @@ pub(super) async fn make(operator: &mut Operator<'_>, node: &Node) -> Step {
     }
 }
 
-/// Waits until the backup contains the whole log, and returns its store id.
-async fn await_backup(operator: &mut Operator<'_>, node: &Node) -> Step<String> {
+/// Follows the manual to recover the other histories that the leaders report, and returns their messages.
+pub(super) async fn recover_other_histories(operator: &mut Operator<'_>) -> Step<Readable> {
+    let mut recovered = Readable::new();
+    let mut nodes = operator.site.brokers();
+    nodes.retain(|node| operator.site.bucket.is_some() && operator.site.broker(node).id == 0);
+    for node in &nodes {
+        for id in await_backup(operator, node).await?.other_histories.unwrap_or_default() {
+            let staging = Staging::start(operator);
+            let machine = operator.spare();
+            let file = staging.file_like(operator, node);
+            let mut options = RestoreOptions::default();
+            options.store_id = id.parse().ok();
+            let result =
+                operator.run_on(&machine, command(operator, &machine, &file, options)).await;
+            operator.director.log(&machine, &format!("recovered the history {id}: {result:?}"));
+            operator.start_with(&machine, file);
+            operator.sleep(STARTUP_TIME).await;
+            // The rule fails if a history that cannot be read had an acknowledged message.
+            recovered.extend(read_back(operator, &staging).await.unwrap_or_default());
+            operator.stop(&machine);
+        }
+    }
+    Ok(recovered)
+}
+
+async fn read_back(operator: &mut Operator<'_>, staging: &Staging) -> Step<Readable> {
+    let first_event = operator.director.observer.watch().history().events().len();
+    let stage =
+        Stage { namesrv: staging.namesrv.clone(), ..operator.director.stage(&staging.node) };
+    let topics = operator.site.topics();
+    let read = async move {
+        let result = settle::read_back(&stage, &topics, STARTUP_TIME).await;
+        result.map_err(|stuck| format!("the restored broker cannot be read: {}", stuck[0]).into())
+    };
+    operator.run_on(&staging.node, Box::pin(read)).await?;
+    Ok(rule::readable(operator, first_event))
+}
+
+/// Waits until the backup contains the whole log, and returns the leader's report.
+async fn await_backup(operator: &mut Operator<'_>, node: &Node) -> Step<TierReport> {
     let leader = operator.leader(node).await.unwrap_or(node.clone());
     operator
         .repeat(&|client| {
             let address = address(&leader);
             Box::pin(async move {
                 let report = client.admin().tier_status(&address, false).await?;
-                let store_id =
-                    report.store_id.clone().filter(|_| report.backed_up_to >= Some(report.log_end));
-                Ok(store_id.ok_or(format!("the backup did not catch up: {report:?}"))?)
+                if report.backed_up_to < Some(report.log_end) {
+                    return Err(format!("the backup did not catch up: {report:?}").into());
+                }
+                Ok(report)
             })
         })
         .await

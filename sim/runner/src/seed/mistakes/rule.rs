@@ -22,7 +22,10 @@ pub(crate) const CLAIM: (&str, &str) = (
      delivered, or set aside and reported.",
 );
 
-pub(super) fn violation(details: String) -> BrokenInvariant {
+/// The messages that a read has returned, each with its broker name.
+pub(super) type Readable = BTreeMap<Identity, String>;
+
+pub(crate) fn violation(details: String) -> BrokenInvariant {
     BrokenInvariant {
         id: CLAIM.0.to_owned(),
         sentence: CLAIM.1.to_owned(),
@@ -31,8 +34,8 @@ pub(super) fn violation(details: String) -> BrokenInvariant {
     }
 }
 
-/// Returns the messages that were read back from the event `first` on, each with its broker name.
-pub(super) fn readable(operator: &mut Operator<'_>, first: usize) -> BTreeMap<Identity, String> {
+/// Returns the messages that were read back from the event `first` on.
+pub(super) fn readable(operator: &mut Operator<'_>, first: usize) -> Readable {
     operator.director.observer.catch_up();
     let mut readable = BTreeMap::new();
     for event in &operator.director.observer.watch().history().events()[first..] {
@@ -44,32 +47,47 @@ pub(super) fn readable(operator: &mut Operator<'_>, first: usize) -> BTreeMap<Id
     readable
 }
 
+/// Records the messages that `cluster check` lets the operator recover after the current mistake.
+pub(super) async fn collect_set_aside(operator: &mut Operator<'_>) -> Step {
+    let mut set_aside = Vec::new();
+    let findings = operator.findings().await?;
+    for node in operator.site.brokers() {
+        // The finding must name the directory in its command.
+        let is_reported = |path: &str| {
+            let own = findings
+                .iter()
+                .filter(|finding| finding.broker == operator.site.broker(&node).name());
+            let mut words = own.flat_map(|finding| finding.fix.split([' ', '`']));
+            words.any(|word| word.contains("set-aside/") && path.starts_with(word))
+        };
+        let mut files = operator.control.hidden_files(&node);
+        files.retain(|path, _| is_reported(path));
+        set_aside.extend(messages(files));
+    }
+    if operator.episode.findings.contains(&Finding::SeveralMasters) {
+        let disks =
+            operator.episode.copies.iter().map(|node| operator.control.disk_image(node).cache);
+        set_aside.extend(disks.flat_map(messages));
+    }
+    operator.episode.set_aside = set_aside;
+    Ok(())
+}
+
+/// Returns true if every acknowledged message is among the `readable` messages.
+pub(super) fn is_complete(operator: &Operator<'_>, readable: &Readable) -> bool {
+    let acknowledged = acknowledged(operator.director.observer.watch().history());
+    acknowledged.iter().all(|(sent, _)| readable.contains_key(&sent.id))
+}
+
 /// Checks the messages, their delivery, and the created topics and groups after the final read.
-pub(super) async fn check(operator: &mut Operator<'_>) -> Step {
-    let readable = readable(operator, 0);
-    let mut set_aside = BTreeSet::new();
-    if operator.findings().await?.contains(&Finding::DataSetAside) {
-        set_aside.extend(
-            operator
-                .site
-                .brokers()
-                .iter()
-                .flat_map(|node| messages(operator.control.hidden_files(node))),
-        );
-    }
-    for episode in operator
-        .site
-        .episodes
-        .iter()
-        .filter(|episode| episode.findings.contains(&Finding::SeveralMasters))
-    {
-        set_aside.extend(
-            episode
-                .copies
-                .iter()
-                .flat_map(|node| messages(operator.control.disk_image(node).cache)),
-        );
-    }
+/// `recovered` are the messages of the other histories in the bucket.
+pub(super) async fn check(
+    operator: &mut Operator<'_>,
+    readable: &Readable,
+    recovered: Readable,
+) -> Step {
+    let mut set_aside = BTreeSet::from_iter(recovered.into_keys());
+    set_aside.extend(operator.site.episodes.iter().flat_map(|episode| &episode.set_aside));
     let history = operator.director.observer.watch().history();
     let acknowledged = acknowledged(history);
     operator.director.kept_checks = acknowledged.len() as u64;
@@ -91,9 +109,9 @@ pub(super) async fn check(operator: &mut Operator<'_>) -> Step {
             sent.placed()
         ));
     }
-    let kept =
-        acknowledged.iter().map(|(sent, _)| *sent).filter(|sent| readable.contains_key(&sent.id));
+    let kept = history.all_sent().filter(|sent| readable.contains_key(&sent.id));
     check_delivery(history, &Vec::from_iter(kept))?;
+    check_replicas(operator)?;
     check_definitions(operator).await
 }
 
@@ -123,14 +141,38 @@ fn is_from_mistaken(episode: &Episode, sent: &Sent, at_ms: u64) -> bool {
         .placed()
         .and_then(|placed| u32::from_str_radix(placed.offset_message_id.get(..8)?, 16).ok());
     let host = host.map(|bits| Ipv4Addr::from(bits).into());
+    let name = sent.placed().map(|placed| placed.queue.broker_name.as_str()).unwrap_or_default();
+    let is_own_commit =
+        sent.kind == Kind::Half && episode.names.iter().any(|own| name.starts_with(own));
     episode.period.contains(&at_ms)
-        && episode.mistaken.iter().any(|address| sent.kind == Kind::Half || Some(*address) == host)
+        && (is_own_commit || host.is_some_and(|host| episode.mistaken.contains(&host)))
 }
 
 /// Returns the messages in the CommitLog segments among `files`.
 fn messages(files: DiskImage) -> impl Iterator<Item = Identity> {
     let records = files.into_iter().flat_map(|file| LogScan::of(&[file].into()).records);
     records.filter_map(|record| record.id)
+}
+
+/// Checks that a failover would lose nothing, because all replicas have the same records.
+fn check_replicas(operator: &Operator<'_>) -> Step {
+    let mut first_copies = BTreeMap::new();
+    for node in operator.site.brokers() {
+        let log = LogScan::of(&operator.control.disk_image(&node).cache);
+        if !log.is_valid() {
+            return Err(format!("the log of {node} is corrupt at offset {}", log.end));
+        }
+        for record in log.records {
+            let key = (operator.site.broker(&node).name(), record.address);
+            if *first_copies.entry(key).or_insert(record.bytes.clone()) != record.bytes {
+                return Err(format!(
+                    "{node} differs from its replicas at offset {}",
+                    record.address
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Checks that each group has received the `kept` messages that match its subscription.
@@ -159,16 +201,15 @@ fn check_delivery(history: &History, kept: &[&Sent]) -> Step {
     Ok(())
 }
 
-/// Checks the topics and groups that were created while all brokers had their own files and stores.
+/// Checks the topics and groups that were created while their brokers had the right files and stores.
 async fn check_definitions(operator: &mut Operator<'_>) -> Step {
     let mut created = Vec::new();
     for event in operator.director.observer.watch().history().events() {
+        let What::Created { broker_name, table, name } = &event.what else { continue };
         let is_during = |episode: &Episode| {
-            !episode.mistaken.is_empty() && episode.period.contains(&event.at_ms)
+            episode.names.contains(broker_name) && episode.period.contains(&event.at_ms)
         };
-        if let What::Created { broker_name, table, name } = &event.what
-            && !operator.site.episodes.iter().any(is_during)
-        {
+        if !operator.site.episodes.iter().any(is_during) {
             created.push((broker_name.clone(), matches!(table, Table::Topics), name.clone()));
         }
     }

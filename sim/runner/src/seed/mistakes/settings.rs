@@ -40,7 +40,7 @@ const OUTDATED_TEXTS: &[(&str, &str)] = &[
 const NOT_GENERATED: &[(&[&str], &str)] = &[
     (
         &["storePath", "storeCheckpoint", "abortFile"],
-        "a wrong path selects a wrong or empty store, which `stores.rs` generates",
+        "the binary resolves the paths on the real machine; `stores.rs` confuses whole stores",
     ),
     (
         &["rocketmqHome", "clusterSecretFile", "tierCaFile"],

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use hotfire_client::health::Kind;
+use invariants::identity::Identity;
 use sim::{Bucket, Control, Node};
 use sim_capsule::{BrokerPlan, Plan};
 
@@ -18,10 +19,14 @@ pub(super) struct Episode {
     pub(super) period: std::ops::Range<u64>,
     /// The addresses that the brokers with a wrong file or store have advertised.
     pub(super) mistaken: BTreeSet<IpAddr>,
+    /// The broker names that those brokers had or should have had.
+    pub(super) names: BTreeSet<String>,
     /// The machines with a copy of a store, which is no longer part of the cluster.
     pub(super) copies: Vec<Node>,
     /// The findings of `cluster check` during the mistake.
     pub(super) findings: Vec<Kind>,
+    /// The messages that were outside the log and reported after the correction.
+    pub(super) set_aside: Vec<Identity>,
 }
 
 /// The production cluster.

@@ -12,7 +12,7 @@ use super::staging::Staging;
 /// Makes a mistake with the store of `node`. A single broker has no token for an empty disk, and cannot
 /// distinguish another cluster's store with the same names from a replaced disk.
 pub(super) async fn make(operator: &mut Operator<'_>, node: &Node) -> Step {
-    let kinds = if operator.site.broker(node).replication.is_alone() { 3 } else { 8 };
+    let kinds = if operator.site.broker(node).replication.is_alone() { 3 } else { 9 };
     match operator.rng.below(kinds) {
         0 => swap_within_cluster(operator, node).await,
         1 => start_copy(operator, node, true).await,
@@ -49,7 +49,7 @@ async fn attach_foreign_store(operator: &mut Operator<'_>, node: &Node) -> Step 
     swap(operator, node, &owner);
     operator.correct(std::slice::from_ref(node));
     let log = LogScan::of(&operator.control.disk_image(&owner).cache);
-    lost.retain(|record| record.is_queued() && record.address >= log.start);
+    lost.retain(|record| record.is_queued());
     lost.retain(|record| log.records.iter().all(|kept| kept.bytes != record.bytes));
     match lost.len() {
         0 => Ok(()),
@@ -103,7 +103,9 @@ async fn switch_on_replaced(operator: &mut Operator<'_>, node: &Node) -> Step {
     let is_pair = operator.site.broker(node).replication == Replication::SyncMaster;
     if let Some(master) = operator.leader(node).await.filter(|_| is_pair) {
         let successor = operator.pick_other(operator.site.replicas(node), &master);
+        operator.maybe_lag(&successor).await;
         operator.stop(&master);
+        operator.sleep(Duration::from_secs(1)).await;
         operator.promote(&successor).await;
         operator.sleep(operator.lasts).await;
         operator.report(&master, "replaced_store", "it returns while its successor is down");
