@@ -18,6 +18,7 @@ use store::QueueHandle;
 
 use super::lost_tail::{LostTail, is_exempt};
 use super::positions;
+use super::pull::COMMIT_OFFSET;
 use crate::log::{Replica, StateLog};
 use crate::services::clients::registry::ClientRegistry;
 
@@ -126,9 +127,12 @@ impl Rewinds {
             // The last pull that this replica served may precede the loss.
             positions::record_pull(&self.replica.machine, group.clone(), pull.queue_offset);
         }
+        let carries_last_commit = pull.sys_flag & COMMIT_OFFSET != 0
+            && self.committed(&group) == Some(pull.commit_offset);
         // A broadcast consumer is known only by its group until its heartbeat arrives.
         for key in [consumer, group] {
             let entry = self.resume(&mut resumed, key, loss, trusted_end);
+            entry.may_have_stale_commit &= !carries_last_commit;
             if now < entry.checked_until {
                 entry.connections.insert(connection.id());
             }
