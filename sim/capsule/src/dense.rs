@@ -67,7 +67,7 @@ const CATCH_UP_RATE: u64 = 32 << 10;
 /// The share of the seeds in which the log I/O of every replica is slow throughout the faults.
 const SLOW_LOGS_SHARE: f64 = 0.08;
 /// The share of the single brokers whose disk is a few segments above the ratio for forced deletion.
-const TIGHT_DISK_SHARE: f64 = 0.4;
+const TIGHT_DISK_SHARE: f64 = 0.6;
 /// The share of the seeds whose faults end after a random episode.
 const EARLY_STOP_SHARE: f64 = 0.3;
 
@@ -230,6 +230,8 @@ pub(crate) fn add_tight_disk(plan: &mut Plan, rng: &Rng) {
         broker.kept_ms = None;
         fill.bytes = 36 * broker.segment_size;
         fill.percent = 86 + rng.below(4);
+        // The cleanup needs a few seconds without a crash.
+        plan.strikes.retain(|strike| !(at..at + lasts / 2).contains(&strike.at));
         plan.strikes.push(fill);
     }
 }
