@@ -80,7 +80,7 @@ pub fn advertised_port(settings: &Settings, key: &str) -> Option<u16> {
 /// Cluster traffic that a broker's configuration leaves unauthenticated.
 #[non_exhaustive]
 pub struct OpenTraffic {
-    /// What an unauthenticated peer can do, and why.
+    /// The risk from an unauthenticated peer, and its cause.
     pub problem: String,
     /// The change that closes the traffic.
     pub remedy: &'static str,

@@ -25,7 +25,7 @@ use crate::base::success;
 use crate::handlers::context::Context;
 use crate::handlers::offsets::begin_commit;
 use crate::services::consume::commit::{self, QUERY_WAIT_MAX};
-use crate::services::consume::pull::COMMIT_OFFSET;
+use crate::services::consume::positions::COMMIT_OFFSET;
 
 /// The responses to a connection's commits and queries that wait for the log, in arrival order.
 #[derive(Default)]

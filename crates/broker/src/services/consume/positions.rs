@@ -4,6 +4,9 @@ use state::{QueueKey, queue_key};
 
 use crate::log::Machine;
 
+/// The `sysFlag` bit that requests a commit of the pull's `commitOffset`.
+pub(crate) const COMMIT_OFFSET: i32 = 1;
+
 /// Returns the target of the queue's pending reset to the first caller only, which must then append
 /// the end of the reset to the log.
 pub(crate) fn take_reset(machine: &Machine, topic: &str, group: &str, id: i32) -> Option<i64> {

@@ -17,14 +17,13 @@ use crate::base::counters::statistics::Statistics;
 use crate::base::{BrokerConfig, Permit, Refusal};
 use crate::services::admission::{DELIVERABLE_LEN_MAX, SEE_FAQ};
 use crate::services::clients::registry::ClientRegistry;
+use crate::services::consume::positions::COMMIT_OFFSET;
 use crate::services::consume::{Pulls, filtered_read};
 use crate::services::queues::{
     CATCH_UP_WAIT_MAX, await_acknowledged, explain_failed_read, still_recovering,
 };
 use crate::services::subscription::{Filter, allowed};
 
-/// The `sysFlag` bit that requests a commit of the pull's `commitOffset`.
-pub(crate) const COMMIT_OFFSET: i32 = 1;
 /// The `sysFlag` bit that allows the request to be held until a message arrives.
 const SUSPEND: i32 = 2;
 /// The `sysFlag` bit that is set if the header carries the filter expression.

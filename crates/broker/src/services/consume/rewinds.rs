@@ -17,8 +17,7 @@ use state::{Change, QueueKey, TailChange, queue_key};
 use store::QueueHandle;
 
 use super::lost_tail::{LostTail, is_exempt};
-use super::positions;
-use super::pull::COMMIT_OFFSET;
+use super::positions::{self, COMMIT_OFFSET};
 use crate::log::{Replica, StateLog};
 use crate::services::clients::registry::ClientRegistry;
 
