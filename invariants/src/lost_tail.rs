@@ -32,7 +32,7 @@ pub(crate) struct LostTail {
     pub(crate) ends: BTreeMap<QueueKey, u64>,
 }
 
-/// The declarations of all brokers, including those that were truncated.
+/// The declarations of all brokers, including truncated declarations.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LostTails {
     /// The declarations by broker name, writer and the log offset at which the writer's role began.

@@ -11,7 +11,7 @@ use crate::scenario::{Flush, Group, Run, Scenario};
 const TOPOLOGIES: &[(Feature, u64)] = &[(Single, 15), (SyncPair, 25), (Raft3, 60)];
 
 /// The share of the replicated clusters whose other broker name is replicated too.
-const TWIN_SHARE: f64 = 0.15;
+const BOTH_SHARE: f64 = 0.15;
 
 const WORKLOADS: &[WorkloadRow] = &[
     (
@@ -48,8 +48,8 @@ pub(super) fn generate(name: &str, rng: &Rng) -> Scenario {
         | Group::Raft { flush, .. }) = group;
         *flush = Flush::Sync;
     }
-    match cluster.groups.first().cloned().filter(|_| rng.stream("twin").chance(TWIN_SHARE)) {
-        Some(twin) => cluster.groups.push(twin),
+    match cluster.groups.first().cloned().filter(|_| rng.stream("both").chance(BOTH_SHARE)) {
+        Some(group) => cluster.groups.push(group),
         None => cluster.brokers = Some(exactly(cluster.alone().low + 1)),
     }
     cluster.topics = Some(span(1, 2));

@@ -58,7 +58,7 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// Begins the episode of `strike`, and returns its target.
+    /// Begins the episode of a mistake, and returns its target.
     pub(super) async fn begin(&mut self, strike: &Strike) -> Node {
         self.lasts = strike.lasts;
         self.episode.period.start = self.control.now_true_ms();

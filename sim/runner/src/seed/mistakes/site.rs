@@ -12,7 +12,7 @@ use super::config_file::ConfigFile;
 use crate::seed::config::{BROKER_PORT, namesrv_addresses};
 use crate::seed::tier::Tier;
 
-/// One mistake, from its start until the cluster has recovered.
+/// One mistake and the recovery from it.
 #[derive(Default)]
 pub(super) struct Episode {
     /// The true time, in ms.
