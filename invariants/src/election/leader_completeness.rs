@@ -29,14 +29,8 @@ impl Invariant for LeaderCompleteness {
     fn on_response(&mut self, _model: &Model<'_>, event: &Event, found: &mut Found) {
         let What::Stands { broker, standing, .. } = &event.what else { return };
         let seen = self.seen.entry(broker.clone()).or_default();
-        // A follower reports the epoch at its log end, but shows what the newest leader has committed.
-        // That can include records which a leader in between lacked.
-        let newest = seen.iter().map(|(other, _)| other.round).max().unwrap_or(0);
-        let superseded = standing.round..if standing.leads { standing.round } else { newest };
         // A partitioned replica may report an older term after a newer term was observed.
-        for (other, index) in seen.iter().filter(|(other, _)| {
-            other.round != standing.round && !superseded.contains(&other.round)
-        }) {
+        for (other, index) in seen.iter().filter(|(other, _)| other.round != standing.round) {
             let (earlier, later) =
                 if other.round < standing.round { (other, standing) } else { (standing, other) };
             if earlier.round == 0 && later.start == 0 {
