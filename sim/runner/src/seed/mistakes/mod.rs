@@ -2,7 +2,7 @@
 //!
 //! The operator makes one mistake at a time, corrects it, and waits until every replica is whole. One
 //! rule judges the run (`rule.rs`). An inventory is a module with a function `make`, a variant of
-//! [`Mistake`] and a weight in `sim-capsule`.
+//! [`Mistake`] and a weight in `INVENTORIES`.
 
 mod commands;
 mod config_file;
