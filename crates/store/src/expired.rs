@@ -16,6 +16,7 @@ use crate::commit_log::CommitLog;
 use crate::consume_queue::{Queue, Queues};
 use crate::deleted::{QueueStarts, entries};
 use crate::error::if_exists;
+use crate::queue_boundary::{is_expired_before, verified_first_at};
 
 /// The queue offsets that the messages before a log offset have used.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,12 +43,17 @@ impl ExpiredOffsets {
     }
 
     /// Moves these offsets forward to `position`, which must be dispatched.
-    pub(crate) async fn advance(&mut self, position: u64, queues: &Queues) -> io::Result<()> {
+    pub(crate) async fn advance(
+        &mut self,
+        position: u64,
+        log: &CommitLog,
+        queues: &Queues,
+    ) -> io::Result<()> {
         if position <= self.position {
             return Ok(());
         }
         for queue in queues.all() {
-            if let Some(next) = next_offset_at(&queue, position).await? {
+            if let Some(next) = next_offset_at(log, &queue, position).await? {
                 self.set(queue.topic(), queue.queue_id(), next);
             }
         }
@@ -57,12 +63,18 @@ impl ExpiredOffsets {
 
     /// Returns the queues that have a message at or after `position` with an offset that is listed
     /// as used. The replica that listed the offset does not serve that message.
-    pub(crate) async fn conflicts(&self, queues: &Queues) -> io::Result<Vec<(String, u32)>> {
+    pub(crate) async fn conflicts(
+        &self,
+        log: &CommitLog,
+        queues: &Queues,
+    ) -> io::Result<Vec<(String, u32)>> {
         let mut conflicts = Vec::new();
         for (topic, queue_id, next) in entries(&self.topics) {
             let Some(queue) = queues.find(topic, queue_id) else { continue };
             let end = next.min(queue.dispatched().reached());
-            if end > queue.min_offset() && queue.first_at(self.position, end).await? < end {
+            if end > queue.min_offset()
+                && verified_first_at(log, &queue, self.position, end).await? < end
+            {
                 conflicts.push((topic.to_owned(), queue_id));
             }
         }
@@ -160,13 +172,17 @@ impl ExpiredTable {
         queues: &Queues,
     ) -> io::Result<ExpiredOffsets> {
         let mut state = self.state.lock().await;
-        state.advance(log.min_offset(), queues).await?;
+        state.advance(log.min_offset(), log, queues).await?;
         let mut offsets = state.offsets.clone();
         // A rebuild can have restored messages whose offsets were assigned twice.
         for (topic, offsets) in &mut offsets.topics {
             for (queue_id, next) in offsets {
                 let queue = queues.get(topic, *queue_id);
                 if queue.dispatched().reached() > 0 {
+                    // At startup, a corrupt entry of an expired message lowers the minimum offset.
+                    if is_expired_before(log, &queue, *next).await? {
+                        queue.raise_min(*next);
+                    }
                     *next = queue.min_offset().min(*next);
                 }
             }
@@ -177,16 +193,21 @@ impl ExpiredTable {
     /// Saves the offsets at the current start of the log. Call this before queue files are removed.
     pub(crate) async fn save(&self, log: &CommitLog, queues: &Queues) -> io::Result<()> {
         let mut state = self.state.lock().await;
-        state.advance(log.min_offset(), queues).await?;
+        state.advance(log.min_offset(), log, queues).await?;
         self.write(&mut state).await
     }
 
     /// Saves the offsets at both ends of the first segment, before retention deletes that segment.
-    pub(crate) async fn save_around(&self, segment: Range<u64>, queues: &Queues) -> io::Result<()> {
+    pub(crate) async fn save_around(
+        &self,
+        segment: Range<u64>,
+        log: &CommitLog,
+        queues: &Queues,
+    ) -> io::Result<()> {
         let mut state = self.state.lock().await;
-        state.advance(segment.start, queues).await?;
+        state.advance(segment.start, log, queues).await?;
         let mut next = state.offsets.clone();
-        next.advance(segment.end, queues).await?;
+        next.advance(segment.end, log, queues).await?;
         (state.next, state.is_dirty) = (Some(next), true);
         self.write(&mut state).await
     }
@@ -225,12 +246,17 @@ impl ExpiredTable {
 
 impl State {
     /// Reads the offsets at `log_start` from the queues, unless they are known.
-    async fn advance(&mut self, log_start: u64, queues: &Queues) -> io::Result<()> {
+    async fn advance(
+        &mut self,
+        log_start: u64,
+        log: &CommitLog,
+        queues: &Queues,
+    ) -> io::Result<()> {
         if self.offsets.position == log_start {
             return Ok(());
         }
         for queue in queues.all() {
-            if let Some(next) = next_offset_at(&queue, log_start).await? {
+            if let Some(next) = next_offset_at(log, &queue, log_start).await? {
                 self.offsets.set(queue.topic(), queue.queue_id(), next);
                 queue.raise_min(next);
             }
@@ -242,12 +268,12 @@ impl State {
 
 /// Returns the offset after the queue's last entry before `log_start`, if its files determine that
 /// offset. The minimum offset would not do, because it also passes deleted and corrupt records.
-async fn next_offset_at(queue: &Queue, log_start: u64) -> io::Result<Option<u64>> {
+async fn next_offset_at(log: &CommitLog, queue: &Queue, log_start: u64) -> io::Result<Option<u64>> {
     let end = queue.end();
     if queue.has_no_files() || queue.min_offset() > end {
         return Ok(None);
     }
-    let next = queue.first_at(log_start, end).await?;
+    let next = verified_first_at(log, queue, log_start, end).await?;
     let Some(last) = next.checked_sub(1) else { return Ok(None) };
     let last = queue.entry(last).await?;
     Ok(last.is_some_and(|last| !last.is_filler() && last.physical < log_start).then_some(next))

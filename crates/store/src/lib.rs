@@ -46,6 +46,7 @@ pub mod inspect;
 mod layout;
 mod log_volume;
 mod quarantine;
+mod queue_boundary;
 mod rebuild_entry;
 mod recovery;
 mod recovery_watch;

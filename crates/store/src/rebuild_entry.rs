@@ -122,7 +122,7 @@ async fn between_neighbours(
 }
 
 /// Returns the log range of the record at `queue_offset`, if its entry points to it correctly.
-async fn record_of(
+pub(crate) async fn record_of(
     log: &CommitLog,
     queue: &Queue,
     queue_offset: u64,

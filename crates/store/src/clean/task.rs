@@ -351,7 +351,7 @@ impl Cleaner {
             return Err(closed.to_string());
         }
         if let Err(error) =
-            self.expired.save_around(segment.base..segment.end(), &self.queues).await
+            self.expired.save_around(segment.base..segment.end(), &self.log, &self.queues).await
         {
             // A full disk must not prevent the deletion. The queue files have the offsets too.
             tracing::warn!(%error, "failed to save expired.json before deleting a segment");

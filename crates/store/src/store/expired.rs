@@ -14,7 +14,9 @@ impl Store {
     /// Returns an error if a ConsumeQueue cannot be read.
     pub async fn expired_offsets(&self, peer_start: u64) -> io::Result<ExpiredOffsets> {
         let mut offsets = self.0.cleaner.expired.current(&self.0.log, &self.0.queues).await?;
-        offsets.advance(peer_start.min(self.dispatched().reached()), &self.0.queues).await?;
+        offsets
+            .advance(peer_start.min(self.dispatched().reached()), &self.0.log, &self.0.queues)
+            .await?;
         Ok(offsets)
     }
 
@@ -54,7 +56,7 @@ impl Store {
         theirs: &ExpiredOffsets,
     ) -> io::Result<Vec<(String, u32)>> {
         self.caught_up().await.map_err(io::Error::other)?;
-        theirs.conflicts(&self.0.queues).await
+        theirs.conflicts(&self.0.log, &self.0.queues).await
     }
 
     /// Continues each empty queue at its offset in `starts`, until the store is reopened.

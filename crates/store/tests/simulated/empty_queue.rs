@@ -106,6 +106,38 @@ fn queue_without_files_recovers_its_offsets_from_the_log() {
     }
 }
 
+#[test]
+fn corrupt_entry_does_not_shift_the_expired_offsets() {
+    let expired_with = |corrupt: Option<u64>, is_expired: bool| {
+        let world = World::new(3);
+        let node = world.node("broker");
+        let corrupt_if = |is_due: bool| {
+            let Some(offset) = corrupt.filter(|_| is_due) else { return };
+            let file = format!("{QUEUE}/{:020}", offset / 20 * 400);
+            assert!(fault::bit_rot::flip(&world, &node, &file, (offset % 20 * 20, 3)));
+        };
+        world.block_on(async {
+            let store = open(&world, &node, expiring()).await.unwrap();
+            fill(&store, &store.queue("Orders", 0), 40).await;
+            world.sleep(KEPT / 2).await;
+            corrupt_if(!is_expired);
+            world.sleep(KEPT).await;
+            corrupt_if(is_expired);
+            world.kill(&node);
+            world.restart(&node);
+            let store = open(&world, &node, expiring()).await.unwrap();
+            store.caught_up().await.unwrap();
+            store.expired_offsets(0).await.unwrap().topics["Orders"][&0]
+        })
+    };
+    let next = expired_with(None, false);
+    for corrupt in [20, next - 5, next - 1, next] {
+        for is_expired in [false, true] {
+            assert_eq!(expired_with(Some(corrupt), is_expired), next, "{corrupt} {is_expired}");
+        }
+    }
+}
+
 /// Regression test. The binary search for the minimum offset hit a corrupt entry that pointed below
 /// the log, and treated all earlier messages as deleted.
 #[test]
