@@ -9,8 +9,7 @@ use serde::Deserialize;
 
 use crate::disk::{QueueKey, Record};
 
-/// How long after a group has resumed its other connections can still be moved back, in ms. It is
-/// the broker's 120 s and a client's timeout.
+/// How long after a record of a group's progress a replica can know of later progress, in ms.
 const RESUME_MS: u64 = 150_000;
 
 #[derive(Deserialize)]
@@ -18,7 +17,12 @@ const RESUME_MS: u64 = 150_000;
 enum Change {
     Stage { loss: u64, topic: String, ends: Vec<(u32, u64)> },
     Add { loss: u64 },
-    Resume { consumer: (String, u32) },
+    Resume { consumers: Vec<((String, u32), Progress)> },
+}
+
+#[derive(Deserialize)]
+struct Progress {
+    end: u64,
 }
 
 /// One leader's declaration that its log may lack a tail.
@@ -37,8 +41,8 @@ pub(crate) struct LostTail {
 pub(crate) struct LostTails {
     /// The declarations by broker name, writer and the log offset at which the writer's role began.
     pub(crate) declared: BTreeMap<(String, String, u64), LostTail>,
-    /// The true times at which a consumer resumed in each queue.
-    resumed: BTreeMap<MessageQueue, Vec<u64>>,
+    /// The true time and the offset of each record of a consumer's progress, by queue.
+    resumed: BTreeMap<MessageQueue, Vec<(u64, u64)>>,
 }
 
 impl LostTails {
@@ -55,10 +59,13 @@ impl LostTails {
         let (loss, topic, ends) = match change {
             Change::Stage { loss, topic, ends } => (loss, topic, ends),
             Change::Add { loss } => (loss, String::new(), Vec::new()),
-            Change::Resume { consumer: (key, queue_id) } => {
-                let topic = key.split('@').next().unwrap_or_default();
-                let queue = MessageQueue::new(topic, broker, queue_id);
-                return self.resumed.entry(queue).or_default().push(at_ms);
+            Change::Resume { consumers } => {
+                for ((key, queue_id), Progress { end }) in consumers {
+                    let topic = key.split('@').next().unwrap_or_default();
+                    let queue = MessageQueue::new(topic, broker, queue_id);
+                    self.resumed.entry(queue).or_default().push((at_ms, end));
+                }
+                return;
             }
         };
         let tail = self.declared.entry((broker.to_owned(), node.to_owned(), loss - 1)).or_default();
@@ -68,7 +75,7 @@ impl LostTails {
     }
 
     /// Returns true if a lost tail moves a consumer to `offset` at `at_ms`. The target is a recorded
-    /// end, or a later start of the queue. While a group resumes, it can also be the group's progress.
+    /// end, a later start of the queue, or a group's progress since the loss.
     pub(crate) fn is_target(
         &self,
         queue: &MessageQueue,
@@ -77,7 +84,9 @@ impl LostTails {
         at_ms: u64,
     ) -> bool {
         let mut resumed = self.resumed.get(queue).into_iter().flatten();
-        let is_resuming = resumed.any(|from_ms| (*from_ms..from_ms + RESUME_MS).contains(&at_ms));
+        let is_resuming = resumed.any(|(from_ms, end)| {
+            *end == offset || (*from_ms..from_ms + RESUME_MS).contains(&at_ms)
+        });
         let key = (queue.topic.clone(), queue.queue_id);
         let own = self.declared.iter().filter(|((broker, ..), _)| *broker == queue.broker_name);
         let mut ends = own.map(|(_, tail)| tail.ends.get(&key).copied().unwrap_or(0));

@@ -40,13 +40,6 @@ impl State {
         if to_rest && change.version() > 1 {
             self.record_version = self.record_version.max(change.version());
         }
-        match change {
-            Change::Reset(to) if to_rest => self.lost_tails.resume(&to.topic, &to.group, to.queue),
-            Change::Pop(pop) if to_rest => {
-                self.lost_tails.resume(&pop.topic, &pop.group, pop.queue_id as i32)
-            }
-            _ => {}
-        }
         let (Self { topics, groups, offsets, .. }, mut effects) = (&mut *self, Effects::new());
         if let Some((topic, group)) = change.fence().filter(|_| to_offsets) {
             offsets.fences.add(topic, group, offset);
@@ -162,7 +155,26 @@ impl State {
             Change::Release { to } => self.log_start = self.log_start.max(Some(*to)),
             Change::DigestRequest | Change::Digest(_) => {}
         }
+        if to_rest && self.lost_tails.latest().is_some() {
+            self.trust_chosen_offset(change);
+        }
         effects
+    }
+
+    /// Trusts an offset that an operator or the broker has chosen since a lost tail.
+    fn trust_chosen_offset(&mut self, change: &Change) {
+        match change {
+            Change::Reset(to) => {
+                self.lost_tails.resume((&to.topic, &to.group, to.queue), to.offset)
+            }
+            Change::Pop(pop) => {
+                if let Some(state) = self.offsets.pop_state(&pop.topic, &pop.group, pop.queue_id) {
+                    let queue = (pop.topic.as_str(), pop.group.as_str(), pop.queue_id as i32);
+                    self.lost_tails.resume(queue, state.committed_offset() as i64);
+                }
+            }
+            _ => {}
+        }
     }
 }
 

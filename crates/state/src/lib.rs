@@ -39,7 +39,7 @@ pub use hash::Hashed;
 pub use lease::{Holder, Lease, Phase};
 pub use lease_table::LeaseTable;
 pub use locks::LockOwners;
-pub use lost_tails::{LostTails, TailChange};
+pub use lost_tails::{LostTails, Progress, TailChange};
 pub use offsets::Offsets;
 pub use overrides::{Latest, Override, Overrides, Stamp};
 pub use packed::Packed;

@@ -1,10 +1,11 @@
 //! The queue ends at which leaders continued after the log may have lost a visible tail.
 //!
 //! New messages reuse the offsets of the lost ones. A consumer's offset after such an end is therefore
-//! valid only if the consumer has resumed at or before that end since the loss.
+//! valid only up to the [`Progress`] that its group has made since the loss.
 
 use serde::{Deserialize, Serialize};
 
+use crate::hash::{self, Hashed};
 use crate::table::{QueueKey, QueueTable, Table, queue_key};
 
 /// The maximum number of losses. At the limit, the two oldest are merged.
@@ -20,10 +21,46 @@ pub enum TailChange {
     Stage { loss: u64, topic: String, ends: Vec<(i32, i64)> },
     /// Adds a loss with the staged ends. A queue without an end was empty.
     Add { loss: u64, takeover: u64 },
-    /// Records that a consumer has a valid offset in a queue.
-    Resume { loss: u64, consumer: QueueKey },
+    /// Records the progress of consumers that have a valid offset, by `topic@consumer` and queue ID.
+    Resume {
+        #[serde(default)]
+        consumers: Vec<(QueueKey, Progress)>,
+    },
     /// Forgets all losses.
     Clear,
+}
+
+/// The verified progress of a group or a broadcast host in one queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Progress {
+    /// The loss after which the consumer has resumed.
+    pub loss: u64,
+    /// The highest offset at which any client may continue, or [`Progress::UNLIMITED`].
+    pub end: i64,
+    /// A hash of the last client that pulled at a valid offset. That client may continue anywhere.
+    pub client: Option<u32>,
+}
+
+impl Hashed for Progress {
+    fn hashed(&self) -> u64 {
+        hash::of_entries([(self.loss, (self.end, self.client.unwrap_or(0)))])
+    }
+}
+
+impl Progress {
+    /// The end for a consumer whose commits do not show its progress.
+    pub const UNLIMITED: i64 = i64::MAX;
+
+    /// Creates the progress of a consumer that resumes at `end`.
+    pub fn new(loss: u64, end: i64) -> Self {
+        Self { loss, end, client: None }
+    }
+
+    /// Raises the end to a verified `offset`, which also replaces an unlimited end.
+    pub fn advance(&mut self, offset: i64) {
+        self.end = if self.end == Self::UNLIMITED { offset } else { self.end.max(offset) };
+    }
 }
 
 /// The recent losses, and the consumers that have resumed since.
@@ -34,8 +71,8 @@ pub struct LostTails {
     /// The queue ends by loss, topic and queue ID.
     losses: Table<u64, QueueTable>,
     staged: (u64, QueueTable),
-    /// The latest loss after which each consumer has resumed, by `topic@consumer` and queue ID.
-    resumed: QueueTable<u64>,
+    /// The progress by `topic@consumer` and queue ID.
+    progress: QueueTable<Progress>,
 }
 
 impl LostTails {
@@ -54,12 +91,24 @@ impl LostTails {
         self.losses.last().map(|(loss, _)| *loss)
     }
 
-    /// Returns the highest offset that `consumer` can trust in its queue of `topic`, or `None` if the
-    /// consumer has resumed since the latest loss.
+    /// Returns the progress of `consumer` since the latest loss.
+    pub fn progress(&self, consumer: &QueueKey) -> Option<Progress> {
+        let progress = self.progress.get_in(consumer)?;
+        (Some(progress.loss) == self.latest()).then_some(*progress)
+    }
+
+    /// Returns the highest offset that `consumer` can trust in its queue of `topic`, or `None` if all
+    /// offsets are valid.
     pub fn trusted_end(&self, topic: &str, consumer: &QueueKey) -> Option<i64> {
-        let resumed = self.resumed.get_in(consumer).copied().unwrap_or(0);
-        let end = |ends: &QueueTable| ends.get(topic)?.get(&consumer.1).copied();
-        self.losses.range(resumed + 1..).map(|(_, ends)| end(ends).unwrap_or(0)).min()
+        let lowest_end_after = |loss: u64| {
+            let end = |ends: &QueueTable| ends.get(topic)?.get(&consumer.1).copied();
+            self.losses.range(loss + 1..).map(|(_, ends)| end(ends).unwrap_or(0)).min()
+        };
+        let never_lost = lowest_end_after(0)?;
+        let verified = self.progress.get_in(consumer).map_or(0, |progress| {
+            progress.end.min(lowest_end_after(progress.loss).unwrap_or(Progress::UNLIMITED))
+        });
+        (verified != Progress::UNLIMITED).then_some(never_lost.max(verified))
     }
 
     pub(crate) fn apply(&mut self, change: &TailChange) {
@@ -79,9 +128,9 @@ impl LostTails {
                     self.merge_oldest();
                 }
             }
-            TailChange::Resume { loss, consumer } => {
-                if self.latest() == Some(*loss) {
-                    self.resumed.insert_in(consumer, *loss);
+            TailChange::Resume { consumers } => {
+                for (consumer, progress) in consumers {
+                    self.advance(consumer, *progress);
                 }
             }
             TailChange::Clear => *self = Self { takeover: self.takeover, ..Self::default() },
@@ -89,11 +138,19 @@ impl LostTails {
     }
 
     /// Records that an operator or the broker has chosen a group's offset.
-    pub(crate) fn resume(&mut self, topic: &str, group: &str, queue_id: i32) {
-        let Some(loss) = self.latest() else { return };
-        let key = queue_key(topic, group, queue_id);
-        if self.resumed.get_in(&key) != Some(&loss) {
-            self.resumed.insert_in(&key, loss);
+    pub(crate) fn resume(&mut self, (topic, group, queue_id): (&str, &str, i32), end: i64) {
+        if let Some(loss) = self.latest() {
+            self.advance(&queue_key(topic, group, queue_id), Progress::new(loss, end));
+        }
+    }
+
+    fn advance(&mut self, consumer: &QueueKey, newer: Progress) {
+        let known = self.progress(consumer);
+        let mut progress = known.unwrap_or(newer);
+        progress.advance(newer.end);
+        progress.client = newer.client.or(progress.client);
+        if Some(newer.loss) == self.latest() && known != Some(progress) {
+            self.progress.insert_in(consumer, progress);
         }
     }
 
@@ -129,12 +186,14 @@ mod tests {
         for loss in 1..=6 {
             tails.apply(&stage(loss));
             tails.apply(&TailChange::Add { loss, takeover: 0 });
-            tails.resume("T", &format!("g{loss}"), 0);
+            tails.resume(("T", &format!("g{loss}"), 0), Progress::UNLIMITED);
+            tails.resume(("T", "slow", 0), 15);
         }
         let tails: LostTails = serde_json::from_value(serde_json::json!(tails)).unwrap();
         let end = |group| tails.trusted_end("T", &queue_key("T", group, 0));
         assert_eq!(["absent", "g1", "g4", "g6"].map(end), [Some(10), Some(10), Some(50), None]);
         assert_eq!(tails.trusted_end("U", &queue_key("U", "g6", 0)), Some(0));
+        assert_eq!(end("slow"), Some(15));
         assert_eq!(tails.losses.size(), LOSSES_MAX);
     }
 

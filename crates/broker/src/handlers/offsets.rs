@@ -51,7 +51,6 @@ pub(crate) async fn query(
     let offset = match committed {
         Some(offset) => offset.min(cx.pulls.rewinds.highest_start(queue)),
         None => starting_offset(cx, connection, &header).await?.ok_or_else(|| {
-            cx.pulls.rewinds.trust_group(&header.topic, &header.consumer_group, header.queue_id);
             let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
             Refusal::new(ResponseCode::QUERY_NOT_FOUND, remark)
         })?,

@@ -157,7 +157,7 @@ fn redirect_after_reset(
     let (topic, group) = (&header.topic, &header.consumer_group);
     let log = &cx.as_leader()?.log;
     let target = positions::take_reset(&cx.machine, topic, group, header.queue_id)?;
-    cx.pulls.rewinds.trust_group(topic, group, header.queue_id);
+    cx.pulls.rewinds.trust_group((topic, group, header.queue_id), target);
     let end = Change::EndReset(GroupOffset::new(topic, group, header.queue_id, target));
     if log.queue(end).is_err() {
         cx.machine.local.lock().redirected.clear();

@@ -19,6 +19,7 @@ use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::{Context, Leader};
 use crate::log::Ticket;
 use crate::services::clients::registry::ClientRegistry;
+use crate::services::consume::lost_tail::consumed_offset;
 use crate::services::queues::find_current;
 
 /// Resets a group's offsets in a topic and notifies its consumers. Responds once the reset is
@@ -149,9 +150,14 @@ pub(crate) async fn clone(
             continue;
         }
         for (queue, offset) in cx.state().offsets.of(&topic, src_group) {
+            let valid = consumed_offset(&cx.state(), &topic, src_group, queue).unwrap_or(offset);
             // Unlike a commit, this pair also overrides a pending reset.
-            let target = GroupOffset::new(&topic, dest_group, queue, offset);
+            let target = GroupOffset::new(&topic, dest_group, queue, valid);
             changes.extend([Change::Reset(target.clone()), Change::EndReset(target)]);
+            if valid < offset {
+                // A reset would make an offset from a lost tail trusted.
+                changes.push(Change::Commit(GroupOffset::new(&topic, dest_group, queue, offset)));
+            }
         }
     }
     leader.log.check_replicated(leader.log.submit(changes).await?)?;

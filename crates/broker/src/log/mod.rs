@@ -31,6 +31,7 @@ pub(crate) mod local_offsets;
 pub(crate) mod machine;
 pub(crate) mod mark;
 pub(crate) mod pending_work;
+mod queued_progress;
 pub(crate) mod replica;
 pub(crate) mod retention;
 pub(crate) mod snapshot;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use protocol::ResponseCode;
 use runtime::Monotonic;
 use runtime::sync::{Either, Mutex, race};
-use state::{Change, GroupOffset, QueueKey, change, queue_key};
+use state::{Change, GroupOffset, Progress, QueueKey, change, queue_key};
 use store::{AppendError, Busy};
 use tokio::sync::Notify;
 
@@ -19,6 +19,7 @@ use crate::base::response::RETRY_AFTER_OVERLOAD_MS;
 use crate::base::{Limits, Refusal};
 use crate::log::local_offsets::PendingCommits;
 use crate::log::pending_work::PendingWork;
+use crate::log::queued_progress::QueuedProgress;
 use crate::log::replica::{Replica, deref_to_replica};
 
 /// The maximum time that a change is queued if no request waits for it.
@@ -61,6 +62,8 @@ struct Backlog {
     last_override: Ticket,
     /// The last change that resets or deletes offsets.
     last_fence: Ticket,
+    /// This is appended before `queued`, so that it is as durable as the commits that caused it.
+    progress: QueuedProgress,
 }
 
 impl Backlog {
@@ -223,6 +226,12 @@ impl StateLog {
         let ticket = backlog.push(Change::Commit(GroupOffset::new(topic, group, queue, offset)));
         backlog.commits.insert(key, (offset, ticket));
         Ok(ticket)
+    }
+
+    /// Queues a consumer's progress since a lost tail, which is appended within [`WRITE_DELAY`].
+    pub(crate) fn queue_progress(&self, consumer: QueueKey, progress: Progress) {
+        self.backlog.lock().progress.insert(consumer, progress);
+        self.queued.notify_one();
     }
 
     /// Queues a follower's commits, except those that precede a reset or a deletion. Returns false if
@@ -394,7 +403,10 @@ impl StateLog {
 
     /// Appends the queued changes if `ticket` is among them, waiting for a segment if necessary.
     async fn append_through(&self, ticket: Ticket) -> Result<(), AppendError> {
-        while self.backlog.lock().appended < ticket.0 {
+        let is_due = |backlog: &Backlog| {
+            backlog.appended < ticket.0 || backlog.last() == ticket && !backlog.progress.is_empty()
+        };
+        while is_due(&self.backlog.lock()) {
             match self.append(&mut VecDeque::new()) {
                 Ok(_) => {}
                 Err(AppendError::SegmentNotReady) => {
@@ -420,6 +432,9 @@ impl StateLog {
             "a leader without a base appends state records"
         );
         let len_max = self.store.state_len_max().min(Limits::current().state_record_len_max);
+        backlog
+            .progress
+            .drain(len_max, |body| self.store.state_appender().append_state(body, NO_HOST))?;
         while !backlog.queued.is_empty() {
             let (body, count) = change::encode(&backlog.queued, len_max);
             let end = self.store.state_appender().append_state(&body, NO_HOST)?;

@@ -2,12 +2,14 @@
 
 use broker::{BrokerConfig, Role};
 use protocol::header::{
-    ChangeMembersRequestHeader, GetMaxOffsetRequestHeader, PullMessageRequestHeader,
+    ChangeMembersRequestHeader, CloneGroupOffsetRequestHeader, GetMaxOffsetRequestHeader,
+    PopMessageRequestHeader, PullMessageRequestHeader,
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use store::FlushMode;
 
 use crate::failover::{self, Cluster};
+use crate::members::heartbeat;
 use crate::scene::{Pulled, SECOND, Scene, TOPIC, commit_header, config, pull_header, run};
 
 const NEW: [&str; 4] = ["new 1", "new 2", "new 3", "new 4"];
@@ -83,6 +85,16 @@ fn consumer_that_is_ahead_after_accept_loss_skips_nothing_under_any_later_leader
         assert_eq!(cluster.code(1, accept).await, Some(ResponseCode::SUCCESS));
         cluster.control.sleep(10 * SECOND).await;
         assert_nothing_is_skipped(&cluster).await;
+        for (group, offset) in [("CG", 3), ("stalled", 2)] {
+            let committing = PullMessageRequestHeader {
+                sys_flag: header(group, 1).sys_flag | 1,
+                commit_offset: offset,
+                ..header(group, 1)
+            };
+            cluster
+                .request(1, RemotingCommand::request(RequestCode::PULL_MESSAGE, &committing))
+                .await;
+        }
         for at in [0, 2] {
             cluster.control.restart(&cluster.node(at));
             cluster.start(at, cluster.member(at));
@@ -90,6 +102,7 @@ fn consumer_that_is_ahead_after_accept_loss_skips_nothing_under_any_later_leader
         cluster.lead(0).await;
         assert_eq!(moved_to(pull(&cluster, 0, "late", 3).await), Some(1));
         assert_eq!(moved_to(pull(&cluster, 0, "CG", 3).await), None);
+        assert_eq!(moved_to(pull(&cluster, 0, "stalled", 4).await), Some(2));
     });
 }
 
@@ -135,6 +148,99 @@ fn stale_commit_of_a_former_owner_is_not_the_start_of_the_next_owner() {
         assert_eq!(moved_to(scene.another_client().pull(3).await), Some(1));
         scene.commit("CG", 3).await;
         assert_eq!(scene.committed("CG").await, Ok(3));
+    });
+}
+
+#[test]
+fn stale_offset_of_a_former_owner_skips_nothing_much_later_or_after_a_restart() {
+    run(6, config(FlushMode::Async), async |scene| {
+        send_all(&scene, &["old"]).await;
+        let _broker = scene.power_cycle().await;
+        send_all(&scene, &NEW).await;
+        assert_eq!(scene.pull(1).await.bodies(), NEW);
+        scene.commit("CG", 2).await;
+        scene.control.sleep(600 * SECOND).await;
+        assert_eq!(moved_to(scene.another_client().pull(4).await), Some(2));
+        scene.another_client().commit("CG", 4).await;
+        let _broker = scene.restart().await;
+        assert_eq!(moved_to(scene.pull(4).await), Some(2));
+        assert_eq!(scene.committed("CG").await, Ok(2));
+    });
+}
+
+#[test]
+fn owner_of_a_queue_continues_after_a_restart_and_ignores_a_stale_commit() {
+    run(7, config(FlushMode::Async), async |scene| {
+        send_all(&scene, &["old"]).await;
+        let _broker = scene.power_cycle().await;
+        send_all(&scene, &NEW).await;
+        scene.ask(heartbeat("owner", 1, "*")).await;
+        assert_eq!(scene.pull(1).await.bodies(), NEW);
+        scene.commit("CG", 2).await;
+        scene.another_client().commit("CG", 4).await;
+        let _broker = scene.restart().await;
+        assert_eq!(scene.committed("CG").await, Ok(2));
+        scene.ask(heartbeat("owner", 1, "*")).await;
+        assert_eq!(moved_to(scene.pull(5).await), None);
+        let former = scene.another_client();
+        former.ask(heartbeat("former owner", 1, "*")).await;
+        assert_eq!(moved_to(former.pull(4).await), Some(2));
+    });
+}
+
+#[test]
+fn group_that_stores_its_offsets_elsewhere_is_not_moved_back_at_every_start() {
+    run(8, config(FlushMode::Async), async |scene| {
+        send_all(&scene, &["old"]).await;
+        let _broker = scene.power_cycle().await;
+        send_all(&scene, &NEW).await;
+        for offset in 1..=5 {
+            assert_eq!(moved_to(scene.pull(offset).await), None);
+            scene.control.sleep(50 * SECOND).await;
+        }
+        let _broker = scene.restart().await;
+        assert_eq!(moved_to(scene.pull(5).await), None);
+    });
+}
+
+#[test]
+fn rewind_returns_to_the_messages_that_the_consumer_has_not_processed() {
+    run(9, config(FlushMode::Async), async |scene| {
+        send_all(&scene, &["processed", "buffered"]).await;
+        let _broker = scene.power_cycle().await;
+        send_all(&scene, &NEW).await;
+        scene.commit("CG", 1).await;
+        assert_eq!(moved_to(scene.pull(4).await), Some(1));
+    });
+}
+
+#[test]
+fn stale_commit_is_trusted_neither_after_a_clone_nor_by_a_pop() {
+    run(10, config(FlushMode::Async), async |scene| {
+        send_all(&scene, &["old"]).await;
+        let _broker = scene.power_cycle().await;
+        send_all(&scene, &NEW).await;
+        scene.commit("CG", 3).await;
+        let clone = CloneGroupOffsetRequestHeader {
+            src_group: "CG".into(),
+            dest_group: "copy".into(),
+            topic: None,
+            offline: true,
+        };
+        scene.request(RequestCode::CLONE_GROUP_OFFSET, &clone).await;
+        assert_eq!(moved_to(scene.pull_as(header("copy", 3)).await), Some(1));
+        let pop = PopMessageRequestHeader {
+            consumer_group: "CG".into(),
+            topic: TOPIC.into(),
+            max_msg_nums: 1,
+            invisible_time: 60_000,
+            ..Default::default()
+        };
+        assert_eq!(
+            scene.request(RequestCode::POP_MESSAGE, &pop).await.response_code(),
+            ResponseCode::SUCCESS
+        );
+        assert_eq!(scene.committed("CG").await, Ok(1));
     });
 }
 

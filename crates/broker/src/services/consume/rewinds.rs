@@ -1,9 +1,11 @@
 //! Moves a consumer back if its offset may be from a lost tail of the log.
 //!
-//! A committed offset proves nothing, because a consumer also commits its stale offset. Only a pull
-//! at or before the recorded end, or an offset that this log has supplied, makes a consumer trusted.
+//! A committed offset proves nothing, because a consumer also commits its stale offset. A connection is
+//! *verified* by a pull at or before the trusted end, or at an offset that this log has supplied. Only
+//! the commits of verified connections raise that end. It is replicated state, so a stale offset has no
+//! effect however late it arrives, and whichever replica receives it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,31 +15,56 @@ use protocol::header::PullMessageRequestHeader;
 use remoting::Connection;
 use runtime::Monotonic;
 use runtime::sync::Mutex;
-use state::{Change, QueueKey, TailChange, queue_key};
+use state::{Progress, QueueKey, queue_key};
 use store::QueueHandle;
 
 use super::lost_tail::{LostTail, is_exempt};
-use super::positions::{self, COMMIT_OFFSET};
+use super::positions::COMMIT_OFFSET;
 use crate::log::{Replica, StateLog};
 use crate::services::clients::registry::ClientRegistry;
 
-/// The time after a group's first valid pull during which each connection is checked separately. It
-/// covers the route refresh and the rebalance of the group's other consumers.
-const PER_CONNECTION_TIME: Duration = Duration::from_secs(120);
+/// A consumer that advances for this long without any commit stores its offsets elsewhere.
+const COMMIT_WAIT: Duration = Duration::from_secs(120);
+/// The maximum number of verified connections of one consumer and queue. The oldest is forgotten.
+const CONNECTIONS_MAX: usize = 64;
 /// The maximum number of remembered results of offset queries.
 const REPORTED_MAX: usize = 200_000;
 
 /// A consumer that has resumed during this role.
 struct Resumed {
-    loss: u64,
-    /// The highest offset that the consumer's other connections can trust until `checked_until`.
-    trusted_end: i64,
-    checked_until: Monotonic,
-    /// The connections that have pulled at a valid offset.
-    connections: BTreeSet<u64>,
-    /// Whether the last commit is beyond `trusted_end`, and is not from one of `connections`.
-    may_have_stale_commit: bool,
-    is_logged: bool,
+    /// The progress, which the state may not include yet.
+    progress: Progress,
+    /// The verified connections, and whether each has identified its client.
+    connections: BTreeMap<u64, bool>,
+    has_committed: bool,
+    /// The time of the first verified pull after the trusted end.
+    ahead_since: Option<Monotonic>,
+}
+
+impl Resumed {
+    fn record_pull(&mut self, connection: u64, client: Option<u32>, offset: i64, now: Monotonic) {
+        if self.connections.len() >= CONNECTIONS_MAX && !self.connections.contains_key(&connection)
+        {
+            self.connections.pop_first();
+        }
+        // Two clients of one queue must not replace each other with every pull.
+        if self.connections.insert(connection, client.is_some()) != Some(true) {
+            self.progress.client = client.or(self.progress.client);
+        }
+        if !self.has_committed
+            && offset > self.progress.end
+            && now.since(*self.ahead_since.get_or_insert(now)) >= COMMIT_WAIT
+        {
+            self.progress.end = Progress::UNLIMITED;
+        }
+    }
+
+    fn record_commit(&mut self, offset: i64) {
+        if offset >= 0 {
+            self.has_committed = true;
+            self.progress.advance(offset);
+        }
+    }
 }
 
 /// Checks the offsets of pulls during one role.
@@ -76,10 +103,8 @@ impl Rewinds {
         let Some(tail) = self.unrecorded.load_full() else { return };
         tail.record(log).await;
         self.unrecorded.store(None);
-        let mut resumed = self.resumed.lock();
-        let consumers: Vec<QueueKey> = resumed.keys().cloned().collect();
-        for consumer in consumers {
-            self.resume(&mut resumed, consumer, tail.loss, 0);
+        for (consumer, entry) in self.resumed.lock().iter() {
+            log.queue_progress(consumer.clone(), entry.progress);
         }
     }
 
@@ -101,91 +126,82 @@ impl Rewinds {
             return None;
         }
         let group = queue_key(&pull.topic, name, pull.queue_id);
-        let mut consumer = group.clone();
-        if self.clients.consumers().is_broadcasting(name) {
-            // Each host stores its own offsets, and a client ID can change with a restart.
-            consumer.0 = format!("{} {}", group.0, connection.peer_addr().ip());
+        let consumer = self.consumer_key(connection, name, &group);
+        let client = self.client_hash(name, connection);
+        let first = self.replica.history().first_offset(queue) as i64;
+        let trusted_end = self.trusted_end(&pull.topic, &consumer, loss).max(first);
+        let is_valid = pull.queue_offset <= trusted_end
+            || self.is_verified(connection, client, &consumer, loss)
+            || self.is_verified(connection, client, &group, loss)
+            || self.was_reported(connection, &pull.topic, pull.queue_id, pull.queue_offset);
+        let commit = (pull.sys_flag & COMMIT_OFFSET != 0 && pull.commit_offset >= 0)
+            .then_some(pull.commit_offset);
+        if !is_valid {
+            self.lower_commit(pull, trusted_end);
+            // The consumer discards the messages that it has received but not processed.
+            let processed = commit.or_else(|| self.committed(pull).filter(|_| consumer == group));
+            return Some(processed.unwrap_or(trusted_end).clamp(first, trusted_end));
         }
         let now = self.replica.clock.monotonic();
-        let mut resumed = self.resumed.lock();
-        let current = |key| resumed.get(key).filter(|entry| entry.loss == loss);
-        let trusted_end = match current(&consumer) {
-            Some(entry) if now >= entry.checked_until => i64::MAX,
-            Some(entry) => self.delivered_end(entry, &group),
-            None => self.recorded_end(&pull.topic, &consumer)?,
-        };
-        let trusted_end = trusted_end.max(self.replica.history().first_offset(queue) as i64);
-        let is_trusted = pull.queue_offset <= trusted_end
-            || current(&group).is_some_and(|entry| entry.connections.contains(&connection.id()))
-            || self.was_reported(connection, pull);
-        if !is_trusted {
-            self.lower_commit(pull, trusted_end);
-            return Some(trusted_end);
-        }
-        if current(&group).is_none() {
-            // The last pull that this replica served may precede the loss.
-            positions::record_pull(&self.replica.machine, group.clone(), pull.queue_offset);
-        }
-        let carries_last_commit = pull.sys_flag & COMMIT_OFFSET != 0
-            && self.committed(&group) == Some(pull.commit_offset);
-        // A broadcast consumer is known only by its group until its heartbeat arrives.
-        for key in [consumer, group] {
-            let entry = self.resume(&mut resumed, key, loss, trusted_end);
-            entry.may_have_stale_commit &= !carries_last_commit;
-            if now < entry.checked_until {
-                entry.connections.insert(connection.id());
+        self.update(&pull.topic, consumer, loss, |entry| {
+            // The pull's commit was queued before its connection was verified.
+            if let Some(offset) = commit {
+                entry.record_commit(offset);
             }
-        }
+            entry.record_pull(connection.id(), client, pull.queue_offset, now);
+        });
         None
     }
 
-    /// Records the origin of a commit before it is queued. The former owner of a queue commits its
-    /// stale offset without another pull.
+    /// Returns `group`, or the key of the connection's host if the group broadcasts. Each host stores
+    /// its own offsets, and a client ID can change with a restart.
+    fn consumer_key(&self, connection: &Connection, name: &str, group: &QueueKey) -> QueueKey {
+        let host = || (format!("{} {}", group.0, connection.peer_addr().ip()), group.1);
+        let consumers = self.clients.consumers();
+        // A pull can precede the group's first heartbeat.
+        let broadcasts = consumers.is_broadcasting(name)
+            || !consumers.is_online(name)
+                && self.replica.state().lost_tails.progress(&host()).is_some();
+        if broadcasts { host() } else { group.clone() }
+    }
+
+    /// Raises the trusted end to a verified commit. Call this before the commit is queued. The former
+    /// owner of a queue commits its stale offset without another pull.
     pub(crate) fn record_commit(
         &self,
         connection: &Connection,
-        queue: (&str, &str, i32),
+        (topic, group, queue_id): (&str, &str, i32),
         offset: i64,
     ) {
-        self.while_checked(queue, |entry, group| {
-            if entry.connections.contains(&connection.id()) {
-                entry.may_have_stale_commit = false;
-            } else {
-                entry.trusted_end = self.delivered_end(entry, group);
-                entry.may_have_stale_commit = offset > entry.trusted_end;
-            }
-        });
+        let Some(loss) = self.latest_loss().filter(|_| !is_exempt(group)) else { return };
+        let key = queue_key(topic, group, queue_id);
+        let is_verified =
+            self.is_verified(connection, self.client_hash(group, connection), &key, loss);
+        if is_verified
+            || self.was_reported(connection, topic, queue_id, offset)
+                && group::validate(group).is_ok()
+        {
+            self.update(topic, key, loss, |entry| entry.record_commit(offset));
+        }
     }
 
     /// Returns the highest offset that an offset query may return. The new owner of a queue may
-    /// already be trusted, so its pull would not be moved back.
-    pub(crate) fn highest_start(&self, queue: (&str, &str, i32)) -> i64 {
-        let limit = self.while_checked(queue, |entry, _| {
-            entry.may_have_stale_commit.then_some(entry.trusted_end)
-        });
-        limit.flatten().unwrap_or(i64::MAX)
+    /// already be verified, so its pull would not be moved back.
+    pub(crate) fn highest_start(&self, (topic, group, queue_id): (&str, &str, i32)) -> i64 {
+        let Some(loss) = self.latest_loss() else { return Progress::UNLIMITED };
+        let key = queue_key(topic, group, queue_id);
+        let has_verified = self.read(&key, loss, |entry| !entry.connections.is_empty())
+            == Some(true)
+            || self.recorded_client(&key, loss).is_some();
+        if has_verified { self.trusted_end(topic, &key, loss) } else { Progress::UNLIMITED }
     }
 
-    /// Calls `action` if the group's connections are still checked separately.
-    fn while_checked<T>(
-        &self,
-        (topic, group, queue_id): (&str, &str, i32),
-        action: impl FnOnce(&mut Resumed, &QueueKey) -> T,
-    ) -> Option<T> {
-        let loss = self.latest_loss()?;
-        let key = queue_key(topic, group, queue_id);
-        let mut resumed = self.resumed.lock();
-        let entry = resumed.get_mut(&key).filter(|entry| entry.loss == loss)?;
-        (self.replica.clock.monotonic() < entry.checked_until).then(|| action(entry, &key))
-    }
-
-    /// Trusts all offsets of a group that is new to a queue, or whose offset was reset.
-    pub(crate) fn trust_group(&self, topic: &str, group: &str, queue_id: i32) {
-        let Some(loss) = self.latest_loss().filter(|_| group::validate(group).is_ok()) else {
-            return;
-        };
-        let key = queue_key(topic, group, queue_id);
-        self.resume(&mut self.resumed.lock(), key, loss, i64::MAX).trusted_end = i64::MAX;
+    /// Trusts the offsets up to `end` for a group whose offset was reset.
+    pub(crate) fn trust_group(&self, (topic, group, queue_id): (&str, &str, i32), end: i64) {
+        if let Some(loss) = self.latest_loss().filter(|_| group::validate(group).is_ok()) {
+            let key = queue_key(topic, group, queue_id);
+            self.update(topic, key, loss, |entry| entry.progress.advance(end));
+        }
     }
 
     /// Lets a connection pull at the result of its offset query.
@@ -199,31 +215,60 @@ impl Rewinds {
         }
     }
 
-    fn was_reported(&self, connection: &Connection, pull: &PullMessageRequestHeader) -> bool {
-        let key = (connection.id(), pull.topic.clone(), pull.queue_id);
-        self.reported.lock().get(&key) == Some(&pull.queue_offset)
+    fn was_reported(&self, connection: &Connection, topic: &str, id: i32, offset: i64) -> bool {
+        self.reported.lock().get(&(connection.id(), topic.to_owned(), id)) == Some(&offset)
     }
 
-    /// Returns the lowest queue end among the losses since which the consumer has not resumed.
-    fn recorded_end(&self, topic: &str, consumer: &QueueKey) -> Option<i64> {
+    /// Identifies the client on a connection. The address distinguishes containers with equal IDs.
+    fn client_hash(&self, group: &str, connection: &Connection) -> Option<u32> {
+        let id = self.clients.consumers().client_on(group, connection.id())?;
+        Some(crc32fast::hash(format!("{id} {}", connection.peer_addr().ip()).as_bytes()))
+    }
+
+    fn recorded_client(&self, consumer: &QueueKey, loss: u64) -> Option<u32> {
+        let progress = self.replica.state().lost_tails.progress(consumer)?;
+        progress.client.filter(|_| progress.loss == loss)
+    }
+
+    /// Returns true if the connection or its client has pulled at a valid offset since `loss`.
+    fn is_verified(
+        &self,
+        connection: &Connection,
+        client: Option<u32>,
+        consumer: &QueueKey,
+        loss: u64,
+    ) -> bool {
+        self.read(consumer, loss, |entry| entry.connections.contains_key(&connection.id()))
+            == Some(true)
+            || client.is_some() && client == self.recorded_client(consumer, loss)
+    }
+
+    /// Returns the offset up to which any connection may continue. A pull alone is no progress,
+    /// because a consumer discards its result when it loses the queue.
+    fn trusted_end(&self, topic: &str, consumer: &QueueKey, loss: u64) -> i64 {
+        // A follower's entry does not follow the commits that end an unlimited progress.
+        let own = self.read(consumer, loss, |entry| entry.progress.end).filter(|end| {
+            *end != Progress::UNLIMITED
+                || self.log.is_some()
+                || self.replica.state().offsets.committed.get_in(consumer).is_none()
+        });
+        self.recorded_end(topic, consumer).max(own.unwrap_or(0))
+    }
+
+    /// Returns the trusted end without the progress that only this role knows.
+    fn recorded_end(&self, topic: &str, consumer: &QueueKey) -> i64 {
         let end_in = |tail: &LostTail| tail.ends.get(topic)?.get(&consumer.1).copied();
         let unrecorded = self.unrecorded.load().as_deref().map(|tail| end_in(tail).unwrap_or(0));
         let recorded = self.replica.state().lost_tails.trusted_end(topic, consumer);
-        unrecorded.into_iter().chain(recorded).min()
-    }
-
-    /// Returns the offset up to which a new connection continues its group's progress. A pull alone
-    /// is no progress, because a consumer discards its result when it loses the queue.
-    fn delivered_end(&self, entry: &Resumed, group: &QueueKey) -> i64 {
-        let pulled = positions::pulled(&self.replica.machine, group);
-        let committed = self.committed(group).filter(|_| !entry.may_have_stale_commit);
-        entry.trusted_end.max(pulled.min(committed).unwrap_or(0))
+        unrecorded.into_iter().chain(recorded).min().unwrap_or(Progress::UNLIMITED)
     }
 
     /// Returns the group's last commit, which may not be applied yet.
-    fn committed(&self, group: &QueueKey) -> Option<i64> {
-        let queued = self.log.as_ref().and_then(|log| log.queued_offset(group));
-        queued.or_else(|| self.replica.state().offsets.committed.get_in(group).copied())
+    fn committed(&self, pull: &PullMessageRequestHeader) -> Option<i64> {
+        let PullMessageRequestHeader { topic, consumer_group: group, queue_id, .. } = pull;
+        let key = queue_key(topic, group, *queue_id);
+        let queued = self.log.as_ref().and_then(|log| log.queued_offset(&key));
+        queued.or_else(|| self.replica.machine.offset(topic, group, *queue_id))
     }
 
     /// Undoes a stale commit, so that the next owner of the queue does not start there.
@@ -231,7 +276,7 @@ impl Rewinds {
         let Some(log) = &self.log else { return };
         let PullMessageRequestHeader { topic, consumer_group: group, queue_id, .. } = pull;
         let key = queue_key(topic, group, *queue_id);
-        let latest = log.queued_offset(&key).max(log.machine.offset(topic, group, *queue_id));
+        let latest = self.committed(pull);
         log.machine.local.lock().confirm(&key, i64::MAX);
         if latest > Some(offset) {
             // The consumer's next commit repeats a rejected one.
@@ -239,33 +284,41 @@ impl Rewinds {
         }
     }
 
-    /// Returns the consumer's entry for `loss`, after creating and logging it if necessary.
-    fn resume<'a>(
+    fn read<T>(
         &self,
-        resumed: &'a mut BTreeMap<QueueKey, Resumed>,
+        consumer: &QueueKey,
+        loss: u64,
+        read: impl FnOnce(&Resumed) -> T,
+    ) -> Option<T> {
+        self.resumed.lock().get(consumer).filter(|entry| entry.progress.loss == loss).map(read)
+    }
+
+    /// Creates or changes the consumer's entry for `loss`, and queues its progress on a leader.
+    fn update(
+        &self,
+        topic: &str,
         consumer: QueueKey,
         loss: u64,
-        trusted_end: i64,
-    ) -> &'a mut Resumed {
-        let new = || Resumed {
-            loss,
-            trusted_end,
-            checked_until: self.replica.clock.monotonic() + PER_CONNECTION_TIME,
-            connections: BTreeSet::new(),
-            may_have_stale_commit: self.committed(&consumer) > Some(trusted_end),
-            is_logged: false,
-        };
-        let entry = resumed.entry(consumer.clone()).or_insert_with(new);
-        if entry.loss != loss {
-            *entry = new();
+        change: impl FnOnce(&mut Resumed),
+    ) {
+        let mut resumed = self.resumed.lock();
+        let before = resumed.get(&consumer).map(|entry| entry.progress);
+        if before.is_some_and(|progress| progress.loss != loss) {
+            resumed.remove(&consumer);
         }
+        let entry = resumed.entry(consumer.clone()).or_insert_with(|| Resumed {
+            progress: Progress::new(loss, self.recorded_end(topic, &consumer)),
+            connections: BTreeMap::new(),
+            has_committed: false,
+            ahead_since: None,
+        });
+        change(entry);
+        // `record_loss` queues the progress that precedes the record of its loss.
         if let Some(log) = &self.log
-            && !entry.is_logged
-            && log.state().lost_tails.latest() == Some(loss)
+            && before != Some(entry.progress)
+            && self.unrecorded.load().is_none()
         {
-            entry.is_logged =
-                log.queue(Change::LostTail(TailChange::Resume { loss, consumer })).is_ok();
+            log.queue_progress(consumer, entry.progress);
         }
-        entry
     }
 }

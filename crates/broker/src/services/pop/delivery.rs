@@ -18,6 +18,7 @@ use crate::base::response::RETRY_AFTER_OVERLOAD_MS;
 use crate::base::{Limits, Refusal};
 use crate::log::Ticket;
 use crate::services::consume::filtered_read;
+use crate::services::consume::lost_tail::consumed_offset;
 use crate::services::consume::new_groups::{is_first_message_recent, must_read_all};
 use crate::services::consume::pull::record_read_time;
 use crate::services::pop::budget::Budget;
@@ -233,6 +234,10 @@ async fn create_states(
     let is_missing = |id: &u32| queue_of(pop, *id).load(pops, all).is_none();
     let missing: Vec<u32> = queues.iter().copied().filter(is_missing).collect();
     let mut last = None;
+    if !missing.is_empty() {
+        // The record of a lost tail, or a commit from that tail, may not be applied yet.
+        pops.log.wait(pops.log.last()).await?;
+    }
     for id in &missing {
         let action = Action::Create(starting_offset(pops, pop, *id).await?);
         last =
@@ -252,6 +257,12 @@ async fn starting_offset(pops: &Pops, pop: &PopRequest<'_>, queue_id: u32) -> Re
     let id = queue_id as i32;
     let committed = pops.machine.offset(pop.topic, pop.group, id);
     if let Some(committed) = committed {
+        // A new POP state starts at the stored commit, which may be from a lost tail.
+        let state = pops.state();
+        let valid = consumed_offset(&state, pop.topic, pop.group, id);
+        if let Some(valid) = valid.filter(|_| valid < state.offsets.get(pop.topic, pop.group, id)) {
+            pops.log.commit((pop.topic, pop.group, id), valid)?;
+        }
         return Ok(u64::try_from(committed).unwrap_or(0));
     }
     let skippable = pops.new_groups.skippable_before(pop.topic, pop.group, pops);
