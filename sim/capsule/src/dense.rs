@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use runtime::Rng;
 use workloads::scenario::NemesisKind::{self as Kind, *};
+use workloads::traffic::Traffic;
 
 use crate::faults::{LOST_GROUP_FILES, strike};
 use crate::plan::{Flush, Plan, Replication};
@@ -70,6 +71,8 @@ const SLOW_LOGS_SHARE: f64 = 0.08;
 const TIGHT_DISK_SHARE: f64 = 0.6;
 /// The share of the seeds whose faults end after a random episode.
 const EARLY_STOP_SHARE: f64 = 0.3;
+/// The share of the groups with delayed messages whose last leader was replaced shortly before.
+const RETURNING_LEADER_SHARE: f64 = 0.2;
 
 /// Returns the faults of `plan`, sorted by time. Each seed uses a random subset of the kinds.
 pub(crate) fn strikes(plan: &Plan, rng: &Rng) -> Vec<Strike> {
@@ -241,6 +244,39 @@ pub(crate) fn stop_early(plan: &mut Plan, rng: &Rng) {
     if rng.chance(EARLY_STOP_SHARE) {
         plan.phases.fault_ms = (1 + rng.below(plan.phases.fault_ms / EPISODE_MS - 1)) * EPISODE_MS;
         plan.strikes.retain(|strike| strike.at < Duration::from_millis(plan.phases.fault_ms));
+    }
+}
+
+/// Ends the faults of some groups with a leader that is paused, and then leads again without a
+/// restart. Its clock is ahead, so it has begun timed work that its successor has not repeated.
+pub(crate) fn add_returning_leader(plan: &mut Plan, rng: &Rng) {
+    let mut members = plan.brokers.iter().filter(|broker| broker.replication == Replication::Raft);
+    let Some((first, second)) = members.next().zip(members.next()) else { return };
+    let has_delays = plan.traffic.iter().any(|traffic| matches!(traffic, Traffic::Delay(_)));
+    // A clock jump can end the window of deduplication.
+    if !has_delays || first.duplicate_window_ms.is_some() || !rng.chance(RETURNING_LEADER_SHARE) {
+        return;
+    }
+    let from_ms = plan.phases.fault_ms.min((2 + rng.below(6)) * EPISODE_MS);
+    let fault = |after_ms, kind, node: &String, lasts_ms| {
+        let [at, lasts] = [from_ms + after_ms, lasts_ms].map(Duration::from_millis);
+        Strike::new(at, kind, node.clone(), lasts)
+    };
+    let mut skew = fault(EPISODE_MS + 1, ClockSkew, &first.node, 3 * EPISODE_MS - 2);
+    skew.by_ms = 30_000 + rng.below(90_000) as i64;
+    plan.strikes.retain(|earlier| earlier.at + earlier.lasts < Duration::from_millis(from_ms));
+    // A transfer from the second member selects the first.
+    plan.strikes.extend([
+        fault(EPISODE_MS / 2, Transfer, &second.node, 0),
+        fault(EPISODE_MS, Pause, &first.node, EPISODE_MS),
+        skew,
+        fault(2 * EPISODE_MS + 5_000, Transfer, &second.node, 0),
+    ]);
+    plan.phases.fault_ms = from_ms + 4 * EPISODE_MS;
+    // A truncation across segments restarts the broker, and retention rewrites pending messages.
+    for broker in &mut plan.brokers {
+        broker.segment_size = 128 << 10;
+        broker.kept_ms = None;
     }
 }
 

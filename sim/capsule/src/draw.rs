@@ -63,6 +63,7 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
             crate::dense::add_slow_logs(&mut plan, &rng.stream("slow logs"));
             crate::dense::add_tight_disk(&mut plan, &rng.stream("tight disk"));
             crate::dense::stop_early(&mut plan, &rng.stream("early stop"));
+            crate::dense::add_returning_leader(&mut plan, &rng.stream("returning leader"));
         }
         plan.strikes.sort_by_key(|strike| strike.at);
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use runtime::Rng;
 use workloads::scenario::NemesisKind;
+use workloads::traffic::Traffic;
 
 use crate::dense::pick;
 use crate::plan::{Plan, TierPlan};
@@ -42,7 +43,9 @@ pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
     let inventories = INVENTORIES.map(|(inventory, weight)| vec![inventory; weight]).concat();
     let mut at_ms = 0;
     while at_ms + OVERHEAD_MS < plan.phases.fault_ms {
-        let mistake = pick(&inventories, rng);
+        // The replacement of a master takes so long that a later start would outlast the traffic.
+        let starts_with_stores = at_ms == 0 && nodes.len() == 2 && rng.chance(0.4);
+        let mistake = if starts_with_stores { Mistake::Stores } else { pick(&inventories, rng) };
         let lasts_ms = match mistake {
             Mistake::Devices => DEVICE_MS,
             _ => 3_000 + rng.below(pick(&[8_000, 15_000, 45_000], rng)),
@@ -62,6 +65,15 @@ pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
             takes_over: rng.chance(0.5),
             faults: Vec::new(),
         });
+    }
+    // A consumer that rejoins its group forgets the offsets that a mistake has made stale.
+    for traffic in &mut plan.traffic {
+        if let Traffic::Consume(consume) = traffic
+            && rng.chance(0.7)
+        {
+            let members = consume.groups.iter_mut().flat_map(|group| &mut group.members);
+            members.for_each(|member| member.stays.clear());
+        }
     }
     plan.stay_dead.clear();
     plan.cut_off.clear();

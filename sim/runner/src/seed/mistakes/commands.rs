@@ -15,12 +15,15 @@ use runtime::Boxed;
 use sim::Node;
 
 use super::config_file::RETENTION_HOURS;
+use super::job;
 use super::operator::{Attempt, Operator, Step};
 
 /// The topic and the group that contain nothing of value.
 const SCRATCH: &str = "Scratch";
 /// A group that never consumes, so that no retention may delete a message without a confirmation.
 const IDLE: &str = "Idle";
+/// The prefix of the topics with one unacknowledged message.
+const JOBS: &str = "Jobs";
 const QUEUES: u32 = 4;
 
 /// The names of the generated methods.
@@ -100,7 +103,14 @@ impl Misuse {
 /// Misuses several commands on the broker name of `node`, and later restores the definitions.
 pub(super) async fn make(operator: &mut Operator<'_>, node: &Node) -> Step {
     let name = operator.site.broker(node).name().to_owned();
-    let Some(topic) = operator.site.topics().pop() else { return Ok(()) };
+    let Some(mut topic) = operator.site.topics().pop() else { return Ok(()) };
+    let has_job = operator.rng.chance(0.3);
+    if has_job {
+        topic = format!("{JOBS}{}", operator.site.episodes.len());
+        job::begin(operator, &name, &topic_config(&topic, 1, TopicConfig::DEFAULT_RETENTION))
+            .await?;
+        operator.lasts += job::ABANDONED_AFTER;
+    }
     for _ in 0..4 {
         let misuse = Misuse::draw(operator, operator.pick(&[8, 80]));
         let first = operator.pick(METHODS);
@@ -127,6 +137,9 @@ pub(super) async fn make(operator: &mut Operator<'_>, node: &Node) -> Step {
     let result =
         operator.repeat(&|client| Box::pin(undo(client, name.clone(), topic.clone()))).await;
     result.map_err(|error| format!("the commands could not be undone: {error}"))?;
+    if has_job {
+        job::check(operator, &topic).await?;
+    }
     create_definitions(operator).await
 }
 
@@ -137,9 +150,15 @@ async fn execute(client: Client, method: &str, name: String, topic: String) -> A
     let address = &masters.iter().find(|master| master.name == name).ok_or("no master")?.address;
     let short_retention = [("fileReservedTime".to_owned(), "1".to_owned())];
     let group = SubscriptionGroupConfig { group_name: SCRATCH.into(), ..Default::default() };
+    // No hold protects a busy topic from a retention that its next messages will exceed.
+    let retention = if topic.starts_with(JOBS) { "60s" } else { "1h" };
     match method {
-        "put_topic_at" => admin.put_topic_at(address, &topic_config(&topic, QUEUES, "1h")).await?,
-        "put_topics_at" => admin.put_topics_at(address, &[topic_config(&topic, 1, "2h")]).await?,
+        "put_topic_at" => {
+            admin.put_topic_at(address, &topic_config(&topic, QUEUES, retention)).await?
+        }
+        "put_topics_at" => {
+            admin.put_topics_at(address, &[topic_config(&topic, 1, retention)]).await?
+        }
         "prepare_added_queues" => {
             _ = admin
                 .prepare_added_queues(address, &[topic_config(&topic, 2 * QUEUES, "1h")])

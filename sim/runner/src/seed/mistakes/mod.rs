@@ -7,6 +7,7 @@
 mod commands;
 mod config_file;
 mod devices;
+mod job;
 mod operator;
 mod restore;
 mod rule;

@@ -70,8 +70,12 @@ impl<'a> Operator<'a> {
         self.control.nodes().into_iter().filter(|node| node.name().contains("-member-")).collect()
     }
 
-    pub(super) fn finish(mut self) {
+    pub(super) fn resume_consumers(&self) {
         self.consumers().iter().for_each(|consumer| self.control.resume(consumer));
+    }
+
+    pub(super) fn finish(mut self) {
+        self.resume_consumers();
         self.episode.period.end = self.control.now_true_ms();
         self.site.episodes.push(self.episode);
     }
@@ -232,15 +236,15 @@ impl<'a> Operator<'a> {
         self.director.log(node, &format!("has no master, so a slave is promoted: {result:?}"));
     }
 
-    /// In some episodes, keeps `node` down for a while, so that it lags when the mistake begins. The
+    /// In most episodes, keeps `node` down for a while, so that it lags when the mistake begins. The
     /// consumers may then pause, and return with their old offsets after the recovery.
     pub(super) async fn maybe_lag(&mut self, node: &Node) {
-        if self.rng.chance(0.6) {
+        if self.rng.chance(0.85) {
             self.director.log(node, "is down before the mistake");
             self.stop(node);
             self.sleep(Duration::from_secs(7)).await;
             self.start(node);
-            if self.rng.chance(0.7) {
+            if self.rng.chance(0.8) {
                 self.consumers().iter().for_each(|consumer| self.control.pause(consumer));
             }
         }

@@ -9,10 +9,20 @@ use sim_capsule::Replication;
 use super::operator::{Operator, Step};
 use super::staging::Staging;
 
+/// The time after which every producer has refreshed its route, and no longer avoids a failed broker.
+const FAILOVER_TIME: Duration = Duration::from_secs(55);
+/// The time in which a resumed consumer finds the new master and commits there.
+const COMMIT_TIME: Duration = Duration::from_secs(12);
+
 /// Makes a mistake with the store of `node`. A single broker has no token for an empty disk, and cannot
 /// distinguish another cluster's store with the same names from a replaced disk.
 pub(super) async fn make(operator: &mut Operator<'_>, node: &Node) -> Step {
-    let kinds = if operator.site.broker(node).replication.is_alone() { 3 } else { 9 };
+    let kinds = match operator.site.broker(node).replication {
+        Replication::Alone => 3,
+        Replication::Raft => 9,
+        // The operator of a pair replaces masters by hand.
+        _ => 12,
+    };
     match operator.rng.below(kinds) {
         0 => swap_within_cluster(operator, node).await,
         1 => start_copy(operator, node, true).await,
@@ -107,7 +117,9 @@ async fn switch_on_replaced(operator: &mut Operator<'_>, node: &Node) -> Step {
         operator.stop(&master);
         operator.sleep(Duration::from_secs(1)).await;
         operator.promote(&successor).await;
-        operator.sleep(operator.lasts).await;
+        operator.sleep(FAILOVER_TIME).await;
+        operator.resume_consumers();
+        operator.sleep(COMMIT_TIME).await;
         operator.report(&master, "replaced_store", "it returns while its successor is down");
         operator.stop(&successor);
         operator.start_mistaken(&master, operator.site.files[&master].clone());
