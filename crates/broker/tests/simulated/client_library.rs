@@ -117,6 +117,26 @@ fn numbers(range: std::ops::Range<u32>) -> Vec<String> {
 }
 
 #[test]
+fn consumer_commits_every_queue_while_a_synchronous_master_has_no_slave() {
+    let mut config = config(FlushMode::Async);
+    config.role = broker::Role::SyncMaster;
+    config.ha_listen = Some("broker:20000".into());
+    run(90, config, async |scene| {
+        scene.send("a:0").await;
+        scene.control.sleep(SECOND).await;
+        let client = client(&scene, &scene.client, "1");
+        let mut stream = MessageStream::start(&client, group(), wanted()).expect("it starts");
+        stream.next().await.expect("a message").done();
+        // The retry queue precedes the topic's queues once it has a route.
+        scene.control.sleep(60 * SECOND).await;
+        scene.send("a:1").await;
+        stream.next().await.expect("a message").done();
+        scene.control.sleep(15 * SECOND).await;
+        assert_eq!(scene.committed("CG").await, Ok(2));
+    });
+}
+
+#[test]
 fn keys_keep_their_order_across_rebalances() {
     run(91, config(FlushMode::Async), async |scene| {
         let node = scene.control.node("one");

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use message::QueueOffset;
+use protocol::ResponseCode;
 
 use super::local_offsets::LocalOffsets;
 use super::member::{AssignedQueue, Member};
@@ -26,11 +27,24 @@ pub(crate) async fn run(member: Arc<Member>) {
                 continue;
             }
             let broker = assigned.queue.broker_name.clone();
-            if !failed_brokers.contains(&broker) && !commit(&member, &assigned).await {
+            if !failed_brokers.contains(&broker)
+                && try_commit(&member, &assigned).await.is_err_and(|error| !accepts_others(&error))
+            {
                 failed_brokers.insert(broker);
             }
         }
     }
+}
+
+/// Returns true if a broker that has returned `error` still stores the commits of other queues. A
+/// master without a slave stores every commit, and a denial or a reset affects one topic.
+fn accepts_others(error: &ClientError) -> bool {
+    let broker_failures = [
+        ResponseCode::SYSTEM_ERROR,
+        ResponseCode::SYSTEM_BUSY,
+        ResponseCode::SERVICE_NOT_AVAILABLE,
+    ];
+    matches!(error, ClientError::Refused { code, .. } if !broker_failures.contains(code))
 }
 
 /// Saves all offsets of a broadcast consumer to its local file in a single write.
