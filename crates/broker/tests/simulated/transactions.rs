@@ -93,6 +93,20 @@ fn first_decision_wins_and_message_is_delivered_once() {
 }
 
 #[test]
+fn half_message_in_the_write_buffer_can_be_committed() {
+    let mut config = config(FlushMode::Async);
+    config.store.pool = Some(store::PoolConfig::default());
+    run(2, config, async |scene| {
+        for body in ["first", "second"] {
+            let header = ending(&half(&scene, body).await, COMMIT);
+            assert_eq!(end(&scene, &header).await, (ResponseCode::SUCCESS, String::new()));
+        }
+        scene.control.sleep(SECOND).await;
+        assert_eq!(bodies(&scene, TOPIC).await, ["first", "second"]);
+    });
+}
+
+#[test]
 fn commit_returns_only_once_durable() {
     run(3, config(FlushMode::Sync), async |scene| {
         let header = ending(&half(&scene, "slow").await, COMMIT);

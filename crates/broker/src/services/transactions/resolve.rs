@@ -59,6 +59,7 @@ pub(crate) async fn resolve(
     half: HalfMessageId<'_>,
     decision: Decision,
 ) -> Result<Resolution, Refusal> {
+    wait_until_readable(service, half.physical).await?;
     let record = find(&service.store, half).await?;
     if half.queue_offset < service.half_end_at_startup {
         // The state of a half message from before startup is unknown until loading has finished.
@@ -320,6 +321,23 @@ impl<'a> HalfProperties<'a> {
         }
         let is_unchanged_by_commit = !options.delayed && !has_half_property;
         Self { destination: topic.zip(queue_id), is_unchanged_by_commit }
+    }
+}
+
+/// Waits for an acknowledged record that is still in the write buffer of `transientStorePoolEnable`.
+async fn wait_until_readable(service: &Transactions, physical: u64) -> Result<(), Refusal> {
+    let store = &service.store;
+    if !(store.visible().reached()..store.acknowledgeable().reached()).contains(&physical) {
+        return Ok(());
+    }
+    store.expedite(physical + 1);
+    match service.clock.timeout(service.ack_timeout(), store.visible().wait(physical + 1)).await {
+        Ok(Ok(())) => Ok(()),
+        _ => {
+            let remark =
+                "the half message is not written yet; the broker will check this transaction later";
+            Err(Refusal::new(ResponseCode::SYSTEM_BUSY, remark))
+        }
     }
 }
 
