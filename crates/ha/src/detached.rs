@@ -110,6 +110,27 @@ impl Ha {
         Ok(())
     }
 
+    /// Records that a returning replica has written its own log from `offset` on.
+    pub(crate) fn add_fork(&self, offset: u64) {
+        let mut forks = self.0.forks.lock();
+        // A replica repeats its handshake until it has truncated its log.
+        if !forks.contains(&offset) {
+            forks.push(offset);
+            self.0.fork_added.notify_one();
+        }
+    }
+
+    /// Waits until more than `index` detached replicas have returned to this leader, and returns the
+    /// log offset at which the replica with that index diverged. Only one task may wait.
+    pub async fn wait_for_fork(&self, index: usize) -> u64 {
+        loop {
+            if let Some(offset) = self.0.forks.lock().get(index) {
+                return *offset;
+            }
+            self.0.fork_added.notified().await;
+        }
+    }
+
     /// Returns the position at which this replica left its current peers, until it rejoins them.
     pub(crate) fn detached_at(&self) -> Option<LogPosition> {
         let state = self.state();

@@ -183,6 +183,9 @@ impl Ha {
                 refuse(describe_gap(config.leads, common, first, hello.first))
             }
             Some(common) if common < hello.end => {
+                if hello.is_detached && config.leads {
+                    self.add_fork(common);
+                }
                 let cause =
                     format!("the slave's log diverges from the master's at offset {common}");
                 Ok(Err(Refused { divergence: Some((epochs, end)), ..Refused::new(cause) }))

@@ -56,6 +56,9 @@ pub(crate) struct Shared {
     /// Signaled when the broker must restart, because its role or its log has changed.
     pub(crate) changed: Stop,
     pub(crate) ended: Stop,
+    /// The log offsets at which the detached replicas that returned during this role had diverged.
+    pub(crate) forks: Mutex<Vec<u64>>,
+    pub(crate) fork_added: tokio::sync::Notify,
     pub(crate) tasks: Mutex<Vec<Task>>,
 }
 
@@ -125,6 +128,8 @@ impl Ha {
             started: Stop::new(),
             changed: Stop::new(),
             ended: Stop::new(),
+            forks: Mutex::default(),
+            fork_added: tokio::sync::Notify::new(),
             tasks: Mutex::default(),
         }))
     }

@@ -57,7 +57,7 @@ pub(crate) async fn record_lost_tail(cx: Arc<Context>) {
     if race(cx.draining.stopped(), recorded).await == Either::Right(true) {
         cx.shared.last_run.clear_loss().await;
         if let Some(leader) = cx.as_leader() {
-            race(cx.draining.stopped(), lost_tail::forget_later(&leader.log)).await;
+            race(cx.draining.stopped(), lost_tail::maintain(&leader.log)).await;
         }
     }
 }

@@ -241,6 +241,31 @@ fn stale_commit_is_trusted_neither_after_a_clone_nor_by_a_pop() {
             ResponseCode::SUCCESS
         );
         assert_eq!(scene.committed("CG").await, Ok(1));
+        scene.commit("CG", 4).await;
+        scene.request(RequestCode::POP_MESSAGE, &pop).await;
+        assert_eq!(scene.committed("CG").await, Ok(4), "a tool moves a group that pops");
+    });
+}
+
+#[test]
+fn consumer_that_read_from_a_member_that_ran_alone_is_moved_back_when_the_member_returns() {
+    failover::run(11, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.lead(0).await;
+        cluster.send(0, "shared").await;
+        cluster.control.sleep(SECOND).await;
+        let alone = BrokerConfig { role: Role::AsyncMaster, id: 0, ..cluster.replica(1) };
+        cluster.reconfigure(1, BrokerConfig { ha_listen: None, ..alone });
+        cluster.control.sleep(30 * SECOND).await;
+        cluster.send(1, "stray").await;
+        for body in NEW {
+            cluster.send(0, body).await;
+        }
+        assert_eq!(pull(&cluster, 0, "CG", 2).await.bodies(), NEW[1..]);
+        cluster.reconfigure(1, cluster.member(1));
+        cluster.control.sleep(20 * SECOND).await;
+        assert_eq!(moved_to(pull(&cluster, 0, "CG", 5).await), Some(1));
+        assert_eq!(cluster.read(0, 1).await, NEW);
     });
 }
 

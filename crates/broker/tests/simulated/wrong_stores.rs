@@ -17,7 +17,7 @@ type Files = BTreeMap<String, Bytes>;
 
 impl Cluster {
     /// Restarts a broker on its own disk with another configuration.
-    fn reconfigure(&self, at: usize, config: BrokerConfig) {
+    pub(crate) fn reconfigure(&self, at: usize, config: BrokerConfig) {
         self.control.kill(&self.node(at));
         self.control.restart(&self.node(at));
         self.start(at, config);

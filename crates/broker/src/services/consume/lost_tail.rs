@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ha::{Election, Epochs, Ha, PROMOTION};
 use message::group;
+use runtime::sync::{Either, race};
 use state::{Change, GroupOffset, QueueTable, State, TailChange, queue_key};
 use store::FlushMode;
 
@@ -31,7 +32,12 @@ pub(super) fn is_exempt(name: &str) -> bool {
 pub(crate) fn consumed_offset(state: &State, topic: &str, group: &str, id: i32) -> Option<i64> {
     let committed = state.offsets.get(topic, group, id)?;
     let trusted = state.lost_tails.trusted_end(topic, &queue_key(topic, group, id));
-    Some(trusted.filter(|_| !is_exempt(group)).map_or(committed, |end| end.min(committed)))
+    let is_popped = state.offsets.pop_state(topic, group, id as u32).is_some();
+    Some(
+        trusted
+            .filter(|_| !is_exempt(group) && !is_popped)
+            .map_or(committed, |end| end.min(committed)),
+    )
 }
 
 /// A possible loss at the start of a leader's role.
@@ -78,6 +84,21 @@ impl LostTail {
         Some(Self { loss, takeover, ends })
     }
 
+    /// Returns the loss of the messages that a detached replica has stored from log offset `fork` on.
+    async fn of_fork(replica: &Replica, fork: u64) -> std::io::Result<Self> {
+        replica.store.dispatched().wait(fork).await.map_err(std::io::Error::other)?;
+        let mut ends = QueueTable::default();
+        for queue in replica.store.queues() {
+            let end = replica.store.offsets_in(&queue, fork..fork).await?.end as i64;
+            if end > 0 {
+                ends.insert_in(&(queue.topic().to_owned(), queue.queue_id() as i32), end);
+            }
+        }
+        let recorded = &replica.state().lost_tails;
+        let loss = fork.max(recorded.latest().unwrap_or(0)) + 1;
+        Ok(Self { loss, takeover: recorded.takeover(), ends })
+    }
+
     /// Appends the loss, and retries until it is committed and fsynced. Cancel safe.
     pub(crate) async fn record(&self, log: &StateLog) {
         while let Err(refusal) = self.try_record(log).await {
@@ -109,8 +130,35 @@ impl LostTail {
     }
 }
 
+/// Records a loss whenever a detached replica returns, because consumers may have its offsets. Also
+/// forgets old losses. Cancel safe.
+pub(crate) async fn maintain(log: &StateLog) {
+    let Some(ha) = &log.ha else { return forget_later(log).await };
+    let mut index = 0;
+    loop {
+        let fork = match race(ha.wait_for_fork(index), forget_later(log)).await {
+            Either::Left(fork) => fork,
+            Either::Right(()) => ha.wait_for_fork(index).await,
+        };
+        match LostTail::of_fork(log, fork).await {
+            Ok(tail) => {
+                tracing::warn!(
+                    fork,
+                    "a replica has run alone; consumers will be moved back to where it diverged"
+                );
+                tail.record(log).await;
+                index += 1;
+            }
+            Err(error) => {
+                tracing::warn!(fork, %error, "failed to read the queue ends; retrying");
+                log.clock.sleep(BACKOFF).await;
+            }
+        }
+    }
+}
+
 /// Forgets the recorded losses once consumers have had enough time to return. Cancel safe.
-pub(crate) async fn forget_later(log: &StateLog) {
+async fn forget_later(log: &StateLog) {
     while log.state().lost_tails.latest().is_some() {
         log.clock.sleep(KEPT_FOR).await;
         if has_stale_commit(&log.state()) {

@@ -175,8 +175,11 @@ impl Rewinds {
     ) {
         let Some(loss) = self.latest_loss().filter(|_| !is_exempt(group)) else { return };
         let key = queue_key(topic, group, queue_id);
-        let is_verified =
-            self.is_verified(connection, self.client_hash(group, connection), &key, loss);
+        let client = self.client_hash(group, connection);
+        // POP consumers never commit, so this is a tool that moves their group.
+        let moves_pop =
+            client.is_none() && self.replica.state().offsets.pops.get_in(&key).is_some();
+        let is_verified = moves_pop || self.is_verified(connection, client, &key, loss);
         if is_verified
             || self.was_reported(connection, topic, queue_id, offset)
                 && group::validate(group).is_ok()
