@@ -200,7 +200,10 @@ impl Watch {
             let at_ms = self.world().now_ms();
             let adoption =
                 Adoption { node: disk.node.clone(), at_ms, offset: disk.log.end, tables };
-            self.ledger.adoptions.entry(base).or_insert(adoption);
+            // A master with a shorter log and the same base shows that the base is older than it seemed.
+            if self.ledger.adoptions.get(&base).is_none_or(|known| known.offset > adoption.offset) {
+                self.ledger.adoptions.insert(base, adoption);
+            }
         }
     }
 
