@@ -72,7 +72,7 @@ const TIGHT_DISK_SHARE: f64 = 0.6;
 /// The share of the seeds whose faults end after a random episode.
 const EARLY_STOP_SHARE: f64 = 0.3;
 /// The share of the groups with delayed messages whose last leader was replaced shortly before.
-const RETURNING_LEADER_SHARE: f64 = 0.2;
+const RETURNING_LEADER_SHARE: f64 = 0.33;
 
 /// Returns the faults of `plan`, sorted by time. Each seed uses a random subset of the kinds.
 pub(crate) fn strikes(plan: &Plan, rng: &Rng) -> Vec<Strike> {
@@ -265,10 +265,11 @@ pub(crate) fn add_returning_leader(plan: &mut Plan, rng: &Rng) {
     let mut skew = fault(EPISODE_MS + 1, ClockSkew, &first.node, 3 * EPISODE_MS - 2);
     skew.by_ms = 30_000 + rng.below(90_000) as i64;
     plan.strikes.retain(|earlier| earlier.at + earlier.lasts < Duration::from_millis(from_ms));
-    // A transfer from the second member selects the first.
+    // A transfer from the second member selects the first. After a longer pause, the first would notice
+    // the loss of its quorum, and decline to lead.
     plan.strikes.extend([
         fault(EPISODE_MS / 2, Transfer, &second.node, 0),
-        fault(EPISODE_MS, Pause, &first.node, EPISODE_MS),
+        fault(EPISODE_MS, Pause, &first.node, 4_500),
         skew,
         fault(2 * EPISODE_MS + 5_000, Transfer, &second.node, 0),
     ]);
