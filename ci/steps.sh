@@ -27,8 +27,10 @@ began=$SECONDS passed=0 failed=0 rows=()
 # CPU-bound steps run at a low priority, so that clients and servers do not hit their timeouts.
 nice=10
 
-# The name filters of the tests that ci/full runs instead of the gate: the model check, and 43,000 topics.
-slow_tests=(model::tests:: a_table_of_topics_beyond_one_frame)
+# The name filters of the tests that ci/full runs instead of the gate: the model check, 43,000 topics, and
+# two long tests whose faults the simulator also generates.
+slow_tests=(model::tests:: a_table_of_topics_beyond_one_frame failed_message_lost_by_the_broker_is_retried
+  restored_group_continues_with_higher_epochs)
 
 # measured FILE COMMAND...: runs the command, and stores its exit code, elapsed seconds and CPU seconds in $took.
 measured() {
