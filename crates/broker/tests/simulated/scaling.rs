@@ -415,6 +415,8 @@ fn commit_that_may_be_from_a_lost_tail_leaves_the_lag_of_a_decommission() {
             scene.pull(0).await;
             assert_eq!(client.admin().decommission_status("broker-a").await.unwrap().lag, 1);
             scene.commit("CG", 1).await;
+            // A repeated commit does not wait for the record of its progress.
+            scene.control.sleep(SECOND).await;
             assert_eq!(client.admin().decommission_status("broker-a").await.unwrap().lag, 0);
         })
         .await;
