@@ -43,7 +43,7 @@ pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
     let inventories = INVENTORIES.map(|(inventory, weight)| vec![inventory; weight]).concat();
     let mut at_ms = 0;
     while at_ms + OVERHEAD_MS < plan.phases.fault_ms {
-        // The replacement of a master takes so long that a later start would outlast the traffic.
+        // Replacing a master takes over a minute, so the traffic would end during a later episode.
         let starts_with_stores = at_ms == 0 && nodes.len() == 2 && rng.chance(0.4);
         let mistake = if starts_with_stores { Mistake::Stores } else { pick(&inventories, rng) };
         let lasts_ms = match mistake {
