@@ -210,9 +210,6 @@ pub enum Table {
 pub struct Standing {
     /// The replica's latest epoch number, which equals the term of that epoch's leader.
     pub round: u64,
-    /// The epoch number of the replica's current term. It exceeds `round` while a follower catches up,
-    /// and it is the term whose leader has committed `shown`.
-    pub term: u64,
     /// The log offset at which that epoch starts.
     pub start: u64,
     /// Whether the replica is the leader of that term.

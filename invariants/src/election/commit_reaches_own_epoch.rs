@@ -49,7 +49,6 @@ mod tests {
         let mut run = Run::elected(CommitReachesOwnEpoch::default());
         let began = Standing {
             round: 2,
-            term: 2,
             start: 300,
             leads: true,
             shown: 100,

@@ -37,18 +37,13 @@ impl Invariant for LeaderCompleteness {
                 // The first epoch of a converted broker includes its existing log, so it starts at 0.
                 continue;
             }
-            let is_visible_before = earlier.term <= later.round;
-            found.check(
-                !is_visible_before || earlier.shown <= later.start,
-                [*index, event.index],
-                || {
-                    let (shown, start) = (earlier.shown, later.start);
-                    format!(
-                        "{broker} made its log visible up to {shown}, but a later epoch starts at \
+            found.check(earlier.shown <= later.start, [*index, event.index], || {
+                let (shown, start) = (earlier.shown, later.start);
+                format!(
+                    "{broker} made its log visible up to {shown}, but a later epoch starts at \
                      {start}"
-                    )
-                },
-            );
+                )
+            });
         }
         seen.push((*standing, event.index));
     }
@@ -67,17 +62,6 @@ mod tests {
         let short = Standing { round: 2, start: 30, ..Standing::default() };
         let short = run.event(stands("slave", short));
         run.assert_red(&[converted, short]);
-    }
-
-    #[test]
-    fn visible_data_of_a_lagging_follower_belongs_to_its_current_term() {
-        let mut run = Run::elected(LeaderCompleteness::default());
-        let leader = |round| Standing { round, term: round, start: 100, ..Standing::default() };
-        run.event(stands("slave", leader(2)));
-        let lagging = Standing { round: 1, term: 3, shown: 200, ..Standing::default() };
-        let lagging = run.event(stands("n", lagging));
-        let short = run.event(stands("slave", leader(3)));
-        run.assert_red(&[lagging, short]);
     }
 
     #[test]

@@ -258,11 +258,6 @@ impl Election {
         self.state().decision.leader
     }
 
-    /// Returns the current term, or 0 before the first election.
-    pub fn term(&self) -> u64 {
-        self.state().decision.term
-    }
-
     /// Returns true if this member has learned within `period` that it is no longer the leader.
     pub fn was_deposed_within(&self, period: Duration) -> bool {
         let now = self.0.handles.clock.monotonic();

@@ -420,7 +420,6 @@ async fn watch_member(
         }
         let standing = Standing {
             round: status.epoch,
-            term: broker.election().map_or(0, |election| ha::Epochs::of_term(election.term())),
             start: status.epoch_start,
             leads: status.leads,
             is_preferred: peers.preferred == Some(peers.own),
