@@ -4,6 +4,8 @@
 //! epochs have no rank among its former peers. The replica sets the records aside if it returns
 //! and another replica leads.
 
+use std::ops::Range;
+
 use election::LogPosition;
 use election::epochs::Epochs;
 use election::identity::{StoreIdentity, StoreMode};
@@ -11,6 +13,7 @@ use runtime::Disk;
 use store::Store;
 
 use crate::epochs_copy::copy_path;
+use crate::frame::Hello;
 use crate::handles::Handles;
 use crate::identity_file::{self, load_identity, new_log_id};
 use crate::node::Ha;
@@ -18,7 +21,14 @@ use crate::replica_state::{ReplicaState, ReplicaStateError};
 
 const WARNING: &str = "this store belongs to a replica group or pair, but the broker lacks those \
     settings; unless you are converting it, stop it and restore the settings. Its new messages are \
-    set aside if it rejoins";
+    set aside if it rejoins, and consumers are then moved back";
+
+/// The records that only one detached replica has.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Fork {
+    replica: String,
+    records: Range<u64>,
+}
 
 impl ReplicaState {
     fn was_in_group(&self) -> bool {
@@ -110,12 +120,29 @@ impl Ha {
         Ok(())
     }
 
-    /// Records that a returning replica has written its own log from `offset` on.
-    pub(crate) fn add_fork(&self, offset: u64) {
+    /// Returns the offset at which this replica was detached, if it has stored no message since.
+    pub(crate) async fn idle_from(&self) -> Option<u64> {
+        let end = self.detached_at()?.end;
+        let store = &self.0.store;
+        for queue in store.queues() {
+            let shared = store.offsets_in(&queue, end..end).await.ok()?;
+            if shared.end < queue.appended_end().max(queue.known_end()).0 {
+                return None;
+            }
+        }
+        (store.min_offset().0 <= end).then_some(end)
+    }
+
+    /// Records a fork if a returning replica may have served its own messages after `common`.
+    pub(crate) fn record_fork(&self, hello: &Hello, common: u64) {
+        if !hello.is_detached || hello.idle_from.unwrap_or(hello.end) <= common {
+            return;
+        }
+        let fork = Fork { replica: hello.address.clone(), records: common..hello.end };
         let mut forks = self.0.forks.lock();
         // A replica repeats its handshake until it has truncated its log.
-        if !forks.contains(&offset) {
-            forks.push(offset);
+        if !forks.contains(&fork) {
+            forks.push(fork);
             self.0.fork_added.notify_one();
         }
     }
@@ -124,8 +151,8 @@ impl Ha {
     /// log offset at which the replica with that index diverged. Only one task may wait.
     pub async fn wait_for_fork(&self, index: usize) -> u64 {
         loop {
-            if let Some(offset) = self.0.forks.lock().get(index) {
-                return *offset;
+            if let Some(fork) = self.0.forks.lock().get(index) {
+                return fork.records.start;
             }
             self.0.fork_added.notified().await;
         }

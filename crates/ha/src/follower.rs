@@ -69,7 +69,8 @@ impl Ha {
     /// which the master was elected.
     pub(crate) async fn follow(&self, master: &str, term: Option<u64>) -> Result<(), FollowError> {
         let Self(shared) = self;
-        let hello = self.hello(false);
+        let idle_from = self.idle_from().await;
+        let hello = frame::Hello { idle_from, ..self.hello(false) };
         let (mut stream, response) = self.handshake(master, hello.clone()).await?;
         let mut welcome = match response {
             Ok(welcome) => welcome,

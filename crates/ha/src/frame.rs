@@ -68,6 +68,9 @@ pub(crate) struct Hello {
     /// Whether the sender has run without its replication settings, and has not rejoined yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_detached: bool,
+    /// The offset at which the sender was detached, if it has stored no message since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) idle_from: Option<u64>,
 }
 
 impl Hello {

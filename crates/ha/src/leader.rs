@@ -166,6 +166,9 @@ impl Ha {
             return Ok(Err(Refused { begin_at: Some(first), ..Refused::new(cause) }));
         }
         let common = epochs.common(end, &hello.epochs, hello.end);
+        if let Some(common) = common.filter(|_| config.leads) {
+            self.record_fork(hello, common);
+        }
         // The master forgets expired epochs, but a member with the log's id shares its history.
         let is_related =
             common.is_some() || is_member == Some(true) && own.shares_id(&hello.provenance());
@@ -183,9 +186,6 @@ impl Ha {
                 refuse(describe_gap(config.leads, common, first, hello.first))
             }
             Some(common) if common < hello.end => {
-                if hello.is_detached && config.leads {
-                    self.add_fork(common);
-                }
                 let cause =
                     format!("the slave's log diverges from the master's at offset {common}");
                 Ok(Err(Refused { divergence: Some((epochs, end)), ..Refused::new(cause) }))

@@ -13,6 +13,7 @@ use store::Store;
 use crate::auth::Authenticator;
 use crate::config::{HaConfig, Tables};
 use crate::consensus::Election;
+use crate::detached::Fork;
 use crate::epochs_copy::copy_path;
 use crate::frame::{Hello, NodeInfo, VERSION};
 use crate::handles::Handles;
@@ -57,7 +58,7 @@ pub(crate) struct Shared {
     pub(crate) changed: Stop,
     pub(crate) ended: Stop,
     /// The log offsets at which the detached replicas that returned during this role had diverged.
-    pub(crate) forks: Mutex<Vec<u64>>,
+    pub(crate) forks: Mutex<Vec<Fork>>,
     pub(crate) fork_added: tokio::sync::Notify,
     pub(crate) tasks: Mutex<Vec<Task>>,
 }
@@ -305,6 +306,7 @@ impl Ha {
             identity: self.0.identity.lock().clone(),
             is_member: Some(self.election().is_some()),
             is_detached,
+            idle_from: None,
         }
     }
 }

@@ -204,6 +204,19 @@ fn group_that_stores_its_offsets_elsewhere_is_not_moved_back_at_every_start() {
 }
 
 #[test]
+fn group_without_commits_reconnects_at_its_last_verified_pull() {
+    run(12, config(FlushMode::Async), async |scene| {
+        send_all(&scene, &["old"]).await;
+        let _broker = scene.power_cycle().await;
+        send_all(&scene, &NEW).await;
+        scene.pull(1).await;
+        scene.pull(3).await;
+        assert_eq!(moved_to(scene.another_client().pull(4).await), Some(3));
+        assert_eq!(moved_to(scene.another_client().pull(3).await), None);
+    });
+}
+
+#[test]
 fn rewind_returns_to_the_messages_that_the_consumer_has_not_processed() {
     run(9, config(FlushMode::Async), async |scene| {
         send_all(&scene, &["processed", "buffered"]).await;
@@ -266,6 +279,28 @@ fn consumer_that_read_from_a_member_that_ran_alone_is_moved_back_when_the_member
         cluster.control.sleep(20 * SECOND).await;
         assert_eq!(moved_to(pull(&cluster, 0, "CG", 5).await), Some(1));
         assert_eq!(cluster.read(0, 1).await, NEW);
+    });
+}
+
+#[test]
+fn member_that_stored_no_message_while_it_ran_alone_moves_no_consumer() {
+    failover::run(13, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.lead(0).await;
+        cluster.send(0, "shared").await;
+        cluster.control.sleep(SECOND).await;
+        let alone = BrokerConfig { role: Role::AsyncMaster, id: 0, ..cluster.replica(1) };
+        cluster.reconfigure(1, BrokerConfig { ha_listen: None, ..alone });
+        cluster.control.sleep(30 * SECOND).await;
+        let commit =
+            RemotingCommand::request(RequestCode::UPDATE_CONSUMER_OFFSET, &commit_header("CG", 1));
+        assert_eq!(cluster.code(1, commit).await, Some(ResponseCode::SUCCESS));
+        for body in NEW {
+            cluster.send(0, body).await;
+        }
+        cluster.reconfigure(1, cluster.member(1));
+        cluster.control.sleep(20 * SECOND).await;
+        assert_eq!(pull(&cluster, 0, "CG", 3).await.bodies(), NEW[2..]);
     });
 }
 

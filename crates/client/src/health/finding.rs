@@ -157,7 +157,8 @@ impl Finding {
             }
             Kind::DataSetAside | Kind::RetentionPending => format!("see the log of {broker}"),
             Kind::SeveralMasters => {
-                "stop all masters but one, and correct their brokerName or brokerId".to_owned()
+                "stop all masters but one, and correct their brokerName or brokerId; if consumers have \
+                 used several, run `hotfire group reset` to return them to the time of the mistake".to_owned()
             }
             Kind::MembersDiffer => format!("set the same {name} on every replica of {broker}"),
             Kind::QuorumInOneZone => "move voters to other zones, and set zoneName".to_owned(),

@@ -2,8 +2,9 @@
 //!
 //! A committed offset proves nothing, because a consumer also commits its stale offset. A connection is
 //! *verified* by a pull at or before the trusted end, or at an offset that this log has supplied. Only
-//! the commits of verified connections raise that end. It is replicated state, so a stale offset has no
-//! effect however late it arrives, and whichever replica receives it.
+//! verified connections raise that end: by their commits, or by their pulls if the group has no commit.
+//! The end is replicated state, so a stale offset has no effect however late it arrives, and whichever
+//! replica receives it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -143,12 +144,17 @@ impl Rewinds {
             return Some(processed.unwrap_or(trusted_end).clamp(first, trusted_end));
         }
         let now = self.replica.clock.monotonic();
+        // The processes of a broadcast host do not share their progress.
+        let follows_pulls = consumer == group && self.committed(pull).is_none();
         self.update(&pull.topic, consumer, loss, |entry| {
             // The pull's commit was queued before its connection was verified.
             if let Some(offset) = commit {
                 entry.record_commit(offset);
             }
             entry.record_pull(connection.id(), client, pull.queue_offset, now);
+            if follows_pulls && !entry.has_committed {
+                entry.progress.end = entry.progress.end.max(pull.queue_offset);
+            }
         });
         None
     }
@@ -246,8 +252,8 @@ impl Rewinds {
             || client.is_some() && client == self.recorded_client(consumer, loss)
     }
 
-    /// Returns the offset up to which any connection may continue. A pull alone is no progress,
-    /// because a consumer discards its result when it loses the queue.
+    /// Returns the offset up to which any connection may continue. The result of a pull is no progress,
+    /// because a consumer discards it when it loses the queue.
     fn trusted_end(&self, topic: &str, consumer: &QueueKey, loss: u64) -> i64 {
         // A follower's entry does not follow the commits that end an unlimited progress.
         let own = self.read(consumer, loss, |entry| entry.progress.end).filter(|end| {
