@@ -31,7 +31,8 @@ const ALLOWED: &[(&str, &str)] = &[
     ("store/src/store/replication.rs", "the lost-tail marker"),
     ("store/src/store/role.rs", "the plan"),
     ("broker/src/base/table_file.rs", "a corrupt table, which is renamed"),
-    ("broker/src/log/lease_file.rs", "superseded lease files"),
+    ("broker/src/snapshot/compat/export.rs", "imported lease files"),
+    ("broker/src/snapshot/generations.rs", "superseded parts of the snapshot"),
     ("broker/src/services/backup/restore.rs", "the restore marker"),
 ];
 

@@ -1,6 +1,7 @@
 //! Reads and replaces whole accounts, so that a broker can replicate the result of an edit instead
 //! of repeating the edit on files that may differ.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,11 @@ impl fmt::Debug for StoredAccount {
 }
 
 impl StoredAccount {
+    /// Returns the account's name.
+    pub fn access_key(&self) -> &str {
+        &self.0.access_key.0
+    }
+
     /// Returns true if hotfire 0.1 cannot load the account, because it has policies or a short name.
     pub fn uses_acl2(&self) -> bool {
         let Entry { access_key, strict, policies, .. } = &self.0;
@@ -50,6 +56,24 @@ impl AclFile {
             (Some(at), None) => drop(self.entries_mut().remove(at)),
             (None, None) => {}
         }
+    }
+
+    /// Like [`AclFile::set_account`] for all accounts of this file that are in `changes`, in one pass.
+    /// Removes those entries from `changes`.
+    pub fn update_accounts(&mut self, changes: &mut BTreeMap<&str, Option<&StoredAccount>>) {
+        let Some(entries) = &mut self.0.accounts else { return };
+        entries.retain_mut(|entry| {
+            let change = changes.remove(entry.access_key.0.as_str());
+            if let Some(Some(account)) = change {
+                entry.clone_from(&account.0);
+            }
+            change != Some(None)
+        });
+    }
+
+    /// Adds an account, which the file must not contain.
+    pub fn add_account(&mut self, account: &StoredAccount) {
+        self.entries_mut().push(account.0.clone());
     }
 
     fn entries_mut(&mut self) -> &mut Vec<Entry> {

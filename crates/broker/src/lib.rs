@@ -12,6 +12,7 @@ mod handlers;
 mod log;
 mod node;
 mod services;
+mod snapshot;
 
 pub use base::config::limits::Limits;
 pub use base::config::{BrokerConfig, Peers, Role};
@@ -23,5 +24,6 @@ pub use services::backup::error::RestoreError;
 pub use services::backup::restore::{RestoreOptions, Restored, restore};
 pub use services::backup::rollback::tiered_topics;
 pub use services::cluster::namesrv_auth::authenticate as authenticate_to_namesrv;
+pub use services::overrides::reconcile::forget_account_files;
 pub use services::security::access::read as read_accounts;
 pub use services::takeover::{check_contents, check_store};

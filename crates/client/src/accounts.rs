@@ -342,14 +342,7 @@ impl Admin {
         change: &AccountChange,
         is_strict: Option<bool>,
     ) -> Result<(), ClientError> {
-        let user_type = change.admin.map(|admin| if admin { "Super" } else { "Normal" });
-        let status = change.disabled.map(|disabled| if disabled { "disable" } else { "enable" });
-        let user = UserInfo {
-            username: name.to_owned(),
-            password: change.secret.clone().unwrap_or_default(),
-            user_type: user_type.unwrap_or_default().to_owned(),
-            user_status: status.unwrap_or_default().to_owned(),
-        };
+        let user = to_user(name, change);
         let mut command = RemotingCommand::request(code, &user_header(name));
         if let Some(is_strict) = is_strict {
             command.ext_fields.insert(STRICT_FIELD, is_strict.to_string());
@@ -370,15 +363,7 @@ impl Admin {
         let (first, second): (Vec<_>, Vec<_>) =
             rules.iter().partition(|it| with_policy.contains(it.resource.as_str()));
         for rules in [first, second].into_iter().filter(|it| !it.is_empty()) {
-            let mut by_type: BTreeMap<&str, Vec<PolicyEntryInfo>> = BTreeMap::new();
-            for rule in rules {
-                by_type.entry(rule.policy_type()).or_default().push(rule.to_entry());
-            }
-            let policies = by_type.into_iter().map(|(policy_type, entries)| PolicyInfo {
-                policy_type: policy_type.to_owned(),
-                entries,
-            });
-            let body = AclInfo { subject: subject(name), policies: policies.collect() };
+            let body = to_acl(name, rules);
             let header =
                 AclRequestHeader { subject: Some(subject(name)), ..AclRequestHeader::default() };
             let command = RemotingCommand::request(RequestCode::AUTH_CREATE_ACL, &header);
@@ -386,6 +371,28 @@ impl Admin {
         }
         Ok(())
     }
+}
+
+pub(crate) fn to_user(name: &str, change: &AccountChange) -> UserInfo {
+    let user_type = change.admin.map(|admin| if admin { "Super" } else { "Normal" });
+    let status = change.disabled.map(|disabled| if disabled { "disable" } else { "enable" });
+    UserInfo {
+        username: name.to_owned(),
+        password: change.secret.clone().unwrap_or_default(),
+        user_type: user_type.unwrap_or_default().to_owned(),
+        user_status: status.unwrap_or_default().to_owned(),
+    }
+}
+
+pub(crate) fn to_acl(name: &str, rules: Vec<&AccessRule>) -> AclInfo {
+    let mut by_type: BTreeMap<&str, Vec<PolicyEntryInfo>> = BTreeMap::new();
+    for rule in rules {
+        by_type.entry(rule.policy_type()).or_default().push(rule.to_entry());
+    }
+    let policies = by_type
+        .into_iter()
+        .map(|(policy_type, entries)| PolicyInfo { policy_type: policy_type.to_owned(), entries });
+    AclInfo { subject: subject(name), policies: policies.collect() }
 }
 
 /// Combines users with their rules, sorted by name.

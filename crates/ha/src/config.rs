@@ -149,6 +149,10 @@ pub trait Tables: Send + Sync {
     fn snapshot_chunks(&self) -> Boxed<'_, Result<SnapshotChunks, String>> {
         Box::pin(std::future::ready(Err("this broker does not support snapshots".to_owned())))
     }
+    /// Like [`Tables::snapshot_chunks`], in an encoding for a replica with this record version.
+    fn snapshot_chunks_for(&self, _version: u32) -> Boxed<'_, Result<SnapshotChunks, String>> {
+        self.snapshot_chunks()
+    }
     /// On a follower, reads all chunks and installs the snapshot, which is durable on return.
     fn install_chunks<'a>(
         &'a self,

@@ -4,8 +4,6 @@
 //! epochs have no rank among its former peers. The replica sets the records aside if it returns
 //! and another replica leads.
 
-use std::ops::Range;
-
 use election::LogPosition;
 use election::epochs::Epochs;
 use election::identity::{StoreIdentity, StoreMode};
@@ -16,19 +14,12 @@ use crate::epochs_copy::copy_path;
 use crate::frame::Hello;
 use crate::handles::Handles;
 use crate::identity_file::{self, load_identity, new_log_id};
-use crate::node::Ha;
+use crate::node::{Fork, Ha};
 use crate::replica_state::{ReplicaState, ReplicaStateError};
 
 const WARNING: &str = "this store belongs to a replica group or pair, but the broker lacks those \
     settings; unless you are converting it, stop it and restore the settings. Its new messages are \
     set aside if it rejoins, and consumers are then moved back";
-
-/// The records that only one detached replica has.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Fork {
-    replica: String,
-    records: Range<u64>,
-}
 
 impl ReplicaState {
     fn was_in_group(&self) -> bool {

@@ -3,11 +3,10 @@
 //! The file only adds to the evidence of the epochs. A store without the file must share an epoch
 //! with its peers, so the loss of the file never admits a foreign store.
 
-use std::io::ErrorKind;
-
 use election::epochs::Epochs;
 use election::identity::StoreIdentity;
 use runtime::Disk;
+use store::checked_file;
 
 use crate::handles::Handles;
 
@@ -22,9 +21,8 @@ pub(crate) fn beside(path: &str, name: &str) -> String {
 /// Returns the identity of the store whose root contains `sibling`, unless it is missing or corrupt.
 pub async fn load_identity(disk: &Disk, sibling: &str) -> Option<StoreIdentity> {
     let path = beside(sibling, NAME);
-    match disk.read(&path).await.and_then(|text| Ok(serde_json::from_slice(&text)?)) {
-        Ok(identity) => Some(identity),
-        Err(error) if error.kind() == ErrorKind::NotFound => None,
+    match checked_file::read(disk, &path).await {
+        Ok(file) => file.or_rebuild(&path, "the store's epochs identify its log"),
         Err(error) => {
             tracing::error!(path, %error, "failed to read the store's identity; using its epochs");
             None
@@ -35,7 +33,7 @@ pub async fn load_identity(disk: &Disk, sibling: &str) -> Option<StoreIdentity> 
 /// Saves the identity. A failure is only logged, because a full disk must not prevent a startup.
 pub(crate) async fn save(disk: &Disk, sibling: &str, identity: &StoreIdentity) {
     let path = beside(sibling, NAME);
-    match async { disk.replace(&path, &serde_json::to_vec(identity)?).await }.await {
+    match checked_file::write(disk, &path, identity).await {
         Ok(()) => tracing::info!("this store contains {identity}"),
         Err(error) => {
             tracing::warn!(path, %error, "failed to save the store's identity; retrying at the next startup");

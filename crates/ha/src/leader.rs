@@ -245,7 +245,7 @@ impl Ha {
         match whole {
             Some(snapshot) => frame::write(to, &Frame::Snapshot(snapshot)).await?,
             None if !is_needed => return Ok(config.silence_max),
-            None if is_chunked => self.send_chunks(to).await?,
+            None if is_chunked => self.send_chunks(to, hello.record_version).await?,
             None => return Err(io::Error::other("failed to create a snapshot")),
         }
         Ok(config.snapshot_time_max())

@@ -13,7 +13,6 @@ use store::Store;
 use crate::auth::Authenticator;
 use crate::config::{HaConfig, Tables};
 use crate::consensus::Election;
-use crate::detached::Fork;
 use crate::epochs_copy::copy_path;
 use crate::frame::{Hello, NodeInfo, VERSION};
 use crate::handles::Handles;
@@ -80,6 +79,13 @@ pub(crate) struct LeaderLink {
     /// The reason why this slave is not replicating.
     pub(crate) last_error: Option<String>,
     pub(crate) outage_log: OutageLog,
+}
+
+/// The records that only one detached replica has.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Fork {
+    pub(crate) replica: String,
+    pub(crate) records: std::ops::Range<u64>,
 }
 
 impl Ha {

@@ -9,6 +9,7 @@ use election::LogPosition;
 use election::epochs::Epochs;
 use runtime::Disk;
 use serde::{Deserialize, Serialize};
+use store::checked_file::{self, Checked};
 
 /// The maximum number of saved peer addresses. A replica that moves leaves an unused address.
 const PEERS_MAX: usize = 16;
@@ -126,16 +127,14 @@ impl ReplicaState {
     }
 
     async fn read(disk: &Disk, path: &str) -> Result<Option<Identified>, ReplicaStateError> {
-        let text = match disk.read(path).await {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(source) => return Err(ReplicaStateError::Disk { path: path.into(), source }),
-        };
-        let state = serde_json::from_slice(&text);
-        state.map(Some).map_err(|error| ReplicaStateError::Damaged {
-            path: path.into(),
-            cause: error.to_string(),
-        })
+        match checked_file::read(disk, path).await {
+            Ok(Checked::Valid(file)) => Ok(Some(file)),
+            Ok(Checked::Missing) => Ok(None),
+            Ok(Checked::Corrupt(cause)) => {
+                Err(ReplicaStateError::Damaged { path: path.into(), cause: cause.to_string() })
+            }
+            Err(source) => Err(ReplicaStateError::Disk { path: path.into(), source }),
+        }
     }
 
     /// Replaces the file at `path`. The state is durable on return.
@@ -143,7 +142,7 @@ impl ReplicaState {
     /// # Errors
     /// Returns an error if the file cannot be written.
     pub async fn save(&self, disk: &Disk, path: &str) -> Result<(), ReplicaStateError> {
-        let saved = async { disk.replace(path, &serde_json::to_vec(self)?).await }.await;
+        let saved = checked_file::write(disk, path, self).await;
         saved.map_err(|source| ReplicaStateError::Disk { path: path.into(), source })
     }
 
@@ -152,8 +151,7 @@ impl ReplicaState {
     /// # Errors
     /// Returns an error if the file cannot be written.
     pub async fn save_paired(&self, disk: &Disk, path: &str) -> Result<(), ReplicaStateError> {
-        let encode =
-            |identity| Ok(serde_json::to_vec(&Identified { state: self.clone(), identity })?);
+        let encode = |identity| checked_file::encode(&Identified { state: self.clone(), identity });
         let saved = disk.replace_with_identity(path, encode).await;
         saved.map_err(|source| ReplicaStateError::Disk { path: path.into(), source })
     }

@@ -57,8 +57,9 @@ impl Ha {
     }
 
     /// Sends a snapshot in chunks, followed by an empty chunk.
-    pub(crate) async fn send_chunks(&self, to: &mut Stream) -> io::Result<()> {
-        let chunks = self.0.tables.snapshot_chunks().await.map_err(io::Error::other)?;
+    pub(crate) async fn send_chunks(&self, to: &mut Stream, peer_version: u32) -> io::Result<()> {
+        let chunks =
+            self.0.tables.snapshot_chunks_for(peer_version).await.map_err(io::Error::other)?;
         for chunk in chunks.chain([Bytes::new()]) {
             let timeout = self.0.config.snapshot_time_max();
             self.0.handles.within(timeout, frame::write(to, &Frame::Snapshot(chunk))).await?;

@@ -161,6 +161,23 @@ impl State {
         effects
     }
 
+    /// Returns the state with the committed offsets of another writer. Only the queues whose offsets
+    /// differ lose their leases and pending resets.
+    pub fn with_committed(mut self, edited: &Offsets) -> Self {
+        let known = std::mem::replace(&mut self.offsets.committed, edited.committed.clone());
+        for (queue, offset) in known.entries() {
+            if edited.committed.get_in(&queue) != Some(offset) {
+                self.offsets.pops.remove_in(&queue);
+                self.offsets.pending_resets.remove_in(&queue);
+            }
+        }
+        for chosen in edited.all().filter(|entry| known.get_in(&entry.key()) != Some(&entry.offset))
+        {
+            self.trust_chosen_offset(&Change::Reset(chosen));
+        }
+        self
+    }
+
     /// Trusts an offset that an operator or the broker has chosen since a lost tail.
     fn trust_chosen_offset(&mut self, change: &Change) {
         match change {

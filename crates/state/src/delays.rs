@@ -6,6 +6,7 @@ use bytes::Bytes;
 use message::QueueOffset;
 use protocol::body::{BodyError, DataVersion, DelayOffsetSerializeWrapper};
 
+use crate::hash::{self, Hashed};
 use crate::table::Table;
 
 /// The first undelivered offset of each delay level.
@@ -13,6 +14,13 @@ use crate::table::Table;
 pub struct Delays {
     levels: Table<i32, i64>,
     data_version: Option<DataVersion>,
+}
+
+impl Hashed for Delays {
+    /// A level at offset 0 equals an absent level.
+    fn hashed(&self) -> u64 {
+        hash::of_entries(self.levels.iter().filter(|(_, offset)| **offset != 0))
+    }
 }
 
 impl Delays {

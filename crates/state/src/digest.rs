@@ -8,9 +8,8 @@ use crate::{Latest, State};
 impl State {
     /// Returns the hash of each part of the state, by name, without scanning a table.
     ///
-    /// The hashes omit what may differ between replicas: data versions, `system_topics`, built-in
-    /// groups and the delay progress. They also omit the log start, the lost tails and the commit
-    /// fences, which a replica lacks if an older version applied their records.
+    /// The hashes omit what may differ between replicas: data versions, `system_topics` and
+    /// built-in groups.
     pub fn digest(&self, system_topics: &BTreeSet<String>) -> BTreeMap<String, u64> {
         self.partial_digest(system_topics, |_| true)
     }
@@ -21,7 +20,7 @@ impl State {
         system_topics: &BTreeSet<String>,
         includes: impl Fn(&str) -> bool,
     ) -> BTreeMap<String, u64> {
-        let parts: [(&str, &dyn Fn() -> u64); 9] = [
+        let parts: [(&str, &dyn Fn() -> u64); 13] = [
             ("topics", &|| self.topics.hashed_without(system_topics)),
             ("groups", &|| self.groups.hashed()),
             ("offsets", &|| (&self.offsets.committed, &self.offsets.pending_resets).hashed()),
@@ -31,6 +30,10 @@ impl State {
             ("locks", &|| self.locks.hashed()),
             ("overrides", &|| self.overrides.0.hashed()),
             ("quotas", &|| self.quotas.hashed()),
+            ("delays", &|| self.delays.hashed()),
+            ("fences", &|| self.offsets.fences.hashed()),
+            ("lostTails", &|| self.lost_tails.hashed()),
+            ("log", &|| hash::of_json(&(self.log_start, self.record_version))),
         ];
         let tier: (&str, &dyn Fn() -> u64) = ("tier", &|| self.tier.hashed());
         let parts = parts.into_iter().chain((self.tier.position > 0).then_some(tier));
@@ -82,7 +85,9 @@ mod tests {
 
     #[test]
     fn digest_equals_that_of_earlier_builds() {
-        let earlier_parts = example().partial_digest(&BTreeSet::new(), |part| part != "quotas");
+        let later = ["quotas", "delays", "fences", "lostTails", "log"];
+        let earlier_parts =
+            example().partial_digest(&BTreeSet::new(), |part| !later.contains(&part));
         assert_eq!(hash::of_entries(earlier_parts), 56_968_729_319_522_507);
     }
 }

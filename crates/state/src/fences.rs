@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::hash::Hashed;
 use crate::table::{Table, split};
 
 /// The maximum number of fences. At the limit, the older half is merged into one fence for all keys.
@@ -14,6 +15,13 @@ pub struct Fences {
     floor: u64,
     /// The positions by `topic@group`. `*` stands for all topics or groups.
     positions: Table<String, u64>,
+}
+
+impl Hashed for Fences {
+    /// Each replica chose its own floor when it imported a table without fences.
+    fn hashed(&self) -> u64 {
+        self.positions.hashed()
+    }
 }
 
 impl Fences {

@@ -19,6 +19,7 @@ mod lost_tails;
 mod offsets;
 mod overrides;
 mod packed;
+pub mod parts;
 mod pop;
 pub mod pop_slices;
 mod quotas;

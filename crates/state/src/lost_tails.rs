@@ -75,6 +75,12 @@ pub struct LostTails {
     progress: QueueTable<Progress>,
 }
 
+impl Hashed for LostTails {
+    fn hashed(&self) -> u64 {
+        ((self.takeover, &self.losses), (&self.staged, &self.progress)).hashed()
+    }
+}
+
 impl LostTails {
     /// Returns true if the table equals its default.
     pub fn is_empty(&self) -> bool {

@@ -185,8 +185,13 @@ impl Offsets {
         let (mut lowered, mut count) = (self.clone(), 0);
         for (key, offset) in self.committed.entries() {
             let end = end_of(split(&key.0).map_or(&key.0, |(topic, _)| topic), key.1);
-            if self.pops.get_in(&key).is_some_and(|pop| pop.next as i64 > end) {
-                lowered.pops.remove_in(&key);
+            match self.pops.get_in(&key).filter(|pop| pop.next as i64 > end) {
+                // The leases and acknowledgements of the remaining messages stay valid.
+                Some(pop) if *offset < end => {
+                    lowered.pops.insert_in(&key, pop.truncated_to(end as u64))
+                }
+                Some(_) => lowered.pops.remove_in(&key),
+                None => {}
             }
             if *offset > end {
                 lowered.committed.insert_in(&key, end);
@@ -280,6 +285,17 @@ mod tests {
             offsets.apply_pop(&advance(9), &mut Vec::new());
             assert_eq!(offsets.get("T", "g", 0), Some(expected));
         }
+    }
+
+    #[test]
+    fn truncated_queue_keeps_its_earlier_acknowledgements() {
+        let mut offsets = Offsets::default();
+        let leases = [2, 8].map(|offset| (offset, crate::Lease::default())).into_iter().collect();
+        offsets.commit(queue_key("T", "g", 0), 2);
+        offsets.pops.insert_in(&queue_key("T", "g", 0), PopState { leases, ..PopState::new(1, 9) });
+        let (lowered, _) = offsets.lowered_to(|_, _| 6);
+        let pop = lowered.pop_state("T", "g", 0).expect("offsets 3 to 5 are acknowledged");
+        assert_eq!((pop.committed_offset(), pop.next, pop.leases.size()), (2, 6, 1));
     }
 
     #[test]

@@ -143,6 +143,12 @@ impl Hashed for PopState {
 }
 
 impl PopState {
+    /// Returns the state of a queue that has lost its messages from `end` on.
+    pub(crate) fn truncated_to(&self, end: u64) -> Self {
+        let leases = self.leases.iter_from(0).take_while(|(offset, _)| *offset < end).collect();
+        Self { next: end, leases, ..self.clone() }
+    }
+
     /// Creates the state of a group that has consumed all messages before `next`.
     pub fn new(generation: u64, next: u64) -> Self {
         Self {

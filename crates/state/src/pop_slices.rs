@@ -53,19 +53,7 @@ pub fn merge(pops: &mut QueueTable<PopState>, slice: &[u8]) -> serde_json::Resul
     Ok(())
 }
 
-/// Encodes `pops` lazily, as the lines of a JSON object with an array of slices.
-pub fn json_fragments(
-    pops: &QueueTable<PopState>,
-    leases_max: usize,
-) -> Box<dyn Iterator<Item = Vec<u8>> + Send> {
-    let line = |(at, slice): (usize, Vec<u8>)| {
-        [if at == 0 { b"\n " } else { b"\n," }, &slice[..]].concat()
-    };
-    let lines = encode(pops, leases_max).enumerate().map(line);
-    Box::new([HEAD.to_vec()].into_iter().chain(lines).chain([b"\n]}".to_vec()]))
-}
-
-/// Decodes the concatenated [`json_fragments`], or the table's own JSON form.
+/// Decodes a lease file of an older version, which has one slice per line or the table's own JSON form.
 pub fn from_json(text: &[u8]) -> serde_json::Result<QueueTable<PopState>> {
     if !text.starts_with(HEAD) {
         return serde_json::from_slice(text);
@@ -83,6 +71,18 @@ pub fn from_json(text: &[u8]) -> serde_json::Result<QueueTable<PopState>> {
 mod tests {
     use super::*;
     use crate::{Lease, queue_key};
+
+    /// Encodes `pops` lazily, as the lines of a JSON object with an array of slices.
+    fn json_fragments(
+        pops: &QueueTable<PopState>,
+        leases_max: usize,
+    ) -> Box<dyn Iterator<Item = Vec<u8>> + Send> {
+        let line = |(at, slice): (usize, Vec<u8>)| {
+            [if at == 0 { b"\n " } else { b"\n," }, &slice[..]].concat()
+        };
+        let lines = encode(pops, leases_max).enumerate().map(line);
+        Box::new([HEAD.to_vec()].into_iter().chain(lines).chain([b"\n]}".to_vec()]))
+    }
 
     #[test]
     fn slices_and_fragments_rebuild_the_table() {

@@ -10,16 +10,23 @@ pub struct Record<'a> {
     pub offset: u64,
     /// The store time of the record.
     pub time_ms: u64,
-    /// The positions of the loaded snapshot. The parts that include the record skip it.
+    /// The positions of a snapshot that is being imported. The parts that include the record skip it.
     pub snapshot: Positions,
+}
+
+impl<'a> Record<'a> {
+    /// Creates a record that no part of the state includes yet.
+    pub fn new(change: &'a Change, offset: u64, time_ms: u64) -> Self {
+        Self { change, offset, time_ms, snapshot: Positions::at(0) }
+    }
 }
 
 /// The position of a table that was not built from state records, such as one that RocketMQ wrote.
 /// No record applies to such a table until it is adopted or replaced.
 pub const UNKNOWN: u64 = u64::MAX;
 
-/// The log offset from which records apply to each part of the state. The parts differ because
-/// their files are written one after another.
+/// The log offset from which records apply to each part of the state. They differ only in a snapshot
+/// before store format 6, whose files were written one after another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the type describes its fields")]
 pub struct Positions {

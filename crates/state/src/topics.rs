@@ -162,6 +162,10 @@ impl Topics {
         &self.deletions
     }
 
+    pub(crate) fn deletions_mut(&mut self) -> &mut Deletions {
+        &mut self.deletions
+    }
+
     /// Returns true if the topic was deleted and does not exist.
     pub fn is_deleted(&self, topic: &str) -> bool {
         self.deletions.get(topic).is_some_and(|it| it.is_gone) && !self.configs.contains_key(topic)

@@ -117,7 +117,7 @@ impl Checkpointer {
             }
         })?;
         runtime::sometimes!("store: the queues were fsynced for a checkpoint");
-        runtime::always!(
+        crate::guard!(
             now.position <= self.log.flushed.reached(),
             "a checkpoint covers log data that is not durable"
         );

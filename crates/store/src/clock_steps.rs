@@ -13,7 +13,7 @@ use runtime::Disk;
 use runtime::sync::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::error::if_exists;
+use crate::checked_file;
 
 /// The maximum number of steps kept. The oldest are dropped first.
 const STEPS_MAX: usize = 256;
@@ -40,17 +40,8 @@ impl ClockSteps {
     /// # Errors
     /// Returns an error if the file exists but cannot be read.
     pub(crate) async fn open(disk: &Disk, path: String) -> io::Result<Self> {
-        let page = match if_exists(disk.read(&path).await)? {
-            Some(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
-                tracing::warn!(
-                    path,
-                    %error,
-                    "failed to parse the clock steps; searches by time may be inexact"
-                );
-                Page::default()
-            }),
-            None => Page::default(),
-        };
+        let file = checked_file::read::<Page>(disk, &path).await?;
+        let page = file.or_rebuild(&path, "searches by time may be inexact").unwrap_or_default();
         Ok(Self { path, steps: Mutex::new(page.steps), ..Self::default() })
     }
 
@@ -80,8 +71,8 @@ impl ClockSteps {
         if self.written.load(Ordering::Relaxed) == changes {
             return Ok(());
         }
-        let json = serde_json::to_vec(&Page { steps: self.steps.lock().clone() });
-        disk.replace(&self.path, &json.map_err(io::Error::other)?).await?;
+        let page = Page { steps: self.steps.lock().clone() };
+        checked_file::write(disk, &self.path, &page).await?;
         self.written.store(changes, Ordering::Relaxed);
         Ok(())
     }

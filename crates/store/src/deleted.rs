@@ -16,8 +16,8 @@ use runtime::Disk;
 use runtime::sync::{Mutex, Watermark};
 use serde::{Deserialize, Serialize};
 
+use crate::checked_file;
 use crate::consume_queue::Queue;
-use crate::error::if_exists;
 
 /// The first offset that is not deleted, by topic and queue id.
 pub type QueueStarts = BTreeMap<String, BTreeMap<u32, u64>>;
@@ -36,19 +36,10 @@ impl Deleted {
     /// # Errors
     /// Returns an error if the file exists but cannot be read.
     pub(crate) async fn read(disk: &Disk, path: &str) -> io::Result<Self> {
-        match if_exists(disk.read(path).await)? {
-            Some(bytes) => Ok(serde_json::from_slice(&bytes).unwrap_or_else(|error| {
-                let consequence = "messages of deleted topics may reappear";
-                tracing::error!(
-                    path,
-                    %error,
-                    consequence,
-                    "failed to parse the list of deleted queues"
-                );
-                Self::default()
-            })),
-            None => Ok(Self::default()),
-        }
+        let file = checked_file::read(disk, path).await?;
+        Ok(file
+            .or_rebuild(path, "the broker repeats the deletions in its snapshot")
+            .unwrap_or_default())
     }
 
     /// Returns the queue's first offset that is not deleted, or 0 if nothing was deleted.
@@ -130,7 +121,7 @@ impl Deleter {
 
     /// Durably replaces the contents of the file with `next`.
     async fn write(&self, written: &mut Deleted, next: Deleted) -> io::Result<()> {
-        self.disk.replace(&self.path, &next.encode()).await?;
+        checked_file::write(&self.disk, &self.path, &next).await?;
         written.clone_from(&next);
         *self.current.lock() = Arc::new(next);
         Ok(())

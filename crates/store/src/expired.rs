@@ -12,10 +12,10 @@ use std::ops::Range;
 use runtime::Disk;
 use serde::{Deserialize, Serialize};
 
+use crate::checked_file::{self, CheckError, Checked};
 use crate::commit_log::CommitLog;
 use crate::consume_queue::{Queue, Queues};
 use crate::deleted::{QueueStarts, entries};
-use crate::error::if_exists;
 use crate::queue_boundary::{is_expired_before, verified_first_at};
 
 /// The queue offsets that the messages before a log offset have used.
@@ -32,6 +32,12 @@ impl ExpiredOffsets {
     /// Creates the offsets of a log that starts at `position`.
     pub fn new(position: u64, topics: QueueStarts) -> Self {
         Self { position, topics }
+    }
+
+    /// Returns the first offset of `queue` that has not expired, if these offsets are at `log_start`.
+    pub(crate) fn start_of(&self, queue: &Queue, log_start: u64) -> Option<u64> {
+        let start = self.topics.get(queue.topic()).and_then(|queues| queues.get(&queue.queue_id()));
+        (self.position == log_start).then(|| start.copied().unwrap_or(0))
     }
 
     fn set(&mut self, topic: &str, queue_id: u32, next: u64) {
@@ -101,6 +107,11 @@ impl File {
         Ok(Self { checksum, offsets, next: None, rebuilt: false })
     }
 
+    fn is_valid(&self) -> bool {
+        self.offsets.checksum().ok() == Some(self.checksum)
+            && self.next.as_deref().is_none_or(Self::is_valid)
+    }
+
     /// Returns the part of the file that applies to a log that starts at `log_start`.
     fn at(mut self, log_start: u64) -> Self {
         self.next
@@ -131,26 +142,44 @@ struct State {
 }
 
 impl ExpiredTable {
-    /// Reads the file, and continues the empty queues at their offsets. Recovery must have scanned
-    /// the log.
+    /// Returns the saved offsets at `log_start`, and true if they must be or have been rebuilt.
     ///
     /// # Errors
-    /// Returns an error if the file is unreadable or corrupt.
-    pub(crate) async fn open(
+    /// Returns an error if the file exists but cannot be read.
+    pub(crate) async fn read(
+        disk: &Disk,
+        path: &str,
+        log_start: u64,
+    ) -> io::Result<(ExpiredOffsets, bool)> {
+        let file = match checked_file::read::<File>(disk, path).await? {
+            Checked::Valid(file) if !file.is_valid() => Checked::Corrupt(CheckError::Hash),
+            file => file,
+        };
+        let file =
+            file.or_rebuild(path, "the ConsumeQueues and the other replicas supply the offsets");
+        let Some(file) = file else { return Ok((ExpiredOffsets::default(), log_start > 0)) };
+        let is_rebuilt = file.rebuilt;
+        Ok((file.at(log_start).offsets, is_rebuilt))
+    }
+
+    /// Continues the empty queues at the result of [`ExpiredTable::read`]. Recovery must have scanned
+    /// the log.
+    pub(crate) fn open(
         disk: &Disk,
         path: String,
         queues: &Queues,
-        log_start: u64,
-    ) -> io::Result<Self> {
-        let (offsets, is_rebuilt) = match if_exists(disk.read(&path).await)? {
-            Some(text) => decode(&text, log_start)?,
-            None => (ExpiredOffsets::default(), log_start > 0),
-        };
+        (offsets, is_rebuilt): (ExpiredOffsets, bool),
+    ) -> Self {
         for (topic, queue_id, next) in entries(&offsets.topics) {
             queues.get(topic, queue_id).continue_at(next);
         }
         let state = tokio::sync::Mutex::new(State { offsets, is_rebuilt, ..State::default() });
-        Ok(Self { disk: disk.clone(), path, state })
+        Self { disk: disk.clone(), path, state }
+    }
+
+    /// Returns the offsets that were last determined.
+    pub(crate) async fn known(&self) -> ExpiredOffsets {
+        self.state.lock().await.offsets.clone()
     }
 
     /// Returns true if the file was missing, so that it lacks the queues that have no files.
@@ -237,7 +266,7 @@ impl ExpiredTable {
             state.next.take_if(|next| next.position <= state.offsets.position);
             let next = state.next.as_ref().map(File::of).transpose()?.map(Box::new);
             let file = File { next, rebuilt: state.is_rebuilt, ..File::of(&state.offsets)? };
-            self.disk.replace(&self.path, &serde_json::to_vec(&file)?).await?;
+            checked_file::write(&self.disk, &self.path, &file).await?;
             (state.is_dirty, state.has_adopted) = (false, false);
         }
         Ok(())
@@ -256,7 +285,14 @@ impl State {
             return Ok(());
         }
         for queue in queues.all() {
-            if let Some(next) = next_offset_at(log, &queue, log_start).await? {
+            // The offsets in `next` were verified while their records still existed.
+            let verified = self.next.as_ref().and_then(|next| next.start_of(&queue, log_start));
+            let next = match verified {
+                Some(0) => None,
+                Some(start) if start <= queue.end() => Some(start),
+                _ => next_offset_at(log, &queue, log_start).await?,
+            };
+            if let Some(next) = next {
                 self.offsets.set(queue.topic(), queue.queue_id(), next);
                 queue.raise_min(next);
             }
@@ -277,18 +313,4 @@ async fn next_offset_at(log: &CommitLog, queue: &Queue, log_start: u64) -> io::R
     let Some(last) = next.checked_sub(1) else { return Ok(None) };
     let last = queue.entry(last).await?;
     Ok(last.is_some_and(|last| !last.is_filler() && last.physical < log_start).then_some(next))
-}
-
-/// Returns the offsets at `log_start`, and whether the file is marked as rebuilt.
-fn decode(text: &[u8], log_start: u64) -> io::Result<(ExpiredOffsets, bool)> {
-    let file = serde_json::from_slice::<File>(text);
-    let cause = match file.map(|file| (file.rebuilt, file.at(log_start))) {
-        Ok((rebuilt, File { checksum, offsets, .. })) if checksum == offsets.checksum()? => {
-            return Ok((offsets, rebuilt));
-        }
-        Ok(_) => "checksum mismatch".to_owned(),
-        Err(error) => error.to_string(),
-    };
-    let fix = "delete it to rebuild it from the ConsumeQueues and the other replicas";
-    Err(io::Error::new(io::ErrorKind::InvalidData, format!("the file is corrupt ({cause}); {fix}")))
 }

@@ -529,6 +529,14 @@ impl<'a> Batch<'a> {
             return Ok(false);
         }
         let queue = self.request.queue.queue();
+        // Once the minimum offsets have followed the log's start, only corruption points below it.
+        if queue_offset == queue.min_offset()
+            && *self.log.queues_start.lock() == first.base
+            && queue.is_durable(queue_offset)
+            && rebuild_entry(self.log, queue, queue_offset).await.unwrap_or(false)
+        {
+            return Ok(false);
+        }
         // The previous message was deleted or never stored here.
         if self.gone_to == queue_offset || queue_offset <= queue.min_offset() {
             return Ok(true);

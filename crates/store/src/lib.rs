@@ -19,6 +19,8 @@
 //!
 //! The file formats are documented in this crate's `FORMAT.md`.
 
+mod assertion;
+pub mod checked_file;
 mod checkpoint;
 mod checkpointer;
 mod clean;
@@ -57,9 +59,11 @@ pub mod rocketmq;
 mod search;
 mod segment_set;
 mod set_aside;
+pub mod state_files;
 mod store;
 mod verify;
 
+pub use assertion::abort;
 pub use clean::{RetentionLeader, RetentionRules};
 pub use commit_log::{Append, Appended, Appender, Corruption, Part, StateEntry, StateReader};
 #[expect(deprecated, reason = "released names stay available")]

@@ -14,12 +14,9 @@ use runtime::sync::{RwLock, Watermark};
 use runtime::{Clock, Disk};
 use serde::{Deserialize, Serialize};
 
+use crate::checked_file;
 use crate::consume_queue::Queue;
-use crate::error::if_exists;
 
-/// Starts the cause of a range that a member of a replica group found beyond its commit point. Recovery
-/// truncates such a range unless the checkpoint covers it.
-pub(crate) const UNCOMMITTED: &str = "corrupt before its commit";
 /// The maximum number of corrupt queue entries that are remembered, to avoid examining them again.
 const CORRUPT_ENTRIES_MAX: usize = 4096;
 
@@ -35,6 +32,44 @@ pub struct Quarantined {
     pub cause: String,
     /// When the corruption was found, in ms.
     pub found_at_ms: u64,
+}
+
+/// The kinds of quarantined range that recovery and repairs distinguish.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Defect {
+    Corrupt,
+    /// A member of a replica group found the range beyond its commit point. Recovery truncates such a
+    /// range unless the checkpoint covers it.
+    Uncommitted,
+    /// Reads fail, so the bytes may be valid.
+    Unreadable,
+}
+
+impl Defect {
+    /// Returns the start of [`Quarantined::cause`], which is the stored form in all released versions.
+    fn prefix(self) -> &'static str {
+        match self {
+            Self::Corrupt => "",
+            Self::Uncommitted => "corrupt before its commit: ",
+            Self::Unreadable => "the disk cannot read the range: ",
+        }
+    }
+
+    /// Returns the cause of a range with this defect.
+    pub(crate) fn cause(self, detail: impl std::fmt::Display) -> String {
+        format!("{}{detail}", self.prefix())
+    }
+
+    fn of(cause: &str) -> Self {
+        let mut marked = [Self::Uncommitted, Self::Unreadable].into_iter();
+        marked.find(|defect| cause.starts_with(defect.prefix())).unwrap_or(Self::Corrupt)
+    }
+}
+
+impl Quarantined {
+    pub(crate) fn defect(&self) -> Defect {
+        Defect::of(&self.cause)
+    }
 }
 
 /// The contents of `quarantine.json`: `{"ranges":[…]}`.
@@ -69,17 +104,9 @@ impl Quarantine {
     /// Reads the file. A missing or unparsable file yields an empty list, because readers will
     /// detect the corrupt ranges again.
     pub(crate) async fn open(disk: &Disk, clock: Clock, path: String) -> io::Result<Self> {
-        let page: Page = match if_exists(disk.read(&path).await)? {
-            Some(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
-                tracing::error!(
-                    path,
-                    %error,
-                    "failed to parse the list of corrupt ranges; ignoring it"
-                );
-                Page::default()
-            }),
-            None => Page::default(),
-        };
+        let file = checked_file::read::<Page>(disk, &path).await?;
+        let page =
+            file.or_rebuild(&path, "reads find the corrupt ranges again").unwrap_or_default();
         // Older versions wrote overlapping ranges.
         let mut ranges = BTreeMap::new();
         page.ranges.iter().for_each(|range| insert_uncovered(&mut ranges, range));
@@ -132,6 +159,11 @@ impl Quarantine {
         self.end_of(offset)?;
         let ranges = self.ranges.read();
         ranges.range(..=offset).next_back().map(|(_, range)| range.cause.clone())
+    }
+
+    /// Returns the defect of the quarantined range that contains `offset`, if there is one.
+    pub(crate) fn defect_at(&self, offset: u64) -> Option<Defect> {
+        self.cause_at(offset).as_deref().map(Defect::of)
     }
 
     /// Records whether every voter lacks a valid record at `from`.
@@ -258,8 +290,7 @@ impl Quarantine {
         let ranges = self.all();
         let lost =
             ranges.iter().map(|it| it.from).filter(|it| self.lost.read().contains(it)).collect();
-        let json = serde_json::to_vec_pretty(&Page { ranges, lost });
-        disk.replace(&self.path, &json.map_err(io::Error::other)?).await?;
+        checked_file::write(disk, &self.path, &Page { ranges, lost }).await?;
         self.written.store(changes, Ordering::Release);
         Ok(())
     }

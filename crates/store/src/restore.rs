@@ -12,10 +12,12 @@ use std::io;
 use message::record::View;
 use runtime::{Disk, EntryKind};
 
-use crate::commit_log::{CommitLog, UNREADABLE, has_queue_offset};
+use crate::checked_file;
+use crate::commit_log::{CommitLog, has_queue_offset};
 use crate::consume_queue::Queues;
 use crate::error::if_exists;
 use crate::layout::{Layout, join};
+use crate::quarantine::Defect;
 
 /// A set of queues, as (topic, queue id).
 pub(crate) type Listed = BTreeSet<(String, u32)>;
@@ -43,7 +45,7 @@ pub(crate) async fn restore(
             }
             if !lacking.is_empty() {
                 let is_awaited = log.awaits_repair(range.from..range.to);
-                if !is_new && !is_awaited && !range.cause.starts_with(UNREADABLE) {
+                if !is_new && !is_awaited && range.defect() != Defect::Unreadable {
                     // Dispatch has already rejected these same bytes and would do so again after
                     // every restart.
                     continue;
@@ -79,7 +81,8 @@ pub(crate) async fn list_for_rebuild(
 ) -> io::Result<()> {
     queues.extend(listed(disk, layout).await?);
     log.require_reopen();
-    disk.replace(&layout.rebuild_queues(), &serde_json::to_vec(&queues)?).await
+    let line = serde_json::to_string(&queues)? + "\n";
+    disk.replace(&layout.rebuild_queues(), &checked_file::encode_lines(&line)).await
 }
 
 async fn is_in_its_queue(queues: &Queues, record: &View<'_>) -> io::Result<bool> {
@@ -94,7 +97,11 @@ async fn is_in_its_queue(queues: &Queues, record: &View<'_>) -> io::Result<bool>
 
 async fn listed(disk: &Disk, layout: &Layout) -> io::Result<Listed> {
     let text = if_exists(disk.read(&layout.rebuild_queues()).await)?;
-    text.map_or(Ok(Listed::new()), |text| Ok(serde_json::from_slice(&text)?))
+    text.map_or(Ok(Listed::new()), |text| {
+        checked_file::decode_value(&text).map_err(|error| {
+            io::Error::other(format!("{error}; delete the file and run `hotfire store repair`"))
+        })
+    })
 }
 
 /// Removes the files of the queues listed in `rebuild-queues`, and then the list. Also removes the

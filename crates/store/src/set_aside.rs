@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::if_exists;
 use crate::layout::{Layout, join};
+use crate::state_files;
 
 /// The name of the note in each directory.
 pub const SET_ASIDE_NOTE: &str = "set-aside.json";
@@ -82,6 +83,8 @@ impl SetAside {
                 disk.replace(&join(&tables, &file.name), &text).await?;
             }
         }
+        // A running broker deletes the files in `state/` while they would be copied.
+        state_files::allow_import(disk, &join(&directory, state_files::DIRECTORY)).await?;
         let segments = join(&directory, "commitlog");
         disk.create_dir(&segments).await?;
         Ok(segments)

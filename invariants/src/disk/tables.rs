@@ -1,11 +1,12 @@
-//! Derives a broker's topics, groups and offsets from its disk. The files in `config/` are
-//! snapshots, so the state records after each file's position are replayed over that file.
+//! Derives a broker's topics, groups and offsets from its disk. The state records are replayed over
+//! the snapshot in `state/`, or over the files in `config/` if there is no such snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde_json::Value;
 
+use super::generation::Generation;
 use super::log::Record;
 use super::node::NodeDisk;
 use super::offsets::{GroupOffsets, consumer_offsets, mark_position, table_keys};
@@ -35,9 +36,19 @@ impl Tables {
     /// Decodes the metadata of `disk`. Returns `None` if a snapshot file cannot be parsed, which
     /// invariant S14 reports.
     pub fn of(disk: &NodeDisk) -> Option<Self> {
-        let (topics, topics_from) = snapshot(disk, "topics.json")?;
-        let (groups, groups_from) = snapshot(disk, "subscriptionGroup.json")?;
-        let (offsets, offsets_from) = snapshot(disk, "consumerOffset.json")?;
+        let generation = Generation::of(&disk.image);
+        let table = |part: &str, file| match &generation {
+            Some(Generation { parts, position, .. }) => {
+                Some((parts.get(part).cloned().unwrap_or("{}".into()), *position))
+            }
+            None => snapshot(disk, file),
+        };
+        let (topics, topics_from) = table("topics", "topics.json")?;
+        let (groups, groups_from) = table("groups", "subscriptionGroup.json")?;
+        let (mut offsets, offsets_from) = table("offsets", "consumerOffset.json")?;
+        if generation.is_some() {
+            offsets = [br#"{"offsetTable":"#, &offsets[..], b"}"].concat().into();
+        }
         let mut tables = Self {
             topics: table_keys(&topics, "topicConfigTable").ok()?,
             groups: table_keys(&groups, "subscriptionGroupTable").ok()?,
@@ -53,6 +64,9 @@ impl Tables {
 
     /// Returns the base of the snapshot on `disk`, if a leader has adopted its tables.
     pub(crate) fn base_of(disk: &NodeDisk) -> Option<u64> {
+        if let Some(generation) = Generation::of(&disk.image) {
+            return generation.base.filter(|base| *base != 0);
+        }
         let file: Value = serde_json::from_slice(&snapshot(disk, "snapshot.json")?.0).ok()?;
         file["hotfire"]["extra"]["base"].as_u64().filter(|base| *base != 0)
     }

@@ -1,6 +1,6 @@
 //! S14: after any crash, each metadata table or its backup is complete.
 
-use crate::disk::is_whole_json;
+use crate::disk::{Generation, is_whole_json};
 use crate::prelude::*;
 
 /// Checks invariant S14; see [`CLAIM`].
@@ -9,13 +9,15 @@ pub(super) const CHECK: Stateless = Stateless { on_recovery, when_quiet, ..State
 const CLAIM: Claim = Claim {
     id: "S14",
     sentence: "After any crash, each config/*.json file is complete or is missing and has a \
-               complete .bak file, and every existing .bak file is complete.",
+               complete .bak file, and every existing .bak file is complete. Each manifest in \
+               state/ has all of its parts.",
     source: "RocketMQ #5905: tables vanish because their replacement is not fsynced",
-    limits: "Complete means that the brackets are balanced; the version and content are not \
+    limits: "A JSON file is complete if its brackets are balanced; its content is not \
              checked. A corrupt main file with a valid .bak file is a violation, because no crash \
              may cause that. Skips nodes whose tables had injected corruption or a failed fsync.",
 };
 
+const STATE: &str = "store/state";
 const BACKUP: &str = ".bak";
 
 fn on_recovery(world: &World<'_>, recovery: &Recovery, found: &mut Found) {
@@ -27,6 +29,7 @@ fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
 }
 
 fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
+    check_generations(world, disk, found);
     if are_corrupted(world, &disk.node) {
         return;
     }
@@ -34,6 +37,25 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         if is_table(path.trim_end_matches(BACKUP)) {
             found.check(is_whole_json(text), [], || {
                 format!("{path} is not a complete JSON object ({} bytes)", text.len())
+            });
+        }
+    }
+}
+
+fn check_generations(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
+    let damaged = world.ledger.of(&disk.node).filter_map(|entry| match &entry.fault {
+        Fault::SyncError { path } => Some(path.as_str()),
+        fault => fault.damage().map(|(path, _)| path),
+    });
+    let lost = world.ledger.lost_files.iter().filter(|(node, _)| *node == disk.node);
+    if damaged.chain(lost.map(|(_, path)| path.as_str())).any(|path| path.starts_with(STATE)) {
+        return;
+    }
+    for name in ["manifest", "manifest.prev"] {
+        if disk.image.contains_key(&format!("{STATE}/{name}")) {
+            let is_complete = Generation::read(&disk.image, name).is_some();
+            found.check(is_complete, [], || {
+                format!("{STATE}/{name} or one of its parts is incomplete")
             });
         }
     }

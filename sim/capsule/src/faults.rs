@@ -208,8 +208,15 @@ const LATE_TASKS: [&str; 9] = [
     "broker.transactions",
 ];
 
+/// Makes a `LoseFiles` fault damage or remove one file from the listing of the store.
+pub const ANY_FILE: &str = "*";
+
 /// Path fragments that select the files that a `LoseFiles` fault removes.
-const LOST_FILES: [&str; 6] = [
+const LOST_FILES: [&str; 10] = [
+    ANY_FILE,
+    ANY_FILE,
+    ANY_FILE,
+    ANY_FILE,
     "/consumequeue/",
     "/consumequeue/Traffic-0/",
     "/index/",
@@ -219,26 +226,30 @@ const LOST_FILES: [&str; 6] = [
 ];
 
 /// Further files that a member of a replica group can lose, because its peers can replace them.
-pub(crate) const LOST_GROUP_FILES: [&str; 14] = [
+pub(crate) const LOST_GROUP_FILES: [&str; 18] = [
     "/config/",
     "/config/",
     "/config/",
-    "/config/topics.json",
-    "/config/subscriptionGroup.json",
-    "/config/consumerOffset.json",
-    "/config/snapshot.json",
-    "/config/messageRequestMode.json",
-    "/config/transactionChecks.json",
-    "/config/delayOffset.json",
+    "/state/",
+    "/state/topics-",
+    "/state/manifest",
     "/election.json",
-    "/config/popLeases-",
+    ANY_FILE,
+    ANY_FILE,
+    ANY_FILE,
+    ANY_FILE,
+    ANY_FILE,
+    ANY_FILE,
+    ANY_FILE,
+    ANY_FILE,
+    ANY_FILE,
     "/replication.json",
     "/replication.json",
 ];
 
 /// Path fragments that select the files slowed down by a `SlowFiles` fault.
-const SLOW_FILES: [&str; 5] =
-    ["/config/", "/consumequeue/", "/index/", "/checkpoint", "/commitlog/"];
+const SLOW_FILES: [&str; 6] =
+    ["/config/", "/state/", "/consumequeue/", "/index/", "/checkpoint", "/commitlog/"];
 
 #[cfg(test)]
 mod tests {

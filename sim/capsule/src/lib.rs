@@ -18,6 +18,7 @@ mod strike;
 mod tier;
 
 pub use capsule::{Capsule, Expected, FORMAT, NotACapsule};
+pub use faults::ANY_FILE;
 pub use plan::{
     BrokerPlan, BucketStrike, ClockOff, CutOff, Flush, Phases, Plan, Replication, TOGETHER,
     TierPlan,

@@ -21,7 +21,9 @@ impl Danger {
     pub(crate) fn begins(self, what: &str, path: &str, tree: &Tree) -> bool {
         match self {
             Danger::Unnamed => what == "sync" && tree.is_unnamed(path),
-            Danger::TableReplaced => what == "rename" && path.contains("/config/"),
+            Danger::TableReplaced => {
+                what == "rename" && (path.contains("/config/") || path.contains("/state/"))
+            }
             Danger::Checkpoint => path.ends_with("checkpoint"),
             Danger::NewLogFile => what == "create" && parent(path).ends_with("commitlog"),
         }

@@ -94,6 +94,15 @@ impl Lease {
 
     /// Returns true if the message is among the group's dead letters.
     async fn is_dead_letter(&self, session: &Session) -> Step<bool> {
+        // A committed dead letter is readable only after its dispatch.
+        while session
+            .get(Code::GET_BROKER_RUNTIME_INFO, json!({}))
+            .await?
+            .at("/table/dispatchBehindBytes")?
+            != "0"
+        {
+            session.sleep(100).await;
+        }
         let topic = format!("%DLQ%{}", self.delivery.topic);
         let end = session.query(Code::GET_MAX_OFFSET, json!({ "topic": topic })).await?;
         for offset in (0..end.number("offset")?).rev() {

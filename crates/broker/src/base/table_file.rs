@@ -58,11 +58,11 @@ pub(crate) async fn load<T, E: Display>(
 }
 
 /// Returns the path of the backup file.
-fn backup(path: &str) -> String {
+pub(crate) fn backup(path: &str) -> String {
     format!("{path}.bak")
 }
 
-async fn read(disk: &Disk, path: &str) -> Result<Option<Bytes>, StartError> {
+pub(crate) async fn read(disk: &Disk, path: &str) -> Result<Option<Bytes>, StartError> {
     match disk.read(path).await {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -70,7 +70,7 @@ async fn read(disk: &Disk, path: &str) -> Result<Option<Bytes>, StartError> {
     }
 }
 
-async fn set_aside(disk: &Disk, path: &str) -> Result<(), StartError> {
+pub(crate) async fn set_aside(disk: &Disk, path: &str) -> Result<(), StartError> {
     let moved = disk.rename(path, &format!("{path}.damaged")).await;
     moved.map_err(StartError::disk(path))
 }

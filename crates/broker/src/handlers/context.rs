@@ -9,7 +9,6 @@ use runtime::sync::{Mutex, Stop, Watermark, race};
 use crate::base::{Limiter, Permit, Refusal};
 use crate::log::applier::Cursor;
 use crate::log::last_run::LastRun;
-use crate::log::snapshot::{Saved, Snapshots};
 use crate::log::{Replica, StateLog, deref_to_replica};
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::cluster::forward::Upstream;
@@ -28,6 +27,7 @@ use crate::services::security::audit::Audit;
 use crate::services::send::ordinary::Sends;
 use crate::services::send_back::SendBacks;
 use crate::services::transactions::service::Transactions;
+use crate::snapshot::{Saved, Snapshots};
 
 /// The state that lasts for as long as the store is open, across role changes.
 pub(crate) struct Shared {

@@ -78,7 +78,7 @@ pub(crate) fn defect(cx: &Context, ha: &Ha) -> Option<String> {
     let is_slave = ha.election().is_none() && !cx.is_leader();
     // An empty log can start after offset 0, at the offset that the master's first response named.
     let is_empty = ha.epoch() == 0 && !ha.has_unknown_history();
-    let is_new = is_slave && is_empty && !cx.machine.lineage.lock().is_mirror;
+    let is_new = is_slave && is_empty && !cx.machine.lineage().is_mirror;
     ha.defect().or_else(|| {
         is_new.then(|| {
             "this slave's store is empty, and it has never replicated; start the master, or \
@@ -111,7 +111,7 @@ async fn foreign_log(cx: &Context, ha: &Ha) -> Option<String> {
 /// Returns the cause and the remedy if this slave has lost its epochs. As a master, it would refuse
 /// every other replica. A store that is copied or replicated from RocketMQ never had epochs.
 fn lost_history(cx: &Context, ha: &Ha) -> Option<String> {
-    let lineage = *cx.machine.lineage.lock();
+    let lineage = cx.machine.lineage();
     let had_epochs = ha.election().is_none() && lineage.base.is_some() && !lineage.is_mirror;
     (had_epochs && ha.has_unknown_history()).then(|| {
         "replication.json is lost, so the log's history and the replication mode are unknown; stop \

@@ -104,11 +104,11 @@ pub(crate) async fn change_accounts(
     let repeated = repeated_change(cx, request, &edit).await?;
     if let Route::Commit(leader) = route {
         // A repetition is committed too, because only a new record replaces an edit of a follower's files.
-        let (value, via) = match repeated {
-            Some(Latest { value, via, .. }) => (value, via),
+        let (values, via) = match repeated {
+            Some(Latest { value, via, .. }) => (vec![value], via),
             None => (accounts::prepare(access, &edit).await?, receiver(cx, request)),
         };
-        return commit(cx, leader, request, vec![value], via).await?;
+        return commit(cx, leader, request, values, via).await?;
     }
     if let Some(latest) = repeated {
         return Ok(success_at(request, latest.stamp.offset).into());
@@ -181,8 +181,12 @@ async fn commit(
     via: String,
 ) -> Result<HandlerResult, Refusal> {
     let keys: Vec<String> = values.iter().map(Override::key).collect();
-    let change = Change::Override { values, via };
-    let ticket = leader.log.submit(vec![change]).await?;
+    // Settings change together, but many accounts may not fit into one record.
+    let together = values.chunk_by(|value, _| matches!(value, Override::Setting { .. }));
+    let changes = together
+        .map(|values| Change::Override { values: values.into(), via: via.clone() })
+        .collect();
+    let ticket = leader.log.submit(changes).await?;
     let failures = cx.reconciler.reconcile().await.failures;
     if let Some(cause) = keys.iter().find_map(|key| failures.get(key)) {
         let remark =

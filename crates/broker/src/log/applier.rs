@@ -18,7 +18,7 @@ const BACKOFF: Duration = Duration::from_secs(1);
 /// The number of records applied between yields.
 const RECORDS_PER_YIELD: u32 = 256;
 /// The delay with which the simulator widens the window between a commit and its effect.
-pub(super) const BUGGIFIED_DELAY: Duration = Duration::from_millis(20);
+pub(crate) const BUGGIFIED_DELAY: Duration = Duration::from_millis(20);
 
 /// The progress of a replica in applying its log. The lock on it excludes concurrent changes.
 pub(crate) struct Cursor {
@@ -39,14 +39,14 @@ pub(crate) struct Cursor {
 impl Cursor {
     /// Starts to read the log at the position of `machine`.
     pub(crate) fn new(store: &Store, machine: &Machine) -> Self {
-        let positions = machine.lineage.lock().positions;
+        let position = machine.lineage().position;
         let end = store.appended().reached();
-        let from = if positions.min() == UNKNOWN { end } else { positions.min() };
+        let from = if position == UNKNOWN { end } else { position };
         machine.applied.rewind_to(from.min(machine.applied.reached()));
         Self {
             reader: store.state_reader(from),
             effects: Cleanup::default(),
-            reconcile_at: Some(end.max(positions.topics)),
+            reconcile_at: Some(end.max(position)),
             last_change: from,
             replay_end: end,
             digest: None,
@@ -144,7 +144,7 @@ impl Applier {
                         offset < self.store.visible().reached(),
                         "a state record was applied before it was committed"
                     );
-                    runtime::sim_assert!(
+                    store::guard!(
                         offset >= cursor.last_change,
                         "the state record at {offset} was applied twice"
                     );
@@ -165,15 +165,14 @@ impl Applier {
                     ));
                 }
                 // No record applies to tables that have no position.
-                StateEntry::Corrupt(_)
-                    if self.machine.lineage.lock().positions.min() == UNKNOWN => {}
+                StateEntry::Corrupt(_) if self.machine.lineage().position == UNKNOWN => {}
                 StateEntry::Corrupt(range) => {
                     tracing::error!(
                         ?range,
                         "a corrupt CommitLog range may contain changes of topics or offsets; a \
                          replica needs a snapshot, and a single broker continues without them"
                     );
-                    self.machine.lineage.lock().add_gap(Gap::MissingRecords);
+                    self.machine.add_gap(Gap::MissingRecords);
                 }
             }
             cursor.last_change = cursor.position();
@@ -236,10 +235,8 @@ impl Applier {
     async fn reconcile_deletions(&self) -> io::Result<()> {
         let starts = self.state().topics.all_queue_starts();
         self.store.delete_queues(&starts).await?;
-        if self.is_leader() || self.machine.lineage.lock().gap.is_some() {
-            let deleted = self.store.deleted_queues();
-            self.machine.replace(|it| it.topics = it.topics.clone().with_queue_starts(&deleted));
-        } else if self.store.undelete_queues(&starts).await? {
+        // A state with a gap may lack a deletion that the store has performed.
+        if self.machine.lineage().gap.is_none() && self.store.undelete_queues(&starts).await? {
             tracing::warn!("the master never received a topic deletion; restoring the messages");
             self.machine.must_reopen.stop();
         }

@@ -7,9 +7,6 @@ use state::{Change, Effect, GroupOffset, Offsets, Record, State};
 /// Checks the state after `record` was applied.
 pub(super) fn check_effect(state: &State, record: &Record<'_>, effects: &[Effect<'_>]) {
     let (State { topics, groups, offsets, .. }, change, at) = (state, record.change, record.offset);
-    if at < record.snapshot.max() {
-        return;
-    }
     match change {
         Change::PutTopic { config, .. } => {
             let topic = &config.topic_name;
@@ -72,7 +69,7 @@ pub(super) fn check_effect(state: &State, record: &Record<'_>, effects: &[Effect
 }
 
 /// Checks that each POP state agrees with its group's committed offset.
-pub(super) fn check_pop_states(offsets: &Offsets) {
+pub(crate) fn check_pop_states(offsets: &Offsets) {
     for (ref queue @ (ref key, id), state) in offsets.pops.entries() {
         let first = state.leases.first();
         let oldest = first.map_or(state.next, |(offset, _)| offset);

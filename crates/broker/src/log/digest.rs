@@ -10,12 +10,11 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
 use message::topic;
 use runtime::probe::{Occasion, report_state};
-use state::{Positions, State, Tier, UNKNOWN};
+use state::{State, Tier, UNKNOWN};
 use store::Store;
 
 use crate::base::BrokerConfig;
 use crate::log::lineage::Lineage;
-use crate::log::machine::Machine;
 use crate::log::replica::Replica;
 use crate::log::system_topics::system_topics;
 
@@ -28,11 +27,11 @@ fn hash(value: impl Hash) -> u64 {
 }
 
 /// Reports the state after a sample of the records. `record` is the store time and the body of the
-/// record that ends at `end`. `is_replay` is true if the files may include later records.
+/// record that ends at `end`. `is_replay` is true if the queues may include later records.
 pub(super) fn applied(replica: &Replica, end: u64, record: (u64, &[u8]), is_replay: bool) {
     let (Replica { machine, store, .. }, state, config) =
         (replica, &replica.state(), &replica.config());
-    let Lineage { base: Some(base), gap: None, positions, .. } = *machine.lineage.lock() else {
+    let Lineage { base: Some(base), gap: None, .. } = machine.lineage() else {
         return;
     };
     let entries =
@@ -43,54 +42,27 @@ pub(super) fn applied(replica: &Replica, end: u64, record: (u64, &[u8]), is_repl
         return;
     }
     let occasion = Occasion::Applied(hash((base, record)));
-    let reached = positions.map(|it| if it <= end { end } else { UNKNOWN });
-    report_marked(state, config, reached, occasion);
-    if is_replay || positions.max() > end {
-        return;
-    }
-    report_unmarked(state, config, end, occasion);
-    if store.is_intact_and_ends_at(end) {
+    report(state, config, end, occasion);
+    if !is_replay && store.is_intact_and_ends_at(end) {
         report_state(&config.name, end, occasion, "queue ends", &queue_ends(state, store));
     }
 }
 
-/// Reports the state that a leader has encoded in `files`, or a follower has installed from them.
-pub(super) fn transferred(
-    state: &State,
-    config: &BrokerConfig,
-    positions: Positions,
-    files: impl Hash,
-) {
-    let occasion = Occasion::Transferred(hash(files));
-    report_marked(state, config, positions, occasion);
-    report_unmarked(state, config, positions.rest, occasion);
-    // Startup can lower the delay progress of one replica, so only a transfer must preserve it.
-    let delays = format!("{:?}", state.delays.progress());
-    report_state(&config.name, positions.rest, occasion, "delay offsets", &delays);
+/// Reports the state that a leader has sent with this `digest`, or that a follower has installed.
+pub(crate) fn transferred(state: &State, config: &BrokerConfig, sent: Lineage, digest: impl Hash) {
+    report(state, config, sent.position, Occasion::Transferred(hash((sent.base, digest))));
 }
 
-/// Reports the state that startup has loaded, if the store has a complete snapshot.
-pub(super) fn loaded(machine: &Machine, config: &BrokerConfig) {
-    let Lineage { is_saved: true, gap: None, positions, .. } = *machine.lineage.lock() else {
+/// Reports all tables, unless their position is unknown.
+pub(crate) fn report(state: &State, config: &BrokerConfig, position: u64, occasion: Occasion) {
+    if position == UNKNOWN {
         return;
-    };
-    report_marked(&machine.state(), config, positions, Occasion::Loaded);
-}
-
-/// Reports the parts whose files record a position, unless that position is unknown.
-pub(super) fn report_marked(
-    state: &State,
-    config: &BrokerConfig,
-    at: Positions,
-    occasion: Occasion,
-) {
+    }
     let mut text = String::with_capacity(4_096);
-    let mut report = |position, part, value: &dyn Debug| {
-        if position != UNKNOWN {
-            text.clear();
-            _ = write!(text, "{value:?}");
-            report_state(&config.name, position, occasion, part, &text);
-        }
+    let mut report = |part, value: &dyn Debug| {
+        text.clear();
+        _ = write!(text, "{value:?}");
+        report_state(&config.name, position, occasion, part, &text);
     };
     let State { topics, groups, offsets, locks, overrides, .. } = state;
     let (mut replicated, system) = (topics.all(), system_topics(config));
@@ -99,27 +71,25 @@ pub(super) fn report_marked(
             && system.iter().all(|system| system.topic_name != it.topic_name)
     });
     replicated.sort_by(|a, b| a.topic_name.cmp(&b.topic_name));
-    report(at.topics, "topics", &replicated);
-    report(at.topics, "topic deletions", topics.deletions());
+    report("topics", &replicated);
+    report("topic deletions", topics.deletions());
     let names =
         groups.names().into_iter().filter(|it| !message::group::BUILT_IN.contains(&it.as_str()));
-    report(at.groups, "groups", &names.filter_map(|it| groups.get(&it)).collect::<Vec<_>>());
-    report(at.offsets, "consumer offsets", &offsets.committed);
-    report(at.offsets, "pending resets", &offsets.pending_resets);
-    report(at.offsets, "POP states", &offsets.pops);
-    report(at.rest, "lock owners", &(locks.promotions, locks.all().collect::<Vec<_>>()));
-    report(at.rest, "settings and accounts", &overrides.0);
-    report(at.rest, "quotas", &state.quotas);
-}
-
-/// Reports the parts whose files can be newer than the manifest.
-fn report_unmarked(state: &State, config: &BrokerConfig, position: u64, occasion: Occasion) {
-    let report = |part, value: String| report_state(&config.name, position, occasion, part, &value);
-    report("request modes", format!("{:?}", state.request_modes));
-    report("transaction checks", format!("{:?}", state.checks));
-    if (1..=position).contains(&state.tier.position) {
-        let Tier { store_id, url, inherited, segments, .. } = &state.tier;
-        report("tier manifest", format!("{store_id:?} {url} {inherited:?} {segments:?}"));
+    report("groups", &names.filter_map(|it| groups.get(&it)).collect::<Vec<_>>());
+    report("consumer offsets", &offsets.committed);
+    report("pending resets", &offsets.pending_resets);
+    report("POP states", &offsets.pops);
+    report("lock owners", &(locks.promotions, locks.all().collect::<Vec<_>>()));
+    report("settings and accounts", &overrides.0);
+    report("quotas", &state.quotas);
+    report("request modes", &state.request_modes);
+    report("transaction checks", &state.checks);
+    let mut delays = state.delays.progress();
+    delays.retain(|_, offset| offset.0 > 0);
+    report("delay offsets", &delays);
+    let Tier { store_id, url, inherited, segments, .. } = &state.tier;
+    if store_id.is_some() {
+        report("tier manifest", &(store_id, url, inherited, segments));
     }
 }
 

@@ -18,7 +18,7 @@ const DIGESTS_SINCE: u32 = 2;
 /// The maximum length of the queue ends in one digest. The next digest continues with other queues.
 const ENDS_LEN_MAX: usize = 16 << 10;
 /// An upper bound on the length of a digest without queue ends.
-const FIXED_LEN_MAX: usize = 512;
+const FIXED_LEN_MAX: usize = 640;
 /// An upper bound on the length of one queue end without its topic.
 const END_LEN_MAX: usize = 40;
 

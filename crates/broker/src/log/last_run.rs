@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 
 use runtime::Disk;
 use serde::{Deserialize, Serialize};
-use store::FlushMode;
+use store::{FlushMode, checked_file};
 
 use crate::base::BrokerConfig;
 
@@ -87,7 +87,8 @@ impl LastRun {
 }
 
 async fn shows_loss(disk: &Disk, path: &str) -> io::Result<bool> {
-    let saved: Contents = serde_json::from_slice(&disk.read(path).await?)?;
+    let saved: Contents =
+        checked_file::decode(&disk.read(path).await?).map_err(io::Error::other)?;
     let identities = saved.identity.zip(disk.identity(path).await?);
     let is_copy = identities.is_some_and(|(recorded, actual)| recorded != actual);
     let has_rebooted = saved.unflushed_in_boot.is_some_and(|boot| Some(boot) != disk.boot_id());
@@ -95,6 +96,6 @@ async fn shows_loss(disk: &Disk, path: &str) -> io::Result<bool> {
 }
 
 async fn write(disk: &Disk, path: &str, contents: Contents) -> io::Result<()> {
-    let encode = |identity| Ok(serde_json::to_vec(&Contents { identity, ..contents })?);
+    let encode = |identity| checked_file::encode(&Contents { identity, ..contents });
     disk.replace_with_identity(path, encode).await
 }

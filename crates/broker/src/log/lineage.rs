@@ -1,7 +1,6 @@
 //! The origin of a replica's state, and the defects that the state can have.
 
 use serde::{Deserialize, Serialize};
-use state::Positions;
 
 /// The origin of a replica's state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -14,7 +13,8 @@ pub(crate) struct Lineage {
     pub(crate) is_saved: bool,
     /// True if the tables are from a master that writes no state records.
     pub(crate) is_mirror: bool,
-    pub(crate) positions: Positions,
+    /// The log offset from which records apply, or [`state::UNKNOWN`].
+    pub(crate) position: u64,
 }
 
 /// The reason why a state is not the result of its base and the log, in order of severity.

@@ -32,9 +32,7 @@ impl PendingCommits {
 #[derive(Default)]
 pub(crate) struct LocalOffsets {
     /// The commits that this replica accepted as a follower, and that the log does not contain yet.
-    pub(super) commits: QueueTable,
-    /// Increases whenever `commits` may have changed, because snapshots include them.
-    pub(super) version: u64,
+    pub(crate) commits: QueueTable,
     /// True if `commits` has changed since it was last sent to the leader.
     has_unreported: bool,
     /// The offset after the last delivered message.
@@ -50,7 +48,7 @@ impl LocalOffsets {
         let is_valid = offset >= 0 && key.1 >= 0 && replicated.pending_resets.get_in(key).is_none();
         if is_valid && self.get(replicated, key) < Some(offset) {
             self.commits.insert_in(key, offset);
-            (self.version, self.has_unreported) = (self.version + 1, true);
+            self.has_unreported = true;
         }
     }
 
@@ -71,12 +69,11 @@ impl LocalOffsets {
     pub(crate) fn confirm(&mut self, key: &QueueKey, offset: i64) {
         if self.commits.get_in(key).is_some_and(|local| *local <= offset) {
             self.commits.remove_in(key);
-            self.version += 1;
         }
     }
 
     /// Drops the commits that the leader's table includes.
-    pub(super) fn confirm_all(&mut self, leader: &Offsets) {
+    pub(crate) fn confirm_all(&mut self, leader: &Offsets) {
         for (key, _) in self.commits.clone().entries() {
             if let Some(offset) = leader.committed.get_in(&key) {
                 self.confirm(&key, *offset);
@@ -85,9 +82,8 @@ impl LocalOffsets {
     }
 
     /// Drops the commits that a reset or a deletion after `position` has made obsolete.
-    pub(super) fn drop_fenced(&mut self, fences: &Fences, position: u64) {
+    pub(crate) fn drop_fenced(&mut self, fences: &Fences, position: u64) {
         self.commits.retain(|key, _| !fences.rejects(key, position));
-        self.version += 1;
     }
 
     pub(super) fn reset(&mut self, key: QueueKey, offset: i64) {
@@ -102,6 +98,5 @@ impl LocalOffsets {
         self.commits.retain(|key, _| !scope.contains(key));
         self.pulled.retain(|key, _| !scope.contains(&key.0));
         self.redirected.retain(|key| !scope.contains(&key.0));
-        self.version += 1;
     }
 }

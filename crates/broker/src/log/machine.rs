@@ -6,14 +6,14 @@ use std::sync::Arc;
 use arc_swap::{ArcSwap, Guard};
 use protocol::body::TopicConfig;
 use runtime::sync::{Mutex, Stop, Watermark};
-use state::{Change, Effect, Effects, QueueTable, Record, State, queue_key};
+use state::{Change, Effect, Effects, Hold, QueueTable, Record, State, UNKNOWN, queue_key};
 use store::QueueStarts;
 
 use crate::base::retention_inputs::RetentionInputs;
 use crate::base::trusted_time::TrustedTime;
 use crate::log::checks::check_effect;
 use crate::log::compat_files::CompatFiles;
-use crate::log::lineage::Lineage;
+use crate::log::lineage::{Gap, Lineage};
 use crate::log::local_offsets::{LocalOffsets, PendingCommits};
 
 /// The number of changes that are remembered for incremental registrations.
@@ -38,19 +38,24 @@ pub(crate) struct Cleanup {
 
 /// Counters that increase whenever a part of the state changes.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Versions {
-    pub(super) topics: u64,
-    pub(super) groups: u64,
-    pub(super) offsets: u64,
-    pub(super) delays: u64,
+pub(crate) struct Versions {
+    pub(crate) groups: u64,
+    pub(crate) delays: u64,
 }
 
 /// A consistent copy of everything that a snapshot contains.
-pub(super) struct Snapshot {
-    pub(super) state: Arc<State>,
-    pub(super) local_commits: QueueTable,
-    pub(super) lineage: Lineage,
-    pub(super) versions: Versions,
+#[derive(Clone, Default)]
+pub(crate) struct Snapshot {
+    pub(crate) state: Arc<State>,
+    pub(crate) local_commits: QueueTable,
+    pub(crate) lineage: Lineage,
+}
+
+impl Snapshot {
+    /// Returns true if both snapshots share all of their tables. Takes constant time.
+    pub(crate) fn has_tables_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.state, &other.state) && self.local_commits.ptr_eq(&other.local_commits)
+    }
 }
 
 #[derive(Default)]
@@ -69,7 +74,7 @@ pub(crate) struct Machine {
     /// No new state is published while this lock is held.
     pub(crate) local: Mutex<LocalOffsets>,
     pub(crate) compat_files: CompatFiles,
-    pub(crate) lineage: Mutex<Lineage>,
+    lineage: Mutex<Lineage>,
     pub(super) digests: Mutex<DigestCounts>,
     /// The version of the topic table, for the caches of connections and for registration.
     pub(crate) topics_changed: Watermark,
@@ -87,6 +92,11 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
+    /// Creates a machine with an empty state.
+    pub(crate) fn new(compat_files: CompatFiles) -> Self {
+        Self { compat_files, ..Self::default() }
+    }
+
     /// Returns the current state without taking a lock. Later records do not affect the result.
     pub(crate) fn state(&self) -> Guard<Arc<State>> {
         self.state.load()
@@ -95,6 +105,36 @@ impl Machine {
     /// Returns the cause if the state may differ from that of the other replicas.
     pub(crate) fn defect(&self) -> Option<String> {
         self.lineage.lock().defect().map(str::to_owned)
+    }
+
+    /// Returns the origin and the defects of the state.
+    pub(crate) fn lineage(&self) -> Lineage {
+        *self.lineage.lock()
+    }
+
+    /// Records a gap, unless the state has a more severe gap.
+    pub(super) fn add_gap(&self, gap: Gap) {
+        self.lineage.lock().add_gap(gap);
+    }
+
+    /// Removes a gap whose only evidence is the digest of a failed leader.
+    pub(crate) fn dismiss_mismatch(&self) {
+        self.lineage.lock().gap.take_if(|gap| *gap == Gap::DigestMismatch);
+    }
+
+    /// See [`Lineage::keep_base_during_gap`].
+    pub(crate) fn keep_base_during_gap(&self, base: Option<u64>) {
+        self.lineage.lock().keep_base_during_gap(base);
+    }
+
+    /// Records that both generations on disk continue the installed state.
+    pub(crate) fn mark_saved(&self) {
+        self.lineage.lock().is_saved = true;
+    }
+
+    /// Counts a digest that did not match a loaded state.
+    pub(crate) fn count_mismatch(&self) {
+        self.digests.lock().mismatches += 1;
     }
 
     /// Returns the number of digests that matched the state.
@@ -136,26 +176,28 @@ impl Machine {
     }
 
     /// Copies the state in constant time.
-    pub(super) fn snapshot(&self) -> Snapshot {
-        let lineage = *self.lineage.lock();
-        let (history, local) = (self.history.lock(), self.local.lock());
-        let mut versions = history.versions;
-        versions.offsets += local.version;
+    pub(crate) fn snapshot(&self) -> Snapshot {
+        let local = self.local.lock();
         Snapshot {
             state: self.state.load_full(),
             local_commits: local.commits.clone(),
-            lineage,
-            versions,
+            lineage: self.lineage(),
         }
+    }
+
+    pub(crate) fn versions(&self) -> Versions {
+        self.history.lock().versions
     }
 
     /// Applies the changes of the record at `offset`, and publishes them together.
     pub(crate) fn apply(&self, changes: &[Change], offset: u64, time_ms: u64, out: &mut Cleanup) {
-        let snapshot = self.lineage.lock().positions;
+        if self.lineage().position == UNKNOWN {
+            return;
+        }
         let mut history = self.history.lock();
         let (mut state, mut effects) = (State::clone(&self.state()), Effects::new());
         for change in changes {
-            let record = Record { change, offset, time_ms, snapshot };
+            let record = Record::new(change, offset, time_ms);
             effects.extend(state.apply(&record));
             runtime::sim_check!(check_effect(&state, &record, &effects));
         }
@@ -191,8 +233,30 @@ impl Machine {
         self.advance_versions(&mut history.versions, &old, topic_changes);
     }
 
-    /// Replaces whole tables without a record, for example with those of a snapshot.
-    pub(super) fn replace(&self, replace: impl FnOnce(&mut State)) {
+    /// Replaces the whole state. The caller must hold the applier's cursor.
+    pub(crate) fn install(&self, state: State, lineage: Lineage) {
+        self.publish(|current| *current = state);
+        *self.lineage.lock() = lineage;
+    }
+
+    /// Installs the current state under a new `base` despite its gap, with a `hold` on retention and
+    /// the `deleted` queues, whose records the gap may contain.
+    pub(crate) fn accept_gap(&self, base: u64, hold: Option<Hold>, deleted: &QueueStarts) {
+        self.publish(|state| {
+            state.topics = state.topics.clone().with_queue_starts(deleted);
+            if let Some(hold) = hold {
+                state.retention.holds.insert(Hold::LOST_TABLES.into(), hold);
+            }
+        });
+        let mut local = self.local.lock();
+        let mut lineage = self.lineage.lock();
+        if lineage.gap.take().is_some() {
+            lineage.base = Some(base);
+            local.drop_fenced(&self.state().offsets.fences, 0);
+        }
+    }
+
+    fn publish(&self, replace: impl FnOnce(&mut State)) {
         let (mut history, old) = (self.history.lock(), self.state.load_full());
         let mut state = State::clone(&old);
         replace(&mut state);
@@ -208,15 +272,12 @@ impl Machine {
 
     /// Increments the version of the topic table, which triggers a full registration.
     pub(crate) fn renew_topics(&self, now_ms: u64) {
-        self.replace(|state| state.topics = state.topics.renewed(now_ms));
+        self.publish(|state| state.topics = state.topics.renewed(now_ms));
     }
 
     fn advance_versions(&self, versions: &mut Versions, old: &State, topic_changes: u64) {
         let new = self.state();
-        let has_deletions = !new.topics.deletions().ptr_eq(old.topics.deletions());
-        versions.topics += topic_changes + u64::from(has_deletions);
         versions.groups += u64::from(!new.groups.is_same(&old.groups));
-        versions.offsets += u64::from(!new.offsets.is_same(&old.offsets));
         versions.delays += u64::from(new.delays != old.delays);
         self.topics_changed.raise_to(self.topics_changed.reached() + topic_changes);
         if !new.overrides.0.ptr_eq(&old.overrides.0) {

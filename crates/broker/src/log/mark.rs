@@ -26,32 +26,37 @@ const VALUE_AT: usize = r#"{"hotfire":"#.len();
 
 /// The hashes of parts of the state, by name. They are hexadecimal strings, because JSON formatters
 /// round large numbers.
-pub(super) type Hashes = BTreeMap<String, String>;
+pub(crate) type Hashes = BTreeMap<String, String>;
 
 /// The value of the `hotfire` key.
-#[derive(Debug, PartialEq, Deserialize)]
-pub(super) struct Mark<E> {
+#[derive(Debug, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Mark<E> {
     /// The file includes all records before this log offset.
-    pub(super) position: u64,
+    pub(crate) position: u64,
     /// The state that RocketMQ's format has no field for.
-    pub(super) extra: E,
+    pub(crate) extra: E,
     /// The hashes that the file's parts of the state had in memory. Older versions omit them.
     #[serde(default)]
-    pub(super) digest: Hashes,
+    pub(crate) digest: Hashes,
+    /// The generation in `state/` from which the file was exported. Older versions omit it.
+    pub(crate) generation: Option<u64>,
+    /// The id in the manifest of that generation.
+    #[serde(default)]
+    pub(crate) snapshot_id: u32,
 }
 
 /// Returns the JSON object `table` with a mark as its first key.
-pub(super) fn add(table: &[u8], position: u64, extra: &impl Serialize) -> Bytes {
-    add_with_digest(table, position, extra, &Hashes::new())
+pub(crate) fn add(table: &[u8], position: u64, extra: &impl Serialize) -> Bytes {
+    add_with(table, &Mark { position, extra: (), ..Mark::default() }, extra)
 }
 
-/// Like [`add`], but also records `digest`.
-pub(super) fn add_with_digest(
-    table: &[u8],
-    position: u64,
-    extra: &impl Serialize,
-    digest: &Hashes,
-) -> Bytes {
+/// Like [`add`], but records all fields of `mark`.
+pub(crate) fn add_with(table: &[u8], mark: &Mark<()>, extra: &impl Serialize) -> Bytes {
+    let Mark { position, digest, generation, snapshot_id, .. } = mark;
+    let generation = generation.map_or(String::new(), |number| {
+        format!(r#","snapshotId":{snapshot_id},"generation":{number}"#)
+    });
     let digest = serde_json::to_string(digest).expect("the keys are strings");
     // The extra state can contain millions of leases, so the buffer must neither grow nor be copied.
     let mut extra_len = ByteCounter(0);
@@ -59,7 +64,7 @@ pub(super) fn add_with_digest(
     let head = format!(r#"00000000","position":{position},"extra":"#);
     let fields = &table[1..];
     let comma = if fields.starts_with(b"}") { "" } else { "," };
-    let tail = format!(r#","digest":{digest}}}{comma}"#);
+    let tail = format!(r#","digest":{digest}{generation}}}{comma}"#);
     let mut text =
         Vec::with_capacity(PREFIX.len() + head.len() + extra_len.0 + tail.len() + fields.len());
     text.extend(PREFIX.iter().chain(head.as_bytes()));
@@ -85,7 +90,7 @@ impl io::Write for ByteCounter {
 }
 
 /// Returns a large file without its mark, which the table's parser would copy.
-pub(super) fn strip(text: &[u8]) -> Cow<'_, [u8]> {
+pub(crate) fn strip(text: &[u8]) -> Cow<'_, [u8]> {
     if text.len() < LARGE_LEN || !text.starts_with(PREFIX) {
         return text.into();
     }
@@ -100,7 +105,7 @@ pub(super) fn strip(text: &[u8]) -> Cow<'_, [u8]> {
 ///
 /// # Errors
 /// Returns the cause if the file has a mark that does not match its contents.
-pub(super) fn read<E: DeserializeOwned>(text: &[u8]) -> Result<Option<Mark<E>>, String> {
+pub(crate) fn read<E: DeserializeOwned>(text: &[u8]) -> Result<Option<Mark<E>>, String> {
     let compact: Cow<'_, [u8]> = match text.starts_with(PREFIX) {
         true => text.into(),
         false => text.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect(),
@@ -144,13 +149,13 @@ mod tests {
         let text = String::from_utf8(add(TABLE, 42, &"a b").to_vec()).expect("JSON is UTF-8");
         let saved = format!("\u{feff}{}\r\n", text.replace('{', "{\r\n\t").replace(':', ": "));
         for text in [text, saved] {
-            let mark = Mark { position: 42, extra: "a b".to_owned(), digest: Hashes::new() };
+            let mark = Mark { position: 42, extra: "a b".to_owned(), ..Mark::default() };
             assert_eq!(read(text.as_bytes()), Ok(Some(mark)));
         }
         assert_eq!(read::<()>(TABLE), Ok(None));
         assert_eq!(
             read(&add(b"{}", 1, &())),
-            Ok(Some(Mark { position: 1, extra: (), digest: Hashes::new() }))
+            Ok(Some(Mark { position: 1, extra: (), ..Mark::default() }))
         );
     }
 

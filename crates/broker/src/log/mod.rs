@@ -1,9 +1,9 @@
-//! Appends messages and state records, applies the records, and writes snapshots.
+//! Appends messages and state records, and applies the records.
 //!
 //! ```text
 //! request ──► log (leader) ──► state record in the CommitLog ──► commit point
 //!                                                                    │ on every replica
-//!             response ◄── applier ──► machine ──► snapshot ──► config/*.json
+//!             response ◄── machine ◄── applier ◄─────────────────────┘
 //! ```
 //!
 //! *Invariant:* the [`Machine`] changes only by applying visible records in log
@@ -13,20 +13,14 @@ pub(crate) mod ack;
 pub(crate) mod append;
 pub(crate) mod applier;
 pub(crate) mod checks;
-pub(crate) mod chunks;
 pub(crate) mod compat_files;
 pub(crate) mod consumer_filters;
 pub(crate) mod deduplication;
 pub(crate) mod digest;
 pub(crate) mod digest_writer;
-pub(crate) mod files;
-pub(crate) mod gaps;
 pub(crate) mod history;
 pub(crate) mod last_run;
-pub(crate) mod lease_file;
-pub(crate) mod legacy;
 pub(crate) mod lineage;
-pub(crate) mod load;
 pub(crate) mod local_offsets;
 pub(crate) mod machine;
 pub(crate) mod mark;
@@ -34,15 +28,11 @@ pub(crate) mod pending_work;
 mod queued_progress;
 pub(crate) mod replica;
 pub(crate) mod retention;
-pub(crate) mod snapshot;
 pub(crate) mod state_log;
 pub(crate) mod system_topics;
 pub(crate) mod tier;
-pub(crate) mod tier_file;
 pub(crate) mod tier_location;
 pub(crate) mod tier_role;
-pub(crate) mod tier_snapshot;
-pub(crate) mod transfer;
 pub(crate) mod verify;
 pub(crate) mod versions;
 pub(crate) mod writer;

@@ -420,7 +420,7 @@ impl StateLog {
 
     /// Appends the queued changes and then `more`. Leaves in `more` what was not appended.
     fn append(&self, more: &mut VecDeque<Change>) -> Result<Ticket, AppendError> {
-        if !self.machine.lineage.lock().is_saved {
+        if !self.machine.lineage().is_saved {
             let why = "the broker has not been able to write its metadata files".into();
             return Err(AppendError::Busy { cause: Busy::Disk, why });
         }
@@ -428,7 +428,7 @@ impl StateLog {
         backlog.prune(self.machine.applied.reached());
         runtime::sim_check!(backlog.check());
         runtime::sim_assert!(
-            self.machine.lineage.lock().base.is_some() || !self.is_leading(),
+            self.machine.lineage().base.is_some() || !self.is_leading(),
             "a leader without a base appends state records"
         );
         let len_max = self.store.state_len_max().min(Limits::current().state_record_len_max);

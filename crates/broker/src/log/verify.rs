@@ -18,7 +18,7 @@ pub(super) fn observe(replica: &Replica, own: &mut Option<Digest>, change: &Chan
     match change {
         Change::DigestRequest => *own = compute(replica, offset),
         Change::Digest(leader) => {
-            let base = replica.machine.lineage.lock().intact_base();
+            let base = replica.machine.lineage().intact_base();
             let own = own.take().filter(|own| (own.base, own.at) == (leader.base, leader.at));
             if let Some(own) = own.filter(|own| Some(own.base) == base) {
                 compare(replica, &own, leader);
@@ -28,22 +28,18 @@ pub(super) fn observe(replica: &Replica, own: &mut Option<Digest>, change: &Chan
     }
 }
 
-/// Returns the digest, unless the state has a defect or includes records after `offset`.
+/// Returns the digest, unless the state has a defect.
 fn compute(replica: &Replica, offset: u64) -> Option<Digest> {
-    let (lineage, mut digest) = (*replica.machine.lineage.lock(), Digest::default());
-    digest.base = lineage.intact_base().filter(|_| lineage.positions.max() <= offset)?;
+    let (lineage, mut digest) = (replica.machine.lineage(), Digest::default());
+    digest.base = lineage.intact_base()?;
     let mut system = BTreeSet::from([topic::AUTO_CREATE, topic::TRACE].map(str::to_owned));
     system.extend(system_topics(&replica.config()).into_iter().map(|it| it.topic_name));
     (digest.at, digest.parts) = (offset, replica.state().digest(&system));
-    if replica.state().tier.position > offset {
-        // After a crash, the tier's file can be newer than the rest of the snapshot.
-        digest.parts.remove("tier");
-    }
     Some(digest)
 }
 
 /// Returns true if a comparison has found differing `parts`, and reports that to the simulator.
-pub(super) fn has_mismatch(parts: &[String]) -> bool {
+pub(crate) fn has_mismatch(parts: &[String]) -> bool {
     runtime::sometimes!("broker: a state digest differed", !parts.is_empty());
     !parts.is_empty()
 }
@@ -65,7 +61,7 @@ fn compare(replica: &Replica, own: &Digest, leader: &Digest) {
     counts.mismatches += 1;
     counts.consecutive_mismatches += 1;
     let consequence = if counts.consecutive_mismatches <= REPAIRS_MAX {
-        replica.machine.lineage.lock().add_gap(Gap::DigestMismatch);
+        replica.machine.add_gap(Gap::DigestMismatch);
         "this replica needs a snapshot"
     } else {
         "snapshots did not help, so run `hotfire store check` on each replica"

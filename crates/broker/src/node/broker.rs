@@ -22,7 +22,7 @@ use crate::log::applier::Cursor;
 use crate::log::deduplication::Deduplicator;
 use crate::log::last_run::LastRun;
 use crate::log::tier::Tier;
-use crate::log::{Replica, load, retention};
+use crate::log::{Replica, retention};
 use crate::node::metrics::http;
 use crate::node::role::{RoleConfig, RunningRole};
 use crate::node::service::BrokerService;
@@ -30,6 +30,7 @@ use crate::node::{drain, endpoint, jobs, replication};
 use crate::services::security::access::Access;
 use crate::services::security::audit::Audit;
 use crate::services::takeover;
+use crate::snapshot::load::{Membership, Started, load};
 
 /// Maximum time that startup waits for the first registration. An unreachable name server must not
 /// keep the broker from serving clients that already know its address.
@@ -505,10 +506,14 @@ async fn open_shared(
     };
     let tier = Tier::open(runtime, config).await?.map(Arc::new);
     tier.iter().for_each(|tier| store.set_tiered(tier.config.local_time));
-    let has_epochs = replica_state.as_ref().is_some_and(|it| !it.epochs.is_empty());
-    let (machine, saved, is_new) =
-        load::load(runtime, config, store, role.kind != Role::Slave, has_epochs).await?;
-    match machine.compat_files.write(disk, config, &machine.state().delays).await {
+    let membership = Membership {
+        is_leader: role.kind != Role::Slave,
+        has_epochs: replica_state.as_ref().is_some_and(|state| !state.epochs.is_empty()),
+        has_peers: replica_state.as_ref().is_some_and(|state| !state.peers.is_empty()),
+    };
+    let Started { machine, saved, is_new } =
+        Box::pin(load(runtime, config, store, membership)).await?;
+    match machine.compat_files.write(disk, config).await {
         // A full disk must not keep consumers from reading.
         Err(error) if error.kind() == ErrorKind::StorageFull => {
             tracing::error!(%error, "failed to rewrite the metadata files; free some disk space");
@@ -516,9 +521,9 @@ async fn open_shared(
         written => written.map_err(StartError::disk(dir))?,
     }
     machine.compat_files.log_unused_filters();
-    let positions = machine.lineage.lock().positions.all();
-    let is_ahead = |at: &u64| *at > store.appended().reached() && *at != state::UNKNOWN;
-    let last_run = LastRun::load(disk, config, positions.iter().any(is_ahead)).await;
+    let position = machine.lineage().position;
+    let is_ahead = position > store.appended().reached() && position != state::UNKNOWN;
+    let last_run = LastRun::load(disk, config, is_ahead).await;
     let machine = Arc::new(machine);
     let routing = machine.clone();
     store.set_delay_router(Arc::new(move |topic, id, at| {
@@ -529,7 +534,7 @@ async fn open_shared(
         let progress = retaining.offset(message::topic::TRANS_HALF, message::group::TRANSACTION, 0);
         progress.map_or(0, |offset| offset.max(0) as u64)
     });
-    store.retain_from(saved.position);
+    store.retain_from(saved.retained_from());
     let startup = Startup {
         wall_ms: clock.now_ms(),
         at: clock.monotonic(),

@@ -9,11 +9,12 @@ use state::Change;
 
 use crate::base::counters::statistics::SAMPLE_INTERVAL;
 use crate::handlers::context::{Context, Leader};
-use crate::log::{digest_writer, gaps};
+use crate::log::digest_writer;
 use crate::services::cluster::registration;
 use crate::services::consume::lost_tail;
 use crate::services::retention::Retention;
 use crate::services::{expiry, holds, transactions};
+use crate::snapshot::gaps;
 
 /// A snapshot is written early after this many log bytes, because startup must scan them.
 const SNAPSHOT_DISTANCE: u64 = 256 << 20;

@@ -19,16 +19,17 @@ use store::FlushMode;
 
 use crate::base::{BrokerConfig, Role, StartError};
 use crate::handlers::context::Context;
-use crate::log::chunks::{self, Received};
+use crate::log::Replica;
 use crate::log::lineage::Gap;
 use crate::log::local_offsets::PendingCommits;
 use crate::log::replica::ResolvedRole;
 use crate::log::retention::reports;
 use crate::log::tier::REPLICA_STATE_FILE;
-use crate::log::{Replica, legacy};
 use crate::node::known_logs;
 use crate::services::cluster::addresses;
 use crate::services::takeover::{expired, master};
+use crate::snapshot::compat::legacy;
+use crate::snapshot::received::Received;
 
 const ELECTION_FILE: &str = "election.json";
 /// The timeout for queries that locate or identify a master.
@@ -416,7 +417,7 @@ impl ha::Tables for ReplicatedTables {
     }
 
     fn take<'a>(&'a self, table: Table, text: Bytes) -> Boxed<'a, Result<(), String>> {
-        Box::pin(async move { self.context()?.snapshots.replace_table(table, &text).await })
+        Box::pin(async move { Ok(self.context()?.snapshots.replace_table(table, &text).await?) })
     }
 
     fn state_summary(&self) -> Option<String> {
@@ -432,13 +433,13 @@ impl ha::Tables for ReplicatedTables {
 
     fn install(&self, snapshot: Bytes) -> Boxed<'_, Result<(), String>> {
         Box::pin(async move {
-            self.context()?.snapshots.install(Received::from_whole(&snapshot).await?).await
+            Ok(self.context()?.snapshots.install(Received::from_whole(&snapshot).await?).await?)
         })
     }
 
     fn needs_snapshot(&self) -> bool {
         // The same leader would send the same gap again.
-        let lineage = self.context().map(|cx| *cx.machine.lineage.lock());
+        let lineage = self.context().map(|cx| cx.machine.lineage());
         lineage.is_ok_and(|it| it.defect().is_some() && it.gap != Some(Gap::Inherited))
     }
 
@@ -453,26 +454,26 @@ impl ha::Tables for ReplicatedTables {
     fn state_defect(&self) -> Option<String> {
         let cx = self.context().ok()?;
         // A master resolves its gaps at startup, and a promotion adopts tables that have no base.
-        let is_slave_with_gap = !cx.is_leader() && cx.machine.lineage.lock().gap.is_some();
+        let is_slave_with_gap = !cx.is_leader() && cx.machine.lineage().gap.is_some();
         cx.machine.defect().filter(|_| cx.config().peers.is_some() || is_slave_with_gap)
     }
 
     fn state_base(&self) -> Option<u64> {
-        self.context().ok()?.machine.lineage.lock().base
+        self.context().ok()?.machine.lineage().base
     }
 
     fn must_send_snapshot(&self, summary: &str) -> Result<bool, String> {
         self.context()?.snapshots.must_send(summary)
     }
 
-    fn snapshot_chunks(&self) -> Boxed<'_, Result<SnapshotChunks, String>> {
-        Box::pin(async move { self.context()?.snapshots.chunks().await })
+    fn snapshot_chunks_for(&self, version: u32) -> Boxed<'_, Result<SnapshotChunks, String>> {
+        Box::pin(async move { Ok(self.context()?.snapshots.chunks(version).await?) })
     }
 
     fn install_chunks<'a>(&'a self, from: &'a mut SnapshotReader) -> Boxed<'a, Result<(), String>> {
-        Box::pin(
-            async move { self.context()?.snapshots.install(chunks::receive(from).await?).await },
-        )
+        Box::pin(async move {
+            Ok(self.context()?.snapshots.install(Received::from_chunks(from).await?).await?)
+        })
     }
 
     fn master_denial(&self) -> Option<String> {

@@ -21,8 +21,7 @@ use crate::log::applier::{Applier, Cursor};
 use crate::log::deduplication::Deduplicator;
 use crate::log::replica::ResolvedRole;
 use crate::log::retention::file_history;
-use crate::log::snapshot::Snapshots;
-use crate::log::{Replica, StateLog, Writer, gaps, load};
+use crate::log::{Replica, StateLog, Writer};
 use crate::node::replication::{self, ReplicatedTables};
 use crate::node::{drain, jobs};
 use crate::services::cluster::discovery;
@@ -45,6 +44,8 @@ use crate::services::send_back::SendBacks;
 use crate::services::send_back::recent::RecentSendBacks;
 use crate::services::tier::check_url;
 use crate::services::transactions::service::Transactions;
+use crate::snapshot::adopt::adopt;
+use crate::snapshot::{Snapshots, gaps};
 
 /// The settings of one role.
 pub(crate) struct RoleConfig {
@@ -121,7 +122,7 @@ impl RunningRole {
             pause: Pause::new(),
             ..Replica::clone(&shared.latest.load())
         };
-        let had_gap = replica.machine.lineage.lock().gap.is_some();
+        let had_gap = replica.machine.lineage().gap.is_some();
         prepare_state(&snapshots(shared, &replica), runtime).await?;
         let tables = Arc::new(ReplicatedTables::default());
         let accepts_loss = had_gap && role.replica_state.as_ref().is_some_and(|it| it.promoting);
@@ -219,9 +220,9 @@ async fn prepare_state(snapshots: &Snapshots, runtime: &Runtime) -> Result<(), S
     let mut cursor = applier.cursor.lock().await;
     // The queued ends of resets are lost in a role change, so pulls must be redirected again.
     machine.local.lock().redirected.clear();
-    let base = machine.lineage.lock().base;
-    if snapshots.is_leader() && load::adopt(machine, store, cursor.position(), &runtime.rng) {
-        store.retain_from(machine.lineage.lock().positions.min().min(cursor.position()));
+    let base = machine.lineage().base;
+    if snapshots.is_leader() && adopt(machine, store, cursor.position(), &runtime.rng) {
+        store.retain_from(machine.lineage().position.min(cursor.position()));
         *cursor = Cursor::new(store, machine);
     }
     let applied = applier.catch_up(&mut cursor).await.map_err(std::io::Error::other);
@@ -229,12 +230,12 @@ async fn prepare_state(snapshots: &Snapshots, runtime: &Runtime) -> Result<(), S
     drop(cursor);
     check_url(snapshots)?;
     if snapshots.is_leader() {
-        machine.lineage.lock().keep_base_during_gap(base);
+        machine.keep_base_during_gap(base);
         // A snapshot can contain deletions that the store has not performed yet.
         let starts = machine.state().topics.all_queue_starts();
         store.continue_queues(&starts);
     }
-    let lineage = *machine.lineage.lock();
+    let lineage = machine.lineage();
     // A follower without a base receives one from its leader.
     if lineage.is_saved || lineage.base.is_none() {
         return Ok(());
@@ -244,7 +245,8 @@ async fn prepare_state(snapshots: &Snapshots, runtime: &Runtime) -> Result<(), S
             tracing::error!(%error, "failed to write the metadata files; free some disk space");
             Ok(())
         }
-        saved => saved.map_err(StartError::disk(snapshots.config().table_dir())),
+        saved => saved
+            .map_err(StartError::disk(snapshots.config().root_path(store::state_files::DIRECTORY))),
     }
 }
 
@@ -358,16 +360,13 @@ fn check_new_role(cx: &Context) {
     if !cx.is_leader() {
         return;
     }
-    let (lineage, start) = (*cx.machine.lineage.lock(), cx.role_start);
+    let (lineage, start) = (cx.machine.lineage(), cx.role_start);
     runtime::sim_assert!(
         start == cx.store.appended().reached(),
         "a new leader would not wait for all records of earlier leaders"
     );
     runtime::sim_assert!(lineage.base.is_some(), "a leader's state has no base");
-    runtime::sim_assert!(
-        lineage.positions.max() <= start,
-        "a leader would skip its own state records"
-    );
+    runtime::sim_assert!(lineage.position <= start, "a leader would skip its own state records");
     runtime::sim_assert!(
         cx.machine.applied.reached() <= start,
         "a leader's state is ahead of its log"

@@ -195,6 +195,7 @@ fn delay_progress_survives_a_round_trip_through_rocketmq() {
         scene.control.restart(&scene.broker);
         let table = b"{\"offsetTable\":{1:2,6:1}}";
         disk().write(path, table).await.expect("the disk has space");
+        crate::snapshot::rewrite_as_rocketmq(&scene);
         scene.disconnect();
         let _running = scene.start_broker().await;
         scene.control.sleep(120 * SECOND).await;
@@ -218,6 +219,7 @@ fn pending_delayed_messages_from_rocketmq_are_delivered() {
         }
         let path = "store/config/delayOffset.json";
         disk.write(path, b"{\"offsetTable\":{2:1}}").await.expect("the disk has space");
+        scene.lay_file("store/config/consumerOffset.json", r#"{"offsetTable":{}}"#);
         scene.disconnect();
         let _running = scene.start_broker().await;
         scene.control.sleep(40 * SECOND).await;

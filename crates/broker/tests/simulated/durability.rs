@@ -130,9 +130,9 @@ fn nothing_is_acknowledged_after_a_failed_fsync() {
     for seed in 0..10 {
         run(3_400 + seed, config(FlushMode::Sync), async |scene| {
             assert_eq!(scene.send("made").await.code, ResponseCode::SUCCESS);
-            // Wait until the next segment is allocated and the checkpoint is written, because both
-            // also fsync.
-            scene.control.sleep(5 * SECOND).await;
+            // Wait until the next segment is allocated and the checkpoint and the snapshot are written,
+            // because they also fsync.
+            scene.control.sleep(12 * SECOND).await;
             sync_error::next(&scene.control, &scene.broker, 1);
             let failed = scene.send("lost?").await;
             assert_eq!(failed.code, ResponseCode::SYSTEM_ERROR, "{}", failed.remark);

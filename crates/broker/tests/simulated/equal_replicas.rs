@@ -9,6 +9,7 @@ use crate::replicas;
 use crate::replicated_state::{Group, address, others, run_group};
 use crate::reset::to_time;
 use crate::scene::{SECOND, commit_header};
+use crate::snapshot::is_metadata;
 
 const OK: Option<ResponseCode> = Some(ResponseCode::SUCCESS);
 
@@ -41,9 +42,7 @@ async fn reset_to_zero(group: &Group, leader: usize) {
 
 #[test]
 fn member_that_lost_metadata_files_gets_the_state_of_its_group() {
-    for lost in
-        ["config/", "snapshot.json", "topics.json", "delayOffset.json", "consumerOffset.json"]
-    {
+    for lost in ["config/", "state/", "state/manifest", "state/topics-", "state/offsets-"] {
         run_group(7_400, async |group| {
             let leader = prepare(&group).await;
             group.nodes.iter().for_each(|node| group.control.kill(node));
@@ -53,8 +52,8 @@ fn member_that_lost_metadata_files_gets_the_state_of_its_group() {
             for (index, node) in group.nodes.iter().enumerate() {
                 assert_eq!(group.committed(index).await, 1, "{lost}");
                 let files = group.control.disk_image(node).cache;
-                let manifest = String::from_utf8_lossy(&files["store/config/snapshot.json"]);
-                assert!(manifest.contains(r#""base":0,"hasGap":false"#), "{lost}: {manifest}");
+                let manifest = String::from_utf8_lossy(&files["store/state/manifest"]);
+                assert!(manifest.contains(r#""base":0,"gap":null"#), "{lost}: {manifest}");
             }
         });
     }
@@ -74,7 +73,7 @@ fn master_that_lost_its_metadata_starts_only_with_the_state_of_its_slave() {
         pair.until_in_sync(0, 1).await;
         assert_eq!(pair.send(0, "a").await.map(|it| it.code), OK);
         (0..2).for_each(|at| pair.end(at, false));
-        lost_files::remove(&pair.control, &pair.nodes[0], |path| path.contains("config/"));
+        lost_files::remove(&pair.control, &pair.nodes[0], is_metadata);
 
         pair.control.restart(&pair.nodes[0]);
         let (runtime, config) = (pair.control.runtime(&pair.nodes[0]), pair.config(0));
@@ -95,15 +94,20 @@ fn master_that_lost_its_metadata_starts_only_with_the_state_of_its_slave() {
 
 /// Kills a member, and changes its offset from 1 to 2 in a file with a valid checksum.
 fn alter_offset(group: &Group, index: usize, digest_key: &str) {
-    let (node, path) = (&group.nodes[index], "store/config/consumerOffset.json");
+    let (node, path) = (&group.nodes[index], "store/state/manifest");
     group.control.kill(node);
     let files = group.control.disk_image(node).cache;
-    let mut text = String::from_utf8_lossy(&files[path])
-        .replace(":1}}}", ":2}}}")
-        .replace("digest", digest_key);
-    assert!(text.contains(":2}}}"), "the snapshot has the offset");
-    text.replace_range(24..32, &format!("{:08x}", crc32fast::hash(&text.as_bytes()[32..])));
-    group.control.lay_file(node, path, text.as_bytes()).unwrap();
+    let manifest = String::from_utf8_lossy(&files[path]).replace("digest", digest_key);
+    let mut manifest: serde_json::Value = serde_json::from_str(&manifest).unwrap();
+    let part = |hash: &str| format!("store/state/offsets-{hash}");
+    let text = &files[&part(manifest["parts"]["offsets"].as_str().unwrap())];
+    let text = String::from_utf8_lossy(text).replace(":1}}", ":2}}");
+    assert!(text.contains(":2}}"), "the snapshot has the offset");
+    let hash = store::state_files::hash(text.as_bytes());
+    group.control.lay_file(node, &part(&hash), text.as_bytes()).unwrap();
+    manifest["parts"]["offsets"] = hash.into();
+    manifest.as_object_mut().unwrap().remove("fileChecksum");
+    group.control.lay_file(node, path, &store::checked_file::encode(&manifest).unwrap()).unwrap();
 }
 
 #[test]
@@ -128,7 +132,7 @@ fn digest_repairs_a_divergent_follower_and_leaves_an_idle_log_idle() {
         let leader = prepare(&group).await;
         let follower = others(leader)[0];
         let node = &group.nodes[follower];
-        // The file of an older version has no digest.
+        // Without its own digest, the follower cannot notice the change at startup.
         alter_offset(&group, follower, "unused");
         revive(&group, follower);
         group.control.sleep(45 * SECOND).await;
@@ -164,7 +168,7 @@ fn pending_commit_of_a_returning_member_does_not_undo_a_reset() {
             }
             group.control.sleep(8 * SECOND).await;
             others(away).iter().for_each(|other| group.control.kill(&group.nodes[*other]));
-            let is_lost = |path: &str| needs_snapshot && path.contains("snapshot.json");
+            let is_lost = |path: &str| needs_snapshot && path.contains("state/manifest");
             lost_files::remove(&group.control, &group.nodes[away], is_lost);
             partition::heal_all(&group.control);
             (0..3).for_each(|index| revive(&group, index));

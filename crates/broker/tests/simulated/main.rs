@@ -59,6 +59,7 @@ mod scene;
 mod sdk;
 mod send;
 mod send_paths;
+mod snapshot;
 mod tables;
 mod takeover;
 mod tiered;

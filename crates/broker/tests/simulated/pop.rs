@@ -703,7 +703,7 @@ fn commits_do_not_rewrite_unchanged_leases() {
         scene.control.sleep(12 * SECOND).await;
         let files = || scene.control.disk_image(&scene.broker).cache;
         let lease_files = || -> Vec<String> {
-            files().into_keys().filter(|it| it.contains("popLeases-")).collect()
+            files().into_keys().filter(|it| it.contains("state/pops.")).collect()
         };
         let written = lease_files();
         assert_eq!(written.len(), 2, "{written:?}");
@@ -724,7 +724,8 @@ fn commits_do_not_rewrite_unchanged_leases() {
 
         let broker = scene.power_cycle().await;
         scene.control.on(&scene.broker, async move { broker.shutdown().await.unwrap() }).await;
-        assert!(lease_files().is_empty());
+        let export = files()["store/config/consumerOffset.json"].len();
+        assert!(export > 10_000, "older versions need the leases");
         scene.power_cycle().await;
         assert!(pop(&scene).await.is_empty());
         ack(&scene, &leased[6]).await;

@@ -6,6 +6,7 @@ use sim::fault::{bit_rot, lost_files};
 use crate::failover::{Cluster, run};
 use crate::pop;
 use crate::scene::{SECOND, commit_header, pull_header};
+use crate::snapshot::is_metadata;
 
 const LOG: &str = "store/commitlog/00000000000000000000";
 
@@ -188,7 +189,7 @@ fn master_with_a_gap_adopts_its_state_only_if_no_slave_has_a_better_one() {
             (0..3).for_each(|at| control.kill(&cluster.node(at)));
 
             // The master must replay the commit, whose record is corrupt.
-            for (path, bytes) in earlier.iter().filter(|(path, _)| path.contains("config/")) {
+            for (path, bytes) in earlier.iter().filter(|(path, _)| is_metadata(path)) {
                 control.lay_file(&cluster.node(0), path, bytes).unwrap();
             }
             let log = &cluster.files(0)[LOG];
@@ -210,13 +211,13 @@ fn master_with_a_gap_adopts_its_state_only_if_no_slave_has_a_better_one() {
                 let commit = RemotingCommand::request(RequestCode::UPDATE_CONSUMER_OFFSET, &header);
                 cluster.code(0, commit).await;
                 control.sleep(20 * SECOND).await;
-                files.extend(cluster.files(0).into_iter().filter(|it| it.0.contains("config/")));
+                files.extend(cluster.files(0).into_iter().filter(|it| is_metadata(&it.0)));
                 cluster.restore(0, &files, "nothing", cluster.replica(0));
                 assert!(cluster.status(0).await.leads);
             }
 
             for (at, is_intact) in [(2, false), (1, has_intact_slave)] {
-                let is_lost = |path: &str| !is_intact && path.contains("config/");
+                let is_lost = |path: &str| !is_intact && is_metadata(path);
                 lost_files::remove(control, &cluster.node(at), is_lost);
                 cluster.restart(at);
                 control.sleep(25 * SECOND).await;

@@ -496,6 +496,8 @@ fn incompatible_slave_is_rejected_with_a_reason() {
         pair.control.sleep(SECOND).await;
         pair.send(0, "held by both").await.unwrap();
         pair.until_in_sync(0, 1).await;
+        // An asynchronous slave is in sync before it has the last message.
+        pair.control.sleep(SECOND).await;
         let again = |config: BrokerConfig| {
             pair.control.restart(&pair.nodes[1]);
             pair.start_as(1, config);

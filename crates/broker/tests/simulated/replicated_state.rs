@@ -18,7 +18,6 @@ use crate::scene::{
 };
 
 const HOSTS: [&str; 3] = ["one", "two", "three"];
-const OFFSETS: &str = "store/config/consumerOffset.json";
 
 /// A replica group and one client.
 pub(crate) struct Group {
@@ -210,13 +209,8 @@ fn deposed_leader_drops_its_uncommitted_changes_and_keeps_its_connections() {
     }
 }
 
-fn read_file(scene: &Scene, path: &str) -> String {
-    let files = scene.control.disk_image(&scene.broker).cache;
-    String::from_utf8_lossy(&files[path]).into_owned()
-}
-
 /// Kills the broker, replaces a file, and returns the error of the next startup.
-async fn startup_error(scene: &Scene, path: &str, text: &[u8]) -> String {
+pub(crate) async fn startup_error(scene: &Scene, path: &str, text: &[u8]) -> String {
     scene.control.kill(&scene.broker);
     scene.control.lay_file(&scene.broker, path, text).expect("a path below the root");
     scene.control.restart(&scene.broker);
@@ -224,36 +218,6 @@ async fn startup_error(scene: &Scene, path: &str, text: &[u8]) -> String {
     let start = async move { Broker::start(&runtime, config).await.err() };
     let error = scene.control.on(&scene.broker, start).await.expect("the node is running");
     error.expect("the startup fails").to_string()
-}
-
-#[test]
-fn unparsable_snapshot_is_rebuilt_from_its_backup_and_the_log() {
-    run(7_300, config(FlushMode::Sync), async |scene| {
-        scene.send("a").await;
-        scene.commit("CG", 1).await;
-        scene.control.sleep(6 * SECOND).await;
-        assert!(!read_file(&scene, &format!("{OFFSETS}.bak")).contains("@CG"));
-        scene.control.kill(&scene.broker);
-        scene.lay_file(OFFSETS, "{\"hotf");
-        scene.power_cycle().await;
-        assert_eq!(scene.committed("CG").await, Ok(1));
-    });
-}
-
-#[test]
-fn snapshot_with_a_changed_digit_is_refused_by_name_unless_its_mark_is_removed() {
-    run(7_301, config(FlushMode::Sync), async |scene| {
-        scene.send("a").await;
-        scene.commit("CG", 1).await;
-        scene.control.sleep(6 * SECOND).await;
-        let edited = read_file(&scene, OFFSETS).replace(":1}}}", ":0}}}");
-        let error = startup_error(&scene, OFFSETS, edited.as_bytes()).await;
-        assert!(error.contains("consumerOffset.json") && error.contains("checksum"), "{error}");
-        let table = edited.find("\"offsetTable\"").expect("the file has RocketMQ's table");
-        scene.lay_file(OFFSETS, &format!("{{{}", &edited[table..]));
-        scene.power_cycle().await;
-        assert_eq!(scene.committed("CG").await, Ok(0));
-    });
 }
 
 #[test]

@@ -303,8 +303,10 @@ fn lost_topic_table_suspends_the_default_retention() {
         cluster.control.sleep(40 * SECOND).await;
         cluster.control.kill(&cluster.node(0));
         lost_files::remove(&cluster.control, &cluster.node(0), |path| {
-            path.contains("config/topics.json")
+            path.contains("config/topics.json") || path.contains("state/")
         });
+        // `hotfire store repair` creates this file.
+        cluster.control.lay_file(&cluster.node(0), "store/state/import-exports", b"").unwrap();
         for _ in 0..2 {
             restart(&cluster, 0, config.clone()).await;
             cluster.send(0, "creates the topic with the default retention").await;

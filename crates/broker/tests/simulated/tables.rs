@@ -17,6 +17,7 @@ fn delay_progress_from_rocketmq_is_clamped_and_reported() {
         let path = "store/config/delayOffset.json";
         let left = b"{\n\t\"offsetTable\":{1:4,18:7\n\t}\n}";
         scene.control.lay_file(&scene.broker, path, left).expect("a path below the root");
+        crate::snapshot::rewrite_as_rocketmq(&scene);
         for _ in 0..2 {
             scene.power_cycle().await;
             let told = ask(RequestCode::GET_ALL_DELAY_OFFSET).await;

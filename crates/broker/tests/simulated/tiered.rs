@@ -412,7 +412,7 @@ fn empty_replica_serves_the_tier_after_it_becomes_the_leader() {
         // This replica must not take its objects for orphans.
         let config = tiered.configure(2, tiered.cluster.member(2));
         tiered.sleep(20).await;
-        tiered.cluster.restore(2, &tiered.cluster.files(2), "tier.json", config);
+        tiered.cluster.restore(2, &tiered.cluster.files(2), "/tier", config);
         for at in [1, 2] {
             tiered.cluster.lead(at).await;
             tiered.send(at, 29 + at as i64..30 + at as i64).await;

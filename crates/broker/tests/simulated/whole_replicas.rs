@@ -8,6 +8,7 @@ use sim::fault::{partition, wiped_disk};
 
 use crate::failover::{Cluster, run};
 use crate::scene::{Pulled, SECOND, pull_header};
+use crate::snapshot::is_metadata;
 
 /// A disk snapshot, or a file copy if it has no identities.
 #[derive(Default)]
@@ -90,7 +91,7 @@ fn member_without_its_snapshot_waits_for_a_whole_member() {
         start(&cluster).await;
         let without_snapshot = || {
             let mut backup = snapshot(&cluster, 1);
-            backup.files.retain(|path, _| !path.contains("config/"));
+            backup.files.retain(|path, _| !is_metadata(path));
             backup
         };
         leave_lagging_member_with(&cluster, without_snapshot).await;
@@ -112,7 +113,7 @@ fn member_without_its_snapshot_is_not_whole_even_if_the_log_is_empty() {
         cluster.control.sleep(20 * SECOND).await;
         assert_eq!(cluster.status(1).await.end, 0);
         let mut backup = snapshot(&cluster, 1);
-        backup.files.retain(|path, _| !path.contains("config/"));
+        backup.files.retain(|path, _| !is_metadata(path));
         (0..3).for_each(|at| cluster.control.kill(&cluster.node(at)));
         restore(&cluster, 1, &backup);
         assert_blocked(&cluster, 1, "n1 lacks part of the replicated state").await;
@@ -192,7 +193,7 @@ fn member_without_its_snapshot_fetches_the_state_after_accept_loss() {
         start(&cluster).await;
         let without_snapshot = || {
             let mut backup = snapshot(&cluster, 1);
-            backup.files.retain(|path, _| !path.contains("config/"));
+            backup.files.retain(|path, _| !is_metadata(path));
             backup
         };
         leave_lagging_member_with(&cluster, without_snapshot).await;

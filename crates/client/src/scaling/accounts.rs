@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use acl::STRICT_POLICY;
+use acl::{AclFile, STRICT_POLICY, StoredAccount};
 use protocol::body::{AclConfig, PlainAccessConfig};
 use protocol::header::{
     AclRequestHeader, CreateAccessConfigRequestHeader, UpdateGlobalWhiteAddrsConfigRequestHeader,
@@ -12,9 +12,12 @@ use protocol::{RemotingCommand, RequestCode};
 use super::error::ScalingError;
 use super::inventory::Inventory;
 use super::steps::{JoinAction, JoinStep, common_entries};
-use crate::accounts::{Account, AccountChange, to_accounts};
+use crate::accounts::{Account, AccountChange, to_accounts, to_acl, to_user};
 use crate::admin::Admin;
 use crate::error::ClientError;
+
+/// The maximum number of accounts in one request.
+const BATCH_MAX: usize = 2_000;
 
 /// An account in the formats of RocketMQ 5 and 4.9, because each format lacks some fields.
 #[derive(Clone)]
@@ -22,6 +25,45 @@ struct FullAccount {
     summary: Account,
     entry: PlainAccessConfig,
     is_strict: bool,
+}
+
+impl FullAccount {
+    fn user(&self) -> AccountChange {
+        let Self { summary, entry, .. } = self;
+        AccountChange {
+            secret: Some(entry.secret_key.clone()),
+            admin: Some(summary.admin),
+            disabled: Some(summary.disabled),
+            ..AccountChange::default()
+        }
+    }
+
+    fn plain_rules(&self) -> CreateAccessConfigRequestHeader {
+        let entry = &self.entry;
+        CreateAccessConfigRequestHeader {
+            access_key: entry.access_key.clone(),
+            white_remote_address: Some(entry.white_remote_address.clone()),
+            default_topic_perm: Some(entry.default_topic_perm.clone()),
+            default_group_perm: Some(entry.default_group_perm.clone()),
+            topic_perms: Some(entry.topic_perms.join(",")),
+            group_perms: Some(entry.group_perms.join(",")),
+            ..Default::default()
+        }
+    }
+
+    /// Returns the entry that the separate requests would create, unless the account is invalid.
+    fn to_stored(&self) -> Option<StoredAccount> {
+        let name = &self.summary.name;
+        let mut file = AclFile::default();
+        file.put_user(&to_user(name, &self.user()), true).ok()?;
+        file.set_strict(name, self.is_strict).ok()?;
+        let policies = Vec::from_iter(self.summary.rules.iter().filter(|rule| rule.is_policy()));
+        if !policies.is_empty() {
+            file.put_policies(&to_acl(name, policies)).ok()?;
+        }
+        file.put(&self.plain_rules());
+        file.account(name)
+    }
 }
 
 /// Ignores the spelling and the order of the rules.
@@ -84,14 +126,42 @@ impl AccessPlan {
         Ok(Self { current, copied: Access { accounts, white_list } })
     }
 
+    /// Creates the new accounts in batches, because each request rewrites the broker's account file.
+    /// Returns the names of the created accounts.
+    async fn create_all(
+        &self,
+        admin: &Admin,
+        address: &str,
+    ) -> Result<BTreeSet<String>, ClientError> {
+        let new = self
+            .copied
+            .accounts
+            .iter()
+            .filter(|(name, _)| !self.current.accounts.contains_key(*name));
+        let new = Vec::from_iter(new.filter_map(|(_, account)| account.to_stored()));
+        let mut created = BTreeSet::new();
+        for batch in new.chunks(BATCH_MAX) {
+            let body = serde_json::to_vec(batch).expect("an account contains only strings");
+            let request =
+                RemotingCommand::request_without_header(RequestCode::UPDATE_AND_CREATE_ACL_CONFIG);
+            match admin.get(address, request.with_body(body)).await {
+                Ok(_) => {
+                    created.extend(batch.iter().map(|account| account.access_key().to_owned()))
+                }
+                // Older versions accept only one account, which the header must name.
+                Err(ClientError::Refused { remark, .. }) if remark.contains("accessKey") => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(created)
+    }
+
     pub(super) async fn apply(&self, admin: &Admin, address: &str) -> Result<(), ClientError> {
-        for (name, FullAccount { summary, entry, is_strict }) in &self.copied.accounts {
-            let user = AccountChange {
-                secret: Some(entry.secret_key.clone()),
-                admin: Some(summary.admin),
-                disabled: Some(summary.disabled),
-                ..AccountChange::default()
-            };
+        let created = self.create_all(admin, address).await?;
+        for (name, account) in
+            self.copied.accounts.iter().filter(|(name, _)| !created.contains(*name))
+        {
+            let FullAccount { summary, is_strict, .. } = account;
             let code = if self.current.accounts.contains_key(name) {
                 let all_rules = AclRequestHeader {
                     subject: Some(format!("User:{name}")),
@@ -102,19 +172,11 @@ impl AccessPlan {
             } else {
                 RequestCode::AUTH_CREATE_USER
             };
-            admin.put_user(address, code, name, &user, Some(*is_strict)).await?;
+            admin.put_user(address, code, name, &account.user(), Some(*is_strict)).await?;
             let policies =
                 Vec::from_iter(summary.rules.iter().filter(|it| it.is_policy()).cloned());
             admin.grant(address, name, &policies).await?;
-            let rules = CreateAccessConfigRequestHeader {
-                access_key: name.clone(),
-                white_remote_address: Some(entry.white_remote_address.clone()),
-                default_topic_perm: Some(entry.default_topic_perm.clone()),
-                default_group_perm: Some(entry.default_group_perm.clone()),
-                topic_perms: Some(entry.topic_perms.join(",")),
-                group_perms: Some(entry.group_perms.join(",")),
-                ..Default::default()
-            };
+            let rules = account.plain_rules();
             admin.execute(address, RequestCode::UPDATE_AND_CREATE_ACL_CONFIG, &rules).await?;
         }
         if !self.copied.white_list.is_empty() {

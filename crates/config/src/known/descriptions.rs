@@ -241,11 +241,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("authorizationWhitelist", "Comma-separated remoting request codes that need no permission."),
     (
         "initAuthenticationUser",
-        "Administrator of a new account file, as JSON with username and password.",
+        "Administrator that is added once, as JSON with username and password.",
     ),
     (
         "innerClientAuthenticationCredentials",
-        "Second administrator of a new account file, as JSON with accessKey and secretKey.",
+        "Second administrator that is added once, as JSON with accessKey and secretKey.",
     ),
     ("migrateAuthFromV1Enabled", "Whether a new account file starts as a copy of plain_acl.yml."),
     ("storeReplyMessageEnable", "Whether to store reply messages."),

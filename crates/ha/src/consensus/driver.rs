@@ -162,7 +162,7 @@ impl Driver {
         let encode = |identity| {
             let mut state = state.clone();
             state.identity = identity;
-            Ok(serde_json::to_vec(&state)?)
+            store::checked_file::encode(&state)
         };
         while let Err(error) = handles.disk.replace_with_identity(&config.path, encode).await {
             if !retries || closing.is_stopped() {
@@ -195,11 +195,9 @@ impl Driver {
 
 /// Reads the election file, and recognises a file that was copied from a backup.
 async fn load(disk: &Disk, path: &str) -> io::Result<Option<PersistentState>> {
-    let mut state: PersistentState = match disk.read(path).await {
-        Ok(text) => serde_json::from_slice(&text)?,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
-    };
+    let file = store::checked_file::read::<PersistentState>(disk, path).await?;
+    let consequence = "this member votes again once it has caught up";
+    let Some(mut state) = file.or_rebuild(path, consequence) else { return Ok(None) };
     let identities = state.identity.take().zip(disk.identity(path).await?);
     if identities.is_some_and(|(recorded, actual)| recorded != actual) {
         tracing::warn!(

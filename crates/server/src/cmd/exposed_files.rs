@@ -45,7 +45,9 @@ pub(super) fn find(store: &StoreDirectories<'_>, files: &[PathBuf]) -> Option<(S
     let is_log_exposed = is_exposed(store.commit_log);
     let is_log_inside = store.commit_log.starts_with(store.root);
     let mut exposed: Vec<&Path> = Vec::new();
-    if is_exposed(&store.root.join("config")) || is_log_exposed && is_log_inside {
+    let are_tables_exposed =
+        ["config", "state"].iter().any(|name| is_exposed(&store.root.join(name)));
+    if are_tables_exposed || is_log_exposed && is_log_inside {
         exposed.push(store.root);
     }
     exposed.extend((is_log_exposed && !is_log_inside).then_some(store.commit_log));

@@ -62,7 +62,12 @@ pub(crate) fn configure(
         });
     }
     config.enforcement = enforcement;
-    add_users(settings, &mut AclFile::default())
+    let mut accounts = AclFile::default();
+    add_users(settings, &mut accounts)?;
+    let users = configured_users(settings)?.into_iter();
+    config.first_users =
+        users.filter_map(|(key, user)| Some((key, accounts.account(&user.username)?))).collect();
+    Ok(())
 }
 
 fn request_codes(settings: &Settings, key: &str) -> Result<BTreeSet<RequestCode>, ConfigError> {
@@ -77,6 +82,18 @@ fn request_codes(settings: &Settings, key: &str) -> Result<BTreeSet<RequestCode>
 
 /// Adds the configured Super users that `file` lacks. No error contains a password.
 fn add_users(settings: &Settings, file: &mut AclFile) -> Result<(), ConfigError> {
+    for (key, user) in configured_users(settings)? {
+        if file.account(&user.username).is_none() {
+            let checked = file.put_user(&user, true).and_then(|()| file.clone().into_text(0));
+            checked.map_err(|error| settings.refuse(key, &error.to_string()))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the configured Super users with their keys.
+fn configured_users(settings: &Settings) -> Result<Vec<(&'static str, UserInfo)>, ConfigError> {
+    let mut users = Vec::new();
     for (key, [name, password]) in USER_KEYS {
         let text = settings.text(key);
         if text.is_empty() {
@@ -89,18 +106,14 @@ fn add_users(settings: &Settings, file: &mut AclFile) -> Result<(), ConfigError>
             value.ok_or_else(|| settings.refuse(key, &expected))
         };
         let (username, password) = (field(name)?, field(password)?);
-        if file.account(&username).is_none() {
-            let user_type = "Super".to_owned();
-            let user = UserInfo { username, password, user_type, ..UserInfo::default() };
-            let checked = file.put_user(&user, true).and_then(|()| file.clone().into_text(0));
-            checked.map_err(|error| settings.refuse(key, &error.to_string()))?;
-        }
+        let user_type = "Super".to_owned();
+        users.push((key, UserInfo { username, password, user_type, ..UserInfo::default() }));
     }
-    Ok(())
+    Ok(users)
 }
 
-/// Creates the account file if it is missing, with the configured and the migrated users. An
-/// existing file is left unchanged, so a restart never revives a deleted user.
+/// Creates the account file if it is missing, with the configured and the migrated users. The leader
+/// adds the configured users to an existing file.
 pub(crate) async fn create_accounts(
     runtime: &Runtime,
     config: &BrokerConfig,
@@ -117,15 +130,27 @@ pub(crate) async fn create_accounts(
     }
     let disk = &runtime.disk;
     if !broker::read_accounts(disk, path).await.is_err_and(|it| it.kind() == ErrorKind::NotFound) {
+        if settings.flag("migrateAuthFromV1Enabled") {
+            tracing::warn!(
+                path,
+                "migrateAuthFromV1Enabled has no effect, because the account file exists; copy any \
+                 missing accounts into that file, and remove the key"
+            );
+        }
         return Ok(());
     }
     let mut accounts = AclFile::default();
     if settings.flag("migrateAuthFromV1Enabled") {
         let source = plain_acl_file(settings, file);
-        let read = read_accounts(&source).await.map_err(|failure| {
-            failure.remedy("correct the file, or set migrateAuthFromV1Enabled=false")
-        });
-        accounts = read?.joined();
+        let sources = [source.clone(), AclFiles::directory_beside(&source)];
+        if sources.iter().all(|path| matches!(Path::new(path).try_exists(), Ok(false))) {
+            tracing::warn!("migrateAuthFromV1Enabled has no effect: {source} does not exist");
+        } else {
+            let read = read_accounts(&source).await.map_err(|failure| {
+                failure.remedy("correct the file, or set migrateAuthFromV1Enabled=false")
+            });
+            accounts = read?.joined();
+        }
     }
     add_users(settings, &mut accounts)?;
     let count = accounts.accounts().count();
@@ -135,6 +160,7 @@ pub(crate) async fn create_accounts(
     let text = accounts.into_text(0).map_err(|error| failed(&error))?;
     let directory = Path::new(path).parent().unwrap_or(Path::new("/")).to_string_lossy();
     disk.create_dir(&directory).await.map_err(|error| failed(&error))?;
+    broker::forget_account_files(disk, config).await.map_err(|error| failed(&error))?;
     disk.replace(path, text.as_bytes()).await.map_err(|error| failed(&error))?;
     match count {
         0 => tracing::warn!(

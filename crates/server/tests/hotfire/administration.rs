@@ -71,6 +71,33 @@ fn offsets_are_reset_to_now_or_in_one_queue() {
 }
 
 #[test]
+fn configured_user_joins_existing_accounts_but_is_not_revived() {
+    let data = tempfile::tempdir().unwrap();
+    let start = |name: &str| {
+        let user =
+            format!(r#"initAuthenticationUser={{"username":"{name}","password":"12345678"}}"#);
+        let settings = ["authenticationEnabled=true", "migrateAuthFromV1Enabled=true", &user];
+        Standalone::start(data.path(), &settings.map(|setting| ["--set", setting]).concat())
+    };
+    let succeeds = |server: &Standalone, name: &str, line: &str| {
+        let mut command = hotfire();
+        command.env("HOTFIRE_ACCESS_KEY", name).env("HOTFIRE_SECRET_KEY", "12345678");
+        command
+            .args(["-n", &server.namesrv])
+            .args(line.split(' '))
+            .output()
+            .unwrap()
+            .status
+            .success()
+    };
+    drop(start("first"));
+    assert!(succeeds(&start("second"), "second", "account delete first --yes"));
+    let server = start("first");
+    assert!(succeeds(&server, "second", "account list"));
+    assert!(!succeeds(&server, "first", "account list"));
+}
+
+#[test]
 fn rocketmq_5_settings_create_the_first_user_who_delegates_a_prefix() {
     let data = tempfile::tempdir().unwrap();
     let settings = [

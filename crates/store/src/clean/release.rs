@@ -13,6 +13,7 @@ use runtime::DiskSpace;
 use super::leader::RetentionLeader;
 use super::policy::{Conditions, Reason, is_above, is_due, select_segments};
 use super::task::Cleaner;
+use crate::checked_file;
 
 /// How long a full replica waits for a release, in addition to the interval between two passes.
 const RELEASE_WAIT: Duration = Duration::from_secs(5);
@@ -47,7 +48,7 @@ impl Cleaner {
     /// Reads the saved log start. It only explains earlier deletions, so a corrupt file causes none.
     pub(crate) async fn load_log_start(&self) {
         let text = self.disk.read(&self.layout.log_start()).await.unwrap_or_default();
-        if let Ok(saved) = serde_json::from_slice::<u64>(&text) {
+        if let Ok(saved) = checked_file::decode_value::<u64>(&text) {
             self.raise_log_start(saved.min(self.log.min_offset()));
             *self.state.saved_log_start.lock() = self.log_start();
         }
@@ -58,7 +59,12 @@ impl Cleaner {
     pub(super) async fn save_log_start(&self) -> io::Result<()> {
         let saved = *self.state.saved_log_start.lock();
         if let Some(start) = self.log_start().filter(|start| Some(*start) != saved) {
-            self.disk.replace(&self.layout.log_start(), start.to_string().as_bytes()).await?;
+            self.disk
+                .replace(
+                    &self.layout.log_start(),
+                    &checked_file::encode_lines(&format!("{start}\n")),
+                )
+                .await?;
             *self.state.saved_log_start.lock() = Some(start);
         }
         Ok(())

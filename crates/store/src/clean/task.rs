@@ -268,6 +268,7 @@ impl Cleaner {
             if self.is_retained(&first) || self.is_spared(&first, *reason) {
                 break;
             }
+            self.check_committed(first.end());
             runtime::sim_check!(self.check_deletable(&first));
             runtime::sim_assert!(
                 *reason != Reason::Expired
@@ -385,15 +386,18 @@ impl Cleaner {
             // Each queue keeps its last file, which has the offset too.
             tracing::error!(%error, "failed to save expired.json; retrying in the next pass");
         }
-        if let Err(error) = self.queues.clean_stale(min, durable_to).await {
+        let offsets = self.expired.known().await;
+        let expired = |queue: &crate::consume_queue::Queue| offsets.start_of(queue, min);
+        if let Err(error) = self.queues.clean_stale(min, durable_to, &expired).await {
             return self.failed("a ConsumeQueue file", error);
         }
         if *followed == min {
             return Ok(());
         }
-        if let Err(error) = self.queues.clean(min, durable_to).await {
+        if let Err(error) = self.queues.clean(min, durable_to, &expired).await {
             return self.failed("a ConsumeQueue file", error);
         }
+        *self.log.queues_start.lock() = min;
         if let Err(error) = self.index.clean(min).await {
             return self.failed("an IndexFile", error);
         }
@@ -415,25 +419,23 @@ impl Cleaner {
         }
     }
 
-    /// Checks that neither recovery, a snapshot nor a delayed message needs `segment`.
+    /// Checks that the log is checkpointed and committed up to the `end` of a segment.
+    fn check_committed(&self, end: u64) {
+        crate::guard!(
+            end <= self.checkpointer.checkpointed.reached(),
+            "retention passed the checkpoint"
+        );
+        crate::guard!(end <= self.log.flushed.reached(), "retention passed the flushed offset");
+        crate::guard!(end <= self.log.visible().reached(), "retention passed the commit point");
+    }
+
+    /// Checks that neither a snapshot nor a delayed message needs `segment`.
     fn check_deletable(&self, segment: &Segment) {
         let (end, index) = (segment.end(), self.delays.index());
         let retained = *self.state.retain_from.lock();
         runtime::sim_assert!(
             retained.is_none_or(|from| end <= from),
             "retention passed the snapshot"
-        );
-        runtime::sim_assert!(
-            end <= self.checkpointer.checkpointed.reached(),
-            "retention passed the checkpoint"
-        );
-        runtime::sim_assert!(
-            end <= self.log.flushed.reached(),
-            "retention passed the flushed offset"
-        );
-        runtime::sim_assert!(
-            end <= self.log.visible().reached(),
-            "retention passed the commit point"
         );
         runtime::sim_assert!(
             end <= self.delays.saved_to(),

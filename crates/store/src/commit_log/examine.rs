@@ -9,9 +9,8 @@ use std::io;
 use super::log::CommitLog;
 use super::read::BadRecord;
 use super::scan::{next_readable_offset, next_valid_offset};
-use super::unreadable::UNREADABLE;
 use super::walk::Walk;
-use crate::quarantine::UNCOMMITTED;
+use crate::quarantine::Defect;
 
 impl CommitLog {
     /// Returns true if the record at `offset` was durable and is now corrupt. Earlier corruption in
@@ -69,13 +68,13 @@ impl CommitLog {
             }
             match corrupt_range {
                 Ok((bad, to)) if self.config.is_in_group() && from >= self.visible().reached() => {
-                    self.quarantine.add(from, to, &format!("{UNCOMMITTED}: {bad}"));
+                    self.quarantine.add(from, to, &Defect::Uncommitted.cause(bad));
                 }
                 Ok((bad, to)) => walk.pass(&bad, to)?,
                 Err(error) => match unreadable.note_failure(from..to, self.clock.monotonic()) {
                     Some(to) => {
                         unreadable.remove(from);
-                        self.quarantine.add(from, to, &format!("{UNREADABLE}: {error}"));
+                        self.quarantine.add(from, to, &Defect::Unreadable.cause(error));
                     }
                     None if offset < to => return Err(error),
                     None => walk.at = to,

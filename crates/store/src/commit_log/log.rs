@@ -94,6 +94,8 @@ pub(crate) struct CommitLog {
     /// Tracks which disks are too full for appends.
     pub(crate) guard: Guard,
     pub(crate) timings: Timings,
+    /// The log start that the minimum offsets of the queues have followed.
+    pub(crate) queues_start: Mutex<u64>,
 }
 
 /// The write position of the log, protected by the append lock.
@@ -171,6 +173,7 @@ impl CommitLog {
         let is_follower = config.copies == ReplicationMode::Followed;
         let cold = ColdReads::new(clock.clone(), &config, end);
         Self {
+            queues_start: Mutex::default(),
             disk,
             clock,
             config,

@@ -45,7 +45,6 @@ pub use state_feed::StateEntry;
 pub(crate) use state_feed::is_state_record;
 pub use state_reader::StateReader;
 pub(crate) use tenure::Tenure;
-pub(crate) use unreadable::UNREADABLE;
 pub(crate) use unsynced_tail::{SUSPECT_LEN, UnsyncedTail};
 pub(crate) use walk::Walk;
 pub(crate) use warm::keep_warm;

@@ -74,6 +74,10 @@ impl StateReader {
                 }
                 limit
             };
+            runtime::sim_assert!(
+                limit <= self.log.visible().reached(),
+                "a replay reads invisible records"
+            );
             if let Some(entry) = self.replay(limit).await? {
                 return Ok(Some(entry));
             }
@@ -118,12 +122,11 @@ impl StateReader {
     }
 
     /// Scans the log on disk and returns the first entry before `limit`. Stops at a range that awaits
-    /// a repair.
-    async fn replay(&mut self, limit: u64) -> io::Result<Option<StateEntry>> {
-        runtime::sim_assert!(
-            limit <= self.log.visible().reached(),
-            "a replay reads invisible records"
-        );
+    /// a repair. Unlike [`StateReader::next`], this also returns records that are not visible.
+    ///
+    /// # Errors
+    /// Returns an error if a read fails.
+    pub async fn replay(&mut self, limit: u64) -> io::Result<Option<StateEntry>> {
         let log = self.log.clone();
         let mut examined = None;
         while self.position < limit {

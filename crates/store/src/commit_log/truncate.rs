@@ -47,11 +47,8 @@ impl CommitLog {
             return Ok(false);
         }
         let Some(first_offsets) = first_offsets(&segment, to..end).await else { return Ok(false) };
-        runtime::sim_assert!(self.tenure().has_ended(), "the log was truncated during a role");
-        runtime::sim_assert!(
-            self.visible().reached() <= to,
-            "visible records after {to} were truncated"
-        );
+        crate::guard!(self.tenure().has_ended(), "the log was truncated during a role");
+        crate::guard!(self.visible().reached() <= to, "visible records after {to} were truncated");
         runtime::sim_assert!(self.peek_end() == end, "the log grew during its truncation");
         runtime::sim_assert!(self.flushed.reached() >= end, "a flush can overlap the truncation");
         if let Err(error) = zero_uncommitted(&segment, to..end).await {

@@ -10,9 +10,6 @@ use std::time::Duration;
 
 use runtime::Monotonic;
 
-/// The prefix of the quarantine cause of an unreadable range.
-pub(crate) const UNREADABLE: &str = "the disk cannot read the range";
-
 /// How long reads of a range must keep failing before the range is quarantined.
 const GRACE_PERIOD: Duration = Duration::from_secs(120);
 /// Failures that are further apart than this are considered unrelated. The grace period is longer,

@@ -16,6 +16,9 @@ const HOLE_LEN_MAX: u64 = 4_096;
 /// The number of entries before a binary search result that are checked for being out of order.
 const LOOK_BACK_LEN: u64 = 64;
 
+/// Returns the offset up to which a queue has expired, if `expired.json` determines it.
+pub(crate) type ExpiredTo<'a> = &'a (dyn Fn(&Queue) -> Option<u64> + Sync);
+
 impl Queue {
     /// Drops the entries that point below `min_physical`, whose records are deleted or about to be.
     /// First advances the queue's minimum offset. Then durably removes the files below it, oldest
@@ -23,12 +26,17 @@ impl Queue {
     ///
     /// # Errors
     /// Returns a [`FileError`]. The call can be retried unless the error is a failed fsync.
-    pub(crate) async fn clean(&self, min_physical: u64, durable_to: u64) -> Result<(), FileError> {
+    pub(crate) async fn clean(
+        &self,
+        min_physical: u64,
+        durable_to: u64,
+        expired: ExpiredTo<'_>,
+    ) -> Result<(), FileError> {
         let end = self.end();
         if end == 0 {
             return Ok(());
         }
-        let min = self.first_at(min_physical, end).await;
+        let min = self.first_unexpired(min_physical, end, expired).await;
         self.raise_min(min.map_err(FileError::Change)?);
         loop {
             let spans = self.spans();
@@ -44,6 +52,24 @@ impl Queue {
             self.remove_first(*first).await?;
         }
         Ok(())
+    }
+
+    /// Like [`Queue::first_at`], but passes the `expired` offsets only over fillers, because corrupt
+    /// entries look expired too.
+    async fn first_unexpired(
+        &self,
+        log_start: u64,
+        end: u64,
+        expired: ExpiredTo<'_>,
+    ) -> io::Result<u64> {
+        let found = self.first_at(log_start, end).await?;
+        let start = expired(self).map_or(found, |start| start.max(self.min_offset()));
+        Ok(if found <= start || self.follows_filler(found).await? { found } else { start })
+    }
+
+    /// Returns true if the entry before `offset`, which must be positive, is a filler.
+    pub(crate) async fn follows_filler(&self, offset: u64) -> io::Result<bool> {
+        Ok(self.entry(offset - 1).await?.is_some_and(|entry| entry.is_filler()))
     }
 
     /// Returns true if the file that ends at `end` would be the only evidence of the queue's end

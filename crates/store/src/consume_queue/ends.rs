@@ -120,5 +120,6 @@ fn fits(spans: &[Span], min: u64, end: u64) -> bool {
         .all(|span| span.base.is_multiple_of(ENTRY_LEN) && span.len.is_multiple_of(ENTRY_LEN));
     let follow = spans.windows(2).all(|pair| pair[0].end() == pair[1].base);
     let ends = spans.last().is_some_and(|last| last.first() <= end && end <= last.end_offset());
-    whole && follow && ends && min <= end
+    let starts = spans.first().is_some_and(|first| first.first() <= min);
+    whole && follow && starts && ends && min <= end
 }

@@ -10,6 +10,7 @@ use indexmap::IndexMap;
 use runtime::Disk;
 use runtime::sync::{Mutex, RwLock, Watermark};
 
+use super::clean::ExpiredTo;
 use super::open_files::OpenFiles;
 use super::queue::{Common, Queue};
 use super::stale::StaleQueues;
@@ -111,9 +112,14 @@ impl Queues {
     ///
     /// # Errors
     /// Returns the first [`FileError`]. The remaining queues are not cleaned.
-    pub(crate) async fn clean(&self, min_physical: u64, durable_to: u64) -> Result<(), FileError> {
+    pub(crate) async fn clean(
+        &self,
+        min_physical: u64,
+        durable_to: u64,
+        expired: ExpiredTo<'_>,
+    ) -> Result<(), FileError> {
         for queue in self.all() {
-            queue.clean(min_physical, durable_to).await?;
+            queue.clean(min_physical, durable_to, expired).await?;
         }
         Ok(())
     }
@@ -126,12 +132,13 @@ impl Queues {
         &self,
         min_physical: u64,
         durable_to: u64,
+        expired: ExpiredTo<'_>,
     ) -> Result<(), FileError> {
         let stale = &self.common.stale;
         let mut left = stale.take();
         while let Some((topic, queue_id)) = left.pop_first() {
             let Some(queue) = self.find(&topic, queue_id) else { continue };
-            if let Err(error) = queue.clean(min_physical, durable_to).await {
+            if let Err(error) = queue.clean(min_physical, durable_to, expired).await {
                 stale.keep(&topic, queue_id);
                 left.iter().for_each(|(topic, queue_id)| stale.keep(topic, *queue_id));
                 return Err(error);

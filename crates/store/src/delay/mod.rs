@@ -22,4 +22,4 @@ pub(crate) use index::{DelayIndex, Hold, Next};
 pub(crate) use rocketmq_timers::RocketmqTimers;
 pub use router::DelayRouter;
 pub(crate) use router::Route;
-pub(crate) use save::{EverDelayed, SaveError, Saved, Saver, open, prepare_follower};
+pub(crate) use save::{EverDelayed, Found, SaveError, Saved, Saver, open, prepare_follower};

@@ -131,6 +131,15 @@ impl Run {
         Ok(low)
     }
 
+    /// Returns true if a remaining page has a wrong checksum. A read error may be temporary.
+    pub(super) fn has_corrupt_page(&self) -> bool {
+        let mut reader = self.reader();
+        (self.head / PAGE_ENTRIES..self.len().div_ceil(PAGE_ENTRIES)).any(|page| {
+            reader.at = page * PAGE_ENTRIES;
+            reader.peek().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData)
+        })
+    }
+
     /// Skips the rest of the current page, which is corrupt.
     pub(super) fn skip_page(&mut self) {
         self.head = ((self.head / PAGE_ENTRIES + 1) * PAGE_ENTRIES).min(self.len());

@@ -167,7 +167,7 @@ fn run_name(number: u64) -> String {
     format!("{number:020}{RUN_SUFFIX}")
 }
 
-/// Opens the runs listed in `manifest`. Returns `None` if any of them is missing or too short.
+/// Opens the runs listed in `manifest`. Returns `None` if any of them is missing, short or corrupt.
 async fn open_runs(
     disk: &Disk,
     directory: &str,
@@ -179,7 +179,7 @@ async fn open_runs(
         let Some(file) = file.filter(|file| is_long_enough(file, len)) else { return Ok(None) };
         runs.push(Run::in_file(number, file, len, head));
     }
-    Ok(Some(runs))
+    Ok(Some(runs).filter(|runs| !runs.iter().any(Run::has_corrupt_page)))
 }
 
 impl Saver {

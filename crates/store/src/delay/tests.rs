@@ -186,11 +186,22 @@ fn corrupt_page_makes_the_next_startup_rebuild_the_index() {
         }
         model.dispatch();
         model.saver.save().await.expect("no disk fault is injected");
-        let path = "delay/00000000000000000000.run";
-        let mut run = disk.read(path).await.expect("the file exists").to_vec();
-        run[4096 + 100] ^= 1;
-        disk.write(path, &run).await.expect("the disk has space");
+        let corrupt = async || {
+            let files = disk.list("delay").await.expect("the directory exists");
+            let run = disk
+                .open_sparse(&format!("delay/{}", files[0].name))
+                .await
+                .expect("the run exists");
+            run.write_at(4096 + 100, &[b"rot"]).expect("the disk has space");
+        };
+        corrupt().await;
         let model = Model::start(&disk, model.log, 1 << 50).await;
+        model.saver.save().await.expect("no disk fault is injected");
+        let model = Model::start(&disk, model.log, 1 << 50).await;
+        let all = model.saver.index().take_due(1 << 50, Monotonic(Duration::ZERO), 10_000);
+        assert_eq!(all.len(), 1_000, "the startup has found the corrupt page");
+        let model = Model::start(&disk, model.log, 1 << 50).await;
+        corrupt().await;
         let none = Monotonic(Duration::ZERO);
         let taken = model.saver.index().take_due(1 << 50, none, 10_000);
         assert_eq!(taken.len(), 1_000 - 255, "only the corrupt page is skipped");
@@ -241,11 +252,10 @@ fn truncation_is_reported_even_if_the_index_is_corrupt() {
                 true => ("delay/00000000000000000000.run", 4096 + 100),
                 false => ("delay/manifest", 10),
             };
-            let mut file = disk.read(path).await.expect("the file exists").to_vec();
-            file[at] ^= 1;
-            disk.write(path, &file).await.expect("the disk has space");
+            let again = Model::start(&disk, log.clone(), 1 << 50).await;
+            let file = disk.open_sparse(path).await.expect("the file exists");
+            file.write_at(at, &[b"rot"]).expect("the disk has space");
             if is_run_corrupt {
-                let again = Model::start(&disk, log.clone(), 1 << 50).await;
                 again.saver.index().take_due(1 << 50, Monotonic(Duration::ZERO), 10_000);
                 assert_eq!(again.saver.save().await.expect("the disk has space"), None);
                 assert!(!again.saver.index().is_truncated());

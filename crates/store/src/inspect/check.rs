@@ -104,6 +104,8 @@ pub async fn check(
     let trust = Trust { page, unclean: survey.unclean };
     check_names(survey, &mut report);
     check_configs(disk, survey, &mut report).await;
+    let add = |severity, kind, path, cause| report.add(severity, kind, (path, None), cause);
+    super::snapshot::check(disk, &survey.layout, add).await;
     let log_start = survey.log.first().map_or(0, |segment| segment.base);
     // A corrupt `deleted.json` has already been reported by `check_configs`.
     let deleted = Deleted::read(disk, &survey.layout.deleted()).await.unwrap_or_default();
@@ -390,7 +392,7 @@ async fn check_configs(disk: &Disk, survey: &Survey, report: &mut Report) {
         let readable = |entry: Option<String>| async move {
             let path = entry?;
             Some(match disk.read(&path).await {
-                Ok(text) => json::check(&text).and_then(|()| check_lease_file(&text, survey)),
+                Ok(text) => check_json(&text).and_then(|()| check_lease_file(&text, survey)),
                 Err(error) => Err(error.to_string()),
             })
         };
@@ -422,10 +424,17 @@ async fn check_configs(disk: &Disk, survey: &Survey, report: &mut Report) {
     }
 }
 
+/// Checks the syntax of a JSON file, and its checksum if it has one.
+pub(super) fn check_json(text: &[u8]) -> Result<(), String> {
+    json::check(text)?;
+    crate::checked_file::verify(text).map(drop).map_err(|cause| cause.to_string())
+}
+
 /// Checks that the lease file to which a table refers, or its backup, exists.
 fn check_lease_file(table: &[u8], survey: &Survey) -> Result<(), String> {
     let table = String::from_utf8_lossy(table);
     let name = table.split_once(r#""leaseFile":""#).and_then(|(_, rest)| rest.split_once('"'));
+    let name = name.filter(|(name, _)| *name != crate::state_files::OMITTED_LEASES);
     let Some((name, _)) = name else { return Ok(()) };
     let is_table = survey.config_pairs().into_iter().any(|(path, _)| path.ends_with(name));
     match is_table || survey.unchecked.iter().any(|path| path.contains(name)) {

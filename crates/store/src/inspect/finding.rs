@@ -62,6 +62,8 @@ pub enum Kind {
     Unclean,
     ConfigText,
     ConfigMissing,
+    SnapshotFile,
+    SnapshotLost,
     EmptyFile,
     Unchecked,
     Foreign,
@@ -190,8 +192,18 @@ impl Kind {
             ],
             Self::ConfigText => [
                 "config-text",
-                "a configuration file that is not valid JSON",
+                "a configuration file with invalid JSON or a wrong checksum",
                 "`hotfire store repair` restores it from its .bak, if that is valid",
+            ],
+            Self::SnapshotFile => [
+                "snapshot-file",
+                "a corrupt or missing file of the metadata snapshot",
+                "check the disk; the next startup uses a copy or the other generation",
+            ],
+            Self::SnapshotLost => [
+                "snapshot-lost",
+                "a metadata snapshot without a valid generation",
+                "a replica fetches the snapshot; for a single broker, run `hotfire store repair`",
             ],
             Self::ConfigMissing => [
                 "config-missing",

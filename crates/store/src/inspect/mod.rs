@@ -13,6 +13,7 @@ mod index;
 mod json;
 mod queues;
 mod repair;
+mod snapshot;
 mod survey;
 mod trust;
 mod walk;

@@ -5,12 +5,13 @@
 
 use runtime::Disk;
 
-use super::check::Report;
+use super::check::{Report, check_json};
 use super::error::InspectError;
 use super::finding::{Kind, Severity};
-use super::json;
 use super::survey::Survey;
 use crate::checkpoint::MARK_AT;
+use crate::layout::join;
+use crate::state_files;
 
 /// A repair action.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub enum Remedy {
     DropMark(String),
     /// Replaces the first file with the contents of the second.
     Restore(String, String),
+    /// Lets the next startup replace the snapshot in this directory with the exports in `config/`.
+    ImportExports(String),
 }
 
 /// A repair action and its justification.
@@ -55,6 +58,11 @@ impl Plan {
         plan.remove_empty(survey);
         plan.drop_mark(survey, report);
         plan.restore_configs(disk, survey).await;
+        if report.findings.has(Severity::Error, Kind::SnapshotLost) {
+            let directory = join(survey.layout.root(), state_files::DIRECTORY);
+            let why = "no generation is valid; the next startup uses config/ and the log instead";
+            plan.add(Remedy::ImportExports(directory.clone()), directory, why, 0);
+        }
         let log_errors = report.is_log_unreadable
             || report
                 .findings
@@ -184,9 +192,17 @@ pub async fn repair(disk: &Disk, plan: &Plan) -> Result<(), InspectError> {
                 page[len..].fill(0);
                 disk.replace(path, &page).await.map_err(failed)?;
             }
+            Remedy::ImportExports(directory) => {
+                let allowed = state_files::allow_import(disk, directory).await;
+                allowed.map_err(|error| InspectError::disk(directory, error))?;
+            }
             Remedy::Restore(path, from) => {
                 let failed = |error| InspectError::disk(path, error);
                 let text = disk.read(from).await.map_err(failed)?;
+                // The invalid file may be a manual edit.
+                if let Ok(invalid) = disk.read(path).await {
+                    disk.replace(&format!("{path}.damaged"), &invalid).await.map_err(failed)?;
+                }
                 disk.replace(path, &text).await.map_err(failed)?;
             }
         }
@@ -200,7 +216,7 @@ async fn remove(disk: &Disk, path: &str) -> std::io::Result<()> {
 }
 
 async fn reads(disk: &Disk, path: &str) -> bool {
-    disk.read(path).await.is_ok_and(|text| json::check(&text).is_ok())
+    disk.read(path).await.is_ok_and(|text| check_json(&text).is_ok())
 }
 
 fn is_of_log(kind: Kind) -> bool {

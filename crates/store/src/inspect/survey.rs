@@ -129,6 +129,7 @@ impl Survey {
         match (entry.name.as_str(), is_directory(entry)) {
             // The delay index is not checked, because it can be rebuilt from the log.
             ("delay", true) => {}
+            (crate::state_files::DIRECTORY, true) => {}
             ("commitlog" | "consumequeue", true) | ("checkpoint" | "lock" | "queues", false) => {}
             // Truncated records, work that is pending for the next startup, and an empty ring.
             ("cut" | "set-aside", true) | ("cut-to" | "rebuild-queues" | "ring.unused", false) => {}

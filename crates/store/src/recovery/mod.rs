@@ -22,14 +22,15 @@ use runtime::{Clock, Disk};
 
 use crate::checkpoint::{Checkpoint, IndexMark, Times};
 use crate::clock_steps::ClockSteps;
-use crate::commit_log::{CommitLog, has_queue_offset, record_at};
+use crate::commit_log::{CommitLog, Opened, has_queue_offset, record_at};
 use crate::config::{FlushMode, ReplicationMode, StoreConfig};
 use crate::consume_queue::{EndsStamp, Queues};
 use crate::delay::{self, EverDelayed, Saver};
 use crate::deleted::{Deleted, Deleter};
 use crate::dispatch::{Dispatcher, Snapshot};
 use crate::error::OpenError;
-use crate::expired::ExpiredTable;
+use crate::expired::{ExpiredOffsets, ExpiredTable};
+use crate::guard;
 use crate::index::{self, Index};
 use crate::layout::{Layout, parent};
 use crate::quarantine::Quarantine;
@@ -88,15 +89,138 @@ pub(crate) struct Recovered {
 /// are visible.
 pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, OpenError> {
     let RecoveryContext { disk, clock, layout, config } = context;
+    let shutdown = detect_shutdown(disk, layout).await?;
+    let (start, files) = open_log(context, shutdown).await?;
+    let Start { checkpoint, times, is_truncated, first, checkpointed, .. } = start;
+    let expired = ExpiredTable::read(disk, &layout.expired(), first).await;
+    let expired = expired.map_err(|error| OpenError::disk(&layout.expired(), error))?;
+    let restored = restore_queues(context, &start, &files, &expired.0).await?;
+    let end = scan_log(context, shutdown, &files, &restored).await?;
+    let expired = Arc::new(ExpiredTable::open(disk, layout.expired(), &restored.queues, expired));
+    let (mut opened, has_plan) = truncate_log(context, shutdown, files, &end).await?;
+    let end = end.offset;
+    opened.shown = checkpointed.min(end);
+    let Indexes { index, indexed, delays, from } =
+        open_indexes(context, &start, &opened, &restored, end).await?;
+    let unclean = shutdown.unclean;
+    tracing::info!(unclean, checkpointed, from, end, "recovered the CommitLog; resuming dispatch");
+
+    let log = Arc::new(CommitLog::new(disk.clone(), clock.clone(), config.clone(), opened));
+    *log.queues_start.lock() = first;
+    log.note_scanned_from(restored.filled_to);
+    check_recovered(&log, &restored.queues, &start, from..end);
+    let store_timestamp = times.physic.min(times.logics);
+    update_checkpoint(context, &start, &restored, store_timestamp).await?;
+    let RestoredQueues { queues, deleted, queue_entries, filled_to, .. } = restored;
+    let queues = Arc::new(queues);
+    let index = Arc::new(index);
+    // The previous record's store time is known only if dispatch resumes exactly at the checkpoint.
+    let is_known = checkpoint.is_some_and(|checkpoint| checkpoint.durable_to == from);
+    let store_timestamp = if is_known { store_timestamp } else { 0 };
+    let at = Snapshot { position: from, queue_entries, index: index.mark(), store_timestamp };
+    let index_of_delays = Arc::new(delays.index.of_log_ending_at(end));
+    let delay = index_of_delays.clone();
+    let delays = Arc::new(Saver::new(
+        disk.clone(),
+        layout.delays(),
+        (log.flushed.clone(), log.flush_wanted.clone()),
+        index_of_delays,
+        delays.has_manifest,
+    ));
+    let deleter = Arc::new(Deleter::new(disk.clone(), layout.deleted(), deleted));
+    let shared = (queues.clone(), index.clone(), deleter.clone());
+    let dispatcher = Dispatcher::new(log.clone(), shared, delay, at);
+
+    create_abort_file(disk, layout).await?;
+    if has_plan {
+        Plan::done(disk, layout).await?;
+    }
+    // Subtract 1 to force a checkpoint, so that a rebuilt index becomes durable even if nothing is
+    // appended.
+    let checkpointed = filled_to.saturating_sub(u64::from(is_truncated || indexed < filled_to));
+    Ok(Recovered { log, queues, index, delays, deleter, expired, dispatcher, checkpointed })
+}
+
+/// The way in which the last process ended.
+#[derive(Clone, Copy)]
+struct Shutdown {
+    plan: Option<Plan>,
+    note: Option<SetAside>,
+    unclean: bool,
+}
+
+impl Shutdown {
+    fn doubt(self, layout: &Layout) -> Option<Removal<'_>> {
+        self.note.map(|note| Removal::Doubtful(note, layout))
+    }
+
+    /// Returns the offset after which no record may remain.
+    fn limit(self) -> u64 {
+        if let Some(Plan::TruncateTo(to)) = self.plan { to } else { u64::MAX }
+    }
+}
+
+/// The durable part of the store.
+#[derive(Clone, Copy)]
+struct Start {
+    shutdown: Shutdown,
+    /// The checkpoint on disk.
+    saved: Option<Checkpoint>,
+    /// The checkpoint without the records that the plan removes, in which case `is_truncated` is true.
+    checkpoint: Option<Checkpoint>,
+    is_truncated: bool,
+    times: Times,
+    first: u64,
+    checkpointed: u64,
+}
+
+/// The log before its truncation.
+struct LogFiles {
+    segments: SegmentSet,
+    durability: log::Durability,
+    quarantine: Quarantine,
+}
+
+struct RestoredQueues {
+    queues: Queues,
+    deleted: Deleted,
+    queue_entries: u64,
+    /// The log offset up to which the queues have all entries.
+    filled_to: u64,
+    was_rebuilding: bool,
+    /// A log offset that the entries prove to have been committed.
+    dispatched: Option<u64>,
+}
+
+struct Indexes {
+    index: Index,
+    /// The log offset up to which the key index is complete.
+    indexed: u64,
+    delays: delay::Found,
+    /// The log offset at which dispatch resumes.
+    from: u64,
+}
+
+/// Performs step 1 of [`recover`].
+async fn detect_shutdown(disk: &Disk, layout: &Layout) -> Result<Shutdown, OpenError> {
     // Also check the default abort path, which RocketMQ 4.9 uses regardless of configuration.
     let (plan, note) = Plan::read(disk, layout).await?.unzip();
-    let doubt = note.flatten().map(|note| Removal::Doubtful(note, layout));
     let unclean = plan.is_some()
         || read(disk, &layout.abort()).await?.is_some()
         || read(disk, &layout.default_abort()).await?.is_some();
     if let Some(Plan::BeginAt(_)) = plan {
         plan::remove_derived(disk, layout).await?;
     }
+    Ok(Shutdown { plan, note: note.flatten(), unclean })
+}
+
+/// Performs step 2 of [`recover`].
+async fn open_log(
+    context: &RecoveryContext,
+    shutdown: Shutdown,
+) -> Result<(Start, LogFiles), OpenError> {
+    let RecoveryContext { disk, clock, layout, config } = context;
+    let Shutdown { plan, unclean, .. } = shutdown;
     let (_, mut checkpoint, mut times) = read_checkpoint(disk, layout).await?;
     let saved = checkpoint;
     let mut is_truncated = false;
@@ -111,7 +235,14 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     let durable_to = checkpoint.map_or(0, |checkpoint| checkpoint.durable_to);
     let mut segments = log::open(disk, &layout.commit_log()).await?;
     if let Some(Plan::BeginAt(at)) = plan {
-        plan::begin_at(disk, config, &segments, at, doubt.unwrap_or(Removal::Released)).await?;
+        plan::begin_at(
+            disk,
+            config,
+            &segments,
+            at,
+            shutdown.doubt(layout).unwrap_or(Removal::Released),
+        )
+        .await?;
     }
     let known_end = match checkpoint {
         Some(checkpoint) => checkpoint.durable_to,
@@ -127,7 +258,19 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     }
     let first = segments.first().map_or(0, |first| first.base);
     let checkpointed = durable_to.max(first);
+    let start = Start { shutdown, saved, checkpoint, is_truncated, times, first, checkpointed };
+    Ok((start, LogFiles { segments, durability, quarantine }))
+}
 
+/// Performs step 3 of [`recover`].
+async fn restore_queues(
+    RecoveryContext { disk, layout, config, .. }: &RecoveryContext,
+    start: &Start,
+    LogFiles { segments, quarantine, .. }: &LogFiles,
+    expired: &ExpiredOffsets,
+) -> Result<RestoredQueues, OpenError> {
+    let Start { shutdown, saved, checkpoint, is_truncated, times, first, checkpointed } = *start;
+    let Shutdown { plan, unclean, .. } = shutdown;
     let queues = queues::open(disk, layout, config).await?;
     if unclean {
         queues.require_full_sync();
@@ -142,23 +285,24 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     let deleted = Deleted::read(disk, &layout.deleted()).await;
     let deleted = deleted.map_err(|error| OpenError::disk(&layout.deleted(), error))?;
     if was_rebuilding {
-        let log_view = queues::LogView::new(&segments, &quarantine, checkpointed);
+        let log_view = queues::LogView::new(segments, quarantine, checkpointed);
         let removed = queues::remove_headless(&queues, &deleted, &log_view).await;
         removed.map_err(|error| OpenError::disk(&layout.queues(), error))?;
     }
     queues::remove_deleted(&queues, &deleted, |queue| queue.has_no_files()).await?;
     if checkpoint.is_none() {
-        refuse_empty_log(disk, layout, (&segments, &queues, &times)).await?;
+        refuse_empty_log(disk, layout, (segments, &queues, &times)).await?;
     }
     let stamp = checkpoint.filter(|_| !unclean && !emptied).map(|checkpointed| EndsStamp {
         durable_to: checkpointed.durable_to,
         queue_entries: checkpointed.queue_entries,
         log_first: first,
     });
-    let mut log_view = queues::LogView::new(&segments, &quarantine, checkpointed);
+    let mut log_view = queues::LogView::new(segments, quarantine, checkpointed);
     // With SYNC_FLUSH, a queue entry proves that its record was durable and committed.
     let is_proof = config.is_in_group() && config.flush == FlushMode::Sync && plan.is_none();
     log_view.dispatched = is_proof.then(Default::default);
+    log_view.starts = Some((expired, &deleted));
     // The checkpoint's entry count includes the records that a truncation removes.
     let untruncated_entries = match saved.filter(|_| is_truncated) {
         Some(page) => Some(queues::count_entries(&queues, &deleted, page.durable_to).await?),
@@ -178,36 +322,67 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     let is_whole = |page: Checkpoint| page.queue_entries == found_entries;
     let whole = whole && !emptied && checkpoint.is_some_and(is_whole);
     let filled_to = if whole { checkpointed } else { first };
+    let dispatched = log_view.dispatched.take().map(|offset| offset.into_inner());
+    Ok(RestoredQueues { queues, deleted, queue_entries, filled_to, was_rebuilding, dispatched })
+}
 
-    let limit = if let Some(Plan::TruncateTo(to)) = plan { to } else { u64::MAX };
-    let end =
-        walk(context, &segments, (&durability, &quarantine), filled_to..limit, &queues).await?;
-    if log_view.dispatched.take().is_some_and(|it| it.into_inner() > end.offset) {
-        torn::note_lost_tail(disk, layout, end.offset).await?;
+/// Performs step 4 of [`recover`].
+async fn scan_log(
+    context: &RecoveryContext,
+    shutdown: Shutdown,
+    LogFiles { segments, durability, quarantine }: &LogFiles,
+    RestoredQueues { queues, filled_to, dispatched, .. }: &RestoredQueues,
+) -> Result<log::End, OpenError> {
+    let range = *filled_to..shutdown.limit();
+    let end = walk(context, segments, (durability, quarantine), range, queues).await?;
+    if *dispatched > Some(end.offset) {
+        torn::note_lost_tail(&context.disk, &context.layout, end.offset).await?;
     }
-    reserve_corrupt_offsets(&segments, &quarantine, &queues, end.offset);
-    let expired = ExpiredTable::open(disk, layout.expired(), &queues, first).await;
-    let expired = Arc::new(expired.map_err(|error| OpenError::disk(&layout.expired(), error))?);
+    reserve_corrupt_offsets(segments, quarantine, queues, end.offset);
+    Ok(end)
+}
+
+/// Performs step 5 of [`recover`]. Also returns true if the plan's file exists.
+async fn truncate_log(
+    RecoveryContext { disk, clock, layout, config }: &RecoveryContext,
+    shutdown: Shutdown,
+    LogFiles { segments, durability, quarantine }: LogFiles,
+    end: &log::End,
+) -> Result<(Opened, bool), OpenError> {
+    let plan = shutdown.plan;
     let reason = match plan {
-        Some(Plan::TruncateTo(_)) => doubt.unwrap_or(Removal::Uncommitted),
+        Some(Plan::TruncateTo(_)) => shutdown.doubt(layout).unwrap_or(Removal::Uncommitted),
         _ if torn::is_doubtful_end(&segments, end.offset) => {
             let note = SetAside::new(SetAsideReason::CorruptTail, end.offset, clock.now_ms());
             // With a plan, an interrupted recovery continues in the same directory.
             let text = Plan::TruncateTo(end.offset).encode_with(Some(note));
-            let saved = disk.replace(&layout.plan(), text.as_bytes()).await;
+            let saved = disk.replace(&layout.plan(), &text).await;
             saved.map_err(|error| OpenError::disk(&layout.plan(), error))?;
             Removal::Doubtful(note, layout)
         }
         _ => Removal::Uncommitted,
     };
     let mut opened =
-        log::truncate_and_sync(disk, config, segments, (&durability, &end), quarantine, reason)
+        log::truncate_and_sync(disk, config, segments, (&durability, end), quarantine, reason)
             .await?;
     let clock_steps = ClockSteps::open(disk, layout.clock_steps()).await;
     opened.clock_steps =
         clock_steps.map_err(|error| OpenError::disk(&layout.clock_steps(), error))?;
-    let end = end.offset;
-    opened.shown = checkpointed.min(end);
+    Ok((opened, plan.is_some() || matches!(reason, Removal::Doubtful(..))))
+}
+
+/// Performs step 6 of [`recover`], for a log that ends at `end`.
+async fn open_indexes(
+    RecoveryContext { disk, clock, layout, config }: &RecoveryContext,
+    start: &Start,
+    opened: &Opened,
+    restored: &RestoredQueues,
+    end: u64,
+) -> Result<Indexes, OpenError> {
+    let Start {
+        shutdown: Shutdown { unclean, .. }, checkpoint, is_truncated, times, first, ..
+    } = *start;
+    let filled_to = restored.filled_to;
     let info = index::RecoveryInfo {
         checkpoint: checkpoint.as_ref(),
         index_timestamp: times.index,
@@ -229,22 +404,23 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
         &directory,
         config.delays_in_memory_max,
         first..end,
-        (from, ever_delayed(&queues)),
+        (from, ever_delayed(&restored.queues)),
     );
     let delays = delays.await.map_err(|error| OpenError::disk(&directory, error))?;
     let from = from.min(delays.index.from());
-    tracing::info!(unclean, checkpointed, from, end, "recovered the CommitLog; resuming dispatch");
+    Ok(Indexes { index, indexed, delays, from })
+}
 
-    let log = Arc::new(CommitLog::new(disk.clone(), clock.clone(), config.clone(), opened));
-    log.note_scanned_from(filled_to);
-    let queues = Arc::new(queues);
-    runtime::sim_check!(log.check_role_start(&queues, from));
-    runtime::sim_check!(log.check_queue_ends(&queues, from));
-    runtime::sim_assert!(end <= limit, "recovery kept records after the truncation offset {limit}");
-    runtime::sim_assert!(
-        from <= checkpointed,
-        "dispatch would skip the records after {checkpointed}"
-    );
+/// Checks a recovered log whose records in `undispatched` are not in the queues yet.
+fn check_recovered(log: &CommitLog, queues: &Queues, start: &Start, undispatched: Range<u64>) {
+    let Start { shutdown: Shutdown { unclean, .. }, checkpointed, .. } = *start;
+    let Range { start: from, end } = undispatched;
+    let limit = start.shutdown.limit();
+    let config = &log.config;
+    runtime::sim_check!(log.check_role_start(queues, from));
+    runtime::sim_check!(log.check_queue_ends(queues, from));
+    guard!(end <= limit, "recovery kept records after the truncation offset {limit}");
+    guard!(from <= checkpointed, "dispatch would skip the records after {checkpointed}");
     runtime::sim_assert!(
         log.is_on_device(checkpointed..log.flushed.reached()),
         "recovered records are marked as flushed but are not durable"
@@ -255,14 +431,24 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
             || log.visible().reached() <= checkpointed,
         "recovery made records visible that may not be committed"
     );
-    runtime::sim_assert!(
+    guard!(
         log.segments.last().is_some_and(|last| last.base <= end),
         "recovery kept a segment after the log's end {end}"
     );
     if unclean {
         runtime::sim_check!(log.check_tail_is_zeroed());
     }
-    let store_timestamp = times.physic.min(times.logics);
+}
+
+/// Replaces a checkpoint that is missing, or that covers data that recovery has removed.
+async fn update_checkpoint(
+    RecoveryContext { disk, layout, .. }: &RecoveryContext,
+    start: &Start,
+    restored: &RestoredQueues,
+    store_timestamp: u64,
+) -> Result<(), OpenError> {
+    let Start { checkpoint, is_truncated, times, checkpointed, .. } = *start;
+    let RestoredQueues { queue_entries, filled_to, was_rebuilding, .. } = *restored;
     create_parent(disk, layout, &layout.checkpoint()).await?;
     if checkpoint.is_none() || is_truncated {
         let mark = Checkpoint {
@@ -275,32 +461,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     } else if let Some(page) = checkpoint.filter(|_| filled_to < checkpointed && !was_rebuilding) {
         mark_rebuild(disk, layout, page).await?;
     }
-    let index = Arc::new(index);
-    // The previous record's store time is known only if dispatch resumes exactly at the checkpoint.
-    let is_known = checkpoint.is_some_and(|checkpoint| checkpoint.durable_to == from);
-    let store_timestamp = if is_known { store_timestamp } else { 0 };
-    let at = Snapshot { position: from, queue_entries, index: index.mark(), store_timestamp };
-    let index_of_delays = Arc::new(delays.index.of_log_ending_at(end));
-    let delay = index_of_delays.clone();
-    let delays = Arc::new(Saver::new(
-        disk.clone(),
-        directory,
-        (log.flushed.clone(), log.flush_wanted.clone()),
-        index_of_delays,
-        delays.has_manifest,
-    ));
-    let deleter = Arc::new(Deleter::new(disk.clone(), layout.deleted(), deleted));
-    let shared = (queues.clone(), index.clone(), deleter.clone());
-    let dispatcher = Dispatcher::new(log.clone(), shared, delay, at);
-
-    create_abort_file(disk, layout).await?;
-    if plan.is_some() || matches!(reason, Removal::Doubtful(..)) {
-        Plan::done(disk, layout).await?;
-    }
-    // Subtract 1 to force a checkpoint, so that a rebuilt index becomes durable even if nothing is
-    // appended.
-    let checkpointed = filled_to.saturating_sub(u64::from(is_truncated || indexed < filled_to));
-    Ok(Recovered { log, queues, index, delays, deleter, expired, dispatcher, checkpointed })
+    Ok(())
 }
 
 /// Returns the kinds of delayed messages that the store has ever contained.

@@ -7,6 +7,7 @@
 
 use runtime::{Disk, EntryKind};
 
+use crate::checked_file;
 use crate::commit_log::ALLOCATED_MIN;
 use crate::config::StoreConfig;
 use crate::error::{OpenError, if_exists};
@@ -27,21 +28,22 @@ pub(crate) enum Plan {
 }
 
 impl Plan {
-    /// Encodes the contents of the file.
-    pub(crate) fn encode(self) -> String {
+    /// Encodes the first line of the file.
+    fn encode(self) -> String {
         match self {
             Self::TruncateTo(to) => format!("cut to {to}\n"),
             Self::BeginAt(at) => format!("begin at {at}\n"),
         }
     }
 
-    /// Encodes a plan that sets the removed records aside, with the note on a second line.
-    pub(crate) fn encode_with(self, note: Option<SetAside>) -> String {
+    /// Encodes the file. A note, on a second line, sets the removed records aside.
+    pub(crate) fn encode_with(self, note: Option<SetAside>) -> Vec<u8> {
         let note = note.map(|note| format!("{}\n", serde_json::json!(note)));
-        self.encode() + &note.unwrap_or_default()
+        checked_file::encode_lines(&(self.encode() + &note.unwrap_or_default()))
     }
 
     fn decode_with_note(text: &[u8]) -> Option<(Self, Option<SetAside>)> {
+        let text = checked_file::decode_lines(text).ok()?;
         let (plan, note) = text.split_at(text.iter().position(|byte| *byte == b'\n')? + 1);
         let note = if note.is_empty() { None } else { Some(serde_json::from_slice(note).ok()?) };
         Some((Self::decode(plan)?, note))
@@ -65,7 +67,7 @@ impl Plan {
         let Some(text) = read(disk, &path).await? else { return Ok(None) };
         let plan = Self::decode_with_note(&text);
         plan.map(Some).ok_or_else(|| {
-            let cause = "expected `cut to <offset>` or `begin at <offset>`";
+            let cause = "the file is corrupt; move the store aside, and start this replica empty";
             OpenError::disk(&path, std::io::Error::new(std::io::ErrorKind::InvalidData, cause))
         })
     }

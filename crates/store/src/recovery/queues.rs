@@ -17,9 +17,11 @@ use crate::config::StoreConfig;
 use crate::consume_queue::{EndsStamp, Entry, Queue, Queues, Span, restore_ends};
 use crate::deleted::Deleted;
 use crate::error::{OpenError, if_exists};
+use crate::expired::ExpiredOffsets;
 use crate::layout::{ENTRY_LEN, Layout, join, segment_base};
 use crate::quarantine::Quarantine;
 use crate::segment_set::SegmentSet;
+use crate::verify::is_light;
 
 /// The number of entries at the end of a queue that are checked individually.
 const LAST_ENTRIES: u64 = 512;
@@ -223,13 +225,22 @@ pub(super) struct LogView<'a> {
     pub(super) checkpointed: u64,
     /// If set, [`truncate`] raises it above the log offset of the last entry of each queue.
     pub(super) dispatched: Option<AtomicU64>,
+    /// The first offsets of the queues, unless only their entries know them.
+    pub(super) starts: Option<(&'a ExpiredOffsets, &'a Deleted)>,
     /// For each segment, the offset up to which it has been scanned for corruption.
     examined: Mutex<BTreeMap<u64, u64>>,
 }
 
 impl<'a> LogView<'a> {
     pub(super) fn new(log: &'a SegmentSet, quarantine: &'a Quarantine, checkpointed: u64) -> Self {
-        Self { log, quarantine, checkpointed, dispatched: None, examined: Mutex::default() }
+        Self {
+            log,
+            quarantine,
+            checkpointed,
+            dispatched: None,
+            starts: None,
+            examined: Mutex::default(),
+        }
     }
 
     /// Returns true if the log is corrupt at the checkpointed `offset`, in which case an entry that
@@ -309,16 +320,45 @@ async fn truncate_queue(
         queue.remove_from(0).await?;
         return Ok(scanned.is_none());
     };
+    let min = first_message(queue, log_view.log, end).await?;
+    let hidden_from = first_hidden(queue, log_view, min).await?;
+    // Without a later record in the log, a rebuild could lose the queue's end. Reads repair such a queue.
+    if min < end && hidden_from.is_some() {
+        let directory = queue.directory();
+        tracing::error!(
+            directory,
+            min,
+            "the first entries of a ConsumeQueue are lost; rebuilding it"
+        );
+        queue.remove_from(0).await?;
+        return Ok(false);
+    }
     let (later, zeroed) = match queue.span(end) {
         Some(file) => (file.end(), queue.zero_from(file, end).await?),
         None => (end * ENTRY_LEN, false),
     };
     queue.remove_from(later).await?;
-    queue.recovered(first_message(queue, log_view.log, end).await?, end, zeroed);
+    queue.recovered(hidden_from.unwrap_or(min), end, zeroed);
     if zeroed {
         queues.note_dirty(queue);
     }
     Ok(scanned == Some(end))
+}
+
+/// Returns the first offset in the queue's files that is before `min`, where the entries seem to
+/// start, although its message has neither expired nor been deleted. Returns `min` for a lost file.
+async fn first_hidden(queue: &Queue, log_view: &LogView<'_>, min: u64) -> io::Result<Option<u64>> {
+    let Some((expired, deleted)) = log_view.starts else { return Ok(None) };
+    let log_start = log_view.log.first().map_or(0, |segment| segment.base);
+    let in_files = queue.spans().first().map_or(min, Span::first);
+    let start = match expired.start_of(queue, log_start) {
+        Some(start) => start,
+        None if min > in_files && queue.entry(min - 1).await?.is_none() => min - 1,
+        None => min,
+    };
+    let start = start.max(deleted.first(queue.topic(), queue.queue_id()));
+    let is_hidden = min > start && !is_light(queue) && !queue.follows_filler(min).await?;
+    Ok(is_hidden.then_some(start.max(in_files)))
 }
 
 /// Returns the last entry that is not a filler. After a power loss, this may be an earlier entry.

@@ -13,7 +13,7 @@ use runtime::Disk;
 use crate::commit_log::{Found, next_at, next_valid_offset};
 use crate::error::OpenError;
 use crate::layout::{BLANK_HEAD_LEN, Layout};
-use crate::quarantine::{Quarantine, UNCOMMITTED};
+use crate::quarantine::{Defect, Quarantine};
 use crate::segment_set::SegmentSet;
 
 const SECTOR_LEN: u64 = 512;
@@ -41,7 +41,7 @@ pub(super) async fn release_uncommitted(
     tail: Range<u64>,
 ) -> Result<(), OpenError> {
     for range in quarantine.all() {
-        if tail.contains(&range.from) && range.cause.starts_with(UNCOMMITTED) {
+        if tail.contains(&range.from) && range.defect() == Defect::Uncommitted {
             // A quorum with a valid copy may have committed the range since.
             note_lost_tail(disk, layout, range.from).await?;
             quarantine.release(range.from..range.to);

@@ -11,7 +11,7 @@ use crate::commit_log::Part;
 use crate::consume_queue::QueueCache;
 use crate::error::{AppendError, ReplicateError};
 use crate::layout::join;
-use crate::quarantine::UNCOMMITTED;
+use crate::quarantine::Defect;
 use crate::recovery::Plan;
 use crate::set_aside::{SetAside, SetAsideReason};
 
@@ -89,7 +89,7 @@ impl Store {
             && to > acknowledged_to;
         let is_lost_tail = from >= log.visible().reached()
             && !log.awaits_repair(from..to)
-            && log.quarantine.cause_at(from).is_some_and(|it| it.starts_with(UNCOMMITTED));
+            && log.quarantine.defect_at(from) == Some(Defect::Uncommitted);
         if has_sender || is_lost_tail && log.config.is_in_group() {
             let cause = format!("the record at {from} was corrupted before it was replicated");
             return Err(io::Error::other(log.poison(&cause)));
@@ -175,7 +175,7 @@ impl Store {
             return self.plan_reopening(Plan::TruncateTo(to), Some(note)).await;
         }
         *self.0.truncate_to.lock() = Some(to);
-        disk.replace(&layout.plan(), Plan::TruncateTo(to).encode().as_bytes()).await
+        disk.replace(&layout.plan(), &Plan::TruncateTo(to).encode_with(None)).await
     }
 
     /// Returns true if [`Store::truncate_at_next_open`] was called, so the next open may truncate
@@ -228,7 +228,7 @@ impl Store {
     async fn plan_reopening(&self, plan: Plan, note: Option<SetAside>) -> io::Result<()> {
         let Shared { disk, layout, log, .. } = &*self.0;
         log.require_reopen();
-        disk.replace(&layout.plan(), plan.encode_with(note).as_bytes()).await
+        disk.replace(&layout.plan(), &plan.encode_with(note)).await
     }
 
     fn note(&self, reason: SetAsideReason, from: u64) -> SetAside {

@@ -114,7 +114,7 @@ impl Store {
             // Write the plan again, because the first write may have been cancelled. After a crash
             // during the following steps, recovery completes the truncation.
             let plan = layout.plan();
-            disk.replace(&plan, Plan::TruncateTo(to).encode().as_bytes()).await?;
+            disk.replace(&plan, &Plan::TruncateTo(to).encode_with(None)).await?;
             if !log.truncate(queues, to).await? {
                 return Ok(false);
             }

@@ -9,6 +9,7 @@ use runtime::sync::{Either, Stop, race};
 use serde::{Deserialize, Serialize};
 
 use super::{Shared, Store};
+use crate::checked_file;
 use crate::commit_log::{Walk, has_queue_offset, next_readable_offset, valid_record_at};
 use crate::rebuild_entry::verify_entry;
 
@@ -46,7 +47,7 @@ impl Store {
             let end = self.flushed().reached().min(self.visible().reached());
             while progress.position.is_some() && !stop.is_stopped() {
                 race(stop.stopped(), self.scrub(&mut progress, end, bytes_per_s_max)).await;
-                let text = serde_json::to_vec(&progress).expect("the fields are numbers");
+                let text = checked_file::encode(&progress).expect("the fields are numbers");
                 let path = self.0.layout.scrub();
                 // A stalled disk must not delay a role change for long.
                 let abandoned = async {
@@ -76,7 +77,7 @@ impl Store {
     async fn load_scrub_progress(&self) -> Progress {
         let Shared { disk, layout, log, clock, .. } = &*self.0;
         let text = disk.read(&layout.scrub()).await.unwrap_or_default();
-        serde_json::from_slice(&text).unwrap_or_else(|_| {
+        checked_file::decode(&text).unwrap_or_else(|_| {
             let oldest = log.segments.first().and_then(|it| valid_record_at(&it, it.base).ok());
             let started_ms = match oldest.as_deref().map(View::parse) {
                 Some(Ok(view)) => view.store_timestamp,

@@ -55,7 +55,7 @@ async fn remove_queue(world: &World, node: &Node) {
 }
 
 #[test]
-fn rebuilt_queue_continues_and_a_corrupt_offset_file_is_refused() {
+fn rebuilt_queue_continues_and_a_corrupt_offset_file_is_rebuilt() {
     let world = World::new(1);
     let node = world.node("broker");
     world.block_on(async {
@@ -72,9 +72,47 @@ fn rebuilt_queue_continues_and_a_corrupt_offset_file_is_refused() {
         let file = String::from_utf8(file).unwrap().replace(":30}", ":20}");
         world.restart(&node);
         world.lay_file(&node, "store/expired.json", file.as_bytes()).unwrap();
-        let error = open(&world, &node, config()).await.err().unwrap().to_string();
-        assert!(error.contains("expired.json") && error.contains("checksum"), "{error}");
+        let store = open(&world, &node, config()).await.unwrap();
+        assert!(store.has_rebuilt_expired_offsets().await);
+        assert_eq!(send(&store).await, 31);
     });
+}
+
+#[test]
+fn lost_first_entries_do_not_look_expired() {
+    // The file has the offsets 20 to 39, and the queue starts at 30.
+    const FILE: &str = "store/consumequeue/Quiet/0/00000000000000000400";
+    let whole_entries = Some(200..300);
+    let one_log_offset = Some(200..208);
+    for zeroed in [None, whole_entries, one_log_offset] {
+        for is_unclean in [false, true] {
+            let world = World::new(1);
+            let node = world.node("broker");
+            world.block_on(async {
+                let store = aged(&world, &node).await;
+                for _ in 0..25 {
+                    send(&store).await;
+                }
+                store.shutdown().await.unwrap();
+                world.restart(&node);
+                let disk = world.runtime(&node).disk;
+                match zeroed.clone() {
+                    Some(range) => {
+                        let file = disk.open_sparse(FILE).await.unwrap();
+                        file.write_at(range.start, &[&vec![0; range.count()]]).unwrap();
+                    }
+                    None => disk.remove_file(FILE).await.unwrap(),
+                }
+                if is_unclean {
+                    disk.write("store/abort", &[]).await.unwrap();
+                }
+                let store = open(&world, &node, config()).await.unwrap();
+                world.sleep(Duration::from_secs(30)).await;
+                let messages = read_all(&store, &store.queue("Quiet", 0)).await;
+                assert_eq!(messages.len(), 25, "{zeroed:?}, unclean: {is_unclean}");
+            });
+        }
+    }
 }
 
 #[test]

@@ -1,31 +1,38 @@
 //! Changes the snapshot of a stopped replica so that it still loads, but has another state.
 
-use invariants::disk::DiskImage;
+use invariants::disk::{DiskImage, Generation};
 use sim::{Control, Node};
+use store::{checked_file, state_files};
 
 /// The name of a consumer group that no log contains.
 pub(super) const MARKER: &str = "InjectedDivergence";
 /// The fault class.
 pub(super) const CLASS: &str = "divergence";
-const FILE: &str = "store/config/subscriptionGroup.json";
-/// The start of that file, which the eight digits of its checksum follow.
-const PREFIX: &str = r#"{"hotfire":{"checksum":""#;
+const MANIFEST: &str = "store/state/manifest";
 const TABLE: &str = r#""subscriptionGroupTable":{"#;
 
 /// Adds a group to the snapshot. Returns `None` if the node has no snapshot.
 pub(super) fn inject(control: &Control, node: &Node) -> Option<()> {
     let image = control.disk_image(node).cache;
-    let text: String = std::str::from_utf8(image.get(FILE)?).ok()?.split_whitespace().collect();
-    let (head, groups) = text.strip_prefix(PREFIX)?.get(8..)?.split_once(TABLE)?;
+    let mut manifest: serde_json::Value = checked_file::decode(image.get(MANIFEST)?).ok()?;
+    let text = groups_on(&image)?;
+    let (head, groups) = text.split_once(TABLE)?;
     let comma = if groups.starts_with('}') { "" } else { "," };
-    let rest = format!(r#"{head}{TABLE}"{MARKER}":{{"groupName":"{MARKER}"}}{comma}{groups}"#);
-    let text = format!("{PREFIX}{:08x}{rest}", crc32fast::hash(rest.as_bytes()));
+    let text = format!(r#"{head}{TABLE}"{MARKER}":{{"groupName":"{MARKER}"}}{comma}{groups}"#);
+    let hash = state_files::hash(text.as_bytes());
+    control.lay_file(node, &format!("store/state/groups-{hash}"), text.as_bytes()).ok()?;
+    manifest["parts"]["groups"] = hash.into();
+    manifest.as_object_mut()?.remove("fileChecksum");
     // This also completes a pending rename of the file.
-    sim::fault::lost_files::remove(control, node, |path| path == FILE);
-    control.lay_file(node, FILE, text.as_bytes()).ok()
+    sim::fault::lost_files::remove(control, node, |path| path == MANIFEST);
+    control.lay_file(node, MANIFEST, &checked_file::encode(&manifest).ok()?).ok()
 }
 
 /// Returns true if the snapshot on a disk has the injected group.
 pub(super) fn is_on(image: &DiskImage) -> bool {
-    image.get(FILE).is_some_and(|text| String::from_utf8_lossy(text).contains(MARKER))
+    groups_on(image).is_some_and(|text| text.contains(MARKER))
+}
+
+fn groups_on(image: &DiskImage) -> Option<String> {
+    String::from_utf8(Generation::of(image)?.parts.get("groups")?.to_vec()).ok()
 }

@@ -83,6 +83,9 @@ pub struct BrokerConfig {
     /// `authenticationEnabled`, `authorizationEnabled` and their white lists: the checks that apply
     /// with `acl_file`.
     pub enforcement: acl::Enforcement,
+    /// `initAuthenticationUser` and `innerClientAuthenticationCredentials`: the administrators that a
+    /// leader adds unless they have ever existed, each with the name of its key.
+    pub first_users: Vec<(&'static str, acl::StoredAccount)>,
     /// `namesrvAddr`: the `HOST:PORT` of every name server. If it is empty, the broker does not
     /// register.
     pub namesrv: Vec<String>,
@@ -277,6 +280,7 @@ impl BrokerConfig {
             cluster_secret: None,
             acl_file: None,
             enforcement: acl::Enforcement::default(),
+            first_users: Vec::new(),
             metrics_listen: None,
             grpc_listen: None,
             grpc_optional: true,

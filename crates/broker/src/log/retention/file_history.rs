@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use store::checked_file;
+
 use crate::base::retention_inputs::FileHistory;
 use crate::base::table_file;
 use crate::log::replica::Replica;
@@ -13,7 +15,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Compares the configuration with that of the last startup. Writes no file.
 pub(super) async fn load(replica: &Replica) {
     let path = replica.config().table_path(HISTORY_FILE);
-    let loaded = table_file::load(&replica.disk, &path, |text| serde_json::from_slice(text)).await;
+    let loaded = table_file::load(&replica.disk, &path, checked_file::decode).await;
     let previous: Option<FileHistory> = loaded.unwrap_or_else(|error| {
         tracing::warn!(%error, "failed to load {HISTORY_FILE}; fileReservedTime is treated as unedited");
         None
@@ -43,7 +45,7 @@ pub(crate) async fn save(replica: Replica) {
         return;
     }
     let path = replica.config().table_path(HISTORY_FILE);
-    let text = serde_json::to_vec(&inputs.lock().file).expect("the fields are numbers and flags");
+    let text = checked_file::encode(&inputs.lock().file).expect("the fields are numbers and flags");
     while let Err(error) = table_file::replace(&replica.disk, &path, &text).await {
         tracing::warn!(%error, "failed to write {HISTORY_FILE}; retrying");
         if !replica.sleep(RETRY_INTERVAL).await {

@@ -125,21 +125,20 @@ impl Replica {
         self.trusted_now_ms(retention).is_none_or(|now_ms| now_ms + SKEW_MS_MAX < time_ms)
     }
 
-    /// Suspends the default retention of a leader that continues without its lost metadata files, if
-    /// they may have contained a longer retention. The caller must assign a new base to the state.
-    pub(crate) fn hold_after_lost_tables(&self) {
+    /// Returns the hold that suspends the default retention of a leader that continues without its
+    /// lost metadata files, if they may have contained a longer retention.
+    pub(crate) fn hold_after_lost_tables(&self) -> Option<Hold> {
         // Without a tier, no topic outlives the default retention.
         let is_known = self.tier.is_none()
             && (self.state().retention.default.is_some()
                 || self.machine.retention_inputs.lock().is_file_saved);
         if is_known || self.store.min_offset().0 == 0 {
-            return;
+            return None;
         }
         tracing::error!(
             "retention settings may be lost, so {SETTING} is suspended; see `hotfire cluster check`"
         );
-        let hold = Hold::new(FOREVER_MS, HoldEnd::Confirmation, None);
-        self.machine.replace(|state| state.retention.holds.insert(Hold::LOST_TABLES.into(), hold));
+        Some(Hold::new(FOREVER_MS, HoldEnd::Confirmation, None))
     }
 }
 

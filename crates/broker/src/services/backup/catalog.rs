@@ -2,7 +2,7 @@
 
 use tier::{Bucket, ForkKey, Head, HeadKey, StoreId, TierError};
 
-use crate::log::chunks::Received;
+use crate::snapshot::received::Received;
 
 /// Returns the heads of a store, oldest first. The heads of a leader that has forked are omitted,
 /// unless the store has no others.
@@ -32,7 +32,8 @@ pub(super) async fn read(bucket: &Bucket, key: HeadKey) -> Result<(Head, state::
     let name = key.to_string();
     let corrupt = |cause| bucket.corrupt(&name, cause);
     let head = Head::decode(&bucket.get(&name).await?).map_err(corrupt)?;
-    let received = Received::from_whole(&head.snapshot).await.map_err(corrupt)?;
+    let received =
+        Received::from_whole(&head.snapshot).await.map_err(|cause| corrupt(cause.into()))?;
     let tier = received.state().tier.clone();
     Ok((head, tier))
 }

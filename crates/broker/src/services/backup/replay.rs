@@ -2,7 +2,7 @@
 
 use message::record::views;
 use message::{TransactionType, topic};
-use state::{Change, Positions, Record, State, change};
+use state::{Change, Record, State, change};
 use store::Part;
 
 use crate::services::tier::needed_objects;
@@ -50,12 +50,7 @@ impl Replay {
                 // The broker reports an unreadable record when it starts.
                 let changes = change::decode(view.body).unwrap_or_default();
                 for change in changes.iter().filter(|change| affects_objects(change)) {
-                    self.state.apply(&Record {
-                        change,
-                        offset,
-                        time_ms,
-                        snapshot: Positions::at(0),
-                    });
+                    self.state.apply(&Record::new(change, offset, time_ms));
                 }
             }
             self.last_record_ms = Some(time_ms);

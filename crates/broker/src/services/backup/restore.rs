@@ -3,7 +3,7 @@
 //! The restored log ends with a record that sets a new store id, so that no replica of the restored
 //! store ever writes under the id of its source. A marker file prevents startup until then.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -20,11 +20,11 @@ use super::error::RestoreError;
 use super::policy::new_store_id;
 use super::replay::Replay;
 use super::source::{Backup, Source};
-use crate::base::{BrokerConfig, StartError, table_file};
-use crate::log::chunks::Received;
+use crate::base::{BrokerConfig, StartError};
 use crate::log::last_run::LastRun;
 use crate::log::state_log::NO_HOST;
 use crate::log::tier::RESTORE_MARKER;
+use crate::snapshot::received::Received;
 
 /// The number of chunks that are downloaded at the same time.
 const DOWNLOADS: usize = 6;
@@ -100,9 +100,10 @@ pub async fn restore(
         let value = config.store.segment_size.to_string();
         return Err(refuse("mappedFileSizeCommitLog", value, cause).into());
     }
-    let files = snapshot_files(&head.snapshot).await;
-    let (files, manifest) =
-        files.map_err(|cause| source.bucket.corrupt(&key.to_string(), cause))?;
+    let snapshot = Received::from_whole(&head.snapshot).await;
+    let snapshot =
+        snapshot.map_err(|cause| source.bucket.corrupt(&key.to_string(), cause.to_string()))?;
+    let manifest = snapshot.state().tier.clone();
 
     let marker = config.root_path(RESTORE_MARKER);
     if !config.store.root.is_empty() {
@@ -135,10 +136,7 @@ pub async fn restore(
     close(&store, append_changes(&store, &changes).await).await?;
     disk.create_dir(&config.table_dir()).await.map_err(failed)?;
     LastRun::mark_restored(disk, config).await.map_err(failed)?;
-    for (name, text) in files {
-        let path = config.table_path(&name);
-        table_file::replace(disk, &path, text.as_bytes()).await.map_err(failed)?;
-    }
+    snapshot.write(disk, config).await.map_err(failed)?;
     disk.sync_dir(&config.store.root).await.map_err(failed)?;
     if options.take_over {
         source.supersede(key.store, store_id, log_end).await?;
@@ -186,19 +184,6 @@ async fn check_empty(
         }
     }
     Ok(())
-}
-
-/// Validates a snapshot. Returns the contents of the files in `config/` by name, and the tier.
-async fn snapshot_files(
-    snapshot: &[u8],
-) -> Result<(BTreeMap<String, String>, state::Tier), String> {
-    let tier = Received::from_whole(snapshot).await?.state().tier.clone();
-    let files: BTreeMap<String, String> =
-        serde_json::from_slice(snapshot).map_err(|error| error.to_string())?;
-    match files.keys().find(|name| !name.ends_with(".json") || name.contains(['/', '\\'])) {
-        Some(name) => Err(format!("its snapshot has a file named {name:?}")),
-        None => Ok((files, tier)),
-    }
 }
 
 /// Opens the store without retention.

@@ -6,7 +6,7 @@ use runtime::Disk;
 use store::Store;
 
 use crate::base::{BrokerConfig, StartError};
-use crate::log::tier_snapshot::saved_state;
+use crate::snapshot::load::saved_state;
 
 /// Returns `None` if the store of a stopped broker has no packs in a bucket. Otherwise returns the
 /// topics that have unexpired messages before the local log.
@@ -19,9 +19,9 @@ pub async fn tiered_topics(
     store: &Store,
 ) -> Result<Option<BTreeSet<String>>, StartError> {
     let state = saved_state(disk, config).await?;
-    let Some(state) = state.filter(|state| !state.tier.segments.is_empty()) else {
+    if state.tier.segments.is_empty() {
         return Ok(None);
-    };
+    }
     let is_tiered = |queue: &store::QueueHandle| {
         let first = state.topics.queue_starts(queue.topic()).get(&queue.queue_id()).copied();
         state.topics.get(queue.topic()).is_some() && first.unwrap_or(0) < queue.min_offset().0

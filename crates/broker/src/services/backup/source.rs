@@ -14,7 +14,7 @@ use tier::{
 use super::catalog;
 use super::error::RestoreError;
 use super::policy::{BACKOFF, BACKOFF_MAX};
-use crate::log::chunks::Received;
+use crate::snapshot::received::Received;
 
 /// The time for which a request is repeated while the bucket is unavailable.
 const RETRY_TIME: Duration = Duration::from_secs(60);

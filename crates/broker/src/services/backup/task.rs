@@ -10,8 +10,8 @@ use super::reconcile::Reconciler;
 use super::upload::Uploader;
 use super::{cleanup, histories};
 use crate::log::StateLog;
-use crate::log::snapshot::Snapshots;
 use crate::log::tier::Tier;
+use crate::snapshot::Snapshots;
 
 /// Maintains the backup of a leader that has applied its log, until its role ends.
 pub(crate) async fn run(log: &StateLog, snapshots: &Snapshots) {

@@ -7,9 +7,9 @@ use store::Part;
 use tier::{ChunkKey, Head, HeadKey, History, Pace, StoreId, WriterId, chunk};
 
 use super::coverage::Coverage;
-use crate::log::snapshot::Snapshots;
 use crate::log::tier::Tier;
 use crate::services::tier::comparison::Comparison;
+use crate::snapshot::Snapshots;
 
 /// The number of log bytes that are read in one step.
 const READ_LEN: u64 = Pace::STEP_LEN as u64;

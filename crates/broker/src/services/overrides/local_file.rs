@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use store::checked_file;
 
 use crate::base::table_file;
 use crate::log::Replica;
@@ -19,7 +20,7 @@ impl<V: Clone + PartialEq + Serialize + DeserializeOwned> LocalFile<V> {
     /// Loads the table. It is empty if the file is missing or unreadable.
     pub(super) async fn load(replica: &Replica, name: &str) -> Self {
         let path = replica.config().table_path(name);
-        let loaded = table_file::load(&replica.disk, &path, |it| serde_json::from_slice(it)).await;
+        let loaded = table_file::load(&replica.disk, &path, checked_file::decode).await;
         let loaded = loaded.inspect_err(|error| {
             tracing::error!(%error, "failed to load {name}; the replicated values apply again");
         });
@@ -30,7 +31,7 @@ impl<V: Clone + PartialEq + Serialize + DeserializeOwned> LocalFile<V> {
     /// Saves the table durably if it has changed.
     pub(super) async fn save(&mut self, replica: &Replica) -> Result<(), String> {
         if self.saved != self.entries {
-            let text = serde_json::to_vec(&self.entries).expect("the keys are strings");
+            let text = checked_file::encode_map(&self.entries).expect("the keys are strings");
             if let Err(error) = table_file::replace(&replica.disk, &self.path, &text).await {
                 let cause = format!("failed to write {}: {error}", self.path);
                 tracing::error!("{cause}; retrying");

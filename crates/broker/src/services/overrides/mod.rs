@@ -2,6 +2,7 @@
 
 mod catch_up;
 pub(crate) mod edits;
+mod first_users;
 mod local_file;
 pub(crate) mod reconcile;
 pub(crate) mod update;

@@ -10,20 +10,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::body::DecommissionState;
-use runtime::Monotonic;
 use runtime::sync::{Stop, race};
+use runtime::{Disk, Monotonic};
 use state::{Change, Latest, Override, Stamp, Table};
 
-use crate::base::Refusal;
 use crate::base::config::settings;
+use crate::base::{BrokerConfig, Refusal};
 use crate::log::applier::Applier;
 use crate::log::{StateLog, deref_to_replica};
-use crate::services::overrides::catch_up;
 use crate::services::overrides::edits::{
     Action, Fingerprint, Progress, Tracked, VIA_FILE, fingerprint,
 };
 use crate::services::overrides::local_file::LocalFile;
 use crate::services::overrides::update::{self, Settings};
+use crate::services::overrides::{catch_up, first_users};
 use crate::services::security::access::Access;
 use crate::services::security::accounts;
 
@@ -58,6 +58,8 @@ pub(crate) struct WrittenOverrides {
     local: Option<Local>,
     /// True once the replica has caught up for the first time since startup.
     has_caught_up: bool,
+    /// True once this process has handled the configured users as a leader.
+    has_added_users: bool,
     /// The last change of each object whose failure has been logged.
     reported: BTreeMap<String, Stamp>,
 }
@@ -208,6 +210,15 @@ impl Reconciler {
         };
         written.has_caught_up = progress != Progress::Replaying;
         let latest = self.state().overrides.0.clone();
+        if let Some(access) = self.access.as_ref().filter(|_| progress == Progress::Leading)
+            && !std::mem::replace(&mut written.has_added_users, true)
+        {
+            for (setting, account) in &self.config().first_users.clone() {
+                // With a history, the addition is replicated like a manual edit.
+                local.history.entries = local.complete_history(&access.objects(), &latest);
+                first_users::add(access, setting, account, &local.history.entries).await;
+            }
+        }
         match accounts::enabled(self.access.as_deref()) {
             Ok(access) => self.merge_accounts(access, &latest, progress, local, &mut outcome).await,
             Err(Refusal { remark, .. }) => {
@@ -246,6 +257,12 @@ impl Reconciler {
         let (mut outdated, mut edited) = (Vec::new(), Vec::new());
         for (key, tracked) in &mut history {
             let (file, change) = (files.get(key), latest.get(key));
+            if change.is_some()
+                && file.is_some_and(|value| first_users::includes(&self.config(), value))
+            {
+                // A startup on another store may have added the user to the file again.
+                tracked.expect(file.and_then(fingerprint));
+            }
             if is_shared_write && progress == Progress::Leading && change.is_some() {
                 tracked.expect(file.and_then(fingerprint));
             }
@@ -278,9 +295,12 @@ impl Reconciler {
             local.warn_about_edits(&edited, self.clock.monotonic());
         }
         let (saved, mut unwritten) = (local.history.save(self).await, Vec::new());
+        let values = Vec::from_iter(outdated.iter().map(|change| &change.value));
+        let mut failures =
+            if saved.is_ok() { access.write_enforced(&values).await } else { BTreeMap::new() };
         for Latest { value, stamp, .. } in outdated {
             let written = match saved.clone() {
-                Ok(()) => accounts::write(access, value).await.map_err(|it| it.remark),
+                Ok(()) => failures.remove(&value.key()).map_or(Ok(()), Err),
                 failed => failed,
             };
             match written {
@@ -415,6 +435,20 @@ impl Local {
         self.stamps.entries.insert(value.key(), stamp);
         self.history.entries.insert(value.key(), Tracked::new(fingerprint(value), Some(stamp)));
     }
+}
+
+/// Makes the replicated accounts apply to a new ACL file, which would otherwise look like an edit that
+/// removes them. Call this before the file of a stopped broker is created.
+///
+/// # Errors
+/// Returns an error if a file cannot be written.
+pub async fn forget_account_files(disk: &Disk, config: &BrokerConfig) -> std::io::Result<()> {
+    for file in disk.list(&config.table_dir()).await? {
+        if file.name.starts_with(HISTORY_FILE) || file.name.starts_with(WRITTEN_FILE) {
+            disk.replace(&config.table_path(&file.name), b"{}").await?;
+        }
+    }
+    Ok(())
 }
 
 fn is_acl(change: &Latest) -> bool {

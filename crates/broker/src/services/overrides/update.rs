@@ -60,8 +60,13 @@ pub(crate) async fn apply(service: &Settings, changes: &[(&str, &str)]) -> Resul
     let mut table = changed.clone();
     table.table.extend(changes.iter().map(|(name, value)| ((*name).into(), (*value).into())));
     let path = service.config().table_path(CHANGES_FILE);
-    let written = table_file::replace(&service.disk, &path, &table.encode()).await;
+    let text = store::checked_file::encode(&table).expect("the keys are strings");
+    let written = table_file::replace(&service.disk, &path, &text).await;
     written.map_err(|error| Refusal::system(format!("failed to write {CHANGES_FILE}: {error}")))?;
+    // No other file has the settings of this machine, so the backup must be current too.
+    if let Err(error) = service.disk.replace(&table_file::backup(&path), &text).await {
+        tracing::warn!(%error, "failed to write the backup of {CHANGES_FILE}");
+    }
     *changed = table;
     let permission_changes = next.permission != service.config().permission;
     service.config.store(Arc::new(next));
@@ -83,7 +88,9 @@ pub(crate) async fn restore(
     mut config: BrokerConfig,
 ) -> Result<(BrokerConfig, KvTable), StartError> {
     let path = config.table_path(CHANGES_FILE);
-    let mut changed = table_file::load(disk, &path, KvTable::decode).await?.unwrap_or_default();
+    let mut changed = table_file::load(disk, &path, store::checked_file::decode::<KvTable>)
+        .await?
+        .unwrap_or_default();
     changed.table.retain(|name, value| match settings::change(&config, name, value) {
         Ok(next) => {
             tracing::warn!(

@@ -188,26 +188,68 @@ impl Access {
         Ok(files)
     }
 
-    fn with_enforced(&self, mut files: AclFiles) -> AclFiles {
+    fn with_enforced(&self, files: AclFiles) -> AclFiles {
         let enforced = self.current.lock().enforced.clone();
-        for value in &enforced {
-            let mut edit = |target: Target<'_>, how: &dyn Fn(&mut AclFile)| {
-                let path = self.select(&files, target).map(str::to_owned);
-                path.and_then(|path| files.get_mut(&path)).into_iter().for_each(how);
-            };
+        self.with_values(files, &enforced)
+    }
+
+    /// Returns `files` with these accounts and white lists. Visits each account once.
+    fn with_values(&self, mut files: AclFiles, values: &[Override]) -> AclFiles {
+        let mut accounts = BTreeMap::new();
+        for value in values {
             match value {
                 Override::Account { access_key, account } => {
-                    edit(Target::Account(access_key), &|it| {
-                        it.set_account(access_key, account.as_deref())
-                    });
+                    accounts.insert(access_key.as_str(), account.as_deref());
                 }
                 Override::WhiteList { file, addresses } => {
-                    edit(Target::File(self.resolve(file).as_deref()), &|it| it.trust(addresses));
+                    if let Some(file) = self.file_mut(&mut files, self.resolve(file).as_deref()) {
+                        file.trust(addresses);
+                    }
                 }
                 Override::Setting { .. } => {}
             }
         }
+        for path in Vec::from_iter(files.iter().map(|(path, _)| path.to_owned())) {
+            files.get_mut(&path).into_iter().for_each(|file| file.update_accounts(&mut accounts));
+        }
+        if let Some(main) = self.file_mut(&mut files, None) {
+            accounts.into_values().flatten().for_each(|account| main.add_account(account));
+        }
         files
+    }
+
+    fn file_mut<'f>(&self, files: &'f mut AclFiles, path: Option<&str>) -> Option<&'f mut AclFile> {
+        let path = self.select(files, Target::File(path))?.to_owned();
+        files.get_mut(&path)
+    }
+
+    /// Writes the enforced `values`, with one write for each file. Returns the cause for each value
+    /// that was not written, by [`Override::key`].
+    pub(crate) async fn write_enforced(&self, values: &[&Override]) -> BTreeMap<String, String> {
+        let files = self.current.lock().files.clone();
+        let mut owners = BTreeMap::new();
+        for (path, file) in files.iter().filter(|(path, _)| *path != self.path) {
+            owners.extend(file.accounts().map(|(name, _)| (name, path)));
+        }
+        let mut keys_by_path = BTreeMap::<_, Vec<_>>::new();
+        for value in values {
+            let path = match value {
+                Override::Account { access_key, .. } => {
+                    owners.get(access_key.as_str()).map(|path| (*path).to_owned())
+                }
+                Override::WhiteList { file, .. } => self.resolve(file),
+                Override::Setting { .. } => continue,
+            };
+            keys_by_path.entry(path).or_default().push(value.key());
+        }
+        let mut failures = BTreeMap::new();
+        for (path, keys) in keys_by_path {
+            // Every edit starts from the file with the enforced values.
+            if let Err(error) = self.change(Target::File(path.as_deref()), |_| Ok(())).await {
+                failures.extend(keys.into_iter().map(|key| (key, error.to_string())));
+            }
+        }
+        failures
     }
 
     /// Makes the accounts of `files` current, and returns their number.
@@ -285,10 +327,10 @@ impl Access {
             EditError::Refused(format!("no such file; the ACL files are: {known}"))
         })?;
         let before = texts[path].clone();
-        let original = AclFile::parse(&before)?;
+        let original = files.iter().find(|(name, _)| *name == path).map(|(_, file)| file);
         let mut file = self.with_enforced(files.clone()).get_mut(path).cloned().unwrap_or_default();
         how(&mut file)?;
-        let is_change = file != original;
+        let is_change = Some(&file) != original;
         if is_change {
             let text = file.clone().into_text(self.clock.now_ms() as i64)?;
             texts.insert(path.to_owned(), text.into());

@@ -1,6 +1,6 @@
 //! Changes of accounts and white lists, as RocketMQ 4.9 and 5 request them.
 
-use acl::{AclFile, Authorizer, EditError, STRICT_FIELD};
+use acl::{AclFile, Authorizer, EditError, STRICT_FIELD, StoredAccount};
 use protocol::body::{AclInfo, UserInfo};
 use protocol::header::{
     CreateAccessConfigRequestHeader, DeleteAccessConfigRequestHeader,
@@ -33,11 +33,24 @@ impl From<EditError> for Refusal {
 /// A requested change of an ACL file.
 pub(crate) enum Edit {
     Put(CreateAccessConfigRequestHeader),
+    /// Creates many accounts in the main file, for `hotfire broker join`.
+    AddAll(Vec<StoredAccount>),
     Remove(String),
-    Trust { path: Option<String>, addresses: String },
-    PutUser { user: UserInfo, is_new: bool, is_strict: Option<bool> },
+    Trust {
+        path: Option<String>,
+        addresses: String,
+    },
+    PutUser {
+        user: UserInfo,
+        is_new: bool,
+        is_strict: Option<bool>,
+    },
     PutRules(AclInfo),
-    RemoveRules { subject: String, policy_type: String, resource: String },
+    RemoveRules {
+        subject: String,
+        policy_type: String,
+        resource: String,
+    },
 }
 
 impl Edit {
@@ -45,6 +58,13 @@ impl Edit {
     pub(crate) fn parse(request: &RemotingCommand) -> Result<Self, Refusal> {
         let field = |name| request.ext_fields.get(name).unwrap_or_default().to_owned();
         Ok(match request.request_code() {
+            RequestCode::UPDATE_AND_CREATE_ACL_CONFIG
+                if field("accessKey").is_empty() && !request.body.is_empty() =>
+            {
+                // The parser's message could contain a secret key.
+                let invalid = |_| Refusal::system("the body is not a JSON array of accounts");
+                Self::AddAll(serde_json::from_slice(&request.body).map_err(invalid)?)
+            }
             RequestCode::UPDATE_AND_CREATE_ACL_CONFIG => Self::Put(request.header()?),
             RequestCode::DELETE_ACL_CONFIG => {
                 Self::Remove(request.header::<DeleteAccessConfigRequestHeader>()?.access_key)
@@ -83,9 +103,10 @@ impl Edit {
         })
     }
 
-    /// Returns true if the edit creates, changes or deletes an administrator.
+    /// Returns true if the edit may create, change or delete an administrator.
     pub(crate) fn affects_administrator(&self, acl: &Authorizer) -> bool {
         matches!(self, Self::PutUser { user, .. } if user.user_type.eq_ignore_ascii_case("Super"))
+            || matches!(self, Self::AddAll(_))
             || matches!(self.target(), Target::Account(name) if acl.is_administrator(name))
     }
 
@@ -93,6 +114,7 @@ impl Edit {
     fn target(&self) -> Target<'_> {
         match self {
             Self::Put(header) => Target::Account(&header.access_key),
+            Self::AddAll(_) => Target::File(None),
             Self::Remove(name) => Target::Account(name),
             Self::Trust { path, .. } => Target::File(path.as_deref()),
             Self::PutUser { user, .. } => Target::Account(&user.username),
@@ -105,6 +127,7 @@ impl Edit {
     fn apply(&self, file: &mut AclFile) -> Result<(), EditError> {
         match self {
             Self::Put(header) => file.put(header),
+            Self::AddAll(accounts) => accounts.iter().for_each(|account| file.add_account(account)),
             Self::Remove(name) => file.remove(name)?,
             Self::Trust { addresses, .. } => file.trust(addresses),
             Self::PutUser { user, is_new, is_strict } => {
@@ -173,31 +196,19 @@ pub(crate) async fn edit_locally(access: &Access, edit: &Edit) -> Result<(), Ref
 }
 
 /// Validates an edit against this broker's files, and returns its result for replication.
-pub(crate) async fn prepare(access: &Access, edit: &Edit) -> Result<Override, Refusal> {
+pub(crate) async fn prepare(access: &Access, edit: &Edit) -> Result<Vec<Override>, Refusal> {
     let file = access.preview(edit.target(), |file| edit.apply(file)).await?;
-    Ok(match edit.target() {
+    if let Edit::AddAll(accounts) = edit {
+        let added = accounts.iter().map(|account| Override::Account {
+            access_key: account.access_key().to_owned(),
+            account: Some(Box::new(account.clone())),
+        });
+        return Ok(added.collect());
+    }
+    Ok(vec![match edit.target() {
         Target::Account(access_key) => account_in(&file, access_key),
         Target::File(path) => access.white_list(path, &file),
-    })
-}
-
-/// Writes a replicated account or white list to this broker's files.
-pub(crate) async fn write(access: &Access, value: &Override) -> Result<(), Refusal> {
-    let written = match value {
-        Override::Account { access_key, account } => {
-            let set = |file: &mut AclFile| {
-                file.set_account(access_key, account.as_deref());
-                Ok(())
-            };
-            access.change(Target::Account(access_key), set).await
-        }
-        Override::WhiteList { file, addresses } => {
-            let path = access.resolve(file);
-            return edit_locally(access, &Edit::Trust { path, addresses: addresses.clone() }).await;
-        }
-        Override::Setting { .. } => Ok(()),
-    };
-    written.map_err(Refusal::from)
+    }])
 }
 
 /// Returns true if `value` is an account that this broker's files agree with.

@@ -55,6 +55,10 @@ fn summarize_body(request: &RemotingCommand) -> Option<String> {
             let topics = CreateTopicListRequestBody::decode(body).ok()?.topic_config_list;
             list("topics", topics.iter().map(|topic| topic.topic_name.as_str()))
         }
+        RequestCode::UPDATE_AND_CREATE_ACL_CONFIG => {
+            let accounts: Vec<acl::StoredAccount> = serde_json::from_slice(body).ok()?;
+            list("accounts", accounts.iter().map(acl::StoredAccount::access_key))
+        }
         RequestCode::SET_MESSAGE_REQUEST_MODE => {
             let body = SetMessageRequestModeRequestBody::decode(body).ok()?;
             format!("topic={} group={} mode={}", body.topic, body.consumer_group, body.mode)

@@ -112,6 +112,7 @@ fn verb(remedy: &store::inspect::Remedy) -> &'static str {
         store::inspect::Remedy::Remove(_) => "remove",
         store::inspect::Remedy::DropMark(_) => "drop",
         store::inspect::Remedy::Restore(..) => "restore",
+        store::inspect::Remedy::ImportExports(_) => "rebuild",
     }
 }
 

@@ -17,6 +17,7 @@ const EXPIRED: &str = "/expired.json";
 const QUEUES: &str = "/consumequeue/";
 
 const CONFIG: &str = "/config/";
+const STATE: &str = "/state/";
 const ELECTION: &str = "/election.json";
 const REPLICATION: &str = "/replication.json";
 
@@ -35,14 +36,15 @@ impl Director {
         self.operations.has_shortened_a_queue |=
             strike.files == EXPIRED && self.has_static_role(node);
         let files = self.control.disk_image(node).cache;
+        // The loss of all metadata includes the snapshot.
         let is_lost = |path: &str| {
-            path.contains(&strike.files)
+            (path.contains(&strike.files) || strike.files == CONFIG && path.contains(STATE))
                 && files.get(path).is_none_or(|text| !budget::is_only_copy(path, text))
         };
         for path in files.keys().filter(|path| is_lost(path)) {
             self.observer.lost_file(node.name(), path.trim_end_matches(".bak"));
         }
-        if strike.files.starts_with(CONFIG) {
+        if strike.files.starts_with(CONFIG) || strike.files.starts_with(STATE) {
             self.observer.count("lose_config");
         }
         lost_files::remove(&self.control, node, is_lost);
@@ -76,6 +78,7 @@ impl Director {
     pub(super) fn needs_peers(&self, strike: &Strike) -> bool {
         strike.kind == NemesisKind::LoseFiles
             && (strike.files.starts_with(CONFIG)
+                || strike.files.starts_with(STATE)
                 || strike.files == ELECTION
                 || strike.files == REPLICATION
                 || self.loses_expired_offsets(strike))

@@ -2,6 +2,7 @@
 //! cluster.
 
 mod acl_edits;
+mod any_file;
 mod branch;
 mod files;
 mod groups;
@@ -63,6 +64,8 @@ struct Operations {
     is_converting: bool,
     /// The path fragments of the files that each node has lost.
     lost_files: BTreeMap<String, Vec<String>>,
+    /// The last file of each broker that was chosen from its listing.
+    damaged_files: BTreeMap<Node, String>,
     /// See [`Director::has_shortened_a_queue`].
     has_shortened_a_queue: bool,
 }
@@ -450,6 +453,9 @@ impl Director {
             NemesisKind::Promote => self.promote_slave_of(&node),
             NemesisKind::RemoveMember => self.remove_for(&node, strike.lasts),
             NemesisKind::Transfer => self.transfer(&node, strike.place),
+            NemesisKind::LoseFiles if strike.files == sim_capsule::ANY_FILE => {
+                self.damage_any_file(&node)
+            }
             NemesisKind::LoseFiles => self.lose_files(&node, &strike),
             NemesisKind::RestoreGroup => self.restore_group(&strike),
             NemesisKind::NearlyFullDisk if self.keeps_budget && !strike.whole_group => {
@@ -710,6 +716,7 @@ impl Director {
                         let cause = "a member failed to start while another lacked data";
                         self.observer.charge_as(node.name(), &Fault::GaveUp, cause);
                         self.end(&node, Fault::ProcessKill);
+                        self.replace_refused_store(&node, &error);
                         self.ended(&node);
                     }
                 }

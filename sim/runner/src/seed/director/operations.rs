@@ -19,10 +19,10 @@ use super::super::servers::{self, News, Role, Server};
 use super::{Director, Operations, Step};
 
 /// The downtime of a group that restarts as a whole.
-const RESTART_DOWNTIME: Duration = Duration::from_millis(500);
+pub(super) const RESTART_DOWNTIME: Duration = Duration::from_millis(500);
 
 /// The time in which a member that was restored from a disk snapshot starts and catches up.
-const RECOGNITION_TIME: Duration = Duration::from_secs(6);
+pub(super) const RECOGNITION_TIME: Duration = Duration::from_secs(6);
 
 /// The distance between a replica's old and new ports after an address change.
 const PORT_STEP: u16 = 100;
@@ -265,7 +265,7 @@ impl Director {
     }
 
     /// Returns true if all servers are up and can reach each other.
-    fn is_undisturbed(&self) -> bool {
+    pub(super) fn is_undisturbed(&self) -> bool {
         let now_ms = self.control.now_true_ms();
         self.all_up()
             && self.observer.watch().world().is_fault_free(Faults::Delays, (now_ms - 2_000, now_ms))

@@ -1,32 +1,35 @@
-//! The files of a snapshot, and their decoding from the disk or from a transfer.
+//! The files in `config/`, and their decoding from the disk or from a transfer.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
+use md5::{Digest, Md5};
 use protocol::body::BodyError;
 use runtime::Disk;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use state::{
     Delays, Fences, Groups, LockOwners, LostTails, Offsets, Overrides, PopState, QueueTable,
-    Quotas, RequestModes, Retention, State, Table, Topics, UNKNOWN,
+    Quotas, RequestModes, Retention, State, Table, Topics, UNKNOWN, pop_slices,
 };
+use store::state_files::OMITTED_LEASES;
 
 use crate::base::{BrokerConfig, Role, StartError, table_file};
-use crate::log::compat_files::DELAYS_FILE;
-use crate::log::lease_file::{self, LeaseFiles};
 use crate::log::lineage::Gap;
 use crate::log::mark::{self, Hashes, Mark};
-use crate::log::tier_file::{self, TIER_FILE};
+use crate::snapshot::manifest::find_altered;
 
 pub(crate) const TOPICS_FILE: &str = "topics.json";
 pub(crate) const GROUPS_FILE: &str = "subscriptionGroup.json";
 pub(crate) const OFFSETS_FILE: &str = "consumerOffset.json";
+pub(crate) const DELAYS_FILE: &str = "delayOffset.json";
 pub(crate) const MODES_FILE: &str = "messageRequestMode.json";
 pub(crate) const CHECKS_FILE: &str = "transactionChecks.json";
 pub(crate) const MANIFEST_FILE: &str = "snapshot.json";
+pub(crate) const TIER_FILE: &str = "tier.json";
+pub(super) const LEASE_FILE_PREFIX: &str = "popLeases-";
 
-/// The files that have a mark, in the order of [`Positions::all`].
+/// The files that have a mark, in the order of [`state::Positions::all`].
 pub(super) const MARKED_FILES: [&str; 3] = [TOPICS_FILE, GROUPS_FILE, OFFSETS_FILE];
 
 /// Returns the hashes of the parts of `state` that the file `name` contains.
@@ -36,18 +39,25 @@ pub(super) fn hashes_of(state: &State, name: &str) -> Hashes {
         "groups" => GROUPS_FILE,
         "offsets" | "pops" => OFFSETS_FILE,
         "tier" => TIER_FILE,
-        _ => MANIFEST_FILE,
+        "modes" | "checks" | "locks" | "overrides" | "quotas" | "retention" => MANIFEST_FILE,
+        _ => "",
     };
     let parts = state.partial_digest(&Default::default(), |part| file_of(part) == name);
     parts.into_iter().map(|(part, hash)| (part, format!("{hash:x}"))).collect()
 }
 
-/// Returns the parts of `state` whose hashes differ from the `recorded` ones.
-fn find_altered(state: &State, recorded: &Hashes) -> Vec<String> {
-    let mut parts = state.digest(&Default::default());
-    // Another version may hash other parts.
-    parts.retain(|part, hash| recorded.get(part).is_some_and(|it| *it != format!("{hash:x}")));
-    parts.into_keys().collect()
+/// Decodes a lease file, after verifying it against its name.
+fn decode_leases(name: &str, text: &[u8]) -> Result<QueueTable<PopState>, String> {
+    let hash = u128::from_be_bytes(Md5::digest(text).into());
+    if format!("{LEASE_FILE_PREFIX}{hash:032x}.json") != name {
+        return Err("its checksum does not match".into());
+    }
+    pop_slices::from_json(text).map_err(|error| error.to_string())
+}
+
+/// Decodes a file that has no fields apart from its mark.
+fn decode_mark<E: DeserializeOwned>(text: &[u8]) -> Result<Mark<E>, String> {
+    mark::read(text)?.ok_or("it has no checksum".to_owned())
 }
 
 /// The extra state in the mark of [`MANIFEST_FILE`].
@@ -88,6 +98,15 @@ pub(super) struct Extras {
     pub(super) request_modes: Option<RequestModes>,
     /// Takes precedence over [`CHECKS_FILE`] in the same way.
     pub(super) checks: Option<Table<u64, u32>>,
+    /// The contents of [`DELAYS_FILE`], which has no checksum of its own. Older versions omit it.
+    pub(super) delays: Option<String>,
+}
+
+/// The files that never have a mark, unless they are missing.
+pub(super) struct Unmarked {
+    pub(super) request_modes: Option<RequestModes>,
+    pub(super) checks: Option<Table<u64, u32>>,
+    pub(super) delays: Option<Delays>,
 }
 
 /// The extra state in the mark of [`OFFSETS_FILE`].
@@ -107,76 +126,62 @@ pub(super) struct ExtraOffsets {
 }
 
 /// A decoded snapshot.
-pub(super) struct Decoded {
-    pub(super) state: State,
+pub(crate) struct Decoded {
+    pub(crate) state: State,
     pub(super) local_commits: QueueTable,
-    pub(super) leases: LeaseFiles,
     /// The position of each of [`MARKED_FILES`], or `None` if the file is missing.
     pub(super) found: [Option<u64>; 3],
     pub(super) manifest: Manifest,
     pub(super) manifest_position: Option<u64>,
-    /// True if [`MODES_FILE`] or [`CHECKS_FILE`] differs from the manifest.
-    pub(super) has_stale_exports: bool,
     /// True if [`DELAYS_FILE`] or its backup exists.
     pub(super) has_delays: bool,
-    /// True if [`TIER_FILE`] is missing or outdated, so that `state` has no tier.
-    pub(super) has_lost_tier: bool,
+    /// True if [`TIER_FILE`] is missing or outdated, or if the export omitted the leases.
+    pub(super) is_incomplete: bool,
     /// The parts of the state that differ from the state from which their files were written.
     pub(super) altered: Vec<String>,
 }
 
 /// The location of a snapshot's files.
-pub(super) enum Source<'a> {
+pub(crate) enum Source<'a> {
     Disk(&'a Disk, &'a BrokerConfig),
     /// The contents of all files by name, as the leader has sent them.
     Transfer(&'a BTreeMap<String, String>),
 }
 
 /// Returns true if the configuration implies another replica, which can replace a lost file.
-pub(super) fn has_replicas(config: &BrokerConfig) -> bool {
+pub(crate) fn has_replicas(config: &BrokerConfig) -> bool {
     config.peers.is_some() || config.role != Role::AsyncMaster
 }
 
 impl Source<'_> {
     /// Decodes the snapshot, or returns an error that names a corrupt file.
-    pub(super) async fn read_all(&self) -> Result<Decoded, StartError> {
+    pub(crate) async fn read_all(&self) -> Result<Decoded, StartError> {
         let recorded = &mut Hashes::new();
         let (topics, deletions, topics_at) =
             self.marked(TOPICS_FILE, Topics::from_json, recorded).await?;
         let (groups, (), groups_at) = self.marked(GROUPS_FILE, Groups::from_json, recorded).await?;
-        let (offsets, local_commits, leases, offsets_at) = self.offsets(recorded).await?;
-        // A manifest has no fields apart from its mark.
-        let parse = |text: &[u8]| mark::read(text)?.ok_or("it has no checksum".to_owned());
-        let mark: Option<Mark<Manifest>> = self.read(MANIFEST_FILE, parse).await?;
+        let (offsets, local_commits, lacks_leases, offsets_at) = self.offsets(recorded).await?;
+        let mark: Option<Mark<Manifest>> = self.read(MANIFEST_FILE, decode_mark).await?;
         let manifest_hashes = mark.as_ref().map(|it| it.digest.clone()).unwrap_or_default();
         let (manifest_position, manifest) = mark.map(|it| (it.position, it.extra)).unzip();
         let (found, manifest) = ([topics_at, groups_at, offsets_at], manifest.unwrap_or_default());
         let mut state = State::default();
         (state.topics, state.groups) = (topics.with_deletions(deletions), groups);
         state.offsets = offsets;
-        state.request_modes =
-            self.read(MODES_FILE, RequestModes::from_json).await?.unwrap_or_default();
-        state.checks =
-            self.read(CHECKS_FILE, |it| serde_json::from_slice(it)).await?.unwrap_or_default();
-        let delays = self.read(DELAYS_FILE, Delays::from_json).await?;
-        let has_delays = delays.is_some();
-        state.delays = delays.unwrap_or_default();
-        // A manual edit of another table must not shorten the retention.
+        let Unmarked { request_modes, checks, mut delays } = self.read_unmarked().await?;
+        state.request_modes = request_modes.unwrap_or_default();
+        state.checks = checks.unwrap_or_default();
+        // A manual edit of another table must neither shorten the retention nor lift the quotas.
         state.retention = manifest.extras.retention.clone();
-        let exported = (state.request_modes.clone(), state.checks.clone());
-        if !found.contains(&Some(UNKNOWN)) {
+        state.quotas = manifest.extras.quotas.clone();
+        // RocketMQ always rewrites the offsets, so a mark there shows that only an operator has written.
+        if offsets_at != Some(UNKNOWN) {
             let Extras {
-                quotas,
-                overrides,
-                locks,
-                log_start,
-                request_modes,
-                checks,
-                record_version,
-                ..
+                overrides, locks, log_start, request_modes, checks, record_version, ..
             } = manifest.extras.clone();
             (state.overrides, state.locks, state.log_start) = (overrides, locks, log_start);
-            state.quotas = quotas;
+            let checked = manifest.extras.delays.as_ref();
+            delays = checked.and_then(|text| Delays::from_json(text.as_bytes()).ok()).or(delays);
             state.lost_tails = manifest.extras.lost_tails.clone();
             state.record_version = record_version.unwrap_or(0);
             state.request_modes = request_modes.unwrap_or(state.request_modes);
@@ -184,20 +189,27 @@ impl Source<'_> {
             recorded.extend(manifest_hashes);
         }
         let tier = self.tier(manifest.extras.tier_version, recorded).await?;
-        let has_lost_tier = tier.is_none();
+        let is_incomplete = tier.is_none() || lacks_leases;
         state.tier = tier.unwrap_or_default();
-        let has_stale_exports = exported.0 != state.request_modes || exported.1 != state.checks;
+        let has_delays = delays.is_some();
+        state.delays = delays.unwrap_or_default();
         Ok(Decoded {
             altered: find_altered(&state, recorded),
             state,
             local_commits,
-            leases,
             found,
             manifest,
             manifest_position,
-            has_stale_exports,
             has_delays,
-            has_lost_tier,
+            is_incomplete,
+        })
+    }
+
+    pub(super) async fn read_unmarked(&self) -> Result<Unmarked, StartError> {
+        Ok(Unmarked {
+            request_modes: self.read(MODES_FILE, RequestModes::from_json).await?,
+            checks: self.read(CHECKS_FILE, |text| serde_json::from_slice(text)).await?,
+            delays: self.read(DELAYS_FILE, Delays::from_json).await?,
         })
     }
 
@@ -209,7 +221,7 @@ impl Source<'_> {
     ) -> Result<Option<state::Tier>, StartError> {
         let file = match self {
             Self::Transfer(_) if version_min.is_none() => None,
-            _ => self.read(TIER_FILE, tier_file::decode).await?,
+            _ => self.read(TIER_FILE, decode_mark::<state::Tier>).await?,
         };
         if file.as_ref().map(|it| it.extra.version) < version_min {
             if matches!(self, Self::Disk(_, config) if has_replicas(config)) {
@@ -227,18 +239,25 @@ impl Source<'_> {
         Ok(Some(tier))
     }
 
-    /// Returns the offsets, the replica's own commits, the lease files and the table's position.
+    /// Returns the offsets, the replica's own commits, whether the leases were omitted, and the
+    /// table's position.
     async fn offsets(
         &self,
         recorded: &mut Hashes,
-    ) -> Result<(Offsets, QueueTable, LeaseFiles, Option<u64>), StartError> {
+    ) -> Result<(Offsets, QueueTable, bool, Option<u64>), StartError> {
         let mut hashes = Hashes::new();
         let (offsets, extra, position) =
             self.marked(OFFSETS_FILE, Offsets::from_json, &mut hashes).await?;
         let ExtraOffsets { pending_resets, fences, local, pops, lease_file } = extra;
+        let lacks_leases = lease_file.as_deref() == Some(OMITTED_LEASES);
         let pops = match &lease_file {
+            Some(_) if lacks_leases => {
+                tracing::warn!("config/ lacks the POP leases; their messages are delivered again");
+                hashes.remove("pops");
+                QueueTable::default()
+            }
             None => pops.flatten().unwrap_or_default(),
-            Some(name) => match self.read(name, |text| lease_file::decode(name, text)).await? {
+            Some(name) => match self.read(name, |text| decode_leases(name, text)).await? {
                 Some(pops) => pops,
                 // The table counts as lost, so the log or another replica supplies it.
                 None if matches!(self, Self::Disk(_, config) if has_replicas(config)) => {
@@ -256,8 +275,7 @@ impl Source<'_> {
         recorded.extend(hashes);
         let last_change = position.filter(|at| *at != UNKNOWN).unwrap_or(0);
         let fences = fences.unwrap_or_else(|| Fences::unknown_before(last_change));
-        let leases = LeaseFiles::loaded(lease_file, &pops);
-        Ok((Offsets { pending_resets, pops, fences, ..offsets }, local, leases, position))
+        Ok((Offsets { pending_resets, pops, fences, ..offsets }, local, lacks_leases, position))
     }
 
     /// Returns a table, the extra state in its mark, and its position unless the file is missing.
@@ -274,7 +292,7 @@ impl Source<'_> {
         {
             None => Ok(Default::default()),
             Some((table, Ok(None))) => Ok((table, E::default(), Some(UNKNOWN))),
-            Some((table, Ok(Some(Mark { position, extra, digest })))) => {
+            Some((table, Ok(Some(Mark { position, extra, digest, .. })))) => {
                 recorded.extend(digest);
                 Ok((table, extra, Some(position)))
             }

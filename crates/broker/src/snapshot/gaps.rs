@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use ha::{Election, Ha};
 
+use super::Snapshots;
+use super::received::Received;
 use crate::base::StartError;
-use crate::log::chunks::{self, Received};
 use crate::log::lineage::Gap;
-use crate::log::snapshot::Snapshots;
 
 /// The interval between two checks for a gap, and between two requests for a slave's state.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -33,7 +33,7 @@ pub(crate) async fn resolve_at_start(
     snapshots: &Snapshots,
     accepts_loss: bool,
 ) -> Result<(), StartError> {
-    let gap = snapshots.machine.lineage.lock().gap;
+    let gap = snapshots.machine.lineage().gap;
     let Some(gap) = gap.filter(|_| snapshots.is_leader()) else { return Ok(()) };
     if let Some(ha) = &snapshots.ha {
         if let Some(election) = ha.election() {
@@ -58,7 +58,7 @@ pub(crate) async fn resolve_at_start(
                  delete replication.json to continue with the metadata in the log",
                 snapshots.name
             );
-            let path = snapshots.config().table_dir();
+            let path = snapshots.config().root_path(store::state_files::DIRECTORY);
             return Err(StartError::Disk { path, source: std::io::Error::other(cause) });
         }
     }
@@ -124,17 +124,17 @@ async fn fetch_state(
 ) -> Result<Option<Received>, String> {
     let response = ha.request_state(peer).await.map_err(|error| error.to_string())?;
     let Some((mut reader, common)) = response else { return Ok(None) };
-    let received = chunks::receive(&mut reader).await?;
-    let (store, at) = (&snapshots.store, received.positions());
+    let received = Received::from_chunks(&mut reader).await?;
+    let (store, at) = (&snapshots.store, received.lineage.position);
     // A peer that already follows this leader can apply more records during the request.
-    let is_prefix = at.max() <= common || common > role_start;
-    let is_continued = store.min_offset().0 <= at.min() && is_prefix;
+    let is_prefix = at <= common || common > role_start;
+    let is_continued = store.min_offset().0 <= at && is_prefix;
     if gap != Gap::LostFiles {
-        let has_same_base = received.decoded.manifest.base == snapshots.machine.lineage.lock().base;
+        let has_same_base = received.lineage.base == snapshots.machine.lineage().base;
         if !(is_continued && has_same_base) {
             return Ok(None);
         }
-        if store.quarantined().iter().any(|range| range.to > at.min()) {
+        if store.quarantined().iter().any(|range| range.to > at) {
             return Err("the replica has not applied the range that is corrupt in this log".into());
         }
     } else if !is_continued {
@@ -158,14 +158,15 @@ pub(crate) async fn watch(snapshots: &Snapshots, ha: &Ha) {
 async fn watch_slaves(snapshots: &Snapshots, ha: &Ha) {
     loop {
         snapshots.clock.sleep(RECOVERY_INTERVAL).await;
-        let Some(gap) = snapshots.machine.lineage.lock().gap else { continue };
+        let Some(gap) = snapshots.machine.lineage().gap else { continue };
         match Box::pin(find_better_state(snapshots, ha, gap, snapshots.role_start)).await {
             Ok(Some(_)) => return ha.restart_role(),
             Ok(None) => snapshots.accept_gap(),
             Err(cause) => tracing::error!(
                 cause,
                 "failed to recover the missing metadata changes; start that slave. If it is lost, \
-                 stop this broker and remove the address from \"peers\" in replication.json"
+                 stop this broker and remove the address from \"peers\" in replication.json, \
+                 together with the key \"fileChecksum\""
             ),
         }
     }
@@ -176,7 +177,7 @@ async fn watch_mismatch(snapshots: &Snapshots, ha: &Ha, election: &Election) {
     let mut leaderless_checks = 0;
     loop {
         snapshots.clock.sleep(INTERVAL).await;
-        let gap = snapshots.machine.lineage.lock().gap;
+        let gap = snapshots.machine.lineage().gap;
         if gap != Some(Gap::DigestMismatch) || ha.master_for_clients().is_some() {
             leaderless_checks = 0;
             continue;
@@ -187,7 +188,7 @@ async fn watch_mismatch(snapshots: &Snapshots, ha: &Ha, election: &Election) {
         leaderless_checks += u32::from(leaderless_checks > 0 || others + 1 >= election.majority());
         if leaderless_checks >= DISMISSED_AFTER {
             tracing::warn!("no reachable voter matches the last digest; dismissing the mismatch");
-            snapshots.machine.lineage.lock().gap.take_if(|gap| *gap == Gap::DigestMismatch);
+            snapshots.machine.dismiss_mismatch();
         }
     }
 }

@@ -12,9 +12,9 @@ pub(crate) fn table_version(replica: &Replica, table: Table) -> u64 {
     let machine = &replica.machine;
     match table {
         Table::Topics => machine.topics_changed.reached(),
-        Table::Groups => machine.snapshot().versions.groups,
+        Table::Groups => machine.versions().groups,
         Table::Offsets | Table::Checks => machine.applied.reached() + 1,
-        Table::Delays => machine.snapshot().versions.delays + 1,
+        Table::Delays => machine.versions().delays + 1,
         Table::Deletions => replica.store.deletions_made() + 1,
     }
 }
