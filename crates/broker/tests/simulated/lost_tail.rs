@@ -213,6 +213,7 @@ fn group_without_commits_reconnects_at_its_last_verified_pull() {
         scene.pull(3).await;
         assert_eq!(moved_to(scene.another_client().pull(4).await), Some(3));
         assert_eq!(moved_to(scene.another_client().pull(3).await), None);
+        assert_eq!(moved_to(scene.another_client().pull(2).await), Some(1), "another reader");
     });
 }
 

@@ -130,7 +130,14 @@ impl Rewinds {
         let consumer = self.consumer_key(connection, name, &group);
         let client = self.client_hash(name, connection);
         let first = self.replica.history().first_offset(queue) as i64;
-        let trusted_end = self.trusted_end(&pull.topic, &consumer, loss).max(first);
+        // The processes of a broadcast host do not share their progress.
+        let follows_pulls = consumer == group && self.committed(pull).is_none();
+        let mut trusted_end = self.trusted_end(&pull.topic, &consumer, loss).max(first);
+        if follows_pulls && pull.queue_offset < trusted_end && trusted_end != Progress::UNLIMITED {
+            // This pull does not continue the verified pulls, so it may be from another reader.
+            let without_progress = (String::new(), pull.queue_id);
+            trusted_end = self.recorded_end(&pull.topic, &without_progress).max(first);
+        }
         let is_valid = pull.queue_offset <= trusted_end
             || self.is_verified(connection, client, &consumer, loss)
             || self.is_verified(connection, client, &group, loss)
@@ -144,8 +151,6 @@ impl Rewinds {
             return Some(processed.unwrap_or(trusted_end).clamp(first, trusted_end));
         }
         let now = self.replica.clock.monotonic();
-        // The processes of a broadcast host do not share their progress.
-        let follows_pulls = consumer == group && self.committed(pull).is_none();
         self.update(&pull.topic, consumer, loss, |entry| {
             // The pull's commit was queued before its connection was verified.
             if let Some(offset) = commit {
