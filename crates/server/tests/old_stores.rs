@@ -131,6 +131,7 @@ impl Cluster {
     }
 
     /// Starts a broker for each store name and extra settings, and waits until all have registered.
+    /// The broker of a crashed store also crashes during its migration.
     fn start(dir: &Path, brokers: &[(&str, Vec<String>)]) -> Self {
         let namesrv = free_address();
         let data = |name: &str| format!("--data={}", dir.join(name).display());
@@ -143,6 +144,9 @@ impl Cluster {
             let mut arguments = vec!["broker", "-n", &cluster.namesrv, "--listen", &listen, &data];
             let settings = SETTINGS.into_iter().chain(extra.iter().map(String::as_str));
             arguments.extend(settings.flat_map(|setting| ["--set", setting]));
+            if dir.join(store).join("abort").exists() {
+                interrupt_migration(&dir.join(store), &arguments);
+            }
             cluster.servers.push(Process::spawn(&arguments, Stdio::null()));
         }
         wait_for("a leader and all followers to register", || {
@@ -187,6 +191,25 @@ impl Cluster {
             let pid = server.0.id().to_string();
             assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
             assert!(server.succeeds("a graceful shutdown"));
+        }
+    }
+}
+
+/// Kills a broker at each stage of its store's migration: the first part, the manifest and the first export.
+fn interrupt_migration(store: &Path, arguments: &[&str]) {
+    let has_part = || fs::read_dir(store.join("state")).is_ok_and(|files| files.count() > 0);
+    let has_manifest = || store.join("state/manifest").exists();
+    let has_export = || {
+        let text = fs::read_to_string(store.join("config/topics.json"));
+        text.is_ok_and(|text| text.contains("generation"))
+    };
+    for is_reached in [&has_part as &dyn Fn() -> bool, &has_manifest, &has_export] {
+        let mut broker = Process::spawn(arguments, Stdio::null());
+        let start = Instant::now();
+        while !is_reached() {
+            assert_eq!(broker.0.try_wait().unwrap(), None, "the broker exited during the migration");
+            assert!(start.elapsed() < TIMEOUT, "timed out waiting for the migration");
+            std::thread::sleep(Duration::from_micros(200));
         }
     }
 }

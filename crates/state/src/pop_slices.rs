@@ -67,13 +67,8 @@ pub fn from_json(text: &[u8]) -> serde_json::Result<QueueTable<PopState>> {
     Ok(pops)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Lease, queue_key};
-
     /// Encodes `pops` lazily, as the lines of a JSON object with an array of slices.
-    fn json_fragments(
+    pub fn json_fragments(
         pops: &QueueTable<PopState>,
         leases_max: usize,
     ) -> Box<dyn Iterator<Item = Vec<u8>> + Send> {
@@ -83,6 +78,11 @@ mod tests {
         let lines = encode(pops, leases_max).enumerate().map(line);
         Box::new([HEAD.to_vec()].into_iter().chain(lines).chain([b"\n]}".to_vec()]))
     }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Lease, queue_key};
 
     #[test]
     fn slices_and_fragments_rebuild_the_table() {

@@ -13,7 +13,7 @@ use crate::cold::STEP_MIN;
 use crate::commit_log::{CommitLog, check_stored};
 use crate::consume_queue::{Entry, Queue, QueueHandle};
 use crate::layout::ENTRY_LEN;
-use crate::rebuild_entry::rebuild_entry;
+use crate::rebuild_entry::{rebuild_entry, verified_tags_code};
 use crate::segment_set::Segment;
 use crate::verify::{VerifyError, verify_records};
 
@@ -26,6 +26,9 @@ pub const BYTES_MAX: u64 = 256 << 10;
 pub const COUNT_MAX: u64 = 32;
 /// The number of runs that are loading into the CPU cache while one run is verified.
 const PREFETCHED_RUNS: usize = 4;
+
+/// The number of rejected entries that one scan verifies. It bounds the cost for topics with many tags.
+const VERIFIED_CODES_MAX: u32 = 16;
 
 /// A request to read messages from a queue.
 pub struct GetRequest<'a> {
@@ -349,6 +352,10 @@ struct Batch<'a> {
     runs: Vec<Run>,
     /// The length of each record in `runs`, according to its queue entry.
     lens: Vec<u32>,
+    /// The log offset from which this process has recently appended the records.
+    recent_from: u64,
+    verified_codes: u32,
+    topic_hash: Option<i32>,
 }
 
 impl<'a> Batch<'a> {
@@ -376,6 +383,7 @@ impl<'a> Batch<'a> {
             segments: Vec::new(),
             runs: Vec::new(),
             lens: Vec::new(),
+recent_from: log.recent().start, verified_codes: 0, topic_hash: None,
         }
     }
 
@@ -419,7 +427,9 @@ impl<'a> Batch<'a> {
                     break;
                 }
             } else if let Some(entry) = entry {
-                if (self.request.filter)(entry.tags_code) && !self.offer(&entry, next).await? {
+                let is_match = (self.request.filter)(entry.tags_code)
+                    || self.doubts_code(&entry) && Box::pin(self.is_hidden_match(&entry, next)).await?;
+                if is_match && !self.offer(&entry, next).await? {
                     break;
                 }
             } else {
@@ -429,6 +439,30 @@ impl<'a> Batch<'a> {
             next += 1;
         }
         Ok(next)
+    }
+
+    /// Returns true if the tags code of a rejected entry may come from the device, and is unconfirmed.
+    fn doubts_code(&mut self, entry: &Entry) -> bool {
+        if entry.physical >= self.recent_from || self.verified_codes == VERIFIED_CODES_MAX {
+            return false;
+        }
+        let topic_hash = self.topic_hash();
+        !self.log.tag_codes.is_confirmed(topic_hash, entry.tags_code)
+    }
+
+    fn topic_hash(&mut self) -> i32 {
+        *self.topic_hash.get_or_insert_with(|| message::java_hash(self.request.queue.topic()))
+    }
+
+    /// Returns true if the filter rejected the entry only because its tags code is corrupt.
+    async fn is_hidden_match(&mut self, entry: &Entry, queue_offset: u64) -> io::Result<bool> {
+        self.verified_codes += 1;
+        let queue = self.request.queue.queue();
+        let Some(code) = verified_tags_code(self.log, queue, queue_offset, entry).await? else {
+            return Ok(false);
+        };
+        self.log.tag_codes.confirm(self.topic_hash(), code);
+        Ok((self.request.filter)(code))
     }
 
     /// Adds the record of `entry` to the batch if it passes the filter. Returns false if the scan

@@ -61,6 +61,7 @@ mod segment_set;
 mod set_aside;
 pub mod state_files;
 mod store;
+mod tag_codes;
 mod verify;
 
 pub use assertion::abort;

@@ -7,7 +7,7 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
-use message::record::View;
+use message::record::{Checksum, View};
 use message::{property, tags_code_of, topic};
 
 use crate::commit_log::{BadRecord, CommitLog, Walk, valid_record_at};
@@ -50,8 +50,7 @@ pub(crate) async fn rebuild_entry(
     rewrite_entry(log, queue, &view).await.map(|()| true)
 }
 
-/// Rewrites the durable queue entry of a valid record if the entry is corrupt. Reads cannot detect
-/// a corrupt tags code, which only hides the message from filters.
+/// Rewrites the durable queue entry of a valid record if the entry is corrupt.
 pub(crate) async fn verify_entry(
     log: &CommitLog,
     queue: &Queue,
@@ -74,6 +73,32 @@ pub(crate) async fn verify_entry(
         return Ok(());
     }
     rewrite_entry(log, queue, view).await
+}
+
+/// Returns the tags code of the record to which `entry` points, and rewrites the entry if it has
+/// another code. Returns `None` unless the record's checksum proves the code.
+pub(crate) async fn verified_tags_code(
+    log: &CommitLog,
+    queue: &Queue,
+    queue_offset: u64,
+    entry: &Entry,
+) -> io::Result<Option<i64>> {
+    let Some(segment) = log.segments.find(entry.physical) else { return Ok(None) };
+    let range = entry.physical..entry.end().min(segment.end());
+    if !segment.is_loaded(range.clone()) {
+        log.load(&segment, range).await;
+    }
+    let Ok(record) = valid_record_at(&segment, entry.physical) else { return Ok(None) };
+    let Ok(view) = View::parse(&record) else { return Ok(None) };
+    let tags_code = view.property(property::TAGS).map_or(0, tags_code_of);
+    if tags_code == entry.tags_code {
+        return Ok(Some(tags_code));
+    }
+    if is_light(queue) || !is_of(&view, queue, queue_offset) || view.checksum(&record) != Checksum::Valid {
+        return Ok(None);
+    }
+    verify_entry(log, queue, &view).await?;
+    Ok(Some(tags_code))
 }
 
 async fn rewrite_entry(log: &CommitLog, queue: &Queue, view: &View<'_>) -> io::Result<()> {

@@ -22,7 +22,7 @@ pub enum StartError {
     #[error(transparent)]
     Store(#[from] store::OpenError),
     /// A metadata file or directory cannot be read or written.
-    #[error("{path}: {source}; check the disk and its permissions")]
+    #[error("{path}: {source}{}", disk_advice(source))]
     Disk {
         /// The file or directory.
         path: String,
@@ -45,6 +45,11 @@ pub enum StartError {
         /// The underlying I/O error.
         source: io::Error,
     },
+}
+
+/// Returns the advice for an I/O error. An error about a file's contents has its own advice.
+fn disk_advice(error: &io::Error) -> &'static str {
+    if error.kind() == io::ErrorKind::InvalidData { "" } else { "; check the disk and its permissions" }
 }
 
 impl StartError {

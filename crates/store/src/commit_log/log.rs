@@ -96,6 +96,7 @@ pub(crate) struct CommitLog {
     pub(crate) timings: Timings,
     /// The log start that the minimum offsets of the queues have followed.
     pub(crate) queues_start: Mutex<u64>,
+    pub(crate) tag_codes: crate::tag_codes::TagCodes,
 }
 
 /// The write position of the log, protected by the append lock.
@@ -174,6 +175,7 @@ impl CommitLog {
         let cold = ColdReads::new(clock.clone(), &config, end);
         Self {
             queues_start: Mutex::default(),
+tag_codes: Default::default(),
             disk,
             clock,
             config,

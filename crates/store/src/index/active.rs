@@ -61,7 +61,7 @@ impl Active {
     }
 
     /// Loads a file after a graceful shutdown, trusting its slots. Returns `None` if a slot refers
-    /// to an entry that does not exist.
+    /// to an entry that does not exist, or if the header counts other slots.
     ///
     /// # Errors
     /// Returns an error if the file cannot be read.
@@ -73,6 +73,7 @@ impl Active {
     ) -> io::Result<Option<Self>> {
         let mut active = Self { header, ..Self::new(name, file, shape) };
         let table = active.file.slice(shape.slot_at(0), shape.entry_at(0) - shape.slot_at(0))?;
+let mut used = 0;
         let pages = active.slots.chunks_mut(PAGE_SLOTS as usize);
         for (slots, bytes) in pages.zip(table.chunks(PAGE_LEN)) {
             // Skip pages of zeros, which are the majority unless the file is nearly full.
@@ -85,8 +86,9 @@ impl Active {
             if slots.iter().any(|slot| *slot >= header.count) {
                 return Ok(None);
             }
+            used += slots.iter().filter(|slot| **slot != 0).count();
         }
-        Ok(Some(active))
+        Ok((used == header.slots_used as usize).then_some(active))
     }
 
     /// Loads a file after a crash and rebuilds its slots from the durable entries below

@@ -11,6 +11,7 @@
 //! the log.
 
 mod active;
+mod chain;
 mod collector;
 mod format;
 mod key;

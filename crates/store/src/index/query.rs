@@ -6,8 +6,8 @@ use bytes::Bytes;
 use message::PhysicalOffset;
 use message::record::View;
 
-use super::format::{ENTRY_LEN, Entry, SLOT_LEN};
-use super::key::{has_key, key_hash};
+use super::chain::{self, ChainError};
+use super::key::{has_key, key_hash, keys_of};
 use super::set::{Head, Index};
 use crate::commit_log::CommitLog;
 use crate::error::ReadError;
@@ -111,7 +111,13 @@ async fn look<'a>(
         if lookup.is_over() {
             break;
         }
-        lookup.walk(&head).await?;
+        let source = match lookup.walk(&head).await {
+            Ok(()) => continue,
+            Err(ChainError::Record(error)) => return Err(error),
+            Err(ChainError::Disk(error)) => error,
+            Err(cause) => io::Error::other(index.discard(head.name, &cause).await),
+        };
+        return Err(ReadError::Disk { offset: PhysicalOffset(head.header.begin_physical), source });
     }
     Ok(lookup)
 }
@@ -143,30 +149,21 @@ impl Lookup<'_> {
     }
 
     /// Follows the hash chain in one file.
-    async fn walk(&mut self, head: &Head) -> Result<(), ReadError> {
+    async fn walk(&mut self, head: &Head) -> Result<(), ChainError> {
         let header = &head.header;
         let begin = header.begin_timestamp;
         if self.timed && begin > self.request.end_ms.saturating_add(CLOCK_STEP_MS_MAX) {
             return Ok(());
         }
-        let unreadable = |source| ReadError::Disk { offset: PhysicalOffset(0), source };
-        let mut number = match head.newest {
-            Some(number) => number,
-            None => read_slot(head, self.hash).map_err(unreadable)?,
-        };
-        while number > 0 && number < header.count && !self.is_over() {
+        let mut number = chain::newest(head, self.hash)?;
+        while number > 0 && !self.is_over() {
             self.entries_left -= 1;
-            let entry = read_entry(head, number).map_err(unreadable)?;
-            if entry.hash == self.hash {
-                self.take(entry.physical).await?;
+            let entry = chain::entry(head, self.hash, number)?;
+            if entry.hash == self.hash && !self.take(entry.physical).await? {
+                return Err(ChainError::Corrupt(number));
             }
             let stored = begin.saturating_add(u64::from(entry.seconds) * 1000);
             if self.timed && stored.saturating_add(CLOCK_STEP_MS_MAX) < self.request.begin_ms {
-                break;
-            }
-            // A valid chain always points backwards. Stop at a corrupt link, which could loop
-            // forever.
-            if entry.previous >= number {
                 break;
             }
             number = entry.previous;
@@ -174,39 +171,31 @@ impl Lookup<'_> {
         Ok(())
     }
 
-    /// Adds the record at `physical` to the results if it matches the query.
-    async fn take(&mut self, physical: u64) -> Result<(), ReadError> {
+    /// Adds the record at `physical` to the results if it matches the query. Returns false if the
+    /// log proves that no key with the query's hash is there.
+    async fn take(&mut self, physical: u64) -> Result<bool, ReadError> {
         if self.found.iter().any(|(found, _)| *found == physical) {
-            return Ok(());
+            return Ok(true);
         }
+        let visible = self.log.visible().reached().min(self.log.flushed.reached());
         let record = match referenced_record_at(self.log, PhysicalOffset(physical)).await {
             Err(corrupt @ ReadError::Damaged { .. }) => {
                 self.corrupt.get_or_insert(corrupt);
-                return Ok(());
+                return Ok(true);
             }
             record => record?,
         };
-        let Some(record) = record else { return Ok(()) };
+        let Some(record) = record else {
+            let is_stored = physical < visible && self.log.segments.find(physical).is_some();
+            return Ok(!is_stored || self.log.refusal().is_some());
+        };
+        let Ok(view) = View::parse(&record) else { return Ok(true) };
         let QueryRequest { topic, key, begin_ms, end_ms, .. } = *self.request;
-        let matches = View::parse(&record).is_ok_and(|view| {
-            let time = if self.timed { view.store_timestamp } else { view.born_timestamp };
-            (begin_ms..=end_ms).contains(&time) && has_key(&view, topic, key.as_bytes())
-        });
-        if matches {
+        let time = if self.timed { view.store_timestamp } else { view.born_timestamp };
+        let has_hash = keys_of(&view).any(|key| key_hash(view.topic, key) == self.hash);
+        if (begin_ms..=end_ms).contains(&time) && has_key(&view, topic, key.as_bytes()) {
             self.found.push((physical, record));
         }
-        Ok(())
+        Ok(has_hash)
     }
-}
-
-fn read_slot(head: &Head, hash: u32) -> io::Result<u32> {
-    let at = head.shape.slot_at(head.shape.slot_of(hash));
-    let bytes = head.file.slice(at, SLOT_LEN)?;
-    Ok(bytes.first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes)))
-}
-
-fn read_entry(head: &Head, number: u32) -> io::Result<Entry> {
-    let bytes = head.file.slice(head.shape.entry_at(number), ENTRY_LEN)?;
-    let missing = || io::Error::from(io::ErrorKind::UnexpectedEof);
-    Ok(Entry::decode(bytes.first_chunk().ok_or_else(missing)?))
 }

@@ -64,6 +64,7 @@ pub(super) struct Full {
 
 /// The starting point of a lookup in one file.
 pub(super) struct Head {
+    pub(super) name: u64,
     pub(super) file: SegmentFile,
     pub(super) header: Header,
     pub(super) shape: Shape,
@@ -194,12 +195,28 @@ impl Index {
             let oldest = self.state.lock().oldest_before(min_physical);
             let Some(oldest) = oldest else { return Ok(()) };
             let path = join(&self.directory, &name::text(oldest));
-            self.disk.remove_file(&path).await.map_err(FileError::Change)?;
+            match self.disk.remove_file(&path).await {
+                // A lookup has discarded the file.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed.map_err(FileError::Change)?,
+            }
             let removed = self.state.lock().full.remove(&oldest);
             self.disk.sync_dir(&self.directory).await.map_err(FileError::Sync)?;
             // Close the file outside the lock, because closing it frees its blocks.
             drop(removed);
         }
+    }
+
+    /// Unlinks a corrupt file, so that the next startup rebuilds it. The open file still serves its
+    /// other chains. Returns the error for the lookup.
+    pub(super) async fn discard(&self, name: u64, cause: &(impl std::fmt::Display + Sync)) -> String {
+        let path = join(&self.directory, &name::text(name));
+        let error = format!("{path} is corrupt ({cause}), so restart the broker to rebuild it");
+        if self.disk.remove_file(&path).await.is_ok() {
+            let synced = self.disk.sync_dir(&self.directory).await;
+            tracing::error!(?synced, "failed to look up a key: {error}");
+        }
+        error
     }
 
     /// Returns the log offsets of the unwritten keys with `hash`, newest first. Call this before
@@ -215,12 +232,14 @@ impl Index {
         let Some(shape) = self.shape else { return Vec::new() };
         let state = self.state.lock();
         let active = state.active.iter().map(|active| Head {
+name: active.name,
             file: active.file.clone(),
             header: active.header,
             shape,
             newest: Some(active.newest(hash)),
         });
-        let full = state.full.values().rev().map(|full| Head {
+        let full = state.full.iter().rev().map(|(name, full)| Head {
+name: *name,
             file: full.file.clone(),
             header: full.header,
             shape,

@@ -399,3 +399,64 @@ fn messages_with_thousands_of_keys_are_found_and_do_not_fill_the_memory() {
         assert_eq!(query(&store, "Orders", "1b57").await.len(), 60);
     });
 }
+
+/// Stores 60 messages, changes a file of the stopped store with `damage`, and opens the store again.
+async fn damaged(world: &World, node: &Node, config: &StoreConfig, damage: impl FnOnce(&mut Vec<u8>), directory: &str) -> Store {
+    let store = open(world, node, config.clone()).await.unwrap();
+    for number in 0..60 {
+        put(&store, "T", b"body", &format!("KEYS\x01k{}\x02TAGS\x01Paid", number % 30)).await;
+    }
+    store.shutdown().await.unwrap();
+    let image = world.disk_image(node).cache;
+    let (path, bytes) = image.iter().find(|(path, _)| path.starts_with(directory)).unwrap();
+    let mut bytes = bytes.to_vec();
+    damage(&mut bytes);
+    world.kill(node);
+    fault::lost_files::remove(world, node, |other| other == path);
+    world.lay_file(node, path, &bytes).unwrap();
+    world.restart(node);
+    open(world, node, config.clone()).await.unwrap()
+}
+
+#[test]
+fn corrupt_chain_fails_its_lookup_until_a_restart_rebuilds_the_file() {
+    const ENTRIES: usize = 40 + 5_000 * 4;
+    // The cases are the hash, the log offset and the link of one entry, and then all slots.
+    for field in [Some(3), Some(11), Some(19), None] {
+        let world = World::new(30);
+        let node = world.node("broker");
+        world.block_on(async {
+            let config = StoreConfig { index_slots: 5_000, index_entries: 50, ..small(FlushMode::Sync) };
+            let damage = |bytes: &mut Vec<u8>| match field {
+                Some(at) => bytes[ENTRIES + 35 * 20 + at] ^= 2,
+                None => bytes[512..ENTRIES / 512 * 512].fill(0),
+            };
+            let store = damaged(&world, &node, &config, damage, "store/index/").await;
+            let request = QueryRequest { topic: "T", key: "k4", count_max: 9, begin_ms: 0, end_ms: u64::MAX };
+            let error = store.query(&request).await.expect_err("the chain is corrupt").to_string();
+            assert!(error.contains("restart the broker"), "{field:?}: {error}");
+            store.shutdown().await.unwrap();
+            let store = open(&world, &node, config).await.unwrap();
+            assert_eq!(query(&store, "T", "k4").await.len(), 2, "{field:?}");
+        });
+    }
+}
+
+#[test]
+fn corrupt_tags_code_hides_no_message_from_a_filter() {
+    let world = World::new(31);
+    let node = world.node("broker");
+    world.block_on(async {
+        let config = small(FlushMode::Sync);
+        let store = damaged(&world, &node, &config, |bytes| bytes[39] ^= 4, "store/consumequeue/").await;
+        let request = store::GetRequest {
+            queue: &store.queue("T", 0),
+            from: message::QueueOffset(0),
+            count_max: 3,
+            bytes_max: u64::MAX,
+            filter: &|code| code == message::tags_code_of(b"Paid"),
+        };
+        let result = store.get(&request).await;
+        assert_eq!((result.count, result.next_begin.0), (3, 3));
+    });
+}

@@ -98,7 +98,7 @@ fn has_tiered_messages(what: &str, topics: BTreeSet<String>) -> Failure {
         .because("the store has packs in its bucket, which RocketMQ cannot read")
         .remedy(
             "start the broker, and shorten the retention of the tiered topics or purge them, until \
-             config/tier.json lists no segments",
+             the bucket has no packs",
         );
     let describe = |topic| format!("topic {topic} has messages that are only in the bucket");
     topics.into_iter().map(describe).fold(failure, Failure::because)
