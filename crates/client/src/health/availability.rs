@@ -8,6 +8,9 @@ use super::finding::{Finding, Kind};
 use super::known::KnownBroker;
 use super::survey::{Replica, Survey};
 
+/// The time without election messages after which the link between two running members is blocked.
+const PEER_SILENCE_MAX_MS: u64 = 5_000;
+
 impl Survey {
     /// Returns the problems of availability and placement, with the errors first.
     pub fn findings(&self) -> Vec<Finding> {
@@ -18,7 +21,12 @@ impl Survey {
             findings.extend(missing(broker, leader));
             findings
                 .extend(replicas.iter().filter_map(|it| out_of_sync(it, leader, replicas.len())));
+            findings.extend(blocked_peers(&replicas));
             findings.extend(quorum_in_one_zone(&broker.name, &replicas));
+        }
+        for address in &self.known.unreachable_namesrvs {
+            let detail = "the name server does not respond";
+            findings.push(Finding::new(Kind::NamesrvUnreachable, "", address, detail));
         }
         findings.extend(self.replicas.iter().filter_map(full_disk));
         findings.extend(self.replicas.iter().filter_map(failing_tier));
@@ -95,6 +103,27 @@ fn out_of_sync(replica: &Replica, leader: Option<&Replica>, count: usize) -> Opt
     })
 }
 
+/// Reports the members that receive nothing from another running member. Such a group works until its
+/// leader fails.
+fn blocked_peers(replicas: &[&Replica]) -> Vec<Finding> {
+    let is_settled = |replica: &&Replica| {
+        let uptime_ms = replica.stat("uptimeMillis").and_then(|text| text.parse().ok());
+        uptime_ms > Some(PEER_SILENCE_MAX_MS)
+    };
+    let settled = replicas.iter().copied().filter(is_settled);
+    let running = Vec::from_iter(settled.filter_map(|replica| Some((replica, replica.status.as_ref()?))));
+    let mut findings = Vec::new();
+    for (replica, status) in &running {
+        for peer in status.members.iter().filter(|peer| peer.silent_ms.is_none_or(|ms| ms > PEER_SILENCE_MAX_MS)) {
+            if let Some((sender, _)) = running.iter().find(|(_, other)| other.number == Some(peer.id)) {
+                let detail = format!("the member receives no election messages from {}, which is running", sender.label());
+                findings.push(Finding::new(Kind::PeerUnreachable, &replica.broker, replica.label(), detail));
+            }
+        }
+    }
+    findings
+}
+
 fn full_disk(replica: &Replica) -> Option<Finding> {
     let cause = replica.stat("diskFull")?;
     Some(Finding::new(Kind::DiskFull, &replica.broker, replica.label(), cause))
@@ -110,9 +139,9 @@ fn reported(replica: &Replica) -> impl Iterator<Item = Finding> {
     let field = |index: usize, name: &str| replica.stat(&format!("finding.{index}.{name}"));
     let kinds = (0..).map_while(move |index| Some((index, field(index, "kind")?)));
     kinds.filter_map(move |(index, kind)| {
-        let kind = Kind::ALL.iter().find(|known| known.name() == kind)?;
+        let kind = Kind::from_name(kind)?;
         let name = field(index, "name").unwrap_or(replica.label());
-        let finding = Finding::new(*kind, &replica.broker, name, field(index, "detail")?);
+        let finding = Finding::new(kind, &replica.broker, name, field(index, "detail")?);
         Some(Finding { fix: field(index, "fix").map_or(finding.fix, str::to_owned), ..finding })
     })
 }

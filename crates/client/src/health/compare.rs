@@ -69,6 +69,9 @@ impl Admin {
         let mut report = self.compare(survey).await;
         report.findings.extend(survey.findings());
         report.findings.extend(self.several_masters(survey).await);
+        let (findings, missed) = self.group_findings(survey).await;
+        report.findings.extend(findings);
+        report.missed.extend(missed);
         report.findings.sort();
         report
     }

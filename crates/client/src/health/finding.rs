@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 pub struct Finding {
     /// The type of the problem.
     pub kind: Kind,
-    /// The broker name.
+    /// The broker name. It is empty if the problem concerns only a name server.
     pub broker: String,
     /// The affected broker, replica, account, topic, group, setting, zone or host.
     pub name: String,
@@ -58,6 +58,38 @@ pub enum Kind {
     RetentionPending,
     /// The replicas of one broker name differ in a setting that they must share.
     MembersDiffer,
+    /// A replica's disk has stopped completing writes.
+    DiskStalled,
+    /// A replica's fsyncs have been slow for a while.
+    DiskSlow,
+    /// A running member cannot reach the replication port or the client port of another.
+    PeerUnreachable,
+    /// A name server does not respond, or a replica cannot register with it.
+    NamesrvUnreachable,
+    /// A replica's log has a corrupt range.
+    DataQuarantined,
+    /// A slave without a master has messages that it cannot serve safely.
+    MessagesWithheld,
+    /// An ordered queue waits for a message that its consumer does not complete.
+    QueueBlockedByMessage,
+    /// A concurrent consumer has received a message, but has neither completed nor failed it.
+    ListenerHung,
+    /// No consumer reads a queue that has messages for a group.
+    QueueWithoutOwner,
+    /// A group with consumers is paused, or its topic is not readable.
+    GroupPaused,
+    /// A quota delays a group's reads.
+    GroupThrottled,
+    /// Access control rejects a group's requests.
+    GroupDenied,
+    /// The consumers of a group have different filters or topics.
+    SubscriptionsDiffer,
+    /// Two consumers of a group have one client ID.
+    DuplicateClientId,
+    /// A queue waits for a consumer with another filter.
+    QueueBlockedByFilter,
+    /// A consumer has skipped messages that another consumer of its group subscribes to.
+    MessagesSkipped,
 }
 
 impl Kind {
@@ -81,6 +113,22 @@ impl Kind {
         Self::TierConflict,
         Self::RetentionPending,
         Self::MembersDiffer,
+        Self::DiskStalled,
+        Self::DiskSlow,
+        Self::PeerUnreachable,
+        Self::NamesrvUnreachable,
+        Self::DataQuarantined,
+        Self::MessagesWithheld,
+        Self::QueueBlockedByMessage,
+        Self::ListenerHung,
+        Self::QueueWithoutOwner,
+        Self::GroupPaused,
+        Self::GroupThrottled,
+        Self::GroupDenied,
+        Self::SubscriptionsDiffer,
+        Self::DuplicateClientId,
+        Self::QueueBlockedByFilter,
+        Self::MessagesSkipped,
     ];
 
     /// Returns the stable name, such as `broker-missing`.
@@ -104,13 +152,39 @@ impl Kind {
             Self::TierConflict => "tier-conflict",
             Self::RetentionPending => "retention-pending",
             Self::MembersDiffer => "members-differ",
+            Self::DiskStalled => "disk-stalled",
+            Self::DiskSlow => "disk-slow",
+            Self::PeerUnreachable => "peer-unreachable",
+            Self::NamesrvUnreachable => "namesrv-unreachable",
+            Self::DataQuarantined => "data-quarantined",
+            Self::MessagesWithheld => "messages-withheld",
+            Self::QueueBlockedByMessage => "queue-blocked-by-message",
+            Self::ListenerHung => "listener-hung",
+            Self::QueueWithoutOwner => "queue-without-owner",
+            Self::GroupPaused => "group-paused",
+            Self::GroupThrottled => "group-throttled",
+            Self::GroupDenied => "group-denied",
+            Self::SubscriptionsDiffer => "subscriptions-differ",
+            Self::DuplicateClientId => "duplicate-client-id",
+            Self::QueueBlockedByFilter => "queue-blocked-by-filter",
+            Self::MessagesSkipped => "messages-skipped",
         }
+    }
+
+    /// Returns the kind with this [name](Self::name). A newer broker can report other kinds.
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|kind| kind.name() == name)
+    }
+
+    /// Returns true if [`Finding::name`] is a consumer group whose consumers have the problem.
+    pub fn is_about_consumers(self) -> bool {
+        (Self::QueueBlockedByMessage as u8..=Self::MessagesSkipped as u8).contains(&(self as u8))
     }
 
     /// Returns true for an error, and false for a warning.
     pub fn is_error(self) -> bool {
         self as u8 <= Self::AccountDiffers as u8
-            || matches!(self, Self::SeveralMasters | Self::TierConflict)
+            || matches!(self, Self::SeveralMasters | Self::TierConflict | Self::DiskStalled | Self::MessagesSkipped)
     }
 
     /// Returns `error` or `warning`.
@@ -155,7 +229,6 @@ impl Finding {
             Kind::TierFailing | Kind::TierConflict => {
                 format!("check the bucket, and see `hotfire tier status {broker}`")
             }
-            Kind::DataSetAside | Kind::RetentionPending => format!("see the log of {broker}"),
             Kind::SeveralMasters => {
                 "stop all masters but one, and correct their brokerName or brokerId; if consumers have \
                  used several, run `hotfire group reset` to return them to the time of the mistake".to_owned()
@@ -163,6 +236,10 @@ impl Finding {
             Kind::MembersDiffer => format!("set the same {name} on every replica of {broker}"),
             Kind::QuorumInOneZone => "move voters to other zones, and set zoneName".to_owned(),
             Kind::LeadersUneven => "spread the leaders with preferredLeaderId".to_owned(),
+            Kind::NamesrvUnreachable => "start the name server, or remove it from the address list".to_owned(),
+            Kind::PeerUnreachable => "open the ports in dLegerPeers between all members".to_owned(),
+            // Brokers report the other kinds together with their fix.
+            _ => format!("see the log of {broker}"),
         };
         Self { kind, broker: broker.to_owned(), name: name.to_owned(), detail: detail.into(), fix }
     }

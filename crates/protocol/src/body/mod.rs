@@ -14,6 +14,7 @@ mod consumer_list;
 mod consumer_state;
 mod data_version;
 mod delayed;
+mod diagnosis;
 mod error;
 mod heartbeat;
 mod json;
@@ -21,6 +22,7 @@ mod kv_table;
 mod lock;
 mod offset_table;
 mod pop_progress;
+mod on_mismatch;
 mod quota;
 mod register_broker;
 mod register_broker_zlib;
@@ -73,6 +75,8 @@ pub use offset_table::{
 pub use pop_progress::{
     ConsumerLeases, PopEvent, PopEventKind, PopHistory, PopLag, PopLagList, PopStatus,
 };
+pub use diagnosis::{Diagnosis, FilterUse, GroupDiagnosis, GroupFinding};
+pub use on_mismatch::OnMismatch;
 pub use quota::{Quota, QuotaKind, QuotaList};
 pub use register_broker::RegisterBrokerBody;
 pub use reset_offset::ResetOffsetBody;
