@@ -33,6 +33,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("broker/src/base/table_file.rs", "a corrupt table, which is renamed"),
     ("broker/src/snapshot/compat/export.rs", "imported lease files"),
     ("broker/src/snapshot/generations.rs", "superseded parts of the snapshot"),
+    ("broker/src/services/health/reserve.rs", "the disk reserve, which contains no data"),
     ("broker/src/services/backup/restore.rs", "the restore marker"),
 ];
 

@@ -88,6 +88,8 @@ pub fn broker_config(
         default_topic_queue_nums: number_u32(settings, "defaultTopicQueueNums"),
         permission: number_u32(settings, "brokerPermission"),
         duplicate_window_ms: settings.number("duplicateSendWindow"),
+        consumer_stall_ms: settings.number("consumerStallTime"),
+        queue_lock_lease_ms: settings.number("rocketmq.broker.rebalance.lockMaxLiveTime"),
         reject_transactions: settings.flag("rejectTransactionMessage"),
         transaction_timeout_ms: settings.number("transactionTimeOut"),
         transaction_check_interval_ms: settings.number("transactionCheckInterval").max(1),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use election::commit_point::{may_commit, replicated_offset};
 use protocol::replication::Replica;
@@ -16,6 +17,9 @@ use crate::mode::Mode;
 /// A slave can be in sync only after its lag has once dropped to this many bytes.
 const CAUGHT_UP_LAG_MAX: u64 = 1 << 20;
 
+/// A follower that stores nothing stays in sync for at least this long, because a busy disk has long fsyncs.
+const STALL_TIME_MIN: Duration = Duration::from_secs(5);
+
 struct Follower {
     id: i64,
     address: String,
@@ -24,6 +28,8 @@ struct Follower {
     acked_at: Monotonic,
     /// When the follower started to lag.
     lagging_since: Option<Monotonic>,
+    /// The time since which the follower has lagged without storing anything.
+    stalled_since: Option<Monotonic>,
     has_caught_up: bool,
     /// True if the follower's disk is too full for sends.
     is_full: bool,
@@ -136,6 +142,7 @@ impl Replicas {
             held: 0,
             acked_at,
             lagging_since: Some(acked_at),
+            stalled_since: None,
             has_caught_up: false,
             is_full: false,
         };
@@ -179,6 +186,8 @@ impl Replicas {
                 "the leader counted offset {} for a follower that has stored only {held}",
                 follower.held
             );
+            let is_stalled = held == follower.held && held < self.store.readable().reached();
+            follower.stalled_since = follower.stalled_since.or(Some(now)).filter(|_| is_stalled);
             (follower.appended, follower.held, follower.acked_at) = (appended, held, now);
             follower.is_full = is_full;
             follower.has_caught_up |= end - appended <= CAUGHT_UP_LAG_MAX;
@@ -197,7 +206,10 @@ impl Replicas {
 
     fn is_in_sync(&self, follower: &Follower, now: Monotonic) -> bool {
         let behind = self.store.appended().reached().saturating_sub(follower.appended);
+        let stall_max = self.config.silence_max.max(STALL_TIME_MIN);
+        let is_storing = follower.stalled_since.is_none_or(|since| now.since(since) <= stall_max);
         follower.has_caught_up
+            && is_storing
             && behind <= self.config.behind_max
             && now.since(follower.acked_at) <= self.config.silence_max
     }

@@ -11,7 +11,6 @@ use runtime::Monotonic;
 use web::monitoring::{Monitored, write_sample};
 
 use crate::state::State;
-use crate::table::MASTER_ID;
 
 /// The maximum time after startup for which a name server without registrations is not ready.
 /// Brokers register every 30 s, so a longer absence means that the cluster has no brokers.
@@ -92,7 +91,7 @@ const DENIALS: Metric = Metric {
 const HAS_MASTER: Metric = Metric {
     name: "hotfire_namesrv_has_master",
     labels: &["cluster", "broker"],
-    help: "1 if a known broker name has a registered master or leader, otherwise 0.",
+    help: "1 if a known broker name has a registered master, or a leader with a quorum, otherwise 0.",
 };
 const MISSING_SLAVES: Metric = Metric {
     name: "hotfire_namesrv_missing_slaves",
@@ -149,8 +148,9 @@ impl Monitored for Monitor {
             ([&**cluster, &**name], table.brokers.get(name).map_or(&none, |it| &it.broker_addrs))
         });
         BROKERS.write(&mut page, brokers.clone().map(|(labels, ids)| (labels, ids.len() as u64)));
-        let masters =
-            brokers.clone().map(|(labels, ids)| (labels, ids.contains_key(&MASTER_ID).into()));
+        let masters = brokers
+            .clone()
+            .map(|(labels @ [_, name], _)| (labels, table.has_working_master(name).into()));
         HAS_MASTER.write(&mut page, masters);
         let slaves = brokers.filter_map(|(labels @ [_, name], ids)| {
             let saved = known.get(kv, PAIRS, name).filter(|_| !table.is_group(name))?;

@@ -76,6 +76,7 @@ impl RouteTable {
         let before = self.insert_address(&from);
         let is_first = before.as_ref() != Some(&from.broker_addr);
         if from.broker_id == MASTER_ID {
+            self.remove_slave_topics(&from.broker_name);
             self.write_names.insert(from.broker_name.clone(), from.write_names);
             match from.epoch {
                 Some(epoch) => self.epochs.insert(from.broker_name.clone(), epoch),
@@ -100,10 +101,38 @@ impl RouteTable {
             ha_server_addr: from.ha_server_addr,
             broker_name: from.broker_name.clone(),
             misses_topics: false,
+            lacks_quorum: false,
             is_member: from.write_names > 0,
         };
         self.live.insert(from.broker_addr, live);
         Registered { conflict_with, ..self.master_for(&from.broker_name, from.broker_id) }
+    }
+
+    /// Adds the missing topics of a slave whose master is not registered, so that consumers find it.
+    pub(crate) fn add_slave_topics(
+        &mut self,
+        broker_name: &str,
+        mut topics: BTreeMap<String, TopicConfig>,
+    ) {
+        if !self.brokers.contains_key(broker_name) || self.master_address(broker_name).is_some() {
+            return;
+        }
+        topics.retain(|name, _| {
+            self.topics.get(name).is_none_or(|brokers| !brokers.contains_key(broker_name))
+        });
+        self.insert_topics(broker_name, &topics, |_| true);
+        self.slave_topics.entry(broker_name.to_owned()).or_default().extend(topics.into_keys());
+    }
+
+    /// Removes the topics of a slave before its master registers, because the master may have deleted some.
+    fn remove_slave_topics(&mut self, broker_name: &str) {
+        for name in self.slave_topics.remove(broker_name).unwrap_or_default() {
+            let Some(brokers) = self.topics.get_mut(&name) else { continue };
+            brokers.remove(broker_name);
+            if brokers.is_empty() {
+                self.topics.remove(&name);
+            }
+        }
     }
 
     /// Records the members that a leader reports as unreachable, so that no write name points to

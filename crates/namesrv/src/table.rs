@@ -31,6 +31,10 @@ pub struct RouteTable {
     pub(crate) write_names: BTreeMap<String, usize>,
     /// The ids of the members that the leader cannot reach, for each broker name.
     pub(crate) silent: BTreeMap<String, Vec<i64>>,
+    /// The ids of the members of each replica group, according to its last leader.
+    pub(crate) members: BTreeMap<String, Vec<i64>>,
+    /// The topics of each broker name that only a slave has registered.
+    pub(crate) slave_topics: BTreeMap<String, Vec<String>>,
     /// The master's epoch for each broker name, if the master reported one.
     pub(crate) epochs: BTreeMap<String, u64>,
     /// When a conflict over each broker name and id was last reported.
@@ -56,6 +60,8 @@ pub(crate) struct LiveBroker {
     pub(crate) misses_topics: bool,
     /// True for a member of a replica group, which forwards sends while it is a follower.
     pub(crate) is_member: bool,
+    /// True for a leader that has lost its quorum since it registered.
+    pub(crate) lacks_quorum: bool,
 }
 
 impl RouteTable {
@@ -78,6 +84,18 @@ impl RouteTable {
     pub(crate) fn elected_leader(&self, broker_name: &str) -> Option<String> {
         let address = self.master_address(broker_name)?;
         self.live.get(address)?.is_member.then(|| address.clone())
+    }
+
+    /// Returns true if `broker_name` has a registered master that accepts sends.
+    pub(crate) fn has_working_master(&self, broker_name: &str) -> bool {
+        self.master_address(broker_name)
+            .and_then(|address| self.live.get(address))
+            .is_some_and(|live| !live.lacks_quorum)
+    }
+
+    /// Returns false for a replica that runs although it is not a member of its group.
+    pub(crate) fn is_routed(&self, broker_name: &str, id: i64) -> bool {
+        id == MASTER_ID || self.members.get(broker_name).is_none_or(|ids| ids.contains(&id))
     }
 
     /// Returns true if a registered replica of `broker_name` is a member of a replica group.
@@ -104,6 +122,8 @@ impl RouteTable {
         self.brokers.remove(broker_name);
         self.write_names.remove(broker_name);
         self.silent.remove(broker_name);
+        self.members.remove(broker_name);
+        self.slave_topics.remove(broker_name);
         self.epochs.remove(broker_name);
         self.conflicts_reported.retain(|(name, _), _| name != broker_name);
         self.topics.retain(|_, brokers| {

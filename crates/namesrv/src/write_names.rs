@@ -46,6 +46,10 @@ impl RouteTable {
     pub(crate) fn stable_route(&self, topic: &str) -> Option<TopicRouteData> {
         let mut route = self.route(topic)?;
         for BrokerData { broker_name, broker_addrs, .. } in &mut route.broker_datas {
+            // Clients expect at least one address.
+            if broker_addrs.keys().any(|id| self.is_routed(broker_name, *id)) {
+                broker_addrs.retain(|id, _| self.is_routed(broker_name, *id));
+            }
             if broker_addrs.contains_key(&MASTER_ID) || topic::is_closed_to_producers(topic) {
                 continue;
             }
@@ -89,7 +93,10 @@ impl RouteTable {
         let unreachable = leader.and(self.silent.get(broker_name));
         let can_forward =
             |id: &i64| *id != MASTER_ID && unreachable.is_none_or(|ids| !ids.contains(id));
-        let followers = broker.broker_addrs.iter().filter(|(id, _)| can_forward(id));
+        let followers = broker
+            .broker_addrs
+            .iter()
+            .filter(|(id, _)| can_forward(id) && self.is_routed(broker_name, **id));
         let mut addresses: Vec<&String> = followers.map(|(_, address)| address).collect();
         if addresses.is_empty() {
             addresses.extend(leader);

@@ -60,6 +60,15 @@ impl std::fmt::Display for KnownLog {
 /// The field of `UNREGISTER_BROKER` with which a decommissioned broker removes its saved name.
 pub const DECOMMISSIONED_FIELD: &str = "decommissioned";
 
+/// The field of a leader's registration with the broker IDs of its group. Routes omit all other IDs.
+pub const MEMBERS_FIELD: &str = "memberIds";
+
+/// The field of a slave's registration that offers its topics for the routes until a master registers.
+pub const SERVES_ALONE_FIELD: &str = "servesAlone";
+
+/// The field of QUERY_DATA_VERSION that is `true` while a leader rejects sends for lack of a quorum.
+pub const LACKS_QUORUM_FIELD: &str = "lacksQuorum";
+
 /// Returns the addresses in `saved`, a value of [`PAIRS`], that are not among the `registered`
 /// addresses. Returns none if enough replicas are registered, because a replica can move.
 pub fn missing_replicas<'a>(saved: &'a str, registered: &[&str]) -> Vec<&'a str> {

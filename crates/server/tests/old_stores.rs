@@ -207,7 +207,11 @@ fn interrupt_migration(store: &Path, arguments: &[&str]) {
         let mut broker = Process::spawn(arguments, Stdio::null());
         let start = Instant::now();
         while !is_reached() {
-            assert_eq!(broker.0.try_wait().unwrap(), None, "the broker exited during the migration");
+            assert_eq!(
+                broker.0.try_wait().unwrap(),
+                None,
+                "the broker exited during the migration"
+            );
             assert!(start.elapsed() < TIMEOUT, "timed out waiting for the migration");
             std::thread::sleep(Duration::from_micros(200));
         }

@@ -3,8 +3,8 @@
 use protocol::body::TopicConfig;
 
 use crate::{
-    Change, Delays, Effect, Effects, Groups, LockOwners, LostTails, Offsets, Overrides, Quotas,
-    Record, RequestModes, Retention, Scope, Table, Tier, Topics,
+    Change, Delays, Effect, Effects, Filters, Groups, LockOwners, LostTails, Offsets, Overrides,
+    Quotas, Record, RequestModes, Retention, Scope, Table, Tier, Topics,
 };
 
 /// The replicated state at one position of the log. Cloning it takes constant time.
@@ -25,6 +25,7 @@ pub struct State {
     pub tier: Tier,
     pub lost_tails: LostTails,
     pub retention: Retention,
+    pub filters: Filters,
     /// The log offset before which replicas may delete segments. `None` before the first release.
     pub log_start: Option<u64>,
     /// The highest [`Change::version`] of all applied changes, or 0 if it is the first version.
@@ -106,6 +107,7 @@ impl State {
                 }
                 if to_rest {
                     self.request_modes.forget_group(group);
+                    self.filters.forget_group(group);
                 }
             }
             Change::Commit(_) | Change::Raise(_) | Change::Pop(_) if !to_offsets => {}
@@ -151,6 +153,9 @@ impl State {
             }
             Change::SetRetention(default) => self.retention.default = Some(*default),
             Change::SetHold { key, hold } => self.retention.set_hold(key, *hold),
+            Change::SetFilter { group, topic, filter, is_active } => {
+                self.filters.set(group, topic, filter, *is_active)
+            }
             Change::LostTail(change) => self.lost_tails.apply(change),
             Change::Release { to } => self.log_start = self.log_start.max(Some(*to)),
             Change::DigestRequest | Change::Digest(_) => {}

@@ -146,6 +146,8 @@ pub enum Change {
     SetRetention(DefaultRetention),
     /// Sets or removes the hold of a topic, or a hold with one of the keys in [`Hold`].
     SetHold { key: String, hold: Option<Hold> },
+    /// Adds or removes an active filter of a group whose consumers differ.
+    SetFilter { group: String, topic: String, filter: String, is_active: bool },
 }
 
 impl Change {
@@ -159,7 +161,7 @@ impl Change {
             Self::TierDirectory { .. } | Self::TierAdopt { .. } => 4,
             Self::Override { values, .. } if values.iter().any(Override::uses_acl2) => 3,
             Self::PutQuota(_) | Self::DeleteQuota { .. } => 3,
-            Self::SetRetention(_) | Self::SetHold { .. } => 4,
+            Self::SetRetention(_) | Self::SetHold { .. } | Self::SetFilter { .. } => 4,
             _ => FIRST_VERSION,
         }
     }

@@ -39,6 +39,8 @@ impl State {
         let parts = parts.into_iter().chain((self.tier.position > 0).then_some(tier));
         let retention: (&str, &dyn Fn() -> u64) = ("retention", &|| self.retention.hashed());
         let parts = parts.chain((!self.retention.is_empty()).then_some(retention));
+        let filters: (&str, &dyn Fn() -> u64) = ("filters", &|| self.filters.hashed());
+        let parts = parts.chain((!self.filters.is_empty()).then_some(filters));
         let selected = parts.filter(|(name, _)| includes(name));
         selected.map(|(name, hash)| (name.to_owned(), hash())).collect()
     }

@@ -33,6 +33,14 @@ impl LockOwners {
         queues.iter().for_each(|it| self.owners.insert((group.into(), it.clone()), client.clone()));
     }
 
+    /// Returns the locked queues of one group, with their owners.
+    pub fn of(&self, group: &str) -> impl Iterator<Item = (&LockedQueue, &Arc<str>)> {
+        let later = self.owners.range((group.to_owned(), LockedQueue::default())..);
+        later
+            .take_while(move |((name, _), _)| name == group)
+            .map(|((_, queue), owner)| (queue, owner))
+    }
+
     /// Frees `queues`.
     pub(crate) fn unlock(&mut self, group: &str, queues: &[LockedQueue]) {
         for queue in queues {

@@ -36,6 +36,7 @@ fn visit(state: &mut State, visitor: &mut dyn FnMut(&'static str, &mut dyn Field
         tier,
         lost_tails,
         retention,
+        filters,
         log_start,
         record_version,
     } = state;
@@ -56,6 +57,7 @@ fn visit(state: &mut State, visitor: &mut dyn FnMut(&'static str, &mut dyn Field
     visitor("tier", tier);
     visitor("lostTails", lost_tails);
     visitor("retention", retention);
+    visitor("filters", filters);
     visitor("logStart", log_start);
     visitor("recordVersion", record_version);
 }

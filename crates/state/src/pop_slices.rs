@@ -67,17 +67,17 @@ pub fn from_json(text: &[u8]) -> serde_json::Result<QueueTable<PopState>> {
     Ok(pops)
 }
 
-    /// Encodes `pops` lazily, as the lines of a JSON object with an array of slices.
-    pub fn json_fragments(
-        pops: &QueueTable<PopState>,
-        leases_max: usize,
-    ) -> Box<dyn Iterator<Item = Vec<u8>> + Send> {
-        let line = |(at, slice): (usize, Vec<u8>)| {
-            [if at == 0 { b"\n " } else { b"\n," }, &slice[..]].concat()
-        };
-        let lines = encode(pops, leases_max).enumerate().map(line);
-        Box::new([HEAD.to_vec()].into_iter().chain(lines).chain([b"\n]}".to_vec()]))
-    }
+/// Encodes `pops` lazily, as the lines of a JSON object with an array of slices.
+pub fn json_fragments(
+    pops: &QueueTable<PopState>,
+    leases_max: usize,
+) -> Box<dyn Iterator<Item = Vec<u8>> + Send> {
+    let line = |(at, slice): (usize, Vec<u8>)| {
+        [if at == 0 { b"\n " } else { b"\n," }, &slice[..]].concat()
+    };
+    let lines = encode(pops, leases_max).enumerate().map(line);
+    Box::new([HEAD.to_vec()].into_iter().chain(lines).chain([b"\n]}".to_vec()]))
+}
 
 #[cfg(test)]
 mod tests {

@@ -383,7 +383,9 @@ impl<'a> Batch<'a> {
             segments: Vec::new(),
             runs: Vec::new(),
             lens: Vec::new(),
-recent_from: log.recent().start, verified_codes: 0, topic_hash: None,
+            recent_from: log.recent().start,
+            verified_codes: 0,
+            topic_hash: None,
         }
     }
 
@@ -428,7 +430,8 @@ recent_from: log.recent().start, verified_codes: 0, topic_hash: None,
                 }
             } else if let Some(entry) = entry {
                 let is_match = (self.request.filter)(entry.tags_code)
-                    || self.doubts_code(&entry) && Box::pin(self.is_hidden_match(&entry, next)).await?;
+                    || self.doubts_code(&entry)
+                        && Box::pin(self.is_hidden_match(&entry, next)).await?;
                 if is_match && !self.offer(&entry, next).await? {
                     break;
                 }

@@ -94,7 +94,10 @@ pub(crate) async fn verified_tags_code(
     if tags_code == entry.tags_code {
         return Ok(Some(tags_code));
     }
-    if is_light(queue) || !is_of(&view, queue, queue_offset) || view.checksum(&record) != Checksum::Valid {
+    if is_light(queue)
+        || !is_of(&view, queue, queue_offset)
+        || view.checksum(&record) != Checksum::Valid
+    {
         return Ok(None);
     }
     verify_entry(log, queue, &view).await?;

@@ -49,7 +49,11 @@ pub enum StartError {
 
 /// Returns the advice for an I/O error. An error about a file's contents has its own advice.
 fn disk_advice(error: &io::Error) -> &'static str {
-    if error.kind() == io::ErrorKind::InvalidData { "" } else { "; check the disk and its permissions" }
+    if error.kind() == io::ErrorKind::InvalidData {
+        ""
+    } else {
+        "; check the disk and its permissions"
+    }
 }
 
 impl StartError {

@@ -33,6 +33,9 @@ pub(crate) struct Report {
     pub(crate) id: u64,
     pub(crate) wall_ms: u64,
     pub(crate) file: FileHistory,
+    /// True if the follower fails to connect to the leader's client port.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_leader_blocked: bool,
 }
 
 /// The inputs of one open store.
@@ -43,6 +46,8 @@ pub(crate) struct RetentionInputs {
     pub(crate) opened: Option<Monotonic>,
     /// The wall time at `opened`.
     pub(crate) opened_ms: u64,
+    /// The client address of a leader to which this follower fails to connect.
+    pub(crate) blocked_leader: Option<String>,
     /// When this replica last sent a report.
     pub(crate) reported: Option<Monotonic>,
     /// The latest report of each voter or slave, with its arrival time.

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::body::{SubscriptionGroupConfig, TopicConfig};
+use protocol::body::{OnMismatch, SubscriptionGroupConfig, TopicConfig};
 
 /// Checks an attribute's name and value, and returns a message for the client if they are invalid.
 type Check = fn(&str, &str) -> Result<(), String>;
@@ -105,6 +105,10 @@ fn apply(
 /// Checks that this broker supports the group attribute and its value.
 fn check_group(name: &str, value: &str) -> Result<(), String> {
     reject_lite(name, value)?;
+    if name == OnMismatch::KEY {
+        let known = OnMismatch::from_name(value).map(drop);
+        return known.ok_or_else(|| format!("{name} is {value:?}; it must be keep, wait or skip"));
+    }
     if name != SubscriptionGroupConfig::PRIORITY_FACTOR_KEY {
         return Err(format!("unsupported key: {name}"));
     }

@@ -243,7 +243,7 @@ pub(crate) fn deny(
     request: &RemotingCommand,
     denied: &Denial,
 ) -> Refusal {
-    cx.shared.audit.record_denial(cx.clock.monotonic(), connection.peer_addr(), request, denied);
+    cx.record_denial(connection.peer_addr(), request, denied);
     let refusal = Refusal::new(ResponseCode::NO_PERMISSION, format!("[ACL] {denied}"));
     Refusal { cause: Some(Cause::AccessDenied), ..refusal }
 }

@@ -1,11 +1,15 @@
 //! The services of one replication role, which the handlers call.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
+use acl::Denial;
 use arc_swap::ArcSwap;
+use protocol::RemotingCommand;
 use runtime::Monotonic;
 use runtime::sync::{Mutex, Stop, Watermark, race};
 
+use crate::base::counters::group_events::Hindrance;
 use crate::base::{Limiter, Permit, Refusal};
 use crate::log::applier::Cursor;
 use crate::log::last_run::LastRun;
@@ -17,13 +21,16 @@ use crate::services::consume::Pulls;
 use crate::services::consume::new_groups::NewGroups;
 use crate::services::consume::queue_locks::QueueLocks;
 use crate::services::decommission::Decommission;
+use crate::services::diagnosis::service::Diagnoses;
+use crate::services::foreign::direct::DirectDeliveries;
+use crate::services::health::watch::Health;
 use crate::services::metadata::Tables;
 use crate::services::overrides::reconcile::{Reconciler, WrittenOverrides};
 use crate::services::pop::service::Pops;
 use crate::services::quotas::throttle::Throttle;
 use crate::services::security::access::Access;
 use crate::services::security::accounts;
-use crate::services::security::audit::Audit;
+use crate::services::security::audit::{Audit, consumer_groups};
 use crate::services::send::ordinary::Sends;
 use crate::services::send_back::SendBacks;
 use crate::services::transactions::service::Transactions;
@@ -59,6 +66,7 @@ pub(crate) struct Shared {
     /// The gRPC endpoint. It is set once the endpoint listens.
     pub(crate) grpc: OnceLock<GrpcStatus>,
     pub(crate) startup: Startup,
+    pub(crate) health: Health,
     pub(crate) last_run: LastRun,
 }
 
@@ -91,6 +99,7 @@ pub(crate) struct Leader {
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) pops: Arc<Pops>,
     pub(crate) send_backs: SendBacks,
+    pub(crate) direct: DirectDeliveries,
     pub(crate) queue_locks: Mutex<QueueLocks>,
     pub(crate) decommission: Decommission,
 }
@@ -104,6 +113,7 @@ pub(crate) struct Context {
     pub(crate) tables: Arc<Tables>,
     pub(crate) clients: Arc<ClientRegistry>,
     pub(crate) pulls: Pulls,
+    pub(crate) diagnoses: Diagnoses,
     pub(crate) throttle: Arc<Throttle>,
     pub(crate) registrar: Arc<Registrar>,
     pub(crate) reconciler: Reconciler,
@@ -185,6 +195,29 @@ impl Context {
             () = self.pause.ended() => {}
             () = self.replaced.stopped() => {}
             () = self.stopping.stopped() => {}
+        }
+    }
+
+    /// Logs a denied request, and remembers it for the diagnosis of the consumer's group.
+    pub(crate) fn record_denial(
+        &self,
+        peer: SocketAddr,
+        request: &RemotingCommand,
+        denied: &Denial,
+    ) {
+        let at = self.clock.monotonic();
+        self.shared.audit.record_denial(at, peer, request, denied);
+        for group in
+            consumer_groups(request).into_iter().filter(|group| self.tables.group(group).is_some())
+        {
+            let cause = format!(
+                "access control denies the consumer at {}: {:.300}",
+                peer.ip(),
+                denied.to_string()
+            );
+            self.machine
+                .group_events
+                .update(&group, |events| events.denied = Some(Hindrance { at, cause }));
         }
     }
 

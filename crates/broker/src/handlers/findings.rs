@@ -2,13 +2,14 @@
 
 use crate::base::finding::Finding;
 use crate::handlers::context::Context;
-use crate::services::holds;
+use crate::services::{health, holds};
 
-async fn collect(cx: &Context) -> Vec<Finding> {
+pub(crate) async fn collect(cx: &Context) -> Vec<Finding> {
     let mut findings = Vec::new();
     findings.extend(cx.store.set_aside().into_iter().map(set_aside));
     findings.extend(crate::services::backup::findings::collect(cx));
     findings.extend(holds::findings::collect(cx));
+    findings.extend(health::findings::collect(&cx.shared.health, cx));
     findings
 }
 

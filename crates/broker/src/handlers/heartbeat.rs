@@ -8,9 +8,10 @@ use remoting::Connection;
 
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
-use crate::services::clients::consumers::{Conflict, ConsumeMode, Heartbeat, Subscription};
+use crate::services::clients::consumers::{ConsumeMode, Heartbeat};
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::clients::software::Software;
+use crate::services::clients::subscribers::Subscription;
 use crate::services::subscription::{Filter, TagFilter, check_limits, is_tag_type};
 
 /// The response field that makes a 5.x client resend its subscriptions.
@@ -98,6 +99,8 @@ async fn register(
         return Ok(false);
     };
     cx.tables.retry_topic(&group, consumer.unit_mode).await?;
+    let topics =
+        Vec::from_iter(consumer.subscription_data_set.iter().map(|data| data.topic.clone()));
     let data = consumer.subscription_data_set.into_iter();
     let subscriptions =
         data.map(|data| (data.topic.clone(), subscription(&cx.clients, name, data)));
@@ -117,25 +120,10 @@ async fn register(
     if result.changed {
         cx.notify_changed(name);
     }
-    if let Some(conflict) = result.conflict {
-        warn(name, client, &conflict);
+    for topic in topics {
+        cx.pulls.filters.activate(&group, &topic).await?;
     }
     Ok(result.subscriptions_unknown)
-}
-
-/// Logs a subscription conflict between two consumers of a group.
-fn warn(group: &str, client: &str, conflict: &Conflict) {
-    let nothing = || "nothing".to_owned();
-    tracing::warn!(
-        group,
-        client,
-        other = conflict.other,
-        topic = conflict.topic,
-        wants = conflict.wants.clone().unwrap_or_else(nothing),
-        other_wants = conflict.other_wants.clone().unwrap_or_else(nothing),
-        "consumers in one group have different subscriptions, so each misses messages; use a \
-         separate group for each service"
-    );
 }
 
 /// Builds a subscription from heartbeat data. An unchanged SQL92 expression reuses its compiled

@@ -17,6 +17,7 @@ pub(crate) mod ha_admin;
 pub(crate) mod heartbeat;
 pub(crate) mod loading;
 pub(crate) mod locks;
+mod mixed_pull;
 pub(crate) mod offsets;
 pub(crate) mod overrides;
 pub(crate) mod paging;

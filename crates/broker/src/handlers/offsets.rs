@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use protocol::body::ConsumeFromWhere;
 use protocol::header::{
     COMMIT_DISCARDED_REMARK, QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader,
     UpdateConsumerOffsetRequestHeader,
@@ -71,7 +72,12 @@ async fn starting_offset(
 ) -> Result<Option<i64>, Refusal> {
     let (topic, group) = (&header.topic, &header.consumer_group);
     let skippable = cx.pulls.new_groups.skippable_before(topic, group, cx);
-    let is_exact = header.set_zero_if_not_found == Some(false);
+    // The client searches by time only if the query finds nothing.
+    let start = cx.clients.consumers().consume_mode(group).map(|mode| mode.consume_from_where);
+    let starts_at_time =
+        start == Some(ConsumeFromWhere::Timestamp) && !message::topic::is_retry(topic);
+    let is_exact = starts_at_time || header.set_zero_if_not_found == Some(false);
+    let skippable = if starts_at_time { u64::MAX } else { skippable };
     if is_exact && skippable == u64::MAX {
         return Ok(None);
     }

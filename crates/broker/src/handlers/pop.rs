@@ -18,7 +18,7 @@ use crate::handlers::context::{Context, Leader};
 use crate::services::cluster::forward::{Upstream, forward_long_poll};
 use crate::services::pop::delivery::Found;
 use crate::services::pop::polling::{HOLD_MAX, LongPoll, receive, wait_for_message};
-use crate::services::pop::request::{ORDERED, PopRequest, millis};
+use crate::services::pop::request::{ORDERED, PopRequest, millis, parse_filter};
 use crate::services::quotas::throttle::{Tenant, WaitingRead};
 
 /// The maximum length of the consumer name in a lease, in characters.
@@ -117,8 +117,19 @@ pub(crate) async fn notify(
     let client = request.ext_fields.get(PopMessageRequestHeader::CLIENT_ID);
     let poll =
         LongPoll { connection, client, permit, queue_id: header.queue_id, deadline, revoked: None };
-    let has_msg =
-        wait_for_message(&cx.tables, cx.as_leader().map(|it| &*it.pops), &poll, &header).await?;
+    let kind = request.ext_fields.get("expType");
+    let filter = request
+        .ext_fields
+        .get("exp")
+        .and_then(|exp| parse_filter(&cx.tables, kind, Some(exp)).ok());
+    let has_msg = wait_for_message(
+        &cx.tables,
+        cx.as_leader().map(|it| &*it.pops),
+        &poll,
+        &header,
+        filter.as_ref(),
+    )
+    .await?;
     let response = NotificationResponseHeader { has_msg, polling_full: false };
     Ok(success(request).with_header(&response).into())
 }

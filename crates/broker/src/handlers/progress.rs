@@ -10,8 +10,9 @@ use std::time::Duration;
 use message::MessageQueue;
 use protocol::RemotingCommand;
 use protocol::body::{
-    ConsumeStats, ConsumeStatsList, OffsetWrapper, QueryConsumeTimeSpanBody,
-    QueryCorrectionOffsetBody, QueueTimeSpan, TopicConfig, TopicOffset, TopicStatsTable,
+    ConsumeStats, ConsumeStatsList, Diagnosis, GroupDiagnosis, OffsetWrapper,
+    QueryConsumeTimeSpanBody, QueryCorrectionOffsetBody, QueueTimeSpan, TopicConfig, TopicOffset,
+    TopicStatsTable,
 };
 use protocol::header::{
     GetConsumeStatsInBrokerRequestHeader, GetConsumeStatsRequestHeader,
@@ -27,7 +28,7 @@ use crate::log::history::History;
 use crate::services::consume::positions;
 
 /// How long one request waits for the store times of tiered messages, which are otherwise unknown.
-const TIERED_TIMES_WAIT_MAX: Duration = Duration::from_secs(1);
+pub(crate) const TIERED_TIMES_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Returns the offset range and last update time of each queue of a topic.
 pub(crate) async fn topic(cx: &Context, request: &RemotingCommand) -> HandlerResult {
@@ -53,6 +54,10 @@ pub(crate) async fn topic(cx: &Context, request: &RemotingCommand) -> HandlerRes
 pub(crate) async fn group(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let header: GetConsumeStatsRequestHeader = request.header()?;
     let group = &header.consumer_group;
+    if request.ext_fields.get(Diagnosis::FIELD).is_some() {
+        let diagnosis = cx.diagnoses.of_group(&cx.pulls, &cx.leader()?.pops, group).await;
+        return diagnosed(request, vec![diagnosis]);
+    }
     let mut topics = match header.topic.filter(|topic| !topic.trim().is_empty()) {
         Some(topic) => vec![topic],
         None => cx.state().offsets.topics_of(group),
@@ -72,8 +77,19 @@ pub(crate) async fn group(cx: &Context, request: &RemotingCommand) -> HandlerRes
     Ok(success(request).with_body(all.encode()).into())
 }
 
+fn diagnosed(request: &RemotingCommand, groups: Vec<GroupDiagnosis>) -> HandlerResult {
+    let mut body = Diagnosis::default();
+    body.groups = groups;
+    let mut response = success(request).with_body(body.encode());
+    response.ext_fields.insert(Diagnosis::FIELD, "true");
+    Ok(response.into())
+}
+
 /// Returns the progress of all groups.
 pub(crate) async fn all_groups(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    if request.ext_fields.get(Diagnosis::FIELD).is_some() {
+        return diagnosed(request, cx.diagnoses.of_all(&cx.pulls).await);
+    }
     let header: GetConsumeStatsInBrokerRequestHeader = request.header()?;
     let address = cx.advertised.get().map(ToString::to_string).unwrap_or_default();
     let mut all = ConsumeStatsList { broker_addr: address, ..ConsumeStatsList::default() };
@@ -189,6 +205,10 @@ async fn progress(
     let now = cx.clock.monotonic();
     let consume_tps = cx.statistics.lock().delivered_tps(group, topic, now);
     let mut stats = ConsumeStats { consume_tps, ..ConsumeStats::default() };
+    // Broadcast consumers keep their own offsets, so the broker knows no lag.
+    if cx.clients.consumers().is_broadcasting(group) {
+        return Ok(stats);
+    }
     for id in 0..queues {
         let consumer_offset = unconsumed(cx, group, topic, id).start;
         let mut offset =

@@ -10,6 +10,7 @@ use store::{GetResult, GetStatus, QueueHandle};
 
 use crate::base::{HandlerResult, success};
 use crate::handlers::context::Context;
+use crate::handlers::mixed_pull::Read;
 use crate::services::consume::positions;
 use crate::services::consume::pull::{
     admit, delay_redirect, has_leader, hold, leader_id_in_route, read_or_wait,
@@ -53,7 +54,7 @@ pub(crate) async fn serve(
         let waited_ms = cx.clock.monotonic().since(begun).as_millis() as i64;
         header.suspend_timeout_millis = header.suspend_timeout_millis.saturating_sub(waited_ms);
     }
-    let pull = admit(&cx.pulls, connection, &header).await?;
+    let mut pull = admit(&cx.pulls, connection, &header).await?;
     if let Some(leader) = cx.as_leader() {
         leader.decommission.record_pull(connection.id(), &header);
     }
@@ -64,7 +65,8 @@ pub(crate) async fn serve(
         return Box::pin(rewind(cx, &header, target, request)).await;
     }
     let followed_queue = (!cx.is_leader()).then(|| pull.queue.clone());
-    let (result, code) = read_or_wait(&cx.pulls, connection, &header, pull, &permit).await?;
+    let (mut result, mut code) =
+        read_or_wait(&cx.pulls, connection, &header, &mut pull, &permit).await?;
     // A follower can learn of its leader's lost tail while it holds the pull.
     if let Some(queue) = followed_queue
         && let Some(target) = cx.pulls.rewinds.check_pull(connection, &header, &queue)
@@ -72,6 +74,11 @@ pub(crate) async fn serve(
         return Box::pin(rewind(cx, &header, target, request)).await;
     }
     let tenant = Tenant::of(request, &header.topic, &header.consumer_group);
+    let read = Read { cx, connection, header: &header, permit: &permit, pull: &pull };
+    if !read.is_final(&result) {
+        let omitted = Box::pin(read.complete(&mut result, &mut code)).await?;
+        cx.throttle.charge_read(tenant, omitted);
+    }
     cx.throttle.charge_read(tenant, result.bytes);
     if result.next_begin.0 as i64 != header.queue_offset {
         let key = queue_key(&header.topic, &header.consumer_group, header.queue_id);
@@ -180,6 +187,9 @@ fn redirect_after_reset(
 /// consumer that reads data too old to be in memory is redirected to a slave. A consumer that
 /// reaches a lost message is redirected to the master.
 fn suggested(cx: &Context, header: &PullMessageRequestHeader, result: &GetResult) -> i64 {
+    if result.status == GetStatus::MessageWasRemoving && !cx.is_leader() {
+        return leader_id_in_route(&cx.pulls, header);
+    }
     if !cx.config().slave_read || result.status == GetStatus::MessageWasRemoving {
         return 0;
     }

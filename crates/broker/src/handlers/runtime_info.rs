@@ -31,6 +31,7 @@ pub(crate) async fn runtime_stats(cx: &Context) -> BTreeMap<String, String> {
     // If the disk space is unknown, its values are empty.
     let space = store.disk_space().ok().filter(|space| space.total > 0);
     let pending = cx.as_leader().and_then(|leader| leader.transactions.pending_count());
+    let groups_with_findings = cx.diagnoses.findings.lock().len();
     let stats = [
         ("brokerVersionDesc", format!("hotfire {}", env!("CARGO_PKG_VERSION"))),
         ("brokerVersion", protocol::VERSION.to_string()),
@@ -43,6 +44,8 @@ pub(crate) async fn runtime_stats(cx: &Context) -> BTreeMap<String, String> {
         ("commitLogDirCapacity", space.map_or_else(String::new, capacity)),
         ("commitLogDiskRatio", space.map_or_else(String::new, ratio)),
         ("consumeQueueDiskRatio", space.map_or_else(String::new, ratio)),
+        ("uptimeMillis", cx.clock.monotonic().since(cx.shared.startup.at).as_millis().to_string()),
+        (protocol::body::Diagnosis::STATISTIC, groups_with_findings.to_string()),
         ("diskFull", store.disk_full().unwrap_or_default().to_owned()),
         ("storePoisoned", store.poisoned().map_or(String::new(), |closed| closed.to_string())),
         ("sendThreadPoolQueueSize", cx.shared.send_limiter.in_use().to_string()),

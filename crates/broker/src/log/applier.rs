@@ -22,7 +22,7 @@ pub(crate) const BUGGIFIED_DELAY: Duration = Duration::from_millis(20);
 
 /// The progress of a replica in applying its log. The lock on it excludes concurrent changes.
 pub(crate) struct Cursor {
-    reader: StateReader,
+    pub(crate) reader: StateReader,
     /// The effects of applied records that have not been performed yet.
     effects: Cleanup,
     /// The log offset from which the store's list of deleted queues can be compared with the state.

@@ -9,6 +9,7 @@ use runtime::sync::{Mutex, Stop, Watermark};
 use state::{Change, Effect, Effects, Hold, QueueTable, Record, State, UNKNOWN, queue_key};
 use store::QueueStarts;
 
+use crate::base::counters::group_events::GroupEvents;
 use crate::base::retention_inputs::RetentionInputs;
 use crate::base::trusted_time::TrustedTime;
 use crate::log::checks::check_effect;
@@ -87,6 +88,7 @@ pub(crate) struct Machine {
     /// The time for expiry. Followers sample it too, because they can become the leader.
     pub(crate) trusted_time: TrustedTime,
     pub(crate) retention_inputs: Mutex<RetentionInputs>,
+    pub(crate) group_events: GroupEvents,
     /// Serializes a leader's changes of retention times and holds.
     pub(crate) retention_changes: tokio::sync::Mutex<()>,
 }
@@ -217,7 +219,12 @@ impl Machine {
                 Effect::TopicDeleted(topic) => out.deleted_topics.push(topic.to_owned()),
                 Effect::GroupDeleted(group) => out.deleted_groups.push(group.to_owned()),
                 Effect::Committed(key, offset) => local.confirm(&key, offset),
-                Effect::ResetStarted(key, offset) => local.reset(key, offset),
+                Effect::ResetStarted(key, offset) => {
+                    if let Some((topic, group)) = key.0.split_once('@') {
+                        self.group_events.reset(group, &(topic.to_owned(), key.1 as u32));
+                    }
+                    local.reset(key, offset)
+                }
                 Effect::ResetEnded(key) => _ = local.redirected.remove(&key),
                 Effect::OffsetsDeleted(scope) => local.delete(scope),
             }

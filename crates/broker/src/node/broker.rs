@@ -570,6 +570,7 @@ async fn open_shared(
     };
     retention::rules::enable(&replica).await;
     Ok(Shared {
+        health: Default::default(),
         latest: Arc::new(ArcSwap::from_pointee(replica)),
         cursor,
         saved: Arc::new(saved.into()),

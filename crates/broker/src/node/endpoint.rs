@@ -87,7 +87,7 @@ impl<A: Fn(Stream, &Tasks) + Send + Sync + 'static> Host for BrokerHost<A> {
     }
 
     fn is_ready(&self) -> bool {
-        web::monitoring::Monitored::not_ready_reason(&*self.service).is_none()
+        self.service.serves_grpc()
     }
 
     fn body_len_max(&self) -> usize {
@@ -95,8 +95,7 @@ impl<A: Fn(Stream, &Tasks) + Send + Sync + 'static> Host for BrokerHost<A> {
     }
 
     fn record_denial(&self, peer: SocketAddr, request: &RemotingCommand, denied: &Denial) {
-        let cx = self.service.context();
-        cx.shared.audit.record_denial(cx.clock.monotonic(), peer, request, denied);
+        self.service.context().record_denial(peer, request, denied);
     }
 
     fn record_call(&self, method: Method, status: &'static str, took: Duration) {

@@ -307,3 +307,13 @@ pub(crate) async fn scrub_log(cx: Arc<Context>) {
         cx.store.keep_scrubbing(Duration::from_millis(interval_ms), rate, &cx.draining).await;
     }
 }
+
+/// Samples this replica's health until the role ends.
+pub(crate) async fn watch_health(cx: Arc<Context>, net: runtime::Net) {
+    cx.shared.health.keep_watching(&cx.registrar, &net).await;
+}
+
+/// Samples the progress of the consumer groups until the role ends.
+pub(crate) async fn sample_groups(cx: Arc<Context>) {
+    cx.diagnoses.keep_sampling(&cx.pulls).await;
+}

@@ -45,6 +45,7 @@ pub(crate) async fn start_election(
 ) -> Result<Option<Election>, StartError> {
     known_logs::refuse_foreign_store(runtime, config).await?;
     let Some(peers) = &config.peers else { return Ok(None) };
+    crate::services::health::reserve::release_at_startup(&runtime.disk, config).await;
     create_root(runtime, config).await?;
     let listen = config.ha_listen.clone().unwrap_or_default();
     let election = ElectionConfig {

@@ -29,16 +29,17 @@ use crate::services::cluster::forward::Upstream;
 use crate::services::cluster::name_servers::NameServers;
 use crate::services::cluster::registration::Registrar;
 use crate::services::consume::Pulls;
+use crate::services::consume::active_filters::ActiveFilters;
 use crate::services::consume::queue_locks::QueueLocks;
 use crate::services::consume::rewinds::Rewinds;
 use crate::services::decommission::Decommission;
+use crate::services::foreign::direct::DirectDeliveries;
 use crate::services::metadata::Tables;
 use crate::services::overrides::reconcile::Reconciler;
 use crate::services::overrides::update::{self, Settings};
 use crate::services::pop::service::Pops;
 use crate::services::pop::table::PopTable;
 use crate::services::quotas::throttle::Throttle;
-use crate::services::retention::yield_to_free_space;
 use crate::services::send::ordinary::Sends;
 use crate::services::send_back::SendBacks;
 use crate::services::send_back::recent::RecentSendBacks;
@@ -168,7 +169,10 @@ impl RunningRole {
         jobs.push(tasks.spawn("broker.offsets", jobs::write_snapshots(cx.clone())));
         jobs.push(tasks.spawn("broker.verify", jobs::verify_state(cx.clone())));
         jobs.push(tasks.spawn("broker.expiry", jobs::expire_clients(cx.clone())));
-        jobs.push(tasks.spawn("broker.disk_space", yield_to_free_space(Replica::clone(cx))));
+        jobs.push(
+            tasks.spawn("broker.health", jobs::watch_health(cx.clone(), runtime.net.clone())),
+        );
+        jobs.push(tasks.spawn("broker.diagnosis", jobs::sample_groups(cx.clone())));
         jobs.push(tasks.spawn("broker.file_history", file_history::save(Replica::clone(cx))));
         jobs.push(tasks.spawn("broker.scrub", jobs::scrub_log(cx.clone())));
         jobs.push(tasks.spawn("broker.statistics", jobs::sample_statistics(cx.clone())));
@@ -270,10 +274,11 @@ async fn new_context(
         case_check: runtime.disk.ignores_case().then(Default::default),
     });
     let throttle = Arc::new(Throttle::new(replica.clone()));
+    let filters = Arc::new(ActiveFilters::new(tables.clone(), shared.clients.clone()));
     let active = match tables.log.clone() {
-        Some(log) => {
-            ActiveRole::Leader(Arc::new(new_leader(shared, &tables, &throttle, log).await?))
-        }
+        Some(log) => ActiveRole::Leader(Arc::new(
+            new_leader(runtime, shared, &tables, &throttle, &filters, log).await?,
+        )),
         None => ActiveRole::Follower(replica.config().peers.is_some().then(|| {
             let (latest, send_limiter) = (shared.latest.clone(), shared.send_limiter.clone());
             Arc::new(Upstream { replica: replica.clone(), latest, send_limiter })
@@ -289,7 +294,14 @@ async fn new_context(
     Ok(Context {
         shared: shared.clone(),
         active,
-        pulls: Pulls { tables: tables.clone(), clients: clients.clone(), new_groups, rewinds },
+        pulls: Pulls {
+            tables: tables.clone(),
+            clients: clients.clone(),
+            new_groups,
+            rewinds,
+            filters,
+        },
+        diagnoses: Default::default(),
         tables,
         clients,
         throttle,
@@ -302,9 +314,11 @@ async fn new_context(
 }
 
 async fn new_leader(
+    runtime: &Runtime,
     shared: &Shared,
     tables: &Arc<Tables>,
     throttle: &Arc<Throttle>,
+    filters: &Arc<ActiveFilters>,
     log: Arc<StateLog>,
 ) -> Result<Leader, StartError> {
     let (window, mut deduplicator) =
@@ -326,6 +340,7 @@ async fn new_leader(
         writer: writer(),
         new_groups: shared.new_groups.clone(),
         history: Default::default(),
+        filters: filters.clone(),
         expiring: Default::default(),
         table: PopTable::new(log.machine.clone()),
         leader_since: log.clock.monotonic(),
@@ -350,6 +365,7 @@ async fn new_leader(
         transactions,
         pops,
         send_backs,
+        direct: DirectDeliveries::new(runtime.tasks.clone(), shared.access.clone()),
         queue_locks,
         decommission,
     })

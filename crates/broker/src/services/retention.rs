@@ -19,8 +19,6 @@ use crate::services::transactions::set_aside::set_aside_before;
 
 /// How long forced deletion waits for a voter with more disk space to take over.
 const HANDOVER_WAIT_MAX: Duration = Duration::from_secs(30);
-/// The interval at which a member compares its disk usage with that of the other voters.
-const COMPARE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Performs the steps that precede the deletion of a segment.
 pub(crate) struct Retention {
@@ -157,19 +155,9 @@ impl RetentionLeader for Retention {
     }
 }
 
-/// Keeps the leadership of a replica group away from a nearly full disk and from a replica without
-/// the tier, until the role ends.
-pub(crate) async fn yield_to_free_space(replica: Replica) {
-    let Some(ha) = replica.ha.as_ref().filter(|ha| ha.election().is_some()) else { return };
-    while replica.sleep(COMPARE_INTERVAL).await {
-        let lacks_tier = replica.missing_tier_url().is_some();
-        ha.set_prefers_to_follow(lacks_tier || prefers_to_follow(&replica));
-    }
-}
-
 /// Returns true if this replica lacks disk space and a whole voter does not. The threshold is lower
 /// for a follower, so that the leadership does not move back and forth.
-fn prefers_to_follow(replica: &Replica) -> bool {
+pub(crate) fn lacks_space_to_lead(replica: &Replica) -> bool {
     let lacks_space = match replica.is_leader() {
         true => replica.store.is_under_disk_pressure(),
         false => replica.config().store.retention.forcible && !replica.store.has_spare_space(),

@@ -17,7 +17,22 @@ pub(crate) enum Filter {
     /// Selects messages by tag.
     Tags(TagFilter),
     /// Selects messages by an SQL92 expression on their properties.
-    Properties(Arc<Expression>),
+    Properties(Arc<Sql>),
+    /// Selects the messages that any active filter of a mixed group matches.
+    Any(Arc<[Filter]>),
+}
+
+/// An SQL92 expression with its source. Expressions that differ only in spacing are equal.
+#[derive(Debug)]
+pub(crate) struct Sql {
+    pub(crate) expression: Expression,
+    text: String,
+}
+
+impl PartialEq for Sql {
+    fn eq(&self, other: &Self) -> bool {
+        self.expression == other.expression
+    }
 }
 
 impl Filter {
@@ -30,7 +45,10 @@ impl Filter {
                 .map(Self::Tags)
                 .map_err(|_| parse_failed("parse the consumer's subscription failed".to_owned())),
             Some(SubscriptionData::SQL92) => match Expression::parse(expression) {
-                Ok(condition) => Ok(Self::Properties(Arc::new(condition))),
+                Ok(condition) => Ok(Self::Properties(Arc::new(Sql {
+                    expression: condition,
+                    text: expression.to_owned(),
+                }))),
                 Err(error) => Err(parse_failed(format!("invalid SQL92 expression {error}"))),
             },
             kind => Err(unsupported(kind.unwrap_or_default())),
@@ -42,6 +60,50 @@ impl Filter {
         match self {
             Self::Tags(tags) => tags.matches_code(tags_code),
             Self::Properties(_) => true,
+            Self::Any(all) => all.iter().any(|filter| filter.matches_code(tags_code)),
+        }
+    }
+
+    /// Returns the form in which the replicated state stores a consumer's filter.
+    pub(crate) fn encode(&self) -> String {
+        let text = self.to_string();
+        match self {
+            Self::Tags(own @ TagFilter::Tags { codes, .. })
+                if TagFilter::parse(&text).as_ref() != Ok(own) =>
+            {
+                format!("CODES:{}", serde_json::json!(**codes))
+            }
+            Self::Properties(_) => format!("SQL92:{text}"),
+            _ => format!("TAG:{text}"),
+        }
+    }
+
+    /// Parses the result of [`Filter::encode`].
+    pub(crate) fn decode(stored: &str) -> Option<Self> {
+        match stored.split_once(':')? {
+            ("CODES", list) => {
+                let codes = Arc::new(serde_json::from_str(list).ok()?);
+                Some(Self::Tags(TagFilter::Tags { codes, tags: Arc::default() }))
+            }
+            (kind, expression) => Self::parse(Some(kind), expression).ok(),
+        }
+    }
+}
+
+impl std::fmt::Display for Filter {
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Tags(TagFilter::All) => to.write_str("*"),
+            Self::Tags(TagFilter::Tags { codes, tags }) if tags.is_empty() => {
+                write!(to, "tag codes {codes:?}")
+            }
+            Self::Tags(TagFilter::Tags { tags, .. }) => {
+                to.write_str(&Vec::from_iter(tags.iter().map(String::as_str)).join("||"))
+            }
+            Self::Properties(sql) => to.write_str(&sql.text),
+            Self::Any(all) => {
+                to.write_str(&Vec::from_iter(all.iter().map(Self::to_string)).join(", "))
+            }
         }
     }
 }
@@ -113,7 +175,11 @@ impl TagFilter {
             return Self::All;
         }
         let of_tags: BTreeSet<i32> = tags.iter().map(|tag| message::java_hash(tag)).collect();
-        let tags = if of_tags == codes { tags } else { BTreeSet::new() };
+        let is_plain = |tag: &String| {
+            !tag.is_empty() && tag != "*" && tag.trim() == tag && !tag.contains("||")
+        };
+        let tags =
+            if of_tags == codes && tags.iter().all(is_plain) { tags } else { BTreeSet::new() };
         Self::Tags { codes: codes.into(), tags: tags.into() }
     }
 

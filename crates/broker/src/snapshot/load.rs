@@ -179,7 +179,10 @@ async fn replace_lost(
 }
 
 fn unusable(config: &BrokerConfig, cause: String) -> StartError {
-    StartError::Disk { path: config.root_path(DIRECTORY), source: io::Error::new(ErrorKind::InvalidData, cause) }
+    StartError::Disk {
+        path: config.root_path(DIRECTORY),
+        source: io::Error::new(ErrorKind::InvalidData, cause),
+    }
 }
 
 /// Moves the evidence that `expired.json` was lost from that file to the snapshot.

@@ -119,6 +119,11 @@ async fn consume(member: &Member, request: &RemotingCommand) -> Result<Bytes, St
     let broker = header.broker_name.unwrap_or_default();
     let (topic, id) = (messages[0].message.topic.clone(), messages[0].queue_id);
     let queue = MessageQueue::new(topic, broker, id);
+    if let Some(origin) = messages[0].message.properties.get(message::property::RETRY_TOPIC)
+        && message::topic::is_retry(&queue.topic)
+    {
+        messages[0].message.topic = origin.to_owned();
+    }
     let failures = messages[0].reconsume_times;
     let clock = &member.client.0.clock;
     let began = clock.monotonic();

@@ -111,13 +111,28 @@ fn blocked_peers(replicas: &[&Replica]) -> Vec<Finding> {
         uptime_ms > Some(PEER_SILENCE_MAX_MS)
     };
     let settled = replicas.iter().copied().filter(is_settled);
-    let running = Vec::from_iter(settled.filter_map(|replica| Some((replica, replica.status.as_ref()?))));
+    let running =
+        Vec::from_iter(settled.filter_map(|replica| Some((replica, replica.status.as_ref()?))));
     let mut findings = Vec::new();
     for (replica, status) in &running {
-        for peer in status.members.iter().filter(|peer| peer.silent_ms.is_none_or(|ms| ms > PEER_SILENCE_MAX_MS)) {
-            if let Some((sender, _)) = running.iter().find(|(_, other)| other.number == Some(peer.id)) {
-                let detail = format!("the member receives no election messages from {}, which is running", sender.label());
-                findings.push(Finding::new(Kind::PeerUnreachable, &replica.broker, replica.label(), detail));
+        for peer in status
+            .members
+            .iter()
+            .filter(|peer| peer.silent_ms.is_none_or(|ms| ms > PEER_SILENCE_MAX_MS))
+        {
+            if let Some((sender, _)) =
+                running.iter().find(|(_, other)| other.number == Some(peer.id))
+            {
+                let detail = format!(
+                    "the member receives no election messages from {}, which is running",
+                    sender.label()
+                );
+                findings.push(Finding::new(
+                    Kind::PeerUnreachable,
+                    &replica.broker,
+                    replica.label(),
+                    detail,
+                ));
             }
         }
     }

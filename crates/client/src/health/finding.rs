@@ -184,7 +184,13 @@ impl Kind {
     /// Returns true for an error, and false for a warning.
     pub fn is_error(self) -> bool {
         self as u8 <= Self::AccountDiffers as u8
-            || matches!(self, Self::SeveralMasters | Self::TierConflict | Self::DiskStalled | Self::MessagesSkipped)
+            || matches!(
+                self,
+                Self::SeveralMasters
+                    | Self::TierConflict
+                    | Self::DiskStalled
+                    | Self::MessagesSkipped
+            )
     }
 
     /// Returns `error` or `warning`.

@@ -57,6 +57,10 @@ pub(crate) const KEYS: &[Key] = &[
     Key::number("flushConsumerOffsetInterval", "5000").supported(),
     Key::number("flushConsumerOffsetHistoryInterval", "60000"),
     Key::number("duplicateSendWindow", "0").supported(),
+    Key::number("consumerStallTime", "60000").within(1_000, 86_400_000).supported(),
+    Key::number("rocketmq.broker.rebalance.lockMaxLiveTime", "60000")
+        .within(30_000, 3_600_000)
+        .supported(),
     Key::flag("rejectTransactionMessage", "false").supported(),
     Key::number("filterServerNums", "0").not_applicable(),
     Key::flag("longPollingEnable", "true").supported(),

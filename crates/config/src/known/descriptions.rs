@@ -135,6 +135,16 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "Deduplication window, in milliseconds. A message that is resent within the window is \
          stored only once. 0 disables deduplication. Specific to hotfire.",
     ),
+    (
+        "consumerStallTime",
+        "Time without progress after which a consumer group's queue is reported, in milliseconds. \
+         Specific to hotfire.",
+    ),
+    (
+        "rocketmq.broker.rebalance.lockMaxLiveTime",
+        "Lease of an ordered consumer's queue lock, in milliseconds. Clients trust a lock for 30 s, \
+         so add a margin for their longest listener call. RocketMQ reads it as a JVM property.",
+    ),
     ("rejectTransactionMessage", "Whether to reject transactional messages."),
     (
         "filterServerNums",
@@ -645,6 +655,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "coldReadBytesPerSecondMax",
         "Maximum rate, in bytes per second, of disk reads for lagging consumers. 0 means \
          unlimited. Specific to hotfire.",
+    ),
+    (
+        "diskReserveSize",
+        "Bytes that a member of a replica group reserves, and releases when its disk is full. The \
+         reserve is at most 1 % of the disk and two segments. Specific to hotfire.",
     ),
     (
         "scrubInterval",

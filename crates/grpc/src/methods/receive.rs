@@ -412,6 +412,8 @@ impl<'a> Receive<'a> {
             attempt_id: pop.attempt_id.clone(),
         };
         let mut request = RemotingCommand::request(RequestCode::NOTIFICATION, &header);
+        request.ext_fields.insert("expType", pop.exp_type.as_deref().unwrap_or_default());
+        request.ext_fields.insert("exp", pop.exp.as_deref().unwrap_or_default());
         request.ext_fields.insert(PopMessageRequestHeader::CLIENT_ID, call.client);
         let request = call.authorize(request)?;
         let response = call.attempt(target, request).await?;

@@ -5,7 +5,9 @@ use protocol::header::{
     QueryDataVersionRequestHeader, QueryDataVersionResponseHeader, RegisterBrokerRequestHeader,
     RegisterBrokerResponseHeader, UnregisterBrokerRequestHeader,
 };
-use protocol::known_brokers::{DECOMMISSIONED_FIELD, KnownLog, LOG_FIELD, LOGS, NAMES, PAIRS};
+use protocol::known_brokers::{
+    self, DECOMMISSIONED_FIELD, KnownLog, LOG_FIELD, LOGS, NAMES, PAIRS,
+};
 use protocol::route::WRITE_NAMES;
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::Connection;
@@ -58,6 +60,10 @@ pub(crate) fn register(
     {
         return Ok(rejection);
     }
+    let slave_topics = request
+        .ext_fields
+        .get(known_brokers::SERVES_ALONE_FIELD)
+        .map(|_| registration.topics.clone());
     let registered = state.table().register(registration, state.clock.monotonic());
     if let Some(leader) = registered.led_by {
         let remark = format!("registration rejected: {leader} leads {claimed} in a later epoch");
@@ -77,6 +83,16 @@ pub(crate) fn register(
         let silent = request.ext_fields.get("silentIds").unwrap_or_default().split(',');
         let ids = silent.take(SILENT_IDS_MAX).filter_map(|id| id.parse().ok());
         state.table().note_silent(&header.broker_name, ids.collect());
+        let name = header.broker_name.clone();
+        match request.ext_fields.get(known_brokers::MEMBERS_FIELD) {
+            Some(ids) => state.table().members.insert(
+                name,
+                ids.split(',').take(SILENT_IDS_MAX).filter_map(|id| id.parse().ok()).collect(),
+            ),
+            None => state.table().members.remove(&name),
+        };
+    } else if let Some(topics) = slave_topics {
+        state.table().add_slave_topics(&header.broker_name, topics);
     }
     if connection.is_closed() {
         // The connection closed during the registration, and its close handler may already have
@@ -215,6 +231,11 @@ pub(crate) fn query_data_version(
     let header: QueryDataVersionRequestHeader = request.header()?;
     let version = DataVersion::decode(&request.body)?;
     let now = state.clock.monotonic();
+    if let Some(lacks_quorum) = request.ext_fields.get(known_brokers::LACKS_QUORUM_FIELD)
+        && let Some(live) = state.table().live.get_mut(&header.broker_addr)
+    {
+        live.lacks_quorum = lacks_quorum == "true";
+    }
     let (changed, known) = state.table().data_version(&header.broker_addr, &version, now);
     let response = RemotingCommand::response_to(request, ResponseCode::SUCCESS)
         .with_header(&QueryDataVersionResponseHeader { changed });

@@ -21,8 +21,8 @@ mod json;
 mod kv_table;
 mod lock;
 mod offset_table;
-mod pop_progress;
 mod on_mismatch;
+mod pop_progress;
 mod quota;
 mod register_broker;
 mod register_broker_zlib;
@@ -63,6 +63,7 @@ pub use consumer_state::{
 };
 pub use data_version::DataVersion;
 pub use delayed::{DelayedList, DelayedMessage};
+pub use diagnosis::{Diagnosis, FilterUse, GroupDiagnosis, GroupFinding};
 pub use error::BodyError;
 pub use heartbeat::{
     ConsumeFromWhere, ConsumeType, ConsumerData, HeartbeatData, MessageModel, ProducerData,
@@ -72,11 +73,10 @@ pub use lock::{LockBatchRequestBody, LockBatchResponseBody, UnlockBatchRequestBo
 pub use offset_table::{
     ConsumerOffsetSerializeWrapper, DelayOffsetSerializeWrapper, QueryCorrectionOffsetBody,
 };
+pub use on_mismatch::OnMismatch;
 pub use pop_progress::{
     ConsumerLeases, PopEvent, PopEventKind, PopHistory, PopLag, PopLagList, PopStatus,
 };
-pub use diagnosis::{Diagnosis, FilterUse, GroupDiagnosis, GroupFinding};
-pub use on_mismatch::OnMismatch;
 pub use quota::{Quota, QuotaKind, QuotaList};
 pub use register_broker::RegisterBrokerBody;
 pub use reset_offset::ResetOffsetBody;

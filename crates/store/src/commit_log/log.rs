@@ -175,7 +175,7 @@ impl CommitLog {
         let cold = ColdReads::new(clock.clone(), &config, end);
         Self {
             queues_start: Mutex::default(),
-tag_codes: Default::default(),
+            tag_codes: Default::default(),
             disk,
             clock,
             config,

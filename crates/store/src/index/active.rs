@@ -73,7 +73,7 @@ impl Active {
     ) -> io::Result<Option<Self>> {
         let mut active = Self { header, ..Self::new(name, file, shape) };
         let table = active.file.slice(shape.slot_at(0), shape.entry_at(0) - shape.slot_at(0))?;
-let mut used = 0;
+        let mut used = 0;
         let pages = active.slots.chunks_mut(PAGE_SLOTS as usize);
         for (slots, bytes) in pages.zip(table.chunks(PAGE_LEN)) {
             // Skip pages of zeros, which are the majority unless the file is nearly full.

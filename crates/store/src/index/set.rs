@@ -209,7 +209,11 @@ impl Index {
 
     /// Unlinks a corrupt file, so that the next startup rebuilds it. The open file still serves its
     /// other chains. Returns the error for the lookup.
-    pub(super) async fn discard(&self, name: u64, cause: &(impl std::fmt::Display + Sync)) -> String {
+    pub(super) async fn discard(
+        &self,
+        name: u64,
+        cause: &(impl std::fmt::Display + Sync),
+    ) -> String {
         let path = join(&self.directory, &name::text(name));
         let error = format!("{path} is corrupt ({cause}), so restart the broker to rebuild it");
         if self.disk.remove_file(&path).await.is_ok() {
@@ -232,14 +236,14 @@ impl Index {
         let Some(shape) = self.shape else { return Vec::new() };
         let state = self.state.lock();
         let active = state.active.iter().map(|active| Head {
-name: active.name,
+            name: active.name,
             file: active.file.clone(),
             header: active.header,
             shape,
             newest: Some(active.newest(hash)),
         });
         let full = state.full.iter().rev().map(|(name, full)| Head {
-name: *name,
+            name: *name,
             file: full.file.clone(),
             header: full.header,
             shape,

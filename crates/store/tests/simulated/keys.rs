@@ -401,7 +401,13 @@ fn messages_with_thousands_of_keys_are_found_and_do_not_fill_the_memory() {
 }
 
 /// Stores 60 messages, changes a file of the stopped store with `damage`, and opens the store again.
-async fn damaged(world: &World, node: &Node, config: &StoreConfig, damage: impl FnOnce(&mut Vec<u8>), directory: &str) -> Store {
+async fn damaged(
+    world: &World,
+    node: &Node,
+    config: &StoreConfig,
+    damage: impl FnOnce(&mut Vec<u8>),
+    directory: &str,
+) -> Store {
     let store = open(world, node, config.clone()).await.unwrap();
     for number in 0..60 {
         put(&store, "T", b"body", &format!("KEYS\x01k{}\x02TAGS\x01Paid", number % 30)).await;
@@ -426,13 +432,15 @@ fn corrupt_chain_fails_its_lookup_until_a_restart_rebuilds_the_file() {
         let world = World::new(30);
         let node = world.node("broker");
         world.block_on(async {
-            let config = StoreConfig { index_slots: 5_000, index_entries: 50, ..small(FlushMode::Sync) };
+            let config =
+                StoreConfig { index_slots: 5_000, index_entries: 50, ..small(FlushMode::Sync) };
             let damage = |bytes: &mut Vec<u8>| match field {
                 Some(at) => bytes[ENTRIES + 35 * 20 + at] ^= 2,
                 None => bytes[512..ENTRIES / 512 * 512].fill(0),
             };
             let store = damaged(&world, &node, &config, damage, "store/index/").await;
-            let request = QueryRequest { topic: "T", key: "k4", count_max: 9, begin_ms: 0, end_ms: u64::MAX };
+            let request =
+                QueryRequest { topic: "T", key: "k4", count_max: 9, begin_ms: 0, end_ms: u64::MAX };
             let error = store.query(&request).await.expect_err("the chain is corrupt").to_string();
             assert!(error.contains("restart the broker"), "{field:?}: {error}");
             store.shutdown().await.unwrap();
@@ -448,7 +456,8 @@ fn corrupt_tags_code_hides_no_message_from_a_filter() {
     let node = world.node("broker");
     world.block_on(async {
         let config = small(FlushMode::Sync);
-        let store = damaged(&world, &node, &config, |bytes| bytes[39] ^= 4, "store/consumequeue/").await;
+        let store =
+            damaged(&world, &node, &config, |bytes| bytes[39] ^= 4, "store/consumequeue/").await;
         let request = store::GetRequest {
             queue: &store.queue("T", 0),
             from: message::QueueOffset(0),

@@ -104,6 +104,8 @@ pub struct BrokerConfig {
     /// `duplicateSendWindow`: a message that is resent within this many ms is stored only once. 0
     /// disables deduplication.
     pub duplicate_window_ms: u64,
+    /// `consumerStallTime`: the time in ms without progress after which a queue is reported.
+    pub consumer_stall_ms: u64,
     /// `rejectTransactionMessage`: whether transactional messages are rejected.
     pub reject_transactions: bool,
     /// `transactionTimeOut`: the time in ms after which a pending transaction is first checked.
@@ -236,6 +238,11 @@ impl BrokerConfig {
         self.number("scrubInterval").unwrap_or(24 * 3_600_000)
     }
 
+    /// Returns `diskReserveSize`.
+    pub(crate) fn disk_reserve_len(&self) -> u64 {
+        self.number("diskReserveSize").unwrap_or(64 << 20)
+    }
+
     /// Returns `scrubBytesPerSecondMax`.
     pub(crate) fn scrub_bytes_per_s_max(&self) -> u64 {
         self.number("scrubBytesPerSecondMax").unwrap_or(8 << 20)
@@ -291,6 +298,7 @@ impl BrokerConfig {
             default_topic_queue_nums: 8,
             permission: message::permission::READ | message::permission::WRITE,
             duplicate_window_ms: 0,
+            consumer_stall_ms: 60_000,
             reject_transactions: false,
             transaction_timeout_ms: 6_000,
             transaction_check_interval_ms: 60_000,

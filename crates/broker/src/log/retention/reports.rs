@@ -23,12 +23,14 @@ pub(crate) fn encode(replica: &Replica, is_new: bool) -> Option<Bytes> {
     }
     inputs.reported = Some(now);
     let file = inputs.file;
+    let blocked = inputs.blocked_leader.clone();
     drop(inputs);
     if ha.leader_record_version() < Some(RECORD_VERSION) {
         return None;
     }
     let id = ha.election().map_or(replica.role.id as u64, |election| election.id());
-    let report = Report { id, wall_ms: replica.clock.now_ms(), file };
+    let is_leader_blocked = blocked.is_some() && blocked == ha.master_for_clients();
+    let report = Report { id, wall_ms: replica.clock.now_ms(), file, is_leader_blocked };
     // Each frame replaces the previous frame, so it must contain all pending commits.
     let commits = replica.machine.pending_commits(true);
     let position = commits.as_ref().map_or(0, |commits| commits.position);

@@ -34,6 +34,7 @@ pub(crate) async fn page(cx: &Context, without_exporter: bool) -> String {
         timers::collect(cx, &mut page).await;
     }
     consumers::collect(cx, &mut page).await;
+    super::findings::collect(cx, &mut page).await;
     page.text()
 }
 

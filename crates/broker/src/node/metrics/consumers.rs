@@ -1,43 +1,49 @@
 //! Collects the metrics of consumer groups, in time linear in the number of groups and queues.
 
+use message::group;
 use message::topic::{self, DLQ_PREFIX, RETRY_PREFIX};
-use message::{QueueOffset, group};
 use runtime::sync::yield_now;
 use state::queue_key;
 use store::QueueHandle;
 
 use crate::handlers::context::Context;
-use crate::handlers::progress::consumed;
+use crate::handlers::progress::{TIERED_TIMES_WAIT_MAX, consumed};
+use crate::log::history::History;
 use crate::node::metrics::page::{Page, flag, node_labels};
 use crate::services::consume::positions;
 
-/// The values of the `msgModel` label for clustering and broadcasting groups.
+/// The value of the `msgModel` label for clustering groups.
 const CLUSTERING: &str = "1";
-const BROADCASTING: &str = "0";
 
 /// The number of groups that are collected between yields.
 const GROUPS_AT_ONCE: usize = 64;
 
 /// Adds the metrics of all groups to `page`.
 pub(super) async fn collect(cx: &Context, page: &mut Page) {
+    let history = cx.history().within(TIERED_TIMES_WAIT_MAX);
     let mut topics = cx.state().offsets.topics_by_group();
     for (index, group) in cx.state().groups.names().iter().enumerate() {
-        group_metrics(cx, group, topics.remove(group).unwrap_or_default(), page).await;
+        group_metrics(cx, history, group, topics.remove(group).unwrap_or_default(), page).await;
         if (index + 1).is_multiple_of(GROUPS_AT_ONCE) {
             yield_now().await;
         }
     }
 }
 
-async fn group_metrics(cx: &Context, group: &str, topics: Vec<String>, page: &mut Page) {
+async fn group_metrics(
+    cx: &Context,
+    history: History<'_>,
+    group: &str,
+    topics: Vec<String>,
+    page: &mut Page,
+) {
     let [cluster, kind, id] = node_labels(cx);
     let members = cx.clients.consumers().clients(group).len();
     let labels = [cluster, kind, id, ("consumer_group", group)];
     page.put("rocketmq_consumer_connections", &labels, members as f64);
-    if cx.is_leader() {
-        let dead_letters = cx.statistics.lock().stored_of(&topic::dead_letter(group));
-        page.put("rocketmq_send_to_dlq_messages_total", &labels, dead_letters as f64);
-    }
+    // A follower exports the counter too, because `increase` ignores the first value of a series.
+    let dead_letters = cx.statistics.lock().stored_of(&topic::dead_letter(group));
+    page.put("rocketmq_send_to_dlq_messages_total", &labels, dead_letters as f64);
     for topic in topics {
         let Some(config) = consumed(cx, group, &topic) else { continue };
         let labels = [
@@ -52,11 +58,11 @@ async fn group_metrics(cx: &Context, group: &str, topics: Vec<String>, page: &mu
         let (messages, bytes) = cx.statistics.lock().delivered_of(group, &topic);
         page.put("rocketmq_messages_out_total", &labels, messages as f64);
         page.put("rocketmq_throughput_out_total", &labels, bytes as f64);
-        // A slave would repeat the lag of its master.
-        if !cx.is_leader() {
+        // A slave would repeat the lag of its master, and broadcast consumers keep their own offsets.
+        if !cx.is_leader() || cx.clients.consumers().is_broadcasting(group) {
             continue;
         }
-        let progress = progress(cx, group, &topic, config.read_queue_nums).await;
+        let progress = progress(cx, history, group, &topic, config.read_queue_nums).await;
         let Progress { uncommitted, unpulled, .. } = &progress;
         for (name, value) in [
             ("rocketmq_consumer_lag_messages", Some(uncommitted.messages)),
@@ -80,12 +86,11 @@ fn exporter_metrics(
     progress: &Progress,
     page: &mut Page,
 ) {
-    let broadcasts = cx.clients.consumers().is_broadcasting(group);
     let labels = [
         ("group", group),
         ("topic", topic),
         ("countOfOnlineConsumers", &members.to_string()),
-        ("msgModel", if broadcasts { BROADCASTING } else { CLUSTERING }),
+        ("msgModel", CLUSTERING),
     ];
     let name = match topic {
         topic if topic.starts_with(RETRY_PREFIX) => "rocketmq_group_retrydiff",
@@ -141,7 +146,13 @@ impl Backlog {
     }
 }
 
-async fn progress(cx: &Context, group: &str, topic: &str, queues: u32) -> Progress {
+async fn progress(
+    cx: &Context,
+    history: History<'_>,
+    group: &str,
+    topic: &str,
+    queues: u32,
+) -> Progress {
     let mut progress = Progress::default();
     let commits = cx.state().offsets.of(topic, group);
     for id in 0..queues {
@@ -154,22 +165,34 @@ async fn progress(cx: &Context, group: &str, topic: &str, queues: u32) -> Progre
         let pulled = positions::pulled(&cx.machine, &queue_key(topic, group, id as i32));
         let pulled = pulled.map_or(next, |offset| (offset as u64).clamp(next, end));
         let done = cx.state().offsets.pop_state(topic, group, id).map(|it| it.done_from(next));
-        let mut age = age_ms(cx, &queue, next).await;
+        let mut age = age_ms(cx, history, &queue, next).await;
         progress.uncommitted.add(end - next - done.unwrap_or(0).min(pulled - next), age);
         if pulled != next {
-            age = age_ms(cx, &queue, pulled).await;
+            age = age_ms(cx, history, &queue, pulled).await;
         }
         progress.unpulled.add(end - pulled, age);
     }
     progress
 }
 
-/// Returns the age of the message at `offset`, if that message is readable.
-async fn age_ms(cx: &Context, queue: &QueueHandle, offset: u64) -> Option<u64> {
-    let found = cx.store.store_time(queue, QueueOffset(offset)).await;
-    let stored_ms = found.unwrap_or_else(|error| {
-        tracing::debug!(%error, "failed to read the store time of an unconsumed message");
+/// Returns the age of the message at `offset`, if that message is readable. While the bucket does not
+/// return a tiered message, its age is at least that of the oldest local message.
+async fn age_ms(
+    cx: &Context,
+    history: History<'_>,
+    queue: &QueueHandle,
+    offset: u64,
+) -> Option<u64> {
+    if offset >= queue.max_offset().0 {
+        return None;
+    }
+    let found = history.store_time_if_available(queue, offset).await;
+    let mut stored_ms = found.unwrap_or_else(|refusal| {
+        tracing::debug!(refusal.remark, "failed to read the store time of an unconsumed message");
         None
     });
+    if stored_ms.is_none() && offset < queue.min_offset().0 {
+        stored_ms = cx.store.earliest_store_time().await.ok()?;
+    }
     Some(cx.clock.now_ms().saturating_sub(stored_ms?))
 }

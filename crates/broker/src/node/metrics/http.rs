@@ -48,11 +48,18 @@ impl Monitored for BrokerService {
 #[derive(Clone, Copy, PartialEq)]
 enum Scope {
     All,
+    /// Omits the name servers, whose failure would remove all brokers from a load balancer.
+    Grpc,
     /// Omits the name servers and the disk usage.
     Replica,
 }
 
 impl BrokerService {
+    /// Returns the result of the gRPC health check.
+    pub(crate) fn serves_grpc(&self) -> bool {
+        self.check_readiness(Scope::Grpc).is_none()
+    }
+
     /// Returns the first condition in `scope` that fails.
     fn check_readiness(&self, scope: Scope) -> Option<String> {
         let cx = self.context();
@@ -62,7 +69,10 @@ impl BrokerService {
         if let Some(failed) = cx.store.poisoned() {
             return Some(format!("the store has failed: {failed}"));
         }
-        if let Some(cause) = cx.store.disk_full().filter(|_| scope == Scope::All) {
+        if let Some(cause) = cx.shared.health.stall(&cx) {
+            return Some(format!("the disk is stalled: {cause}"));
+        }
+        if let Some(cause) = cx.store.disk_full().filter(|_| scope != Scope::Replica) {
             return Some(format!("the disk is full: {cause}"));
         }
         if let Some(cause) = cx.ha.as_ref().and_then(ha::Ha::not_ready_reason) {
@@ -71,10 +81,10 @@ impl BrokerService {
         if cx.shared.access.as_ref().is_some_and(|it| !it.confirmed.is_stopped()) {
             return Some(UNCONFIRMED.to_owned());
         }
-        if cx.decommission_state() == DecommissionState::Done && scope == Scope::All {
+        if cx.decommission_state() == DecommissionState::Done && scope != Scope::Replica {
             return Some("the broker is decommissioned".to_owned());
         }
-        if let Some(cause) = cx.unrestored_backup().filter(|_| scope == Scope::All) {
+        if let Some(cause) = cx.unrestored_backup().filter(|_| scope != Scope::Replica) {
             return Some(cause);
         }
         let is_unregistered =

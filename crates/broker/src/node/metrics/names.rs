@@ -77,7 +77,13 @@ const HELP: &[(&str, &str)] = &[
     ),
     ("hotfire_disk_full", "1 if sends are rejected because the disk is full, otherwise 0."),
     ("hotfire_epoch", "Current replication epoch, which increases with each new master or leader."),
+    ("hotfire_findings", "Problems that this replica reports about itself, by kind."),
     ("hotfire_flush_seconds", "Duration of CommitLog fsyncs."),
+    (
+        "hotfire_foreign_messages_total",
+        "Messages that only another consumer of the reader's group subscribed to, by outcome.",
+    ),
+    ("hotfire_group_findings", "Problems of a consumer group, by kind."),
     (
         "hotfire_grpc_call_seconds",
         "Duration of gRPC calls by method and status, including any wait.",

@@ -8,32 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use message::topic;
 use protocol::body::{ConsumeFromWhere, ConsumeType, MessageModel, SubscriptionData};
 use runtime::Monotonic;
 
 use crate::services::clients::group_members::{GroupMembers, Member};
 use crate::services::clients::memberships::Memberships;
 use crate::services::clients::software::Software;
-use crate::services::subscription::Filter;
-
-/// A consumer group's subscription to one topic.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Subscription {
-    /// The subscription as sent by the client. Its version is the time of the client's last change,
-    /// and a later version replaces an earlier one.
-    pub(crate) data: SubscriptionData,
-    /// The compiled filter, or `None` if the expression is invalid.
-    pub(crate) filter: Option<Filter>,
-}
-
-impl Subscription {
-    /// Returns true if both subscriptions have the same expression and expression type.
-    pub(crate) fn has_same_expression(&self, other: &Self) -> bool {
-        self.data.sub_string == other.data.sub_string
-            && self.data.expression_type == other.data.expression_type
-    }
-}
+use crate::services::clients::subscribers::{LastPull, Subscribers, Subscription};
 
 /// The consumption settings from a group's most recent heartbeat.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,32 +50,7 @@ pub(crate) struct HeartbeatResult {
     pub(crate) changed: bool,
     /// True if the client omitted its subscriptions and the broker does not know them.
     pub(crate) subscriptions_unknown: bool,
-    /// A subscription conflict within the group, reported at most once per
-    /// [`CONFLICT_LOG_INTERVAL`].
-    pub(crate) conflict: Option<Conflict>,
 }
-
-/// Two consumers of one group that have different subscriptions. The broker applies only the newest
-/// subscription to the whole group, so each consumer misses messages in the other's queues.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Conflict {
-    /// The client ID of the other consumer.
-    pub(crate) other: String,
-    /// A topic on which the subscriptions differ.
-    pub(crate) topic: String,
-    /// The expression of the consumer that sent the heartbeat, or `None` if it does not subscribe
-    /// to the topic.
-    pub(crate) wants: Option<String>,
-    /// The expression of the other consumer, or `None` if it does not subscribe to the topic.
-    pub(crate) other_wants: Option<String>,
-}
-
-/// The minimum interval between two reports of a subscription conflict in one group.
-pub(crate) const CONFLICT_LOG_INTERVAL: Duration = Duration::from_secs(600);
-
-/// The maximum number of connections that are searched for a consumer to compare subscriptions
-/// with. The search skips only the connections of the client that sent the heartbeat.
-const CONFLICT_CANDIDATES_MAX: usize = 16;
 
 /// The consumers of all groups.
 #[derive(Default)]
@@ -106,10 +62,7 @@ pub(crate) struct Consumers {
 #[derive(Default)]
 struct Group {
     members: GroupMembers,
-    subscriptions: BTreeMap<String, Arc<Subscription>>,
     consume_mode: ConsumeMode,
-    /// The time at which a subscription conflict was last reported.
-    conflict_logged: Option<Monotonic>,
 }
 
 impl Consumers {
@@ -119,34 +72,21 @@ impl Consumers {
         let group = self.groups.entry(beat.group.to_owned()).or_default();
         group.consume_mode = beat.consume_mode;
         let joined = group.members.of_client(beat.client).is_none();
-        let Some(subscriptions) = beat.subscriptions else {
-            let subscriptions_unknown = !group.members.touch(beat.connection, now);
-            if subscriptions_unknown {
-                let (client, software) = (beat.client.to_owned(), beat.software);
-                let (wants, versions) = (BTreeMap::new(), BTreeMap::new());
-                let member = Member { client, software, last_heartbeat: now, wants, versions };
-                group.members.insert(beat.connection, member);
-            }
-            return HeartbeatResult { changed: joined, subscriptions_unknown, conflict: None };
-        };
-        let expressions = subscriptions
-            .iter()
-            .filter(|(name, _)| !topic::is_retry(name))
-            .map(|(name, subscription)| (name.clone(), subscription.data.sub_string.clone()));
-        let versions =
-            subscriptions.iter().map(|(name, wanted)| (name.clone(), wanted.data.sub_version));
+        let is_short = beat.subscriptions.is_none();
+        if is_short && group.members.touch(beat.connection, now) {
+            return HeartbeatResult { changed: joined, subscriptions_unknown: false };
+        }
         let member = Member {
             client: beat.client.to_owned(),
             software: beat.software,
             last_heartbeat: now,
-            wants: expressions.collect(),
-            versions: versions.collect(),
+            consume_type: beat.consume_mode.consume_type,
+            contested_heartbeats: 0,
+            versions: BTreeMap::new(),
         };
-        let conflict = group.conflict(&member, now);
-        let earlier = group.versions_of(beat.connection, beat.client);
-        group.members.insert(beat.connection, member);
-        let resubscribed = group.subscribe(subscriptions, &earlier);
-        HeartbeatResult { changed: joined || resubscribed, subscriptions_unknown: false, conflict }
+        let subscriptions = beat.subscriptions.into_iter().flatten().collect();
+        let resubscribed = group.members.insert(beat.connection, member, subscriptions);
+        HeartbeatResult { changed: joined || resubscribed, subscriptions_unknown: is_short }
     }
 
     /// Removes a client's connection from a group. Returns true if it was the client's last
@@ -217,14 +157,16 @@ impl Consumers {
 
     /// Returns a group's subscriptions by topic.
     pub(crate) fn subscriptions(&self, group: &str) -> BTreeMap<String, SubscriptionData> {
-        let wanted = self.groups.get(group).into_iter().flat_map(|group| &group.subscriptions);
-        wanted.map(|(topic, wanted)| (topic.clone(), wanted.data.clone())).collect()
+        let wanted = self.groups.get(group).into_iter().flat_map(|group| &group.members.topics);
+        wanted
+            .filter_map(|(topic, wanted)| Some((topic.clone(), wanted.newest()?.data.clone())))
+            .collect()
     }
 
     /// Returns the online groups that subscribe to this topic.
     pub(crate) fn subscribers_of(&self, topic: &str) -> BTreeSet<String> {
         let wanting =
-            self.groups.iter().filter(|(_, group)| group.subscriptions.contains_key(topic));
+            self.groups.iter().filter(|(_, group)| group.members.topics.contains_key(topic));
         wanting.map(|(name, _)| name.clone()).collect()
     }
 
@@ -233,8 +175,9 @@ impl Consumers {
         let mut found = Vec::new();
         for (name, group) in &self.groups {
             if group.consume_mode.message_model == MessageModel::Broadcasting {
-                let members =
-                    group.members.all().values().filter(|it| it.wants.contains_key(topic));
+                let members = group.members.all().values().filter(|it| {
+                    it.versions.contains_key(topic) && !message::topic::is_retry(topic)
+                });
                 found.extend(members.map(|it| (name.clone(), it.client.clone())));
             }
         }
@@ -246,7 +189,7 @@ impl Consumers {
     pub(crate) fn has_unsubscribed(&self, group: &str, topic: &str) -> bool {
         let group = self.groups.get(group);
         group.is_some_and(|group| {
-            !group.subscriptions.is_empty() && !group.subscriptions.contains_key(topic)
+            !group.members.topics.is_empty() && !group.members.topics.contains_key(topic)
         })
     }
 
@@ -262,27 +205,38 @@ impl Consumers {
             .is_some_and(|group| group.consume_mode.message_model == MessageModel::Broadcasting)
     }
 
-    /// Returns the group's subscription to the topic.
+    /// Returns the group's newest subscription to the topic.
     pub(crate) fn subscription(&self, group: &str, topic: &str) -> Option<Arc<Subscription>> {
-        self.groups.get(group)?.subscriptions.get(topic).cloned()
+        self.subscribers(group, topic)?.newest().cloned()
     }
 
-    /// Returns true if the broker has received this subscription version, or a later one, from the
-    /// consumer. Versions come from each client's own clock, so they cannot be compared across
-    /// clients.
-    pub(crate) fn has_version(
-        &self,
+    pub(crate) fn group(&self, group: &str) -> Option<&GroupMembers> {
+        Some(&self.groups.get(group)?.members)
+    }
+
+    pub(crate) fn subscribers(&self, group: &str, topic: &str) -> Option<&Subscribers> {
+        self.group(group)?.topics.get(topic)
+    }
+
+    /// Returns the names of the online groups.
+    pub(crate) fn names(&self) -> BTreeSet<String> {
+        self.groups.keys().cloned().collect()
+    }
+
+    /// Records a pull. Returns true if the group's consumers have several filters for the topic.
+    pub(crate) fn record_pull(
+        &mut self,
         group: &str,
         topic: &str,
-        connection: u64,
-        version: i64,
+        queue_id: u32,
+        pull: LastPull,
     ) -> bool {
-        let Some(group) = self.groups.get(group) else { return false };
-        match group.members.all().get(&connection) {
-            Some(member) => member.versions.get(topic).is_some_and(|at| *at >= version),
-            // A client may send heartbeats and pulls over different connections.
-            None => group.members.version_from(topic, version).is_some(),
-        }
+        let subscribers =
+            self.groups.get_mut(group).and_then(|group| group.members.topics.get_mut(topic));
+        subscribers.is_some_and(|subscribers| {
+            subscribers.pulls.insert(queue_id, pull);
+            subscribers.variants.len() > 1
+        })
     }
 
     /// Returns the number of connections in a group.
@@ -313,85 +267,10 @@ impl Consumers {
     }
 }
 
-impl Group {
-    /// Returns a difference between the subscriptions of `member` and another consumer, unless a
-    /// conflict was reported recently. Comparing with the first other consumer is enough, because
-    /// in any conflict at least one consumer differs from it.
-    fn conflict(&mut self, member: &Member, now: Monotonic) -> Option<Conflict> {
-        let others = |other: &&Member| other.client != member.client;
-        let other = self.members.subscribers().take(CONFLICT_CANDIDATES_MAX).find(others)?;
-        if member.wants.is_empty() || other.wants == member.wants {
-            return None;
-        }
-        if self.conflict_logged.is_some_and(|logged| now.since(logged) < CONFLICT_LOG_INTERVAL) {
-            return None;
-        }
-        let mut topics = member.wants.keys().chain(other.wants.keys());
-        let topic = topics.find(|topic| member.wants.get(*topic) != other.wants.get(*topic))?;
-        let conflict = Conflict {
-            other: other.client.clone(),
-            topic: topic.clone(),
-            wants: member.wants.get(topic).cloned(),
-            other_wants: other.wants.get(topic).cloned(),
-        };
-        self.conflict_logged = Some(now);
-        Some(conflict)
-    }
-
-    /// Returns the subscription versions that a client last sent, on this connection or an earlier
-    /// one.
-    fn versions_of(&self, connection: u64, client: &str) -> BTreeMap<String, i64> {
-        let same = self.members.all().get(&connection).filter(|member| member.client == client);
-        let member = same.or_else(|| self.members.of_client(client));
-        member.map(|member| member.versions.clone()).unwrap_or_default()
-    }
-
-    /// Keeps the newer version of each subscription and drops the topics that are not in `wanted`.
-    /// Returns true if the set of topics changed.
-    ///
-    /// Versions come from client clocks, which may be wrong. A client that changed its own
-    /// subscription (compared with `earlier`) therefore always wins, and the subscription of a
-    /// client that has left always loses.
-    fn subscribe(
-        &mut self,
-        wanted: Vec<(String, Subscription)>,
-        earlier: &BTreeMap<String, i64>,
-    ) -> bool {
-        let wanted: BTreeMap<String, Subscription> = wanted.into_iter().collect();
-        let before = self.subscriptions.len();
-        self.subscriptions.retain(|topic, _| wanted.contains_key(topic));
-        let mut changed = self.subscriptions.len() != before;
-        for (topic, subscription) in wanted {
-            let held = self.subscriptions.get(&topic);
-            changed |= held.is_none();
-            let earlier = earlier.get(&topic);
-            let is_newer = match (held, earlier) {
-                (None, _) => true,
-                (Some(_), Some(at)) if *at != subscription.data.sub_version => true,
-                // An unchanged subscription must not override another consumer's more recent
-                // change.
-                (Some(held), None) if subscription.data.sub_version > held.data.sub_version => true,
-                (Some(held), _) => {
-                    !subscription.has_same_expression(held)
-                        && !self.is_held_by_consumer(&topic, held.data.sub_version)
-                }
-            };
-            if is_newer {
-                self.subscriptions.insert(topic, Arc::new(subscription));
-            }
-        }
-        changed
-    }
-
-    /// Returns true if a current consumer has this version of the subscription to the topic.
-    fn is_held_by_consumer(&self, topic: &str, version: i64) -> bool {
-        self.members.version_from(topic, version) == Some(version)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::services::subscription::Filter;
 
     fn at(seconds: u64) -> Monotonic {
         Monotonic(Duration::from_secs(seconds))
@@ -424,7 +303,8 @@ mod tests {
         assert!(!consumers.heartbeat(beat(1, "a", &["T"]), at(30)).changed);
         assert!(consumers.heartbeat(beat(2, "b", &["T"]), at(31)).changed);
         assert!(consumers.heartbeat(beat(2, "b", &["T", "U"]), at(32)).changed);
-        assert!(consumers.heartbeat(beat(2, "b", &["U"]), at(33)).changed);
+        assert!(!consumers.heartbeat(beat(2, "b", &["U"]), at(33)).changed, "`a` still has T");
+        assert!(consumers.heartbeat(beat(1, "a", &["U"]), at(34)).changed);
         assert!(consumers.subscription("g", "T").is_none());
     }
 
@@ -483,37 +363,25 @@ mod tests {
     }
 
     #[test]
-    fn newer_subscription_replaces_older_one() {
+    fn each_consumer_keeps_its_latest_filter_whatever_the_versions() {
         let mut consumers = Consumers::default();
-        for (version, expression) in [(5, "A"), (4, "B"), (6, "C"), (6, "D")] {
-            let mut beat = beat(1, "a", &[]);
-            beat.subscriptions = Some(vec![("T".to_owned(), subscription(version, expression))]);
-            consumers.heartbeat(beat, at(0));
+        consumers.heartbeat(wanting(1, "an hour ahead", 3_600, "A||B"), at(0));
+        for (version, wants, variants) in [(10, "B || A", 1), (20, "B", 2), (15, "C", 2)] {
+            consumers.heartbeat(wanting(2, "right", version, wants), at(0));
+            let subscribers = consumers.subscribers("g", "T").unwrap();
+            assert_eq!(subscribers.on(1).unwrap().filter, Filter::parse(None, "A||B").ok());
+            assert_eq!(subscribers.on(2).unwrap().filter, Filter::parse(None, wants).ok());
+            assert_eq!(
+                (subscribers.variants.len(), subscribers.sender_of(version)),
+                (variants, Some(2))
+            );
         }
-        let held = consumers.subscription("g", "T").expect("it is subscribed");
-        assert_eq!((held.data.sub_version, held.data.sub_string.as_str()), (6, "C"));
-    }
-
-    #[test]
-    fn changed_subscription_wins_despite_clock_skew() {
-        let mut consumers = Consumers::default();
-        for (connection, client, version, wants, counts) in [
-            (1, "an hour ahead", 3_600, "A", "A"),
-            (2, "right", 10, "A", "A"),
-            // The second client changes its subscription, and the first repeats its old one.
-            (2, "right", 20, "B", "B"),
-            (1, "an hour ahead", 3_600, "A", "B"),
-            // The second client's clock is set back.
-            (2, "right", 15, "C", "C"),
-        ] {
-            consumers.heartbeat(wanting(connection, client, version, wants), at(0));
-            let held = consumers.subscription("g", "T").unwrap();
-            assert_eq!(held.data.sub_string, counts, "{client} at {version}");
-        }
-        assert!(
-            consumers.has_version("g", "T", 1, 3_600) && consumers.has_version("g", "T", 2, 15)
+        consumers.heartbeat(wanting(3, "twin", 15, "D"), at(0));
+        assert_eq!(
+            consumers.group("g").unwrap().identify("T", 9, 15),
+            None,
+            "two filters have the version"
         );
-        assert!(!consumers.has_version("g", "T", 2, 30), "that heartbeat has not arrived");
     }
 
     #[test]
@@ -539,29 +407,13 @@ mod tests {
     }
 
     #[test]
-    fn subscription_conflicts_are_reported_with_rate_limit() {
+    fn client_id_is_a_duplicate_only_while_its_older_connection_sends_heartbeats() {
         let mut consumers = Consumers::default();
-        let wanting = |connection, client, expression| {
-            let wanted = vec![
-                ("T".to_owned(), subscription(1, expression)),
-                // Not every client subscribes to its retry topic.
-                (topic::retry(client), subscription(1, "*")),
-            ];
-            Heartbeat { subscriptions: Some(wanted), ..beat(connection, client, &[]) }
-        };
-        assert_eq!(consumers.heartbeat(wanting(1, "a", "A"), at(0)).conflict, None);
-        assert_eq!(consumers.heartbeat(wanting(2, "b", "A"), at(0)).conflict, None);
-        let logged = consumers.heartbeat(wanting(3, "c", "C"), at(1)).conflict;
-        let expected = Conflict {
-            other: "a".to_owned(),
-            topic: "T".to_owned(),
-            wants: Some("C".to_owned()),
-            other_wants: Some("A".to_owned()),
-        };
-        assert_eq!(logged, Some(expected));
-        assert_eq!(consumers.heartbeat(wanting(3, "c", "C"), at(31)).conflict, None);
-        assert!(consumers.heartbeat(wanting(3, "c", "C"), at(601)).conflict.is_some());
-        let other_topic = consumers.heartbeat(beat(4, "d", &["U"]), at(1_300)).conflict;
-        assert_eq!(other_topic.map(|it| (it.topic, it.other_wants)), Some(("U".to_owned(), None)));
+        for (connection, duplicates) in [(1, 0), (2, 0), (2, 0), (2, 0), (1, 0), (1, 1)] {
+            consumers.heartbeat(beat(connection, "a", &["T"]), at(0));
+            assert_eq!(consumers.group("g").unwrap().duplicates().len(), duplicates);
+        }
+        consumers.closed(2);
+        assert!(consumers.group("g").unwrap().duplicates().is_empty());
     }
 }

@@ -3,17 +3,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::body::ConsumeType;
 use runtime::Monotonic;
 
 use crate::services::clients::software::Software;
+use crate::services::clients::subscribers::{Subscribers, Subscription};
 
 /// A consumer as of its last heartbeat on one connection.
 pub(crate) struct Member {
     pub(crate) client: String,
     pub(crate) software: Software,
     pub(crate) last_heartbeat: Monotonic,
-    /// This consumer's expressions by topic, excluding retry topics.
-    pub(crate) wants: BTreeMap<String, String>,
+    pub(crate) consume_type: ConsumeType,
+    /// The number of heartbeats since a newer connection has used the same client ID.
+    pub(crate) contested_heartbeats: u32,
     /// This consumer's subscription versions by topic. They are timestamps from the client's clock.
     pub(crate) versions: BTreeMap<String, i64>,
 }
@@ -26,40 +29,82 @@ pub(crate) struct GroupMembers {
     by_connection: BTreeMap<u64, Member>,
     /// The connections of each client ID.
     by_client: BTreeMap<String, BTreeSet<u64>>,
-    /// The subscription versions in each topic, each paired with the connection that sent it.
-    versions: BTreeMap<String, BTreeSet<(i64, u64)>>,
-    /// The connections whose consumer subscribes to a topic other than a retry topic.
-    subscribers: BTreeSet<u64>,
+    /// The topics that any consumer subscribes to.
+    pub(crate) topics: BTreeMap<String, Subscribers>,
 }
 
 impl GroupMembers {
-    /// Adds or replaces the consumer on a connection.
-    pub(crate) fn insert(&mut self, connection: u64, member: Member) {
-        self.remove(connection);
+    /// Adds or replaces the consumer on a connection. Returns true if the group's topics have changed.
+    pub(crate) fn insert(
+        &mut self,
+        connection: u64,
+        mut member: Member,
+        subscriptions: BTreeMap<String, Subscription>,
+    ) -> bool {
+        let earlier = self.detach(connection);
+        let count = self.topics.len();
+        for (topic, subscription) in subscriptions {
+            member.versions.insert(topic.clone(), subscription.data.sub_version);
+            self.topics.entry(topic).or_default().insert(connection, subscription);
+        }
+        let has_added = self.topics.len() > count;
+        member.contested_heartbeats =
+            earlier.as_ref().map_or(0, |earlier| earlier.contested_heartbeats);
         self.by_client.entry(member.client.clone()).or_default().insert(connection);
-        for (topic, version) in &member.versions {
-            self.versions.entry(topic.clone()).or_default().insert((*version, connection));
-        }
-        if !member.wants.is_empty() {
-            self.subscribers.insert(connection);
-        }
+        let now = member.last_heartbeat;
         self.by_connection.insert(connection, member);
+        self.touch(connection, now);
+        earlier.is_some_and(|earlier| self.prune(&earlier)) || has_added
     }
 
     /// Removes and returns the consumer on a connection.
     pub(crate) fn remove(&mut self, connection: u64) -> Option<Member> {
+        self.detach(connection).inspect(|member| _ = self.prune(member))
+    }
+
+    fn detach(&mut self, connection: u64) -> Option<Member> {
         let member = self.by_connection.remove(&connection)?;
         unindex(&mut self.by_client, &member.client, &connection);
         for (topic, version) in &member.versions {
-            unindex(&mut self.versions, topic, &(*version, connection));
+            if let Some(subscribers) = self.topics.get_mut(topic) {
+                subscribers.remove(connection, *version);
+            }
         }
-        self.subscribers.remove(&connection);
         Some(member)
+    }
+
+    /// Removes the topics that only `gone` subscribed to. Returns true if there were any.
+    fn prune(&mut self, gone: &Member) -> bool {
+        let count = self.topics.len();
+        for topic in gone.versions.keys() {
+            if self.topics.get(topic).is_some_and(|subscribers| subscribers.variants.is_empty()) {
+                self.topics.remove(topic);
+            }
+        }
+        self.topics.len() < count
     }
 
     /// Records a heartbeat on a connection. Returns false if the connection has no consumer.
     pub(crate) fn touch(&mut self, connection: u64, now: Monotonic) -> bool {
-        self.by_connection.get_mut(&connection).map(|member| member.last_heartbeat = now).is_some()
+        let Some(member) = self.by_connection.get_mut(&connection) else { return false };
+        let is_newest =
+            self.by_client.get(&member.client).and_then(BTreeSet::last) == Some(&connection);
+        member.last_heartbeat = now;
+        member.contested_heartbeats =
+            if is_newest { 0 } else { member.contested_heartbeats.saturating_add(1) };
+        true
+    }
+
+    /// Returns the client IDs that several live connections use. The half-open connection of a client
+    /// that has reconnected sends no heartbeats, and POP consumers need no queues of their own.
+    pub(crate) fn duplicates(&self) -> Vec<(String, Vec<u64>)> {
+        let is_contested = |connection: &u64| {
+            let member = &self.by_connection[connection];
+            member.contested_heartbeats >= 2 && member.consume_type != ConsumeType::Pop
+        };
+        let shared =
+            self.by_client.iter().filter(|(_, all)| all.len() > 1 && all.iter().any(is_contested));
+        shared.map(|(client, all)| (client.clone(), all.iter().copied().collect())).collect()
     }
 
     /// Returns the consumers by connection.
@@ -77,14 +122,13 @@ impl GroupMembers {
         self.by_connection.get(self.by_client.get(client)?.last()?)
     }
 
-    /// Iterates over the consumers that subscribe to a topic other than a retry topic.
-    pub(crate) fn subscribers(&self) -> impl Iterator<Item = &Member> {
-        self.subscribers.iter().filter_map(|connection| self.by_connection.get(connection))
-    }
-
-    /// Returns the lowest subscription version in a topic that is at least `version`.
-    pub(crate) fn version_from(&self, topic: &str, version: i64) -> Option<i64> {
-        self.versions.get(topic)?.range((version, 0)..).next().map(|(version, _)| *version)
+    /// Returns the connection whose heartbeats describe the sender of a pull. A client may send
+    /// heartbeats and pulls over different connections.
+    pub(crate) fn identify(&self, topic: &str, connection: u64, version: i64) -> Option<u64> {
+        if self.by_connection.contains_key(&connection) {
+            return Some(connection);
+        }
+        self.topics.get(topic)?.sender_of(version)
     }
 }
 

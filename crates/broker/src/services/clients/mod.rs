@@ -6,3 +6,4 @@ pub(crate) mod memberships;
 pub(crate) mod producers;
 pub(crate) mod registry;
 pub(crate) mod software;
+pub(crate) mod subscribers;

@@ -211,7 +211,7 @@ impl ClientRegistry {
     }
 
     /// Returns the peer address of a connection, or an empty string if it has closed.
-    fn address(&self, connection: u64) -> String {
+    pub(crate) fn address(&self, connection: u64) -> String {
         let known = self.connections.lock();
         known.get(&connection).map(|it| it.peer_addr().to_string()).unwrap_or_default()
     }

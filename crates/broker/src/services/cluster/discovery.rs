@@ -42,7 +42,8 @@ pub(crate) async fn run(runtime: Runtime, service: Arc<Registrar>, client: Clien
             let (service, client) = (service.clone(), client.clone());
             tasks.entry(server.address.clone()).or_insert_with(|| {
                 runtime.tasks.spawn("broker.register", async move {
-                    registration::keep_registered(&service, &client, &server).await;
+                    let registering = registration::keep_registered(&service, &client, &server);
+                    race(registering, super::probe::keep_probing(&service, &server)).await;
                 })
             });
         }

@@ -4,6 +4,7 @@ pub(crate) mod discovery;
 pub(crate) mod forward;
 pub(crate) mod name_servers;
 pub(crate) mod namesrv_auth;
+mod probe;
 pub(crate) mod registered_logs;
 pub(crate) mod registration;
 

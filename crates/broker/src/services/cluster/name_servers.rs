@@ -28,6 +28,8 @@ pub(crate) struct NameServer {
     connection: Mutex<Option<Connection>>,
     /// The id of the connection on which the authentication handshake has been completed.
     authenticated: Mutex<Option<u64>>,
+    /// The id of the connection on which the last probe failed.
+    pub(super) silent_connection: Mutex<Option<u64>>,
 }
 
 impl NameServers {
@@ -103,7 +105,19 @@ impl NameServer {
             auth_failures: FailureLog::default(),
             connection: Mutex::default(),
             authenticated: Mutex::default(),
+            silent_connection: Mutex::default(),
         }
+    }
+
+    /// Returns the connection of the current registration.
+    pub(super) fn connection(&self) -> Option<Connection> {
+        self.connection.lock().clone().filter(|connection| !connection.is_closed())
+    }
+
+    /// Returns true if the broker is registered, and the name server has responded to the last probe.
+    pub(crate) fn is_responsive(&self) -> bool {
+        self.connection()
+            .is_some_and(|connection| *self.silent_connection.lock() != Some(connection.id()))
     }
 
     /// Records the connection of a successful registration, or `None` after a failure.

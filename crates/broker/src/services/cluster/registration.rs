@@ -18,7 +18,7 @@ use protocol::header::{
     QueryDataVersionRequestHeader, QueryDataVersionResponseHeader, RegisterBrokerRequestHeader,
     RegisterBrokerResponseHeader, UnregisterBrokerRequestHeader,
 };
-use protocol::known_brokers::{KnownLog, LOG_FIELD};
+use protocol::known_brokers::{KnownLog, LOG_FIELD, MEMBERS_FIELD, SERVES_ALONE_FIELD};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, Connection, RemotingError};
 use runtime::Monotonic;
@@ -30,8 +30,12 @@ use crate::services::cluster::name_servers::{NameServer, NameServers};
 use crate::services::cluster::{addresses, namesrv_auth};
 use crate::services::metadata::Tables;
 
-/// The initial backoff after a failed registration. It doubles up to the registration interval.
+/// The initial backoff after a failed registration. After a rejection, it doubles up to the registration
+/// interval.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+
+/// The longest backoff after a failed connection, because a restarted name server has no routes.
+const RECONNECT_BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// The registration interval of a slave that has ACL and does not know its master yet.
 const MASTER_SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -49,6 +53,13 @@ pub(crate) struct Registrar {
 }
 
 deref_to_replica!(Registrar.tables);
+
+impl Registrar {
+    /// Returns true unless this role stays out of the routes on purpose.
+    pub(crate) fn must_register(&self) -> bool {
+        !is_withdrawn(self) && self.lacks_majority().is_none()
+    }
+}
 
 /// A successful registration, on which the next increment builds.
 struct Registered {
@@ -78,10 +89,12 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
     let mut must_unregister = service.tables.are_new;
     let mut previous = None;
     let mut silent = String::new();
+    let mut next_warning = service.clock.monotonic();
     loop {
         if is_withdrawn(service) {
             return withdraw(service, client, server).await;
         }
+        let members = member_ids(service);
         let registering = async {
             // Without a quorum, another replica may already be registered as the leader.
             while service.lacks_majority().is_some() {
@@ -112,6 +125,7 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
                     () = service.leaving.stopped(), if !service.is_leader() => {}
                     _ = connection.closed() => {}
                     () = full_due => {}
+                    () = members_changed(service, &members) => previous = None,
                     // Force a full registration even though the topics are unchanged.
                     ids = unreachable_replicas_changed(service, &silent) => {
                         (previous, silent) = (None, ids);
@@ -121,12 +135,16 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
             }
             Err(error) => {
                 server.set_connection(None);
-                tracing::warn!(
-                    namesrv = %address,
-                    %error,
-                    "failed to register with the name server; retrying"
-                );
-                let backoff = retry;
+                let backoff = match error {
+                    RegisterError::Remoting(RemotingError::Connect { .. }) => {
+                        retry.min(RECONNECT_BACKOFF_MAX)
+                    }
+                    _ => retry,
+                };
+                if retry == first_retry || service.clock.monotonic() >= next_warning {
+                    next_warning = service.clock.monotonic() + retry;
+                    tracing::warn!(namesrv = %address, %error, "failed to register with the name server; retrying");
+                }
                 retry = (retry * 2).min(interval);
                 backoff
             }
@@ -193,6 +211,32 @@ async fn unreachable_replicas_changed(service: &Registrar, reported: &str) -> St
         service.clock.sleep(service.config().ha_intervals()[1] / 2).await;
     }
     std::future::pending().await
+}
+
+/// On an elected leader, returns the comma-separated broker IDs of all members.
+fn member_ids(service: &Registrar) -> Option<String> {
+    let election = service.ha.as_ref()?.election().filter(|_| service.is_leader())?;
+    let ids = election.members().into_iter().map(|member| member.id).chain([election.id()]);
+    Some(Vec::from_iter(ids.map(|id| id.to_string())).join(","))
+}
+
+async fn members_changed(service: &Registrar, reported: &Option<String>) {
+    if reported.is_none() {
+        return std::future::pending().await;
+    }
+    while member_ids(service) == *reported {
+        service.clock.sleep(INITIAL_BACKOFF).await;
+    }
+}
+
+/// Returns true if this slave of a pair can serve its topics while no master is registered.
+fn can_serve_alone(service: &Registrar) -> bool {
+    let is_slave = !service.is_leader() && service.config().peers.is_none();
+    is_slave
+        && service.ha.as_ref().is_some_and(|ha| {
+            ha.defect().is_none()
+                && ha.status().master.is_none_or(|(_, is_connected)| !is_connected)
+        })
 }
 
 /// The reason why a registration failed.
@@ -340,6 +384,12 @@ async fn send_parts(
         if let Some(peers) = &service.config().peers {
             let count = if peers.write_names { protocol::route::WRITE_NAMES } else { 0 };
             request.ext_fields.insert("writeNames", count.to_string());
+        }
+        if let Some(ids) = member_ids(service) {
+            request.ext_fields.insert(MEMBERS_FIELD, ids);
+        }
+        if can_serve_alone(service) {
+            request.ext_fields.insert(SERVES_ALONE_FIELD, "true");
         }
         if !silent.is_empty() {
             request.ext_fields.insert("silentIds", silent.to_owned());

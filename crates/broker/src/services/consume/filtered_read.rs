@@ -10,9 +10,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
+use bytes::Bytes;
 use filter::Expression;
 use message::property;
-use message::record::View;
+use message::record::{View, views};
 use runtime::sync::yield_now;
 use store::{GetRequest, GetResult, GetStatus, OnLoss};
 
@@ -35,8 +36,8 @@ pub(crate) async fn read(
     on_loss: OnLoss,
 ) -> Result<GetResult, Refusal> {
     match filter {
-        Filter::Properties(expression) => {
-            read_by_properties(history, request, expression, on_loss).await
+        Filter::Properties(_) | Filter::Any(_) => {
+            read_by_properties(history, request, filter, on_loss).await
         }
         Filter::Tags(tags) if tags.needs_record() => {
             history.get(request, Some(&|record| tags.matches_record(record)), on_loss).await
@@ -48,7 +49,7 @@ pub(crate) async fn read(
 async fn read_by_properties(
     history: History<'_>,
     request: &GetRequest<'_>,
-    expression: &Expression,
+    filter: &Filter,
     on_loss: OnLoss,
 ) -> Result<GetResult, Refusal> {
     let (work, first_skipped) = (AtomicUsize::new(0), AtomicU64::new(u64::MAX));
@@ -60,7 +61,7 @@ async fn read_by_properties(
             }
             return false;
         }
-        let (is_match, cost) = evaluate(expression, record.properties);
+        let (is_match, cost) = match_with_cost(filter, record);
         work.fetch_add(cost, Relaxed);
         is_match
     };
@@ -73,6 +74,41 @@ async fn read_by_properties(
         yield_now().await;
     }
     Ok(result)
+}
+
+/// Returns true if `filter` matches the record.
+pub(crate) fn matches(filter: &Filter, record: &View<'_>) -> bool {
+    match_with_cost(filter, record).0
+}
+
+fn match_with_cost(filter: &Filter, record: &View<'_>) -> (bool, usize) {
+    match filter {
+        Filter::Tags(tags) => {
+            let code = record.property(property::TAGS).map_or(0, message::tags_code_of);
+            (tags.matches_code(code) && tags.matches_record(record), LOOKUP_COST)
+        }
+        Filter::Properties(sql) => evaluate(&sql.expression, record.properties),
+        // The caller evaluates every filter again, so the cost includes all of them.
+        Filter::Any(all) => {
+            let results = all.iter().map(|filter| match_with_cost(filter, record));
+            results
+                .fold((false, 0), |(any, total), (is_match, cost)| (any || is_match, total + cost))
+        }
+    }
+}
+
+/// Returns the records of a read one by one.
+pub(crate) fn records(runs: &[Bytes]) -> Vec<(View<'_>, Bytes)> {
+    let mut records = Vec::new();
+    for run in runs {
+        let mut at = 0;
+        for (view, _) in views(run).map_while(Result::ok) {
+            let end = at + view.store_size as usize;
+            records.push((view, run.slice(at..end)));
+            at = end;
+        }
+    }
+    records
 }
 
 /// Returns whether the encoded properties match the expression, and the cost of the evaluation.

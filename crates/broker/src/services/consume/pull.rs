@@ -16,7 +16,8 @@ use store::{GetRequest, GetResult, GetStatus, OnLoss, QueueHandle};
 use crate::base::counters::statistics::Statistics;
 use crate::base::{BrokerConfig, Permit, Refusal};
 use crate::services::admission::{DELIVERABLE_LEN_MAX, SEE_FAQ};
-use crate::services::clients::registry::ClientRegistry;
+use crate::services::clients::subscribers::LastPull;
+use crate::services::consume::mixed::Mixed;
 use crate::services::consume::positions::COMMIT_OFFSET;
 use crate::services::consume::{Pulls, filtered_read};
 use crate::services::queues::{
@@ -130,7 +131,9 @@ fn may_be_unreplicated(status: GetStatus) -> bool {
 pub(crate) struct Pull {
     pub(crate) queue: QueueHandle,
     from: QueueOffset,
+    /// In a mixed group, this filter also selects the foreign messages.
     filter: Filter,
+    pub(crate) mixed: Option<Mixed>,
     count_max: u64,
     bytes_max: u64,
     /// The maximum time that the pull may be held.
@@ -163,7 +166,7 @@ pub(crate) async fn read_or_wait(
     pulls: &Pulls,
     connection: &Connection,
     header: &PullMessageRequestHeader,
-    mut pull: Pull,
+    pull: &mut Pull,
     permit: &Permit,
 ) -> Result<(GetResult, ResponseCode), Refusal> {
     let begun = pulls.clock.monotonic();
@@ -198,7 +201,7 @@ pub(crate) async fn read_or_wait(
             Box::pin(await_acknowledged(pulls, &pull.queue)).await?;
             drop(held);
             is_end_current = true;
-            pull = admit(pulls, connection, header).await?;
+            *pull = admit(pulls, connection, header).await?;
             continue;
         }
         let nothing = code == ResponseCode::PULL_NOT_FOUND;
@@ -236,7 +239,7 @@ pub(crate) async fn read_or_wait(
         } else if is_over {
             return Ok((result, code));
         }
-        pull = now;
+        *pull = now;
     }
 }
 
@@ -287,14 +290,27 @@ pub(crate) async fn admit(
     }
     let queue_id = readable_queue(&topic, header)?;
     let filter = filter(pulls, connection, header, &group)?;
+    let from = u64::try_from(header.queue_offset).unwrap_or(0);
+    let last = LastPull { connection: connection.id(), offset: from, at: pulls.clock.monotonic() };
+    let differs = pulls.clients.consumers().record_pull(
+        &header.consumer_group,
+        &header.topic,
+        queue_id,
+        last,
+    );
+    let mut mixed = None;
+    if differs || pulls.filters.is_stored(&header.consumer_group, &header.topic) {
+        mixed = Box::pin(pulls.filters.for_reader(&group, &header.topic, &filter)).await?;
+    }
     let config = pulls.config();
     let requested = |number: i32| u64::try_from(number).unwrap_or(0).max(1);
     let bytes_requested =
         header.max_msg_bytes.filter(|bytes| *bytes > 0).map_or(u64::MAX, requested);
     Ok(Pull {
         queue: pulls.store.queue(&header.topic, queue_id),
-        from: QueueOffset(u64::try_from(header.queue_offset).unwrap_or(0)),
-        filter,
+        from: QueueOffset(from),
+        filter: mixed.as_ref().map_or(filter, Mixed::union),
+        mixed,
         count_max: requested(header.max_msg_nums).min(u64::from(config.pull_count_max)),
         bytes_max: bytes_requested
             .min(u64::from(config.pull_bytes_max))
@@ -314,7 +330,7 @@ fn readable_queue(topic: &TopicConfig, header: &PullMessageRequestHeader) -> Res
     })
 }
 
-/// Returns the pull's filter, from the request header or else from the group's subscription.
+/// Returns the pull's filter, from the request header or else from the consumer's heartbeat.
 fn filter(
     pulls: &Pulls,
     connection: &Connection,
@@ -326,11 +342,11 @@ fn filter(
         let filter = Filter::parse(header.expression_type.as_deref(), expression)?;
         return allowed(&pulls.config(), filter);
     }
-    allowed(&pulls.config(), subscribed(&pulls.clients, connection, header, group)?)
+    allowed(&pulls.config(), subscribed(pulls, connection, header, group)?)
 }
 
 fn subscribed(
-    clients: &ClientRegistry,
+    pulls: &Pulls,
     connection: &Connection,
     header: &PullMessageRequestHeader,
     group: &SubscriptionGroupConfig,
@@ -339,10 +355,7 @@ fn subscribed(
         let remark = format!("the consumer's {what} not exist{SEE_FAQ}");
         Refusal::new(ResponseCode::SUBSCRIPTION_NOT_EXIST, remark)
     };
-    let consumers = clients.consumers();
-    if !consumers.is_online(&header.consumer_group) {
-        return Err(missing("group info"));
-    }
+    let consumers = pulls.clients.consumers();
     if consumers.is_broadcasting(&header.consumer_group) && !group.consume_broadcast_enable {
         let remark = format!(
             "the consumer group[{}] can not consume by broadcast way",
@@ -350,16 +363,25 @@ fn subscribed(
         );
         return Err(Refusal::new(ResponseCode::NO_PERMISSION, remark));
     }
-    let subscription = consumers
-        .subscription(&header.consumer_group, &header.topic)
-        .ok_or_else(|| missing("subscription"))?;
     let (name, topic) = (&header.consumer_group, &header.topic);
-    if subscription.data.sub_version < header.sub_version
-        && !consumers.has_version(name, topic, connection.id(), header.sub_version)
-    {
+    let members = consumers.group(name).ok_or_else(|| missing("group info"))?;
+    let subscribers = members.topics.get(topic).ok_or_else(|| missing("subscription"))?;
+    let subscription = match &subscribers.variants[..] {
+        [only] if !pulls.filters.is_stored(name, topic) => {
+            subscribers.has_version_from(header.sub_version).then_some(&only.subscription)
+        }
+        _ => {
+            let is_latest = |sender: &u64| {
+                members.all()[sender].versions.get(topic) >= Some(&header.sub_version)
+            };
+            let sender = members.identify(topic, connection.id(), header.sub_version);
+            sender.filter(is_latest).and_then(|sender| subscribers.on(sender))
+        }
+    };
+    let Some(subscription) = subscription else {
         let remark = "the consumer's subscription not latest";
         return Err(Refusal::new(ResponseCode::SUBSCRIPTION_NOT_LATEST, remark));
-    }
+    };
     match &subscription.filter {
         Some(filter) => Ok(filter.clone()),
         // Parse the invalid expression again to obtain the error.

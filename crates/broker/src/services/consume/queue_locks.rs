@@ -19,6 +19,9 @@ use crate::log::{StateLog, Ticket};
 /// The maximum number of leases on a broker.
 const LEASES_MAX: usize = 1_000_000;
 
+/// The time for which RocketMQ's clients trust a lock, whatever the broker's lease.
+const CLIENT_LEASE: Duration = Duration::from_secs(30);
+
 /// Queues a change of owner in the log.
 type Record<'a> = &'a dyn Fn(Change) -> Result<Ticket, Refusal>;
 
@@ -107,7 +110,12 @@ impl QueueLocks {
     }
 
     fn may_grant(&self, now: Monotonic) -> bool {
-        !self.is_incomplete || now.since(self.since) >= self.lease / 2
+        let trusted = if self.lease < CLIENT_LEASE {
+            self.lease / 2
+        } else {
+            CLIENT_LEASE.max(self.lease / 2)
+        };
+        !self.is_incomplete || now.since(self.since) >= trusted
     }
 
     /// Acquires or renews each queue in `wanted` that is free or already held by `client`. Returns

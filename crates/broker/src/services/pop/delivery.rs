@@ -19,9 +19,11 @@ use crate::base::{Limits, Refusal};
 use crate::log::Ticket;
 use crate::services::consume::filtered_read;
 use crate::services::consume::lost_tail::consumed_offset;
+use crate::services::consume::mixed::{Readers, record_blocked, record_dropped, record_skipped};
 use crate::services::consume::new_groups::{is_first_message_recent, must_read_all};
 use crate::services::consume::pull::record_read_time;
 use crate::services::pop::budget::Budget;
+use crate::services::pop::foreign;
 use crate::services::pop::leases::{Leases, Mode};
 use crate::services::pop::priority::Scan;
 use crate::services::pop::request::{COUNT_MAX, PopRequest};
@@ -56,6 +58,8 @@ pub(crate) struct Found {
     pub(crate) wakeups: Wakeups,
     /// True if the messages are from the group's POP retry topic.
     pub(crate) is_retry: bool,
+    /// True if the attempt has left messages for readers with other filters.
+    pub(crate) has_left_foreign: bool,
 }
 
 /// The events after which a waiting request may find a message.
@@ -70,6 +74,9 @@ pub(crate) struct Wakeups {
 impl Wakeups {
     /// Adds the events of one queue.
     pub(crate) fn watch(&mut self, queue: QueueHandle, leases: &Leases, mode: Mode<'_>) {
+        if leases.is_blocked(mode) {
+            return;
+        }
         self.wake_at(leases.next_redelivery(mode));
         if leases.capacity(mode) > 0 {
             self.ends.push((queue, leases.state().next));
@@ -97,6 +104,8 @@ struct Selection {
     delivered: Vec<(u64, Lease)>,
     /// The leases of ordered messages that must be redelivered after this response.
     deferred: Vec<(u64, Lease)>,
+    /// The visible messages that are left for readers with other filters.
+    foreign: Vec<(u64, Readers)>,
     update: Update,
 }
 
@@ -125,8 +134,15 @@ pub(crate) async fn lease_messages(
         };
         let (queue, update) = (pops.store.queue(pop.topic, id), leases.new_update());
         let end = queue.max_offset().0;
-        let mut selection =
-            Selection { scan, queue, records: vec![], delivered: vec![], deferred: vec![], update };
+        let mut selection = Selection {
+            scan,
+            queue,
+            records: vec![],
+            delivered: vec![],
+            deferred: vec![],
+            foreign: vec![],
+            update,
+        };
         let begun = pops.clock.monotonic();
         let result =
             selection.select(pops, pop, group, leases, pop.count_max - count, &mut budget).await;
@@ -166,6 +182,14 @@ pub(crate) async fn lease_messages(
                     failure = Some(refusal);
                     break;
                 }
+            }
+        }
+        if let Some((offset, _)) = selection.foreign.first() {
+            leases.reserve(pop.mode, &selection.foreign);
+            found.has_left_foreign = true;
+            group_leases.freed.notify_waiters();
+            if pop.mode.is_ordered {
+                record_blocked(pops, pop.group, &selection.queue, *offset);
             }
         }
         if !selection.delivered.is_empty() {
@@ -295,6 +319,9 @@ impl Selection {
         count_max: usize,
         budget: &mut Budget,
     ) -> Result<(), Refusal> {
+        if leases.is_blocked(pop.mode) {
+            return Ok(());
+        }
         let now = pops.clock.monotonic();
         let is_ordered = pop.mode.is_ordered;
         // An ordered request handles the whole previous batch, even if it returns only a part.
@@ -311,7 +338,7 @@ impl Selection {
                 continue;
             }
             let is_full = self.delivered.len() == count_max || budget.is_exhausted();
-            if is_ordered && (result.is_err() || is_full) {
+            if is_ordered && (result.is_err() || is_full || !self.foreign.is_empty()) {
                 self.deferred.push((offset, lease));
                 continue;
             }
@@ -322,7 +349,8 @@ impl Selection {
             let failures = lease.failures.saturating_add(u32::from(has_failed));
             let is_dead = has_failed && failures > retry::retries_max(group);
             let next = Lease { deliveries, failures, is_suspended: false, ..lease };
-            result = self.redeliver(pops, group, (offset, next), is_dead, budget).await.and(result);
+            result =
+                self.redeliver(pops, pop, group, (offset, next), is_dead, budget).await.and(result);
             match budget.is_exhausted() {
                 true if is_ordered && budget.needed.is_none() => {
                     self.deferred.push((offset, lease))
@@ -330,6 +358,9 @@ impl Selection {
                 true => break,
                 // An unreadable message must follow the redelivered ones, even if it is acknowledged.
                 false if is_ordered && result.is_err() => self.deferred.push((offset, lease)),
+                false if is_ordered && !self.foreign.is_empty() => {
+                    self.deferred.push((offset, lease))
+                }
                 false => {}
             }
         }
@@ -353,7 +384,7 @@ impl Selection {
         match capacity.min(count_max - self.delivered.len()) {
             0 => Ok(()),
             _ if budget.is_exhausted() => Ok(()),
-            count => self.select_new(pops, &pop.filter, count, budget).await,
+            count => self.select_new(pops, pop, count, budget).await,
         }
     }
 
@@ -361,6 +392,7 @@ impl Selection {
     async fn redeliver(
         &mut self,
         pops: &Pops,
+        pop: &PopRequest<'_>,
         group: &SubscriptionGroupConfig,
         (offset, lease): (u64, Lease),
         is_dead: bool,
@@ -381,6 +413,18 @@ impl Selection {
             self.update.remove.push(offset);
             return Ok(());
         };
+        if let Ok(view) = View::parse(&record) {
+            let mixed = pop.mixed.filter(|mixed| !foreign::skips(pop.mode, mixed));
+            if let Some(readers) = mixed.and_then(|mixed| mixed.foreign(&view)) {
+                self.foreign.push((offset, readers));
+                return Ok(());
+            }
+            if foreign::is_unclaimed(&lease) && !filtered_read::matches(&pop.filter, &view) {
+                record_dropped(pops, pop.group);
+                self.update.remove.push(offset);
+                return Ok(());
+            }
+        }
         if is_dead && let Ok(view) = View::parse(&record) {
             // The dead letter precedes the update in the log, so no crash can lose the message.
             match retry::store_popped(&pops.writer, &pops.tables, &group.group_name, &view).await {
@@ -412,10 +456,11 @@ impl Selection {
     async fn select_new(
         &mut self,
         pops: &Pops,
-        filter: &Filter,
+        pop: &PopRequest<'_>,
         count: usize,
         budget: &mut Budget,
     ) -> Result<(), Refusal> {
+        let filter = &pop.filter;
         let mut next = self.update.next.max(pops.first_unreleased(&self.queue).await?);
         let mut new = read(pops, &self.queue, next, count as u64, budget.left(), filter).await?;
         if new.status == GetStatus::OffsetTooSmall {
@@ -428,8 +473,12 @@ impl Selection {
             let remark = "retention is deleting the next messages; try again";
             return Err(Refusal::busy(remark, RETRY_AFTER_OVERLOAD_MS));
         }
+        let left = pop.mixed.map(|mixed| (mixed, foreign::extract(&mut new, pop.mode, mixed)));
         if !budget.reserve(new.bytes) {
             return Ok(());
+        }
+        if let Some((mixed, left)) = left {
+            self.leave_foreign(pops, pop, foreign::skips(pop.mode, mixed), left);
         }
         for (view, _) in new.messages.iter().flat_map(|it| views(it).map_while(Result::ok)) {
             self.delivered.push((view.queue_offset.0, Lease { deliveries: 1, ..Lease::default() }));
@@ -443,6 +492,30 @@ impl Selection {
             if is_beyond_end { new.next_begin.0 } else { next.max(new.next_begin.0) };
         self.records.extend(new.messages);
         Ok(())
+    }
+
+    /// Leases, reserves or skips foreign messages that have never been popped.
+    fn leave_foreign(
+        &mut self,
+        pops: &Pops,
+        pop: &PopRequest<'_>,
+        skips: bool,
+        left: Vec<(u64, Readers)>,
+    ) {
+        if skips {
+            return left
+                .iter()
+                .for_each(|(offset, _)| record_skipped(pops, pop.group, &self.queue, *offset));
+        }
+        if !pop.mode.is_ordered && !left.is_empty() {
+            runtime::sometimes!("broker: a foreign message got a visible lease");
+            let lease = foreign::unclaimed_lease(pops.clock.now_ms());
+            self.update.put.extend(left.iter().map(|(offset, _)| (*offset, lease)));
+            pops.machine
+                .group_events
+                .update(pop.group, |events| events.transferred_count += left.len() as u64);
+        }
+        self.foreign.extend(left);
     }
 
     /// Adds the leases of the selected messages to the update.
@@ -476,6 +549,7 @@ impl Selection {
         }
         let deferred = self.deferred.iter().map(|(at, lease)| (*at, renew(lease, Duration::ZERO)));
         self.update.put.extend(deferred);
+        self.update.put.sort_by_key(|(offset, _)| *offset);
         self.update.attempt_id = pop.mode.attempt_id.map(str::to_owned);
     }
 }

@@ -11,6 +11,7 @@ use runtime::Monotonic;
 use state::{Lease, Phase, PopState, Update};
 
 use crate::base::Limits;
+use crate::services::consume::mixed::Readers;
 use crate::services::pop::deadlines::Deadlines;
 
 /// The time for which a renewed lease lasts after its pop, a renewal or a change of the leader.
@@ -28,6 +29,8 @@ pub(crate) struct Leases {
     deadlines: Deadlines,
     /// The number of leases at which no new messages are delivered.
     count_max: usize,
+    /// The only readers that match the next message of an ordered queue.
+    awaited: Option<Readers>,
 }
 
 /// How a request consumes a queue.
@@ -36,6 +39,8 @@ pub(crate) struct Mode<'a> {
     pub(crate) is_ordered: bool,
     /// The ID with which a client repeats an ordered pop whose response was lost.
     pub(crate) attempt_id: Option<&'a str>,
+    /// The request's filter, if the group is mixed and the request must leave foreign messages.
+    pub(crate) reader: Option<Readers>,
 }
 
 /// The status of a receipt handle.
@@ -84,7 +89,7 @@ impl Leases {
             deadlines.set(&all.by_ref().take(RESTORED_MAX).map(deadline).collect());
         }
         drop(all);
-        Self { state, deadlines, count_max: Limits::current().pop_leases_max }
+        Self { state, deadlines, awaited: None, count_max: Limits::current().pop_leases_max }
     }
 
     pub(crate) fn state(&self) -> &PopState {
@@ -108,7 +113,28 @@ impl Leases {
         changes.extend(truncated.chain(update.remove.iter().copied()).map(|offset| (offset, None)));
         self.deadlines.set(&changes);
         self.state.apply(update);
+        self.awaited = None;
         runtime::sim_check!(self.check_indexes());
+    }
+
+    /// Leaves foreign messages to their readers. In an ordered queue, that includes all later messages.
+    pub(crate) fn reserve(&mut self, mode: Mode<'_>, foreign: &[(u64, Readers)]) {
+        match foreign {
+            [(offset, readers)] if mode.is_ordered => {
+                self.awaited = (*offset == self.state.committed_offset()).then_some(*readers);
+            }
+            _ => self.deadlines.reserve(foreign),
+        }
+    }
+
+    /// See [`Deadlines::waiting_for`].
+    pub(crate) fn waiting_for(&self, reader: Readers, now: Monotonic) -> Option<u64> {
+        self.deadlines.waiting_for(reader, now).filter(|_| self.awaited.is_none())
+    }
+
+    /// Returns true if the queue waits for a reader with another filter.
+    pub(crate) fn is_blocked(&self, mode: Mode<'_>) -> bool {
+        mode.is_ordered && self.awaited.is_some_and(|readers| readers.excludes(mode.reader))
     }
 
     /// Hides the leased messages at `offsets` for [`RENEWED_TIME`], without changing the state.
@@ -149,7 +175,7 @@ impl Leases {
     /// Returns the time from which a request can redeliver a message. An ordered request must wait
     /// until all leases have expired.
     pub(crate) fn next_redelivery(&self, mode: Mode<'_>) -> Option<Monotonic> {
-        if mode.is_ordered { self.deadlines.latest() } else { self.deadlines.earliest() }
+        if mode.is_ordered { self.deadlines.latest() } else { self.deadlines.earliest(mode.reader) }
     }
 
     /// Returns up to `count_max` leases whose messages a request can redeliver, in offset order. For
@@ -166,7 +192,7 @@ impl Leases {
             let count = if is_due { count_max } else { 0 };
             return leases.iter().take(count).collect();
         }
-        let expired = self.deadlines.expired(now).take(count_max);
+        let expired = self.deadlines.expired(now, mode.reader).take(count_max);
         let mut due: Vec<_> = expired.filter_map(|at| Some((at, leases.get(at)?))).collect();
         due.sort_by_key(|(offset, _)| *offset);
         due
@@ -298,8 +324,8 @@ impl Leases {
 mod tests {
     use super::*;
 
-    const PLAIN: Mode<'_> = Mode { is_ordered: false, attempt_id: None };
-    const ORDERED: Mode<'_> = Mode { is_ordered: true, attempt_id: None };
+    const PLAIN: Mode<'_> = Mode { is_ordered: false, attempt_id: None, reader: None };
+    const ORDERED: Mode<'_> = Mode { is_ordered: true, attempt_id: None, reader: None };
 
     fn at(ms: u64) -> Monotonic {
         Monotonic(Duration::from_millis(ms))

@@ -10,6 +10,7 @@ pub(crate) mod budget;
 pub(crate) mod deadlines;
 pub(crate) mod delivery;
 pub(crate) mod expiring;
+pub(crate) mod foreign;
 pub(crate) mod history;
 pub(crate) mod leases;
 pub(crate) mod polling;

@@ -17,12 +17,14 @@ use crate::base::{Limits, Permit, Refusal};
 use crate::log::{Replica, Ticket};
 use crate::services::metadata::Tables;
 use crate::services::pop::delivery::{Found, Wakeups, lease_messages, return_undelivered};
+use crate::services::pop::foreign::{Consumer, pool_of, with_reader};
 use crate::services::pop::leases::{Leases, Mode};
 use crate::services::pop::priority::{self, Scan};
 use crate::services::pop::request::{COUNT_MAX, PopRequest, resolve};
 use crate::services::pop::service::Pops;
 use crate::services::pop::waiters::{Interest, POP_GRACE, Waiter};
 use crate::services::pop::{retry_relay, retry_topic};
+use crate::services::subscription::Filter;
 
 /// The maximum time that a request is held.
 pub(crate) const HOLD_MAX: Duration = Duration::from_secs(60);
@@ -30,6 +32,10 @@ pub(crate) const HOLD_MAX: Duration = Duration::from_secs(60);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// An upper bound on the length of the header of a response with one message.
 const HEADER_LEN_MAX: usize = 512;
+
+/// Limit the repeated scans of a pop that finds only foreign messages, even without a poll time.
+const FOREIGN_SCANS_MAX: u32 = 32;
+const FOREIGN_SCAN_TIME_MAX: Duration = Duration::from_millis(200);
 
 /// A request that may be held until a message is available.
 pub(crate) struct LongPoll<'a> {
@@ -54,8 +60,21 @@ pub(crate) async fn receive(
 ) -> Result<Found, Refusal> {
     let abandoned_at = poll.deadline + response_timeout.min(HOLD_MAX);
     let group_leases = pops.table.of(pop.topic, pop.group);
-    let Mode { is_ordered, attempt_id } = pop.mode;
-    let interest = Interest { queue_id: poll.queue_id, is_ordered, is_notification: false };
+    let Mode { is_ordered, attempt_id, .. } = pop.mode;
+    let consumer = Consumer {
+        name: pop.consumer,
+        connection: poll.connection,
+        filter: &pop.filter,
+        is_ordered,
+    };
+    let scan_deadline = pops.clock.monotonic() + FOREIGN_SCAN_TIME_MAX;
+    let mut scans = 0;
+    let interest = Interest {
+        queue_id: poll.queue_id,
+        is_ordered,
+        is_notification: false,
+        filter: pool_of(&pop.filter),
+    };
     let mut waiter = None;
     let found = loop {
         // Register before reading, so that no notification is missed.
@@ -63,6 +82,10 @@ pub(crate) async fn receive(
         let (group, mut queues) =
             resolve(&pops.tables, pop.topic, pop.group, poll.queue_id).await?;
         let relayed = retry_relay::before_pop(pops, &group, pop.topic).await;
+        let mixed = consumer.join(pops, &group, pop.topic).await?;
+        let mixed = mixed.as_ref();
+        let filter = mixed.map_or_else(|| pop.filter.clone(), |mixed| mixed.union());
+        let pop = &PopRequest { filter, mixed, mode: with_reader(pop.mode, mixed), ..*pop };
         let mut scan = Scan::Plain;
         if !pop.mode.is_ordered
             && priority::sort_queues(&pops.tables, pop.topic, &group, &mut queues)
@@ -83,6 +106,15 @@ pub(crate) async fn receive(
         let mut found = lease_messages(pops, pop, &group, &group_leases, &queues, scan).await?;
         found.wakeups.merge(retried.wakeups);
         found.wakeups.merge(relayed);
+        if found.has_left_foreign
+            && found.count == 0
+            && found.needed.is_none()
+            && scans < FOREIGN_SCANS_MAX
+            && pops.clock.monotonic() < scan_deadline
+        {
+            scans += 1;
+            continue;
+        }
         if found.count > 0 || found.needed.is_some() || pops.clock.monotonic() >= poll.deadline {
             break found;
         }
@@ -222,16 +254,28 @@ pub(crate) async fn wait_for_message(
     pops: Option<&Pops>,
     poll: &LongPoll<'_>,
     header: &NotificationRequestHeader,
+    filter: Option<&Filter>,
 ) -> Result<bool, Refusal> {
     let (topic, group) = (header.topic.as_str(), header.consumer_group.as_str());
-    let mode = Mode { is_ordered: header.order, attempt_id: header.attempt_id.as_deref() };
+    let mode =
+        Mode { is_ordered: header.order, attempt_id: header.attempt_id.as_deref(), reader: None };
     let group_leases = pops.map(|pops| pops.table.of(topic, group));
-    let interest =
-        Interest { queue_id: poll.queue_id, is_ordered: header.order, is_notification: true };
+    let interest = Interest {
+        queue_id: poll.queue_id,
+        is_ordered: header.order,
+        is_notification: true,
+        filter: filter.map_or(0, pool_of),
+    };
     let mut waiter: Option<Waiter<'_>> = None;
     loop {
         let freed = group_leases.as_ref().map(|it| it.freed.notified());
-        let (_, queues) = resolve(tables, topic, group, poll.queue_id).await?;
+        let (config, queues) = resolve(tables, topic, group, poll.queue_id).await?;
+        let mut mode = mode;
+        if let (Some(pops), Some(name), Some(filter)) = (pops, poll.client, filter) {
+            let consumer =
+                Consumer { name, connection: poll.connection, filter, is_ordered: header.order };
+            mode = with_reader(mode, consumer.join(pops, &config, topic).await?.as_ref());
+        }
         let mut sources = vec![(topic.to_owned(), queues, mode)];
         let retry = retry_topic::find(tables, group, topic);
         sources.extend(retry.map(|name| (name, retry_topic::QUEUES.to_vec(), mode)));
@@ -296,6 +340,7 @@ async fn peek(
         let end = queue.max_offset().0.max(leases.state().next);
         let new = (end - leases.state().next).min(leases.capacity(mode) as u64);
         match new + leases.due(mode, now, COUNT_MAX).len() as u64 {
+            _ if leases.is_blocked(mode) => {}
             0 => wakeups.watch(queue, leases, mode),
             _ if mode.is_ordered => available += 1,
             count => {

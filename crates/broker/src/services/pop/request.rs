@@ -10,6 +10,7 @@ use protocol::header::PopMessageRequestHeader;
 
 use crate::base::Refusal;
 use crate::services::admission::SEE_FAQ;
+use crate::services::consume::mixed::Mixed;
 use crate::services::metadata::Tables;
 use crate::services::pop::leases::Mode;
 use crate::services::subscription::{Filter, TagFilter, allowed};
@@ -35,6 +36,8 @@ pub(crate) struct PopRequest<'a> {
     pub(crate) from_first: bool,
     pub(crate) mode: Mode<'a>,
     pub(crate) filter: Filter,
+    /// The group's filters if it is mixed. `filter` then also selects the foreign messages.
+    pub(crate) mixed: Option<&'a Mixed>,
     /// The consumer's client ID or address.
     pub(crate) consumer: &'a str,
     /// The value of [`PopMessageRequestHeader::AUTO_RENEW`].
@@ -57,10 +60,6 @@ impl<'a> PopRequest<'a> {
         if attempt_id.is_some_and(|id| id.len() > ATTEMPT_ID_LEN_MAX) {
             return invalid(format!("attemptId is longer than {ATTEMPT_ID_LEN_MAX} bytes"));
         }
-        let filter = match header.exp.as_deref().filter(|expression| !expression.is_empty()) {
-            Some(expression) => Filter::parse(header.exp_type.as_deref(), expression)?,
-            None => Filter::Tags(TagFilter::All),
-        };
         Ok(Self {
             topic: &header.topic,
             group: &header.consumer_group,
@@ -68,11 +67,24 @@ impl<'a> PopRequest<'a> {
             bytes_max: u64::MAX,
             invisible_time: millis(header.invisible_time),
             from_first: header.init_mode == FROM_FIRST,
-            mode: Mode { is_ordered: header.order, attempt_id },
-            filter: allowed(&tables.config(), filter)?,
+            mode: Mode { is_ordered: header.order, attempt_id, reader: None },
+            mixed: None,
+            filter: parse_filter(tables, header.exp_type.as_deref(), header.exp.as_deref())?,
             consumer: "",
             auto_renew: None,
         })
+    }
+}
+
+/// Parses the filter of a request. Without an expression, it matches every message.
+pub(crate) fn parse_filter(
+    tables: &Tables,
+    kind: Option<&str>,
+    expression: Option<&str>,
+) -> Result<Filter, Refusal> {
+    match expression.filter(|expression| !expression.is_empty()) {
+        Some(expression) => allowed(&tables.config(), Filter::parse(kind, expression)?),
+        None => Ok(Filter::Tags(TagFilter::All)),
     }
 }
 

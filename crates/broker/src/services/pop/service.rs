@@ -10,6 +10,7 @@ use state::{Action, Change, Lease, PopChange, Update};
 use crate::base::Refusal;
 use crate::log::{StateLog, Ticket, Writer, deref_to_replica};
 use crate::services::clients::registry::ClientRegistry;
+use crate::services::consume::active_filters::ActiveFilters;
 use crate::services::consume::new_groups::NewGroups;
 use crate::services::metadata::Tables;
 use crate::services::pop::expiring::Expiring;
@@ -24,6 +25,7 @@ pub(crate) struct Pops {
     pub(crate) log: Arc<StateLog>,
     pub(crate) writer: Arc<Writer>,
     pub(crate) new_groups: Arc<NewGroups>,
+    pub(crate) filters: Arc<ActiveFilters>,
     pub(crate) table: PopTable,
     pub(crate) history: History,
     pub(crate) expiring: Expiring,

@@ -1,7 +1,7 @@
 //! Decides which of a group's waiting requests reacts to a message.
 //!
-//! Requests that wait for the same messages form a pool. Filters do not divide a pool, because any
-//! pop consumes the messages that its filter rejects.
+//! Requests that wait for the same messages form a pool. Each filter has its own pool, because a
+//! pop leaves the messages that only other filters match.
 //!
 //! *Invariant:* each pool has one *watcher*, which is reading or watching the queues. The other
 //! requests sleep. When the watcher leaves for any reason, its successor reads the queues again.
@@ -26,6 +26,8 @@ pub(super) struct Interest {
     pub(super) is_ordered: bool,
     /// True for notifications, which lease nothing.
     pub(super) is_notification: bool,
+    /// The hash of the filter, or 0 if it matches every message or is unknown.
+    pub(super) filter: u64,
 }
 
 /// A request's client and its sequence number.
@@ -156,7 +158,8 @@ impl Drop for Waiter<'_> {
 mod tests {
     use super::*;
 
-    const POP: Interest = Interest { queue_id: -1, is_ordered: true, is_notification: false };
+    const POP: Interest =
+        Interest { queue_id: -1, is_ordered: true, is_notification: false, filter: 0 };
 
     fn is_signalled(waiter: &Waiter<'_>) -> bool {
         std::pin::pin!(waiter.signal.notified()).enable()

@@ -12,6 +12,7 @@ use runtime::Monotonic;
 use runtime::sync::Mutex;
 use state::Quotas;
 
+use crate::base::counters::group_events::Hindrance;
 use crate::base::counters::throttled::Action;
 use crate::base::{Permit, Refusal};
 use crate::log::{Replica, deref_to_replica};
@@ -117,6 +118,16 @@ impl Throttle {
         let Some(meters) = self.read_meters(tenant) else { return Ok(()) };
         let begun = self.clock.monotonic();
         let Some(excess) = meters.excess(begun) else { return Ok(()) };
+        if self.state().groups.get(tenant.group).is_some() {
+            let Meter { kind, name, rate, .. } = excess.meter;
+            let cause = format!(
+                "the quota of {} {name} limits the group's reads to {rate} bytes per second",
+                kind.name()
+            );
+            self.machine.group_events.update(tenant.group, |events| {
+                events.throttled = Some(Hindrance { at: begun, cause })
+            });
+        }
         let _held = (read.permit.pause(), read.connection.suspend());
         let (mut now, mut paid_at) = (begun, begun + excess.debt);
         while now < paid_at {

@@ -51,9 +51,13 @@ pub(crate) async fn dead_letters(
     made.ok_or_else(|| admission::unknown_topic(&name))
 }
 
+/// The property of a message that is in a retry topic only because its first reader had another filter.
+pub(crate) const TRANSFERRED: &str = "HOTFIRE_TRANSFERRED";
+
 /// The properties that a retry message does not inherit, because it is not part of a transaction
 /// and is not dispatched to additional queues.
-const NOT_INHERITED: [&str; 6] = [
+const NOT_INHERITED: [&str; 7] = [
+    TRANSFERRED,
     property::TRAN_MSG,
     property::TRAN_PREPARED_QUEUE_OFFSET,
     property::TRANSACTION_CHECK_TIMES,

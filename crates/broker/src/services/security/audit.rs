@@ -41,6 +41,28 @@ pub(crate) struct Audit {
     failed_changes: Mutex<Events>,
 }
 
+/// Returns the groups whose consumption fails if `request` is denied.
+pub(crate) fn consumer_groups(request: &RemotingCommand) -> Vec<String> {
+    /// The sender is not authenticated, so a larger heartbeat is not decoded.
+    const HEARTBEAT_LEN_MAX: usize = 64 << 10;
+    match request.request_code() {
+        RequestCode::HEART_BEAT if request.body.len() <= HEARTBEAT_LEN_MAX => {
+            let data = protocol::body::HeartbeatData::decode(&request.body).unwrap_or_default();
+            data.consumer_data_set.into_iter().map(|consumer| consumer.group_name).collect()
+        }
+        RequestCode::PULL_MESSAGE
+        | RequestCode::LITE_PULL_MESSAGE
+        | RequestCode::POP_MESSAGE
+        | RequestCode::NOTIFICATION
+        | RequestCode::ACK_MESSAGE
+        | RequestCode::GET_CONSUMER_LIST_BY_GROUP
+        | RequestCode::UPDATE_CONSUMER_OFFSET => {
+            request.ext_fields.get("consumerGroup").map(str::to_owned).into_iter().collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
 impl Audit {
     /// Counts and logs a denied request.
     pub(crate) fn record_denial(

@@ -88,6 +88,11 @@ async fn store_retry(
     view: &View<'_>,
 ) -> Result<Option<u64>, Refusal> {
     let failures = i32::try_from(view.reconsume_times).unwrap_or(i32::MAX);
+    let limit = header.max_reconsume_times.map(|limit| retry::attempts_max(Some(limit), group));
+    service
+        .machine
+        .group_events
+        .update(&group.group_name, |events| events.client_retry_limit = limit);
     let is_dead = header.delay_level < 0
         || failures >= retry::attempts_max(header.max_reconsume_times, group);
     let topic = if is_dead {

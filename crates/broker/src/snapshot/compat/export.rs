@@ -150,6 +150,7 @@ impl Exports {
             quotas: state.quotas,
             lost_tails: state.lost_tails,
             retention: state.retention,
+            filters: state.filters,
             record_version: Some(state.record_version).filter(|version| *version > 0),
             tier_version: Some(state.tier.version).filter(|version| *version > 0),
             request_modes: Some(state.request_modes),

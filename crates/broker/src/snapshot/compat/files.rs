@@ -89,6 +89,8 @@ pub(super) struct Extras {
     pub(super) lost_tails: LostTails,
     #[serde(skip_serializing_if = "Retention::is_empty")]
     pub(super) retention: Retention,
+    #[serde(skip_serializing_if = "state::Filters::is_empty")]
+    pub(super) filters: state::Filters,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) record_version: Option<u32>,
     /// The lowest valid version of [`TIER_FILE`], if the store has one.
@@ -173,6 +175,7 @@ impl Source<'_> {
         state.checks = checks.unwrap_or_default();
         // A manual edit of another table must neither shorten the retention nor lift the quotas.
         state.retention = manifest.extras.retention.clone();
+        state.filters = manifest.extras.filters.clone();
         state.quotas = manifest.extras.quotas.clone();
         // RocketMQ always rewrites the offsets, so a mark there shows that only an operator has written.
         if offsets_at != Some(UNKNOWN) {

@@ -1,0 +1,120 @@
+//! Completes a pull that may have passed messages for other consumers of its group.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use message::{QueueOffset, topic};
+use protocol::ResponseCode;
+use protocol::header::PullMessageRequestHeader;
+use remoting::Connection;
+use store::{GetResult, GetStatus};
+
+use crate::base::{Permit, Refusal};
+use crate::handlers::context::Context;
+use crate::services::consume::pull::{Pull, admit, delay_redirect, has_leader, hold};
+use crate::services::foreign::routing::Reader;
+
+/// How long a pull waits at a foreign message. Clients repeat a pull without a backoff.
+const BLOCKED_HOLD: Duration = Duration::from_secs(1);
+
+const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// A pull that has read its messages.
+pub(crate) struct Read<'a> {
+    pub(crate) cx: &'a Context,
+    pub(crate) connection: &'a Connection,
+    pub(crate) header: &'a PullMessageRequestHeader,
+    pub(crate) permit: &'a Permit,
+    pub(crate) pull: &'a Pull,
+}
+
+impl Read<'_> {
+    /// Returns true if the result can be sent as it is, which is the case for uniform groups.
+    pub(crate) fn is_final(&self, result: &GetResult) -> bool {
+        let has_filtered = self.has_filtered(result);
+        let is_stored =
+            || self.cx.pulls.filters.is_stored(&self.header.consumer_group, &self.header.topic);
+        !(self.needs_routing(result) || has_filtered && (!self.knows_filters() || is_stored()))
+    }
+
+    fn has_filtered(&self, result: &GetResult) -> bool {
+        result.status != GetStatus::OffsetTooSmall
+            && result.next_begin.0 > self.from().0 + result.count
+    }
+
+    fn needs_routing(&self, result: &GetResult) -> bool {
+        let is_own_retry = self.header.topic.strip_prefix(topic::RETRY_PREFIX)
+            == Some(&self.header.consumer_group);
+        result.count > 0 && (self.pull.mixed.is_some() || is_own_retry)
+    }
+
+    /// Returns false if a message can be visible here before an earlier filter is applied.
+    fn knows_filters(&self) -> bool {
+        self.cx.is_leader() && self.cx.is_ready()
+    }
+
+    fn from(&self) -> QueueOffset {
+        QueueOffset(self.header.queue_offset.max(0) as u64)
+    }
+
+    /// Removes the foreign messages from the result. Returns their length, which counts against quotas.
+    pub(crate) async fn complete(
+        &self,
+        result: &mut GetResult,
+        code: &mut ResponseCode,
+    ) -> Result<u64, Refusal> {
+        let Self { cx, connection, header, permit, pull } = *self;
+        let held = (permit.pause(), connection.suspend());
+        if !self.knows_filters() {
+            let applied = cx.clock.timeout(BLOCKED_HOLD, wait_for_applier(cx)).await;
+            applied
+                .map_err(|_| Refusal::unavailable("this replica has not applied its log yet"))?;
+        }
+        if self.has_filtered(result)
+            && admit(&cx.pulls, connection, header).await?.mixed != pull.mixed
+        {
+            let status = GetStatus::NoMatchedMessage;
+            *result = GetResult {
+                status,
+                next_begin: self.from(),
+                messages: Vec::new(),
+                count: 0,
+                bytes: 0,
+                ..*result
+            };
+            *code = ResponseCode::PULL_RETRY_IMMEDIATELY;
+            return Ok(0);
+        }
+        let group = cx.pulls.tables.group_for_reading(&header.consumer_group).await?;
+        let Some(group) = group.filter(|_| self.needs_routing(result)) else { return Ok(0) };
+        let member = cx.clients.consumers().group(&header.consumer_group).and_then(|members| {
+            members.identify(&header.topic, connection.id(), header.sub_version)
+        });
+        let leader = cx.as_leader().map(|leader| (&leader.send_backs, &leader.direct));
+        let reader = Reader { pulls: &cx.pulls, leader, group: &group, queue: &pull.queue, member };
+        let omitted = reader.route(pull.mixed.as_ref(), result).await;
+        if result.count == 0 {
+            *code = ResponseCode::PULL_RETRY_IMMEDIATELY;
+        }
+        if result.next_begin == self.from() && has_leader(cx.ha.as_ref()) {
+            // This status redirects the consumer to the leader.
+            result.status = GetStatus::MessageWasRemoving;
+            drop(held);
+            delay_redirect(&cx.pulls, connection, header, permit).await;
+        } else if result.next_begin == self.from() {
+            *code = ResponseCode::PULL_NOT_FOUND;
+            cx.sleep(hold(&cx.config(), header).unwrap_or_default().min(BLOCKED_HOLD)).await;
+        }
+        Ok(omitted)
+    }
+}
+
+/// Waits until the state includes the records that are visible now.
+async fn wait_for_applier(cx: &Context) {
+    let visible = cx.store.visible().reached();
+    while cx.machine.applied.reached() < visible
+        && cx.shared.cursor.lock().await.reader.wait().now_or_never().is_some()
+    {
+        cx.clock.sleep(APPLY_POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,307 @@
+//! Keeps the replicated filters of mixed groups up to date.
+//!
+//! A group is *mixed* on a topic once two connected consumers have different filters. Each filter then
+//! stays *active* for [`ACTIVE_TIME`] after its last consumer. A uniform group writes nothing.
+//!
+//! *Invariant:* the leader serves a mixed group's heartbeat or read only after the filters of the
+//! connected consumers are committed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use message::topic;
+use protocol::body::{OnMismatch, SubscriptionGroupConfig};
+use runtime::Monotonic;
+use runtime::sync::Mutex;
+use state::{Change, Hashed};
+
+use crate::base::Refusal;
+use crate::log::{StateLog, Ticket};
+use crate::services::clients::registry::ClientRegistry;
+use crate::services::consume::mixed::{FilterSet, Mixed};
+use crate::services::consume::poppers::Poppers;
+use crate::services::metadata::Tables;
+use crate::services::subscription::{Filter, allowed};
+
+/// The time for which a filter outlasts its last consumer. It covers the restart of an application.
+const ACTIVE_TIME: Duration = Duration::from_secs(120);
+
+/// The maximum number of active filters of one group in one topic.
+const FILTERS_MAX: usize = 16;
+
+const RECORD_VERSION: u32 = 4;
+
+/// A filter and the names of its connected consumers.
+pub(crate) type Connected = (Filter, BTreeSet<String>);
+
+/// This role's memory of one group and topic.
+#[derive(Default)]
+struct Entry {
+    /// The latest queued change.
+    ticket: Ticket,
+    /// The stored filters in parsed form.
+    parsed: Option<FilterSet>,
+    /// The time since which each stored filter has had no consumer.
+    unused_since: BTreeMap<String, Monotonic>,
+}
+
+pub(crate) struct ActiveFilters {
+    tables: Arc<Tables>,
+    clients: Arc<ClientRegistry>,
+    /// Its lock precedes that of the consumers.
+    pub(crate) poppers: Mutex<Poppers>,
+    entries: Mutex<BTreeMap<(String, String), Entry>>,
+}
+
+impl ActiveFilters {
+    pub(crate) fn new(tables: Arc<Tables>, clients: Arc<ClientRegistry>) -> Self {
+        Self { tables, clients, poppers: Mutex::default(), entries: Mutex::default() }
+    }
+
+    pub(crate) fn is_stored(&self, group: &str, topic: &str) -> bool {
+        !self.tables.state().filters.get(group, topic).is_empty()
+    }
+
+    /// Returns the view of a reader with the filter `own`, or `None` if it may skip what it rejects.
+    pub(crate) async fn for_reader(
+        &self,
+        group: &SubscriptionGroupConfig,
+        topic: &str,
+        own: &Filter,
+    ) -> Result<Option<Mixed>, Refusal> {
+        let Some(set) = self.activate(group, topic).await? else { return Ok(None) };
+        if set.filters.len() >= FILTERS_MAX && !set.filters.contains(own) {
+            return Err(Refusal::system(format!(
+                "the group {} has reached the limit of {FILTERS_MAX} different filters for {topic}; use a \
+                 separate group for each service",
+                group.group_name
+            )));
+        }
+        Ok(Some(Mixed { set, own: own.clone(), on_mismatch: OnMismatch::of(group) }))
+    }
+
+    /// Commits the filters of the connected consumers if the group is mixed, and returns the active filters.
+    pub(crate) async fn activate(
+        &self,
+        group: &SubscriptionGroupConfig,
+        topic: &str,
+    ) -> Result<Option<FilterSet>, Refusal> {
+        let name = group.group_name.as_str();
+        if !self.is_stored(name, topic) && self.is_uniform(name, topic)
+            || !self.applies(group, topic)
+        {
+            return Ok(None);
+        }
+        let Some(log) = &self.tables.log else { return Ok(self.with_connected(name, topic)) };
+        Box::pin(async {
+            log.wait_until_ready().await?;
+            while let Some(ticket) = self.queue_missing(log, name, topic)? {
+                log.wait(ticket).await?;
+            }
+            Ok(self.stored(name, topic))
+        })
+        .await
+    }
+
+    /// Returns true if the group keeps foreign messages of the topic.
+    pub(crate) fn applies(&self, group: &SubscriptionGroupConfig, topic: &str) -> bool {
+        OnMismatch::of(group) != OnMismatch::Skip
+            && !topic::is_retry(topic)
+            && self.tables.topic(topic).is_some()
+            && !self.clients.consumers().is_broadcasting(&group.group_name)
+    }
+
+    /// Returns true if all connected consumers certainly have equal filters. It takes constant time.
+    fn is_uniform(&self, group: &str, topic: &str) -> bool {
+        let all = self.poppers.lock();
+        let poppers = all.get(group, topic);
+        let popped = poppers.and_then(|poppers| poppers.by_name.values().next());
+        let consumers = self.clients.consumers();
+        let are_equal = match consumers
+            .subscribers(group, topic)
+            .map(|subscribers| &subscribers.variants[..])
+        {
+            Some([only]) => popped
+                .is_none_or(|popper| Some(&popper.filter) == only.subscription.filter.as_ref()),
+            variants => variants.is_none(),
+        };
+        are_equal && poppers.is_none_or(|poppers| !poppers.may_differ)
+    }
+
+    /// Returns the valid filters of the connected consumers, each with up to `names_max` names. A
+    /// consumer's pop overrides its heartbeat.
+    pub(crate) fn connected(&self, group: &str, topic: &str, names_max: usize) -> Vec<Connected> {
+        let mut connected = Vec::<Connected>::new();
+        let mut add = |filter: &Filter, name: &String| match connected
+            .iter()
+            .position(|(known, _)| known == filter)
+        {
+            Some(at) if connected[at].1.len() < names_max => {
+                _ = connected[at].1.insert(name.clone())
+            }
+            None if connected.len() <= 2 * FILTERS_MAX => {
+                connected.push((filter.clone(), [name.clone()].into()))
+            }
+            _ => {}
+        };
+        let all = self.poppers.lock();
+        let poppers = all.get(group, topic).map(|poppers| &poppers.by_name);
+        let pops = |name: &String| {
+            poppers
+                .and_then(|all| all.get(name))
+                .is_some_and(|popper| !popper.connection.is_closed())
+        };
+        for (name, popper) in
+            poppers.into_iter().flatten().filter(|(_, popper)| !popper.connection.is_closed())
+        {
+            add(&popper.filter, name);
+        }
+        let consumers = self.clients.consumers();
+        if let Some((members, subscribers)) =
+            consumers.group(group).zip(consumers.subscribers(group, topic))
+        {
+            for variant in &subscribers.variants {
+                let Some(filter) = variant.subscription.filter.clone() else { continue };
+                let Ok(filter) = allowed(&self.tables.config(), filter) else { continue };
+                let names =
+                    variant.connections.iter().map(|connection| &members.all()[connection].client);
+                names
+                    .filter(|name| !pops(name))
+                    .take(names_max)
+                    .for_each(|name| add(&filter, name));
+            }
+        }
+        connected
+    }
+
+    /// Returns the committed filters.
+    pub(crate) fn stored(&self, group: &str, topic: &str) -> Option<FilterSet> {
+        let state = self.tables.state();
+        let stored = Some(state.filters.get(group, topic)).filter(|stored| !stored.is_empty())?;
+        let id = stored.iter().fold(0_u64, |id, filter| (id, filter).hashed());
+        let mut entries = self.entries.lock();
+        let parsed = &mut entries.entry((group.to_owned(), topic.to_owned())).or_default().parsed;
+        if parsed.as_ref().is_none_or(|set| set.id != id) {
+            *parsed = Some(FilterSet {
+                id,
+                filters: stored.iter().filter_map(|filter| Filter::decode(filter)).collect(),
+            });
+        }
+        parsed.clone()
+    }
+
+    /// Returns the filters for a follower, which cannot commit those that only it knows.
+    fn with_connected(&self, group: &str, topic: &str) -> Option<FilterSet> {
+        let mut filters =
+            self.stored(group, topic).map_or_else(Vec::new, |set| set.filters.to_vec());
+        for (filter, _) in self.connected(group, topic, 1) {
+            if !filters.contains(&filter) && filters.len() < FILTERS_MAX {
+                filters.push(filter);
+            }
+        }
+        (filters.len() > 1).then(|| FilterSet { id: 0, filters: filters.into() })
+    }
+
+    /// Queues the connected filters that the state lacks. Returns the change to wait for, if any.
+    fn queue_missing(
+        &self,
+        log: &StateLog,
+        group: &str,
+        topic: &str,
+    ) -> Result<Option<Ticket>, Refusal> {
+        let connected = self.connected(group, topic, 1);
+        let parsed = self.stored(group, topic);
+        let mut entries = self.entries.lock();
+        let entry = entries.entry((group.to_owned(), topic.to_owned())).or_default();
+        // A stalled log must not grow with every request.
+        if !log.is_applied(entry.ticket) {
+            return Ok(Some(entry.ticket));
+        }
+        let state = log.state();
+        let stored = state.filters.get(group, topic);
+        if stored.is_empty() && connected.len() < 2 {
+            return Ok(None);
+        }
+        let mut vacancies = FILTERS_MAX.saturating_sub(stored.len());
+        let mut queued = None;
+        for (filter, _) in connected {
+            let known =
+                parsed.iter().flat_map(|set| set.filters.iter()).find(|known| **known == filter);
+            let filter = known.unwrap_or(&filter).encode();
+            entry.unused_since.remove(&filter);
+            if !stored.contains(&filter) && vacancies > 0 && log.supports_version(RECORD_VERSION) {
+                runtime::sometimes!("broker: a filter of a mixed group became active");
+                tracing::info!(group, topic, "the consumers of a group have different filters");
+                vacancies -= 1;
+                entry.ticket = log.queue(Change::SetFilter {
+                    group: group.to_owned(),
+                    topic: topic.to_owned(),
+                    filter,
+                    is_active: true,
+                })?;
+                queued = Some(entry.ticket);
+            }
+        }
+        Ok(queued)
+    }
+
+    /// Removes the filters that have had no consumer for [`ACTIVE_TIME`] in this role, and the last
+    /// filter of a group that is uniform again.
+    pub(crate) fn expire(&self, now: Monotonic) {
+        self.poppers.lock().expire(now);
+        let log = self.tables.log.as_ref().filter(|log| log.is_ready());
+        self.entries.lock().retain(|(group, topic), entry| {
+            log.is_some_and(|log| !log.is_applied(entry.ticket)) || self.is_stored(group, topic)
+        });
+        let Some(log) = log else { return };
+        for (group, topic) in log.state().filters.keys() {
+            if let Err(refusal) = self.expire_topic(log, &group, &topic, now) {
+                tracing::debug!(
+                    group,
+                    topic,
+                    ?refusal,
+                    "failed to remove an unused filter; retrying"
+                );
+            }
+        }
+    }
+
+    fn expire_topic(
+        &self,
+        log: &StateLog,
+        group: &str,
+        topic: &str,
+        now: Monotonic,
+    ) -> Result<(), Refusal> {
+        let connected = self.connected(group, topic, 1);
+        let mut entries = self.entries.lock();
+        let entry = entries.entry((group.to_owned(), topic.to_owned())).or_default();
+        if !log.is_applied(entry.ticket) {
+            return Ok(());
+        }
+        let stored = log.state().filters.get(group, topic).to_vec();
+        let mut expired = stored.clone();
+        expired.retain(|filter| {
+            let parsed = Filter::decode(filter);
+            if connected.iter().any(|(used, _)| Some(used) == parsed.as_ref()) {
+                entry.unused_since.remove(filter);
+                return false;
+            }
+            now.since(*entry.unused_since.entry(filter.clone()).or_insert(now)) >= ACTIVE_TIME
+        });
+        // The last filter must remain while its consumers restart, because another filter may connect first.
+        let is_uniform =
+            stored.len() == expired.len() + 1 && entry.unused_since.len() == expired.len();
+        for filter in if is_uniform { stored } else { expired } {
+            entry.unused_since.remove(&filter);
+            entry.ticket = log.queue(Change::SetFilter {
+                group: group.to_owned(),
+                topic: topic.to_owned(),
+                filter,
+                is_active: false,
+            })?;
+        }
+        Ok(())
+    }
+}

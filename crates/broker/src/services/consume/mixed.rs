@@ -1,0 +1,116 @@
+//! One reader's view of a group whose consumers have different filters.
+
+use std::sync::Arc;
+
+use message::record::View;
+use protocol::body::OnMismatch;
+use store::QueueHandle;
+
+use crate::base::counters::group_events::Skipped;
+use crate::log::Replica;
+use crate::services::consume::filtered_read::matches;
+use crate::services::subscription::Filter;
+
+/// A subset of a [`FilterSet`], with one bit for each filter.
+pub(crate) type Mask = u32;
+
+/// The active filters of a mixed group in one topic.
+#[derive(Clone, PartialEq)]
+pub(crate) struct FilterSet {
+    /// Identifies the filters and their order.
+    pub(crate) id: u64,
+    pub(crate) filters: Arc<[Filter]>,
+}
+
+impl FilterSet {
+    /// Returns the filters that match a record.
+    pub(crate) fn matching(&self, record: &View<'_>) -> Mask {
+        let matching =
+            self.filters.iter().enumerate().filter(|(_, filter)| matches(filter, record));
+        matching.map(|(index, _)| 1 << index).sum()
+    }
+}
+
+/// Some filters of one set.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Readers {
+    pub(crate) set: u64,
+    pub(crate) mask: Mask,
+}
+
+impl Readers {
+    /// Returns true if `reader` is known not to be one of these readers.
+    pub(crate) fn excludes(self, reader: Option<Self>) -> bool {
+        reader.is_some_and(|reader| reader.set == self.set && reader.mask & self.mask == 0)
+    }
+}
+
+#[derive(Clone, PartialEq)]
+pub(crate) struct Mixed {
+    pub(crate) set: FilterSet,
+    pub(crate) own: Filter,
+    pub(crate) on_mismatch: OnMismatch,
+}
+
+impl Mixed {
+    /// Returns the filter for the reader's own messages and the foreign messages.
+    pub(crate) fn union(&self) -> Filter {
+        if self.set.filters.contains(&self.own) {
+            return Filter::Any(self.set.filters.clone());
+        }
+        Filter::Any(self.set.filters.iter().chain([&self.own]).cloned().collect())
+    }
+
+    /// Returns the reader's own filter, if it is active.
+    pub(crate) fn reader(&self) -> Option<Readers> {
+        let index = self.set.filters.iter().position(|filter| *filter == self.own)?;
+        Some(Readers { set: self.set.id, mask: 1 << index })
+    }
+
+    /// Returns the filters that match a *foreign* record, which the reader's own filter rejects.
+    pub(crate) fn foreign(&self, record: &View<'_>) -> Option<Readers> {
+        let mask = if matches(&self.own, record) { 0 } else { self.set.matching(record) };
+        (mask != 0).then_some(Readers { set: self.set.id, mask })
+    }
+}
+
+/// Records that a read has ended before the foreign message at `offset`.
+pub(crate) fn record_blocked(replica: &Replica, group: &str, queue: &QueueHandle, offset: u64) {
+    runtime::sometimes!("broker: a read ended at a foreign message");
+    let name = (queue.topic().to_owned(), queue.queue_id());
+    replica.machine.group_events.update(group, |events| _ = events.blocked.insert(name, offset));
+}
+
+/// Counts a skipped foreign message, and logs the first of its queue.
+pub(crate) fn record_skipped(replica: &Replica, group: &str, queue: &QueueHandle, offset: u64) {
+    let (topic, queue_id) = (queue.topic(), queue.queue_id());
+    let at = replica.clock.monotonic();
+    let position = replica.store.visible().reached().saturating_sub(1);
+    replica.machine.group_events.update(group, |events| {
+        let skipped = events.skipped.entry((topic.to_owned(), queue_id)).or_insert_with(|| {
+            tracing::error!(
+                group, topic, queue_id, offset,
+                "a consumer skips messages that another consumer of its group subscribes to; reset the \
+                 group to this offset once the filters are equal, and see `hotfire group update --on-mismatch`"
+            );
+            Skipped { first: offset, count: 0, at, position }
+        });
+        *skipped = Skipped { first: skipped.first.min(offset), count: skipped.count + 1, at, position };
+        events.skipped_count += 1;
+    });
+}
+
+/// Counts a transferred message that no active filter matches any longer.
+pub(crate) fn record_dropped(replica: &Replica, group: &str) {
+    replica.machine.group_events.update(group, |events| {
+        events.dropped_count += 1;
+        if events.dropped_count.is_power_of_two() {
+            let total = events.dropped_count;
+            tracing::warn!(
+                group,
+                total,
+                "dropped a waiting message, because no consumer has its filter any longer"
+            );
+        }
+    });
+}

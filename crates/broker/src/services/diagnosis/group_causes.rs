@@ -1,0 +1,162 @@
+//! Finds the problems that concern a group as a whole.
+
+use std::time::Duration;
+
+use message::{permission, topic};
+use protocol::body::{GroupFinding, OnMismatch};
+use state::queue_key;
+
+use crate::base::counters::group_events::Hindrance;
+use crate::services::diagnosis::subject::{NAMES_MAX, Subject, finding, list, word};
+
+/// The time for which a denied or delayed request is reported.
+const HINDRANCE_TIME: Duration = Duration::from_secs(60);
+
+/// The time for which skipped messages are reported, unless the group is reset.
+const SKIPPED_TIME: Duration = Duration::from_secs(24 * 3_600);
+
+/// The number of characters of a filter in a description.
+const EXPRESSION_LEN_MAX: usize = 80;
+
+/// Returns the findings for a group or a topic that an operator has closed to reads.
+pub(super) fn pauses(subject: &Subject<'_>) -> Vec<GroupFinding> {
+    let paused = |detail, fix| finding("group-paused", detail, fix);
+    if !subject.config.consume_enable {
+        let fix = format!("run `hotfire group update {} --enabled`", word(subject.name));
+        return vec![paused(
+            "the group is paused, so the broker rejects its reads".to_owned(),
+            fix,
+        )];
+    }
+    if !permission::is_readable(subject.pulls.config().permission) {
+        let fix = "run `hotfire broker config brokerPermission=6`".to_owned();
+        return vec![paused("the broker is not readable".to_owned(), fix)];
+    }
+    let is_closed = |name: &&String| {
+        subject.pulls.tables.topic(name).is_some_and(|config| !permission::is_readable(config.perm))
+    };
+    let describe = |name: &String| {
+        let fix = format!("restore its read permission with `hotfire topic update {}`", word(name));
+        let mut found = paused(format!("the topic {name} is not readable"), fix);
+        found.topic = Some(name.clone());
+        found
+    };
+    subject.topics.iter().filter(is_closed).map(describe).collect()
+}
+
+/// Returns the findings for recently denied or delayed requests.
+pub(super) fn hindrances(subject: &Subject<'_>) -> Vec<GroupFinding> {
+    let describe = |hindrance: &Option<Hindrance>, kind, fix: &str| {
+        let recent = hindrance
+            .as_ref()
+            .filter(|hindrance| subject.now.since(hindrance.at) < HINDRANCE_TIME)?;
+        Some(finding(kind, recent.cause.clone(), fix.to_owned()))
+    };
+    let denied = describe(
+        &subject.events.denied,
+        "group-denied",
+        "correct the consumer's key, or allow its account Sub on the group and the topic",
+    );
+    let throttled = describe(
+        &subject.events.throttled,
+        "group-throttled",
+        "raise the quota with `hotfire quota set`, or let the consumers read less",
+    );
+    denied.into_iter().chain(throttled).collect()
+}
+
+/// Returns the findings for the topics in which the consumers differ.
+pub(super) fn differences(subject: &Subject<'_>) -> Vec<GroupFinding> {
+    let describe = |name: &String| {
+        let detail = different_filters(subject, name).or_else(|| non_subscribers(subject, name))?;
+        let fix = "complete or roll back the release, or use a separate group for each service";
+        let mut found = finding("subscriptions-differ", detail, fix.to_owned());
+        found.topic = Some(name.clone());
+        Some(found)
+    };
+    let is_served =
+        |name: &&String| !topic::is_retry(name) && subject.pulls.tables.topic(name).is_some();
+    subject.topics.iter().filter(is_served).filter_map(describe).take(NAMES_MAX).collect()
+}
+
+fn different_filters(subject: &Subject<'_>, name: &str) -> Option<String> {
+    let connected = Some(subject.pulls.filters.connected(subject.name, name, NAMES_MAX + 1))
+        .filter(|all| all.len() > 1)?;
+    let uses = connected.iter().map(|(filter, clients)| {
+        format!("{:.EXPRESSION_LEN_MAX$} ({})", filter.to_string(), list(clients))
+    });
+    let effect = if OnMismatch::of(&subject.config) == OnMismatch::Skip {
+        "; each skips the messages of the others, because on-mismatch is skip"
+    } else if !subject.pulls.filters.is_stored(subject.name, name) {
+        "; each skips the messages of the others until all replicas run this version"
+    } else {
+        ""
+    };
+    Some(format!(
+        "the consumers have different filters for {name}: {}{effect}",
+        list(&Vec::from_iter(uses))
+    ))
+}
+
+fn non_subscribers(subject: &Subject<'_>, name: &str) -> Option<String> {
+    let consumers = subject.pulls.clients.consumers();
+    consumers.subscribers(subject.name, name)?;
+    let members = consumers.group(subject.name)?;
+    let current = members.all().values().filter_map(|member| members.of_client(&member.client));
+    let others =
+        current.filter(|member| !member.versions.is_empty() && !member.versions.contains_key(name));
+    let others = list(others.map(|member| &member.client));
+    (!others.is_empty()).then(|| format!("only some consumers subscribe to {name}, so any of its queues that are assigned to {others} are not read"))
+}
+
+pub(super) fn duplicates(subject: &Subject<'_>) -> Vec<GroupFinding> {
+    let clients = &subject.pulls.clients;
+    let duplicates = clients.consumers().group(subject.name).map(|members| members.duplicates());
+    let describe = |(client, connections): (String, Vec<u64>)| {
+        let addresses =
+            list(&Vec::from_iter(connections.into_iter().map(|id| clients.address(id))));
+        let detail = format!(
+            "the consumers at {addresses} share the client ID {client}, so they read the same queues"
+        );
+        let mut found = finding(
+            "duplicate-client-id",
+            detail,
+            "give each process a unique instance name".to_owned(),
+        );
+        found.owner = Some(client);
+        found
+    };
+    duplicates.into_iter().flatten().take(NAMES_MAX).map(describe).collect()
+}
+
+/// Returns a finding for each queue with skipped messages, and forgets outdated skips.
+pub(super) fn skips(subject: &Subject<'_>) -> Vec<GroupFinding> {
+    let Subject { pulls, name, now, .. } = *subject;
+    let mut findings = Vec::new();
+    for (queue @ (topic, id), skipped) in &subject.events.skipped {
+        let (key, _) = queue_key(topic, name, 0);
+        let is_deleted = pulls.machine.offset(topic, name, *id as i32).is_none()
+            && pulls.state().offsets.fences.rejects(&key, skipped.position);
+        if is_deleted || now.since(skipped.at) >= SKIPPED_TIME {
+            pulls.machine.group_events.update(name, |events| _ = events.skipped.remove(queue));
+            continue;
+        }
+        let detail = format!(
+            "the reader of queue {id} of {topic} has skipped {} messages for another consumer, starting at offset {}",
+            skipped.count, skipped.first
+        );
+        let group = word(name);
+        let fix = format!(
+            "run `hotfire group update {group} --on-mismatch wait`, and then `hotfire group reset {group} -t {} --queue {}:{id} --offset {}`",
+            word(topic),
+            pulls.name,
+            skipped.first
+        );
+        let mut found = finding("messages-skipped", detail, fix);
+        found.topic = Some(topic.clone());
+        found.queue_id = Some(*id);
+        found.offset = Some(skipped.first);
+        findings.push(found);
+    }
+    findings
+}

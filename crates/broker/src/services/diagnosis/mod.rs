@@ -1,0 +1,8 @@
+//! Explains why a consumer group does not advance. The CLI, the console and the metrics show the result.
+
+mod filter_use;
+mod group_causes;
+mod queue_causes;
+pub(crate) mod service;
+mod stalls;
+mod subject;

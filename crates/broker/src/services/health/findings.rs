@@ -1,0 +1,77 @@
+//! Describes the problems of a replica's disk, log and links.
+
+use crate::base::finding::Finding;
+use crate::log::Replica;
+use crate::services::consume::pull::has_leader;
+use crate::services::health::watch::{Health, UNREGISTERED_SAMPLES};
+
+pub(crate) fn collect(health: &Health, replica: &Replica) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let mut add = |kind, detail: String, fix: &str| {
+        findings.push(Finding { kind, name: String::new(), detail, fix: fix.to_owned() });
+    };
+    if let Some(cause) = health.stall(replica) {
+        add(
+            "disk-stalled",
+            cause.to_owned(),
+            "check the device and the kernel log; stop the replica if the device has failed",
+        );
+    }
+    let samples = health.0.lock();
+    if let Some(mean) = samples.speed.slow_mean() {
+        add(
+            "disk-slow",
+            format!("an fsync takes {} ms", mean.as_millis()),
+            "check the device, its I/O limits and its other users",
+        );
+    }
+    for (address, _) in
+        samples.unregistered.iter().filter(|(_, count)| **count >= UNREGISTERED_SAMPLES)
+    {
+        let detail = format!("the replica fails to register with {address}");
+        add(
+            "namesrv-unreachable",
+            detail,
+            "check that name server, the network and namesrvAddr; the replica's log has the cause",
+        );
+    }
+    drop(samples);
+    let blocked = replica.machine.retention_inputs.lock().blocked_leader.clone();
+    if let Some(address) = blocked {
+        let detail = format!(
+            "the follower fails to connect to its leader's client port {address}, so it cannot forward sends"
+        );
+        add("peer-unreachable", detail, "open listenPort between all members, and check brokerIP1");
+    }
+    let mut ranges = replica.store.quarantined();
+    ranges.retain(|range| range.to > replica.store.min_offset().0);
+    if let Some(first) = ranges.first() {
+        let len: u64 = ranges.iter().map(|range| range.to - range.from).sum();
+        let detail = format!(
+            "{len} bytes of the log are corrupt, starting at offset {}: {}",
+            first.from, first.cause
+        );
+        add(
+            "data-quarantined",
+            detail,
+            "start a replica that has a valid copy, or resend the messages; check the disk",
+        );
+    }
+    // The master may have acknowledged these records, or another master may lack them.
+    let withheld = replica.store.held().reached().saturating_sub(replica.store.visible().reached());
+    if withheld > 0
+        && !replica.is_leader()
+        && replica.config().peers.is_none()
+        && !has_leader(replica.ha.as_ref())
+    {
+        let detail = format!(
+            "the slave does not serve the last {withheld} bytes of its log, because its master has not confirmed them"
+        );
+        add(
+            "messages-withheld",
+            detail,
+            "start the master, or run `hotfire replica promote` if the master is lost",
+        );
+    }
+    findings
+}

@@ -1,0 +1,88 @@
+//! Leaves the foreign messages of a pop to the consumers that subscribe to them.
+
+use message::QueueOffset;
+use protocol::body::{OnMismatch, SubscriptionGroupConfig};
+use remoting::Connection;
+use state::{Hashed, Lease};
+use store::GetResult;
+
+use crate::base::Refusal;
+use crate::services::consume::filtered_read::records;
+use crate::services::consume::mixed::{Mixed, Readers};
+use crate::services::consume::poppers::Popper;
+use crate::services::pop::leases::Mode;
+use crate::services::pop::service::Pops;
+use crate::services::subscription::{Filter, TagFilter};
+
+/// The sender of a pop or a notification.
+pub(super) struct Consumer<'a> {
+    pub(super) name: &'a str,
+    pub(super) connection: &'a Connection,
+    pub(super) filter: &'a Filter,
+    pub(super) is_ordered: bool,
+}
+
+impl Consumer<'_> {
+    /// Activates the consumer's filter. Returns its view of the group if the group is mixed.
+    pub(super) async fn join(
+        &self,
+        pops: &Pops,
+        group: &SubscriptionGroupConfig,
+        topic: &str,
+    ) -> Result<Option<Mixed>, Refusal> {
+        let popper = Popper {
+            filter: self.filter.clone(),
+            connection: self.connection.clone(),
+            is_ordered: self.is_ordered,
+            at: pops.clock.monotonic(),
+        };
+        pops.filters.poppers.lock().record(&group.group_name, topic, self.name, popper);
+        pops.filters.for_reader(group, topic, self.filter).await
+    }
+}
+
+/// Returns `mode` with the reader's filter, unless the reader skips foreign messages.
+pub(super) fn with_reader<'a>(mode: Mode<'a>, mixed: Option<&Mixed>) -> Mode<'a> {
+    Mode { reader: mixed.filter(|mixed| !skips(mode, mixed)).and_then(Mixed::reader), ..mode }
+}
+
+pub(super) fn skips(mode: Mode<'_>, mixed: &Mixed) -> bool {
+    mode.is_ordered && mixed.on_mismatch != OnMismatch::Wait
+}
+
+/// Returns the key of the filter's pool of waiting requests.
+pub(super) fn pool_of(filter: &Filter) -> u64 {
+    match filter {
+        Filter::Tags(TagFilter::All) => 0,
+        _ => filter.to_string().hashed(),
+    }
+}
+
+/// Returns the lease of a foreign message. It is visible, and its first delivery counts as the first.
+pub(super) fn unclaimed_lease(since_ms: u64) -> Lease {
+    Lease { since_ms, deliveries: 1, is_suspended: true, ..Lease::default() }
+}
+
+/// Returns true if no consumer has received the message of this lease.
+pub(crate) fn is_unclaimed(lease: &Lease) -> bool {
+    lease.handle_ms == 0 && lease.deliveries == 1
+}
+
+/// Removes the foreign messages from a read, and returns them. A read that waits ends at the first.
+pub(super) fn extract(read: &mut GetResult, mode: Mode<'_>, mixed: &Mixed) -> Vec<(u64, Readers)> {
+    let runs = std::mem::take(&mut read.messages);
+    let mut foreign = Vec::new();
+    for (view, record) in records(&runs) {
+        let Some(readers) = mixed.foreign(&view) else {
+            read.messages.push(record);
+            continue;
+        };
+        foreign.push((view.queue_offset.0, readers));
+        if mode.is_ordered && !skips(mode, mixed) {
+            read.next_begin = QueueOffset(view.queue_offset.0);
+            break;
+        }
+    }
+    read.bytes = read.messages.iter().map(|record| record.len() as u64).sum();
+    foreign
+}
