@@ -6,9 +6,11 @@ import net from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const { BROKER, CONSOLE, HOTFIRE } = process.env;
+const PULL_MESSAGE = 11;
 const UPDATE_CONSUMER_OFFSET = 15;
 const HEART_BEAT = 34;
 const CONSUMER_SEND_MSG_BACK = 36;
+const LOCK_BATCH_MQ = 41;
 const POP_MESSAGE = 200050;
 const ACK_MESSAGE = 200051;
 const CHANGE_MESSAGE_INVISIBLETIME = 200053;
@@ -84,6 +86,36 @@ export async function seedPopGroup(tour) {
   await call(ACK_MESSAGE, await pop('2', 'worker-1@4711@0@1a2b3c4d5e'));
   await eventually('the POP group', async () => (await api(`/groups?q=${group}`)).total === 1);
   return { topic, group };
+}
+
+/** Creates a group whose ordered queue is blocked by a message, and whose two consumers have different filters. */
+export async function seedStuckGroup(tour) {
+  const topic = `payments-${tour}`;
+  const group = `settlement-${tour}`;
+  const owner = `10.0.0.8@${MARKUP}`;
+  await api('/topic/create', { name: topic, queues: 1 });
+  await api('/group/create', { name: group });
+  for (const body of ['malformed', 'valid']) await api('/topic/send', { topic, body: `payment-${body}`, tag: 'A' });
+  const join = async (clientID, tagsSet) => {
+    const request = await connect();
+    const codeSet = tagsSet.map((tag) => tag.charCodeAt(0));
+    const subscriptionDataSet = [{ topic, subString: tagsSet.join('||'), tagsSet, codeSet, expressionType: 'TAG', subVersion: 1 }];
+    const consumerDataSet = [{ groupName: group, consumeType: 'CONSUME_PASSIVELY', messageModel: 'CLUSTERING', subscriptionDataSet }];
+    request(HEART_BEAT, {}, JSON.stringify({ clientID, consumerDataSet }));
+    return request;
+  };
+  const request = await join(owner, ['A']);
+  const mqSet = [{ topic, brokerName: 'broker-a', queueId: 0 }];
+  request(LOCK_BATCH_MQ, {}, JSON.stringify({ consumerGroup: group, clientId: owner, mqSet }));
+  const queue = { consumerGroup: group, topic, queueId: '0', commitOffset: '0' };
+  await call(UPDATE_CONSUMER_OFFSET, queue);
+  await call(PULL_MESSAGE, { ...queue, queueOffset: '0', maxMsgNums: '2', sysFlag: '4', suspendTimeoutMillis: '0', subscription: 'A', subVersion: '1' });
+  await join('10.0.0.9@4712', ['A', 'B']);
+  await eventually('the stuck group', async () => {
+    const { alerts } = await api('/overview');
+    return alerts.some(({ finding }) => finding?.name === group && finding.kind === 'queue-blocked-by-message');
+  });
+  return { group, owner };
 }
 
 /** Fails a message twice in `group`, so that it is retried and then becomes a dead letter. */

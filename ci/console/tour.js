@@ -1,7 +1,7 @@
 // The steps of the tour. After the first page, the visitor reaches every page by clicking.
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
-import { MARKUP, api, eventually, seedPopGroup } from './seed.js';
+import { MARKUP, api, eventually, seedPopGroup, seedStuckGroup } from './seed.js';
 
 const SUBMIT = 'main form button.primary';
 const DONE = '.notice.good';
@@ -161,6 +161,7 @@ async function groups(v, { tour, topic, live, idle, producer }) {
   await v.click('a.parent');
   await v.click('a[href="/group/create"]');
   await v.fill({ name, maxRetries: '3', retryPolicy: '1s,5m', popTopics: topic });
+  await v.page.selectOption('[name=onMismatch]', 'wait');
   await v.check('group-create');
   await v.click(SUBMIT);
   await v.click('a[href^="/group/update"]');
@@ -169,6 +170,7 @@ async function groups(v, { tour, topic, live, idle, producer }) {
   await v.click(SUBMIT);
   const { brokers: [settings], popTopics } = await api(`/group?name=${name}`);
   assert.deepEqual([settings.maxRetries, settings.consumeEnabled, settings.retryPolicy, popTopics], [3, false, '1s,5m', [topic]]);
+  assert.equal(settings.onMismatch, 'wait');
   await v.click('a[href^="/group/delete"]');
   await v.fill({ confirm: name });
   await v.check('group-delete');
@@ -203,6 +205,22 @@ async function popGroup(v, { tour }) {
     await v.check(`popped-${body}`);
     await v.click('a.parent');
   }
+}
+
+async function stuckGroup(v, { tour }) {
+  const { group, owner } = await seedStuckGroup(tour);
+  const blocked = '.finding[data-kind=queue-blocked-by-message]';
+  await v.navigate('/');
+  await v.sees('.alerts', `blocks an ordered queue of group ${group}`, `${group} 的顺序队列被一条消息阻塞`);
+  await v.check('stuck-overview');
+  await v.click(`.alerts a[href="/group?name=${group}"]`);
+  await v.sees(blocked, 'broker-a:0');
+  await v.sees(blocked, owner);
+  await v.sees('.finding', `subscriptions of group ${group} differ`, '请完成或回滚发布');
+  assert.equal(await v.count('.active-filter'), 2);
+  await v.check('stuck-group');
+  await v.click(`${blocked} a[href^="/message?"]`);
+  await v.sees('pre.body', 'payment-malformed');
 }
 
 async function deadLetters(v, { idle }) {
@@ -264,7 +282,7 @@ async function delayedAndTransactions(v, { tour, topic }) {
 
 /** Visits the console of the broker without ACL. */
 export async function clusterSteps(v, data) {
-  for (const steps of [overview, topics, messages, groups, popGroup, deadLetters, delayedAndTransactions]) await steps(v, data);
+  for (const steps of [overview, topics, messages, groups, popGroup, stuckGroup, deadLetters, delayedAndTransactions]) await steps(v, data);
   await v.navigate('/quotas');
   await v.check('quotas');
   await v.click('a[href="/quota/set"]');

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use protocol::body::{
-    GroupRetryPolicy, MessageModel, MessageQueueAssignment, MessageRequestModeTable,
+    GroupRetryPolicy, MessageModel, MessageQueueAssignment, MessageRequestModeTable, OnMismatch,
     QueryAssignmentRequestBody, QueryAssignmentResponseBody, SetMessageRequestModeRequestBody,
     SubscriptionGroupConfig,
 };
@@ -43,6 +43,13 @@ impl GroupChange {
             config.set_retry_policy(policy);
         }
     }
+}
+
+/// Returns the retry limit that a broker applies. A consumer's limit overrides the group's limit,
+/// and a negative limit selects the default.
+pub fn effective_retry_limit(group: &SubscriptionGroupConfig, client_limit: Option<i32>) -> i32 {
+    let limit = client_limit.unwrap_or(group.retry_max_times);
+    if limit < 0 { SubscriptionGroupConfig::default().retry_max_times } else { limit }
 }
 
 /// The way in which a group consumes a topic, if its consumers let the broker assign their queues.
@@ -97,6 +104,26 @@ impl Admin {
         change.apply(&mut config);
         self.put_group_at(address, &config).await?;
         Ok(config)
+    }
+
+    /// Sets a group's treatment of messages that only some of its consumers subscribe to. Returns
+    /// false if the broker dropped the setting, as RocketMQ 4.9 does. A missing group is created.
+    ///
+    /// # Errors
+    /// Returns an error if the broker rejects the attribute. See also [`Admin::change_group_at`].
+    pub async fn set_on_mismatch_at(
+        &self,
+        address: &str,
+        group: &str,
+        value: OnMismatch,
+    ) -> Result<bool, ClientError> {
+        crate::group::validate(group)?;
+        let mut config = self.group_at(address, group).await?.unwrap_or_default();
+        config.group_name = group.to_owned();
+        config.attributes.insert(OnMismatch::KEY.to_owned(), value.name().to_owned());
+        self.put_group_at(address, &config).await?;
+        let stored = self.group_at(address, group).await?.unwrap_or_default();
+        Ok(stored.attributes.contains_key(OnMismatch::KEY))
     }
 
     /// Sets the mode in which a group consumes a topic from one broker.

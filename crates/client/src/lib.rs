@@ -98,7 +98,7 @@ pub use consumer::{
 pub use dead_letters::{DeadLetter, Resent, Retried};
 pub use delayed::DelayedQuery;
 pub use error::{ClientError, RequestError, SendError};
-pub use group_settings::{ConsumeMode, GroupChange};
+pub use group_settings::{ConsumeMode, GroupChange, effective_retry_limit};
 pub use inspector::Inspector;
 pub use lag::{Lag, PopLags};
 pub use leadership::choose_successor;
@@ -106,8 +106,8 @@ pub use members::{Member, MemberChange};
 pub use owned_topics::owned_topics;
 pub use producer::{Producer, SendAllError, SendResult, SendStatus};
 pub use protocol::body::{
-    ConsumerLeases, GroupRetryPolicy, PopEvent, PopEventKind, PopHistory, PopLag, PopLagList,
-    PopStatus, Quota, QuotaKind, TierReport, UndecidedTransaction,
+    ConsumerLeases, GroupRetryPolicy, OnMismatch, PopEvent, PopEventKind, PopHistory, PopLag,
+    PopLagList, PopStatus, Quota, QuotaKind, TierReport, UndecidedTransaction,
 };
 pub use protocol::decompress::{BodyPrefix, body_prefix};
 #[doc(inline)]

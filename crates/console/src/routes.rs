@@ -106,10 +106,10 @@ routes! {
         "/topic/delete" "name confirm" => topic_changes::delete;
         "/topic/send" "topic body tag keys properties delay" => send::send;
         "/group/create"
-            "name maxRetries retryQueues retryPolicy popTopics consumeEnabled broadcastEnabled ordered"
+            "name maxRetries retryQueues retryPolicy popTopics consumeEnabled broadcastEnabled ordered onMismatch"
             => group_changes::create;
         "/group/update"
-            "name maxRetries retryQueues retryPolicy popTopics consumeEnabled broadcastEnabled ordered"
+            "name maxRetries retryQueues retryPolicy popTopics consumeEnabled broadcastEnabled ordered onMismatch"
             => group_changes::update;
         "/group/delete" "name confirm" => group_changes::delete;
         "/group/reset" "group topic to" => reset::reset;

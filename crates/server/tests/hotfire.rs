@@ -15,6 +15,8 @@ mod messages;
 mod results;
 #[path = "hotfire/set_aside.rs"]
 mod set_aside;
+#[path = "hotfire/stuck_groups.rs"]
+mod stuck_groups;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

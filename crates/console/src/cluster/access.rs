@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotfire_client::health::{Report, Survey};
+use hotfire_client::health::{GroupDiagnosis, Outcome, Report, Survey};
 use hotfire_client::{Client, ClientConfig, ClientError, Master};
 use runtime::sync::{Either, race};
 use runtime::{Clock, Runtime, Tasks};
@@ -136,12 +136,29 @@ impl Cluster {
 
     async fn fetch_brokers(self: Arc<Self>, last: Option<Arc<Brokers>>) -> Brokers {
         match self.survey().await {
-            Ok(survey) => Brokers::new(survey),
+            Ok(survey) => self.add_group_findings(Brokers::new(survey)).await,
             Err(error) => Brokers {
                 warning: Some(error.message),
                 ..last.as_deref().cloned().unwrap_or_default()
             },
         }
+    }
+
+    async fn add_group_findings(&self, brokers: Brokers) -> Brokers {
+        let admin = self.monitor.admin();
+        let result = self.clock.timeout(PAGE_TIMEOUT, admin.group_findings(&brokers.survey)).await;
+        let Ok((group_findings, missed)) = result else {
+            return Brokers { group_errors: vec![Error::timeout()], ..brokers };
+        };
+        let errors = missed.iter().map(|leader| Error::from(leader).context(&leader.broker));
+        Brokers { group_findings, group_errors: errors.collect(), ..brokers }
+    }
+
+    /// Returns each leader's diagnosis of a group, without using the cache.
+    pub(crate) async fn diagnose(&self, group: &str) -> Result<Outcome<Option<GroupDiagnosis>>> {
+        let admin = self.monitor.admin();
+        let result = self.clock.timeout(SURVEY_WAIT, admin.diagnose_group(group)).await;
+        result.map_err(|_| Error::timeout())?.map_err(Error::from)
     }
 
     /// Queries the name servers and every replica, without using the cache.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use hotfire_client::health::Survey;
+use hotfire_client::health::{Finding, Survey};
 use hotfire_client::{Lag, Master};
 use protocol::body::{SubscriptionGroupConfig, TopicConfig, TopicStatsTable};
 use runtime::Monotonic;
@@ -24,6 +24,10 @@ pub(crate) struct Brokers {
     pub(crate) survey: Survey,
     /// The registered replicas, sorted by name and ID.
     pub(crate) list: Vec<Broker>,
+    /// The findings about consumer groups.
+    pub(crate) group_findings: Vec<Finding>,
+    /// The errors of the leaders that have such findings but did not list them.
+    pub(crate) group_errors: Vec<Error>,
 }
 
 /// A registered broker and its last reported status.
@@ -87,7 +91,7 @@ impl Brokers {
                 stats: it.stats.clone().map_err(|error| Error::from(&*error)),
             })
         });
-        Self { warning: None, list: list.collect(), survey }
+        Self { list: list.collect(), survey, ..Self::default() }
     }
 
     /// Returns the brokers whose ID is that of a master.

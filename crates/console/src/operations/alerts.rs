@@ -1,8 +1,9 @@
-//! The alerts about brokers: the findings of the client's health check, and storage problems.
+//! The alerts about a cluster: the findings of the client's health check, and storage problems.
 
 use hotfire_client::health::{self, Kind};
 use serde::Serialize;
 
+use super::finding_text::{ChineseAdvice, chinese_advice, title};
 use crate::cluster::{Broker, Brokers};
 use crate::fields::link;
 use crate::locale::Text;
@@ -18,6 +19,12 @@ pub(crate) enum Severity {
     Critical,
     Warning,
     Info,
+}
+
+impl Severity {
+    pub(super) fn of(kind: Kind) -> Self {
+        if kind.is_error() { Self::Critical } else { Self::Warning }
+    }
 }
 
 #[derive(Serialize)]
@@ -48,10 +55,12 @@ pub(crate) struct Finding {
     name: String,
     pub(crate) detail: String,
     pub(crate) fix: String,
+    #[serde(skip)]
+    pub(crate) advice: Option<ChineseAdvice>,
 }
 
-/// Returns the alerts about the availability and storage of all brokers, or only of the broker
-/// called `name`, most severe first.
+/// Returns the alerts about the availability, storage and consumers of all brokers, or only of the
+/// broker called `name`, most severe first.
 pub(super) fn cluster_alerts(brokers: &Brokers, name: Option<&str>) -> Vec<Alert> {
     let unavailable = |message| alert(Severity::Critical, "unavailable", message, "/brokers");
     let mut alerts: Vec<Alert> = brokers.warning.iter().cloned().map(unavailable).collect();
@@ -61,17 +70,39 @@ pub(super) fn cluster_alerts(brokers: &Brokers, name: Option<&str>) -> Vec<Alert
             "没有已注册的 Broker；请用 `hotfire broker` 启动"
         )));
     }
-    for address in &brokers.survey.known.unreachable_namesrvs {
-        let message =
-            t!("Name server {address} does not respond.", "NameServer {address} 没有响应。");
-        alerts.push(Alert { severity: Severity::Warning, ..unavailable(message) });
-    }
-    let is_selected = |broker: &str| name.is_none_or(|name| name == broker);
+    // A finding about a name server has no broker name, and concerns every broker.
+    let is_selected = |broker: &str| broker.is_empty() || name.is_none_or(|name| name == broker);
     let findings = brokers.survey.findings();
     alerts.extend(findings.iter().filter(|it| is_selected(&it.broker)).map(finding_alert));
     alerts.extend(brokers.list.iter().filter(|it| is_selected(&it.name)).flat_map(broker_alerts));
+    let selected = brokers.group_findings.iter().filter(|finding| is_selected(&finding.broker));
+    alerts.extend(group_alerts(selected.collect()));
+    for error in &brokers.group_errors {
+        let cause = &error.message;
+        let message = t!(
+            "The problems of consumer groups are unknown: {cause}",
+            "无法获取消费者组的诊断结果：`{cause}`"
+        );
+        let severity = if error.is_denied() { Severity::Info } else { Severity::Warning };
+        alerts.push(alert(severity, "incomplete", message, "/groups"));
+    }
     alerts.sort_by_key(|alert| alert.severity);
     alerts
+}
+
+/// Returns one alert for each group and kind. The group's page lists all affected queues.
+fn group_alerts(mut findings: Vec<&health::Finding>) -> Vec<Alert> {
+    findings.sort_by_cached_key(|finding| (finding.kind, finding.name.clone()));
+    findings.dedup_by(|one, other| one.kind == other.kind && one.name == other.name);
+    let alerts = findings.chunk_by(|one, other| one.kind == other.kind).flat_map(|similar| {
+        summarize(similar.iter().copied().map(finding_alert).collect(), "/groups", |count| {
+            t!(
+                "`hotfire cluster check` lists {count} more groups with this problem.",
+                "另有 {count} 个消费者组存在同类问题，可用 `hotfire cluster check` 查看。"
+            )
+        })
+    });
+    alerts.collect()
 }
 
 /// Returns the alerts for the sorted `findings` of a comparison between the brokers.
@@ -89,61 +120,24 @@ pub(super) fn difference_alerts(findings: &[health::Finding]) -> Vec<Alert> {
 
 fn finding_alert(finding: &health::Finding) -> Alert {
     let health::Finding { kind, broker, name, detail, fix, .. } = finding.clone();
-    let differs = |object: Text| {
-        t!("{object} {name} differs on {broker}.", "{broker} 上的{object} {name} 不一致。")
-    };
-    let message = match kind {
-        Kind::BrokerMissing => t!(
-            "{broker} has no working leader, so it accepts no messages.",
-            "{broker} 没有可用的主节点，无法接收消息。"
-        ),
-        Kind::ReplicaOutOfSync => t!(
-            "Replica {name} of {broker} is down or out of sync.",
-            "{broker} 的副本 {name} 已离线或未同步。"
-        ),
-        Kind::DiskFull => t!(
-            "The disk of {broker} ({name}) is too full for new messages.",
-            "{broker}（{name}）的磁盘已满，无法存储新消息。"
-        ),
-        Kind::TierFailing => t!("{broker} cannot use its bucket.", "{broker} 无法正常使用存储桶。"),
-        Kind::DecommissionPending => t!("{broker} is being decommissioned.", "{broker} 正在下线。"),
-        Kind::BrokerNotJoined => {
-            t!("{broker} has not joined the cluster.", "{broker} 尚未加入集群。")
-        }
-        Kind::AccountDiffers => differs(t!("Account", "账号")),
-        Kind::TopicDiffers => differs(t!("Topic", "主题")),
-        Kind::GroupDiffers => differs(t!("Group", "消费者组")),
-        Kind::SettingDiffers => differs(t!("Setting", "配置项")),
-        Kind::QuotaDiffers => differs(t!("The quota of", "配额")),
-        Kind::QuorumInOneZone => t!(
-            "A failure of {name} would stop {broker}.",
-            "{name} 发生故障会导致 {broker} 停止服务。"
-        ),
-        Kind::LeadersUneven => t!("{name} has too many leaders.", "{name} 上的领导者过多。"),
-        Kind::DataSetAside => t!("{broker} has set data aside.", "{broker} 有被搁置的数据。"),
-        Kind::SeveralMasters => {
-            t!("{broker} has more than one master.", "{broker} 存在多个主节点。")
-        }
-        Kind::TierConflict => {
-            t!("The bucket of {broker} conflicts with its log.", "{broker} 的存储桶与其日志冲突。")
-        }
-        Kind::RetentionPending => {
-            t!("A shorter retention is pending on {broker}.", "{broker} 上有待生效的保留期缩短。")
-        }
-        Kind::MembersDiffer => {
-            t!("The replicas of {broker} differ in {name}.", "{broker} 各副本的 {name} 不一致。")
-        }
-        _ => Text::verbatim(format_args!("{broker}: {}: {name}", kind.name())),
-    };
+    let message = title(kind, &broker, &name);
+    let advice = chinese_advice(kind, &broker, &name);
     let category = match kind {
-        Kind::BrokerMissing => "unavailable",
-        Kind::ReplicaOutOfSync | Kind::SeveralMasters | Kind::DataSetAside => "replication",
-        Kind::DiskFull => "disk",
+        _ if kind.is_about_consumers() => "consumption",
+        Kind::BrokerMissing | Kind::NamesrvUnreachable => "unavailable",
+        Kind::ReplicaOutOfSync
+        | Kind::SeveralMasters
+        | Kind::DataSetAside
+        | Kind::PeerUnreachable
+        | Kind::MessagesWithheld => "replication",
+        Kind::DiskFull | Kind::DiskStalled | Kind::DiskSlow | Kind::DataQuarantined => "disk",
         Kind::TierFailing | Kind::TierConflict => "tier",
         Kind::QuorumInOneZone | Kind::LeadersUneven => "placement",
         _ => "configuration",
     };
     let page = match kind {
+        _ if kind.is_about_consumers() => link("/group", &[("name", &name)]),
+        _ if broker.is_empty() => "/brokers".to_owned(),
         Kind::DiskFull => link("/broker", &[("name", &broker), ("member", &name)]),
         Kind::AccountDiffers => "/accounts".to_owned(),
         Kind::QuotaDiffers => "/quotas".to_owned(),
@@ -151,9 +145,8 @@ fn finding_alert(finding: &health::Finding) -> Alert {
         Kind::GroupDiffers => link("/group", &[("name", &name)]),
         _ => link("/broker", &[("name", &broker)]),
     };
-    let severity = if kind.is_error() { Severity::Critical } else { Severity::Warning };
-    let finding = Some(Finding { kind: kind.name(), broker, name, detail, fix });
-    Alert { finding, ..alert(severity, category, message, page) }
+    let finding = Some(Finding { kind: kind.name(), broker, name, detail, fix, advice });
+    Alert { finding, ..alert(Severity::of(kind), category, message, page) }
 }
 
 fn broker_alerts(broker: &Broker) -> Vec<Alert> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use hotfire_client::{
-    Admin, ClientError, ConsumeMode, GroupChange, Master, owned_topics, retry_policy,
+    Admin, ClientError, ConsumeMode, GroupChange, Master, OnMismatch, owned_topics, retry_policy,
 };
 use message::group;
 
@@ -96,6 +96,8 @@ async fn store(
         consume_enabled: cx.fields.flag("consumeEnabled")?,
         broadcast_enabled: cx.fields.flag("broadcastEnabled")?,
     };
+    let actions = Vec::from_iter(OnMismatch::ALL.iter().map(|action| (action.name(), *action)));
+    let on_mismatch = cx.fields.choice("onMismatch", &actions)?;
     let popped = &cx.fields.lines("popTopics");
     for topic in popped.iter().flatten() {
         if change.missed.is_empty() && !masters.iter().any(|(_, it)| it.topics.contains(*topic)) {
@@ -108,6 +110,13 @@ async fn store(
         if let Some(popped) = popped {
             set_modes(admin, &address, name, current.topics, popped).await?;
         }
+        // The form submits the default too, and RocketMQ does not support the attribute.
+        if let Some(action) = on_mismatch
+            && action != OnMismatch::of(&sent)
+            && !admin.set_on_mismatch_at(&address, name, action).await?
+        {
+            return Ok(false);
+        }
         // RocketMQ 4.9 accepts a retry policy, but drops it.
         let stored = admin.group_at(&address, name).await?.unwrap_or_default();
         Ok(retry_policy::format(&stored.retry_policy())
@@ -117,8 +126,8 @@ async fn store(
     change.finish()?;
     if is_dropped {
         return Err(Error::bad_gateway(t!(
-            "the group was saved, but a broker does not support retry policies",
-            "消费者组已保存，但有 Broker 不支持重试策略"
+            "the group was saved, but a broker does not support retry policies or onMismatch",
+            "消费者组已保存，但有 Broker 不支持重试策略或“过滤条件不一致时”设置"
         )));
     }
     Ok(())

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hotfire_client::{PopLag, PopLags, retry_policy};
+use hotfire_client::{OnMismatch, PopLag, PopLags, effective_retry_limit, retry_policy};
 use message::{MessageQueue, topic};
 use protocol::body::{MessageModel, SubscriptionGroupConfig};
 use serde::Serialize;
@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::common::{
     ChartRange, Paged, Sort, client_version, name_filter, rate_key, suggest, timestamp,
 };
+use super::diagnosis::{Diagnosis, diagnose};
 use crate::cluster::{Backlog, Group};
 use crate::context::Context;
 use crate::error::{Error, Result};
@@ -57,6 +58,7 @@ pub(crate) struct GroupDetails {
     pub(crate) dead_letters: Option<i64>,
     /// True if the connected consumers use broadcast consumption.
     pub(crate) broadcasting: bool,
+    pub(crate) diagnosis: Diagnosis,
     pub(crate) brokers: Vec<GroupSettings>,
     /// The topics that are in POP mode on any broker, or `None` if no broker reports the modes.
     pub(crate) pop_topics: Option<BTreeSet<String>>,
@@ -74,6 +76,10 @@ pub(crate) struct GroupDetails {
 pub(crate) struct GroupSettings {
     pub(crate) broker: String,
     pub(crate) max_retries: i32,
+    /// The limit that consumers last sent, or else `max_retries`. Unknown without a diagnosis.
+    pub(crate) effective_max_retries: Option<i32>,
+    /// Unknown without a diagnosis, because RocketMQ and older versions ignore the setting.
+    pub(crate) on_mismatch: Option<&'static str>,
     pub(crate) retry_queues: i32,
     pub(crate) retry_policy: String,
     pub(crate) consume_enabled: bool,
@@ -83,18 +89,26 @@ pub(crate) struct GroupSettings {
 
 impl GroupSettings {
     pub(crate) fn new(broker: &str, config: &SubscriptionGroupConfig) -> Self {
-        let default_retries = SubscriptionGroupConfig::default().retry_max_times;
         Self {
             broker: broker.to_owned(),
-            max_retries: Some(config.retry_max_times)
-                .filter(|it| *it >= 0)
-                .unwrap_or(default_retries),
+            max_retries: effective_retry_limit(config, None),
+            effective_max_retries: None,
+            on_mismatch: None,
             retry_queues: config.retry_queue_nums,
             retry_policy: retry_policy::format(&config.retry_policy()),
             consume_enabled: config.consume_enable,
             broadcast_enabled: config.consume_broadcast_enable,
             ordered: config.consume_message_orderly,
         }
+    }
+
+    fn diagnosed(broker: &str, config: &SubscriptionGroupConfig, diagnosis: &Diagnosis) -> Self {
+        let mut settings = Self::new(broker, config);
+        if let Some(limit) = diagnosis.client_retry_limits.get(broker) {
+            settings.effective_max_retries = Some(effective_retry_limit(config, *limit));
+            settings.on_mismatch = Some(OnMismatch::of(config).name());
+        }
+        settings
     }
 }
 
@@ -170,8 +184,13 @@ pub(crate) async fn show(cx: &Context) -> Result<GroupDetails> {
             Ok((progress, admin.members_at(address, &name).await?, dead))
         }
     });
-    let (gathered, pop, pop_topics, mut groups) =
-        tokio::join!(gathered, pop_lags(cx, name), pop_topics(cx, name), cx.cluster.groups());
+    let (gathered, pop, pop_topics, diagnosis, mut groups) = tokio::join!(
+        gathered,
+        pop_lags(cx, name),
+        pop_topics(cx, name),
+        diagnose(cx, name),
+        cx.cluster.groups()
+    );
     let gathered = gathered.permitted()?;
     let warnings = gathered.warnings();
     let is_complete = warnings.is_empty();
@@ -189,6 +208,9 @@ pub(crate) async fn show(cx: &Context) -> Result<GroupDetails> {
         for connection in online.connection_set {
             connections.insert(connection.client_id.clone(), (master.address.clone(), connection));
         }
+    }
+    if broadcasting {
+        offsets.clear();
     }
     if groups.get(name).is_none() {
         // The group may have been created after the list was cached.
@@ -237,7 +259,10 @@ pub(crate) async fn show(cx: &Context) -> Result<GroupDetails> {
         dead_letters: dead_letters.filter(|_| is_complete),
         broadcasting,
         pop_topics,
-        brokers: configs.map(|(broker, config)| GroupSettings::new(broker, config)).collect(),
+        brokers: configs
+            .map(|(broker, config)| GroupSettings::diagnosed(broker, config, &diagnosis))
+            .collect(),
+        diagnosis,
         queues,
         consumers: consumers.collect(),
         subscriptions,

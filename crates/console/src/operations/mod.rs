@@ -9,6 +9,8 @@ mod common;
 pub(crate) mod consumption;
 pub(crate) mod dead_letters;
 pub(crate) mod delayed;
+pub(crate) mod diagnosis;
+mod finding_text;
 pub(crate) mod group_changes;
 pub(crate) mod groups;
 pub(crate) mod lifecycle;

@@ -1,5 +1,6 @@
 //! The forms that create, edit and delete a consumer group.
 
+use hotfire_client::OnMismatch;
 use maud::{Markup, html};
 use protocol::body::SubscriptionGroupConfig;
 
@@ -11,7 +12,7 @@ use crate::operations::groups::{GroupDetails, GroupSettings};
 use crate::operations::topic_changes::QUEUES_MAX;
 use crate::view::components::warnings;
 use crate::view::forms::{
-    checkbox, delete_form, field, hidden, number, page_form, textarea, value,
+    checkbox, delete_form, field, hidden, number, options, page_form, textarea, value,
 };
 use crate::view::layout::Page;
 
@@ -23,6 +24,9 @@ fn settings(cx: &Context, group: Option<&GroupDetails>) -> Markup {
         Some(group) => group.pop_topics.clone().map(|it| Vec::from_iter(it).join("\n")),
         None => Some(String::new()),
     };
+    // An unknown value gets no field either, because saving the form would overwrite it.
+    let on_mismatch =
+        if group.is_some() { current.on_mismatch } else { Some(OnMismatch::default().name()) };
     html! {
         div .row {
             (field(t!("Max retries", "最大重试次数"),
@@ -48,6 +52,7 @@ fn settings(cx: &Context, group: Option<&GroupDetails>) -> Markup {
                 "每行一个主题。适用于由 Broker 分配队列的消费者。gRPC 消费者始终使用 POP。"
             ))))
         }
+        @if let Some(action) = on_mismatch { (mismatch_field(cx, action)) }
         (checkbox(cx, "consumeEnabled", t!("Allow consumption", "允许消费"), current.consume_enabled))
         (checkbox(cx, "broadcastEnabled", t!("Allow broadcast consumption", "允许广播消费"), current.broadcast_enabled))
         (checkbox(cx, "ordered", t!(
@@ -56,6 +61,24 @@ fn settings(cx: &Context, group: Option<&GroupDetails>) -> Markup {
         ), current.ordered))
         p .note { (t!("The settings apply to all brokers.", "这些设置会应用到所有 Broker。")) }
     }
+}
+
+fn mismatch_field(cx: &Context, current: &str) -> Markup {
+    let choices = [
+        (OnMismatch::Keep.name(), t!("Keep: transfer the message", "保留：转交给匹配的消费者")),
+        (
+            OnMismatch::Wait.name(),
+            t!("Wait: transfer the message, or stop", "等待：无法转交时暂停该队列"),
+        ),
+        (OnMismatch::Skip.name(), t!("Skip, as RocketMQ does", "跳过：与 RocketMQ 相同")),
+    ];
+    let choices = options(&value(cx, "onMismatch", current), choices);
+    let help = t!(
+        "Applies to a message that matches only another consumer's filter. Ordered and pull consumers skip that message unless you select Wait.",
+        "适用于只匹配组内其他消费者过滤条件的消息。除非选择“等待”，否则顺序消费者和拉取消费者会跳过这类消息。"
+    );
+    let control = html! { select name="onMismatch" { (choices) } };
+    field(t!("On mismatch", "过滤条件不一致时"), control, Some(help))
 }
 
 pub(crate) fn create(cx: &Context, brokers: &BrokerList) -> Page {

@@ -3,6 +3,7 @@
 use hotfire_client::PopLag;
 use maud::{Markup, html};
 
+use super::diagnosis::{filter_table, findings};
 use crate::context::Context;
 use crate::fields::link;
 use crate::format::{self, NONE};
@@ -85,8 +86,8 @@ pub(crate) fn show(cx: &Context, group: &GroupDetails) -> Page {
             p .notice .warning { (t!("Consumption is disabled for this group.", "该消费者组已被禁止消费。")) }
         }
         @if group.broadcasting { p .notice { (t!(
-            "This group uses broadcast consumption. Each consumer stores its own offsets, so the lag shown here may be wrong.",
-            "该消费者组使用广播消费，位点由各消费者自行保存，因此这里的堆积可能不准确。"
+            "This group uses broadcast consumption. The consumers keep their own offsets, so the lag is unknown.",
+            "该消费者组使用广播消费，位点由各消费者自行保存，因此堆积未知。"
         )) } }
         div .tiles {
             (tile(t!("Lag", "堆积"), format::count(group.lag), None))
@@ -95,9 +96,10 @@ pub(crate) fn show(cx: &Context, group: &GroupDetails) -> Page {
             (tile(t!("Dead letters", "死信"),
                 format::count(group.dead_letters), Some(&link("/dead-letters", &[("group", name)]))))
         }
+        (findings(&group.diagnosis))
         @if group.is_pop { (card(t!("POP lag", "POP 堆积明细"), pop_lag(group.pop.as_deref()))) }
         (chart(t!("Consumer lag", "消费堆积"), group.range, &[(t!("Messages", "消息数"), &group.lag_history)]))
-        @if topics.is_empty() {
+        @if topics.is_empty() && !group.broadcasting {
             div .card { (empty(t!(
                 "This group has not consumed any messages.",
                 "该消费者组还没有消费过消息。"
@@ -105,6 +107,9 @@ pub(crate) fn show(cx: &Context, group: &GroupDetails) -> Page {
         }
         @for queues in topics { (progress(group, queues)) }
         (card(t!("Consumers", "消费者"), consumers(group)))
+        @if !group.diagnosis.filters.is_empty() {
+            (card(t!("Filters", "过滤条件"), filter_table(&group.diagnosis.filters)))
+        }
         @if !group.brokers.is_empty() { (card(t!("Settings", "设置"), settings(group))) }
     };
     Page::new(name, body)
@@ -199,29 +204,35 @@ fn consumers(group: &GroupDetails) -> Markup {
             td { code .name { (it.client_id) } } td { code .nowrap { (it.address) } } td { code { (it.language) } }
             td { (format::short(it.version.as_deref())) } td .number { (format::count(it.queues)) }
         } } }))
-        dl {
+        @if group.diagnosis.filters.is_empty() { dl {
             dt { (t!("Subscriptions", "订阅关系")) }
             dd {
                 @for (topic, filter) in &group.subscriptions { div { (topic_link(topic)) " " code { (filter) } } }
             }
-        }
+        } }
     }
 }
 
 fn settings(group: &GroupDetails) -> Markup {
     let head = html! {
         th { (t!("Broker", "所在 Broker")) } th .number { (t!("Max retries", "最大重试次数")) }
+        th .number { (t!("Effective limit", "实际重试上限")) }
         th .number { (t!("Retry queues", "重试队列数")) } th { (t!("May consume", "允许消费")) }
         th { (t!("May broadcast", "允许广播")) } th { (t!("Ordered", "顺序消费")) }
-        th { (t!("Retry policy", "重试策略")) }
+        th { (t!("Retry policy", "重试策略")) } th { (t!("On mismatch", "过滤条件不一致时")) }
     };
     html! {
         (table(head, html! { @for it in &group.brokers { tr {
-            td .name { (it.broker) } td .number { (it.max_retries) } td .number { (it.retry_queues) }
+            td .name { (it.broker) } td .number { (it.max_retries) }
+            td .number { (format::count(it.effective_max_retries)) } td .number { (it.retry_queues) }
             td { (yes_or_no(it.consume_enabled)) }
             td { (yes_or_no(it.broadcast_enabled)) } td { (yes_or_no(it.ordered)) }
-            td { code .name { (it.retry_policy) } }
+            td { code .name { (it.retry_policy) } } td { code .nowrap { (format::short(it.on_mismatch)) } }
         } } }))
+        p .note { (t!(
+            "A retry limit that a consumer sends with a failed message overrides the group's limit.",
+            "消费者退回失败消息时携带的重试上限优先于消费者组的设置。"
+        )) }
         @if let Some(topics) = group.pop_topics.as_ref().filter(|it| !it.is_empty()) { dl {
             dt { (t!("Topics in POP mode", "POP 模式的主题")) }
             dd { @for topic in topics { (topic_link(topic)) " " } }

@@ -4,6 +4,7 @@ pub(crate) mod accounts;
 pub(crate) mod brokers;
 pub(crate) mod dead_letters;
 pub(crate) mod delayed;
+mod diagnosis;
 pub(crate) mod error;
 pub(crate) mod group_forms;
 pub(crate) mod groups;

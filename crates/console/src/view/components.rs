@@ -5,7 +5,7 @@ use maud::{Markup, Render, html};
 use crate::context::Context;
 use crate::fields::link;
 use crate::format::{self, LocalTime, NONE};
-use crate::locale::Text;
+use crate::locale::{Language, Text};
 use crate::operations::alerts::{Alert, Severity};
 use crate::operations::{Paged, Sort};
 
@@ -111,26 +111,34 @@ pub(crate) fn filter_form(cx: &Context, placeholder: Text, controls: Markup) -> 
     }
 }
 
+pub(crate) fn severity_badge(severity: Severity) -> Markup {
+    match severity {
+        Severity::Critical => badge(Tone::Bad, t!("Critical", "严重")),
+        Severity::Warning => badge(Tone::Warning, t!("Warning", "警告")),
+        Severity::Info => badge(Tone::Neutral, t!("Note", "提示")),
+    }
+}
+
 /// Renders a list of alerts, or nothing if the list is empty.
 pub(crate) fn alerts(alerts: &[Alert]) -> Markup {
+    let is_chinese = Language::current() == Language::Chinese;
     let list = html! { ul .alerts { @for alert in alerts { li { a href=(alert.link) {
-        (match alert.severity {
-            Severity::Critical => badge(Tone::Bad, t!("Critical", "严重")),
-            Severity::Warning => badge(Tone::Warning, t!("Warning", "警告")),
-            Severity::Info => badge(Tone::Neutral, t!("Note", "提示")),
-        })
+        (severity_badge(alert.severity))
         span {
             (with_code(alert.message.as_str()))
-            @if let Some(finding) = &alert.finding { small lang="en" {
-                (finding.detail) "; " (with_code(&finding.fix))
-            } }
+            @if let Some(finding) = &alert.finding {
+                @if let Some(advice) = finding.advice.as_ref().filter(|_| is_chinese) {
+                    small { (advice.cause) (with_code(&advice.remedy)) }
+                }
+                small lang="en" { (finding.detail) "; " (with_code(&finding.fix)) }
+            }
         }
     } } } } };
     html! { @if !alerts.is_empty() { (card(t!("Needs attention", "需要关注"), list)) } }
 }
 
 /// Renders the parts of `text` that are between backticks as code.
-pub(super) fn with_code(text: &str) -> Markup {
+pub(crate) fn with_code(text: &str) -> Markup {
     html! {
         @for (number, part) in text.split('`').enumerate() {
             @if number % 2 == 1 { code { (part) } } @else { (part) }

@@ -61,6 +61,12 @@ fn group_deletion_removes_its_topics() {
         fixture.action("/group/update", json!({ "name": "CG", "ordered": true })).await;
         let settings = &fixture.query("/group?name=CG").await["brokers"][0];
         assert_eq!((&settings["maxRetries"], &settings["ordered"]), (&json!(3), &json!(true)));
+        assert_eq!(settings["onMismatch"], "keep");
+        let pause = json!({ "name": "CG", "consumeEnabled": false, "onMismatch": "wait" });
+        fixture.action("/group/update", pause).await;
+        let paused = fixture.query("/group?name=CG").await;
+        assert_eq!(paused["brokers"][0]["onMismatch"], "wait");
+        assert_eq!(paused["diagnosis"]["findings"][0]["kind"], "group-paused");
         for topic in ["%RETRY%CG", "%DLQ%CG", "%DLQ%CG2"] {
             fixture.action("/topic/create", json!({ "name": topic })).await;
         }

@@ -27,8 +27,8 @@ pub(crate) struct ClusterArgs {
 /// Subcommands of `cluster`.
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Report missing brokers, failing replicas and differences between brokers. Exit with code 1
-    /// if any finding is an error
+    /// Report missing brokers, failing replicas, stuck consumer groups and differences between
+    /// brokers. Exit with code 1 if any finding is an error
     Check(ClusterCheckArgs),
 }
 
@@ -136,9 +136,6 @@ fn json_line(replica: &Replica) -> String {
 
 async fn check(session: &AdminSession, args: &ClusterCheckArgs) -> Result<String, Failure> {
     let survey = session.survey(None).await?;
-    for address in &survey.known.unreachable_namesrvs {
-        output::warn(&format!("the name server at {address} did not respond"));
-    }
     let report = session.admin.check(&survey).await;
     session.record_missed(&report.missed);
     let findings = &report.findings;
@@ -146,16 +143,7 @@ async fn check(session: &AdminSession, args: &ClusterCheckArgs) -> Result<String
         ClusterCheckArgs { prometheus: true, .. } => as_metrics(findings),
         ClusterCheckArgs { json: true, .. } => findings.iter().map(finding_line).collect(),
         _ if !findings.is_empty() => {
-            let rows = findings.iter().cloned().map(|it| {
-                vec![
-                    it.kind.severity().into(),
-                    it.kind.name().into(),
-                    it.broker,
-                    it.name,
-                    it.detail,
-                    it.fix,
-                ]
-            });
+            let rows = findings.iter().cloned().map(finding_row);
             table(&["SEVERITY", "KIND", "BROKER", "NAME", "DETAIL", "FIX"], rows)
         }
         _ if session.is_complete() => "no problems found\n".to_owned(),
@@ -175,6 +163,12 @@ async fn check(session: &AdminSession, args: &ClusterCheckArgs) -> Result<String
         1 => Err(Failure::new("the check found 1 error")),
         errors => Err(Failure::new(format!("the check found {errors} errors"))),
     }
+}
+
+fn finding_row(finding: Finding) -> Vec<String> {
+    let Finding { kind, broker, name, detail, fix, .. } = finding;
+    let broker = if broker.is_empty() { "-".to_owned() } else { broker };
+    vec![kind.severity().into(), kind.name().into(), broker, name, detail, fix]
 }
 
 fn finding_line(finding: &Finding) -> String {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use hotfire_client::Lag;
+use protocol::body::{ConsumerConnection, MessageModel, OffsetWrapper};
 use serde_json::json;
 use text::{grouped, utc};
 
@@ -30,6 +31,29 @@ pub(crate) struct LagArgs {
     pub(crate) json: bool,
 }
 
+/// The lag of a consumer group in one topic.
+#[derive(Default)]
+pub(super) struct TopicLag {
+    pub(super) total: Lag,
+    /// The oldest store time up to which a lagging queue is consumed. It is 0 if that time is
+    /// unknown for any lagging queue, and `None` if no queue lags.
+    oldest_ms: Option<i64>,
+}
+
+impl TopicLag {
+    fn add_queue(&mut self, offsets: &OffsetWrapper) {
+        self.total.add(offsets);
+        if offsets.consumer_offset < offsets.broker_offset {
+            self.oldest_ms = Some(self.oldest_ms.unwrap_or(i64::MAX).min(offsets.last_timestamp));
+        }
+    }
+
+    /// Returns the time to display. The newest time of all queues would hide a stuck queue.
+    fn displayed_ms(&self) -> i64 {
+        self.oldest_ms.unwrap_or(self.total.consumed_to_ms)
+    }
+}
+
 /// Prints the lag of consumer groups.
 pub(crate) async fn run(args: LagArgs) -> Result<(), Failure> {
     let session = AdminSession::start(&args.servers)?;
@@ -42,6 +66,11 @@ async fn lags(session: &AdminSession, args: &LagArgs) -> Result<String, Failure>
     lags.retain(|(group, _), _| args.group.as_ref().is_none_or(|wanted| wanted == group));
     let has_offsets = !lags.is_empty();
     if let Some(group) = args.group.as_ref().filter(|_| !has_offsets && session.is_complete()) {
+        // An account may be allowed to read the lag but not the consumers.
+        let members = session.admin.members(group).await.ok().flatten();
+        if members.as_ref().is_some_and(is_broadcast) {
+            return Ok(if args.json { String::new() } else { broadcast_note(group) });
+        }
         session.tool.require_group(group).await?;
     }
     let mut pop = pop_lag::fetch(session, args.group.as_deref()).await?;
@@ -49,9 +78,9 @@ async fn lags(session: &AdminSession, args: &LagArgs) -> Result<String, Failure>
         let Some(lag) = lags.get_mut(key) else { return false };
         if pop.is_complete {
             // The later sample replaces the earlier sample, so that the states add up to the lag.
-            lag.messages = states.total() as i64;
+            lag.total.messages = states.total() as i64;
         }
-        args.all || lag.messages > 0
+        args.all || lag.total.messages > 0
     });
     let lags = behind(lags, args.all);
     if args.json {
@@ -59,8 +88,9 @@ async fn lags(session: &AdminSession, args: &LagArgs) -> Result<String, Failure>
             json!({
                 "group": group,
                 "topic": topic,
-                "lag": lag.messages,
-                "consumedToMs": lag.consumed_to_ms,
+                "lag": lag.total.messages,
+                "consumedToMs": lag.total.consumed_to_ms,
+                "oldestConsumedToMs": lag.oldest_ms.filter(|ms| *ms > 0),
                 "pop": pop.lags.get(key).filter(|_| pop.is_complete),
             })
             .to_string()
@@ -83,30 +113,44 @@ async fn lags(session: &AdminSession, args: &LagArgs) -> Result<String, Failure>
 /// Fetches the lag of every consumer group from the available masters, keyed by group and topic.
 pub(super) async fn progress(
     session: &AdminSession,
-) -> Result<BTreeMap<(String, String), Lag>, Failure> {
-    let mut lags: BTreeMap<(String, String), Lag> = BTreeMap::new();
+) -> Result<BTreeMap<(String, String), TopicLag>, Failure> {
+    let mut lags: BTreeMap<(String, String), TopicLag> = BTreeMap::new();
     for master in session.available_masters().await? {
         let response = session.admin.progress_at(&master.address).await;
-        if let Some(list) = session.or_skip(&master.name, response)? {
-            Lag::add_all(&mut lags, &list);
+        let Some(list) = session.or_skip(&master.name, response)? else { continue };
+        for (group, topics) in list.consume_stats_list.iter().flatten() {
+            for (queue, offsets) in topics.iter().flat_map(|stats| &stats.offset_table) {
+                lags.entry((group.clone(), queue.topic.clone())).or_default().add_queue(offsets);
+            }
         }
     }
     Ok(lags)
 }
 
+/// Returns true if the connected consumers use broadcast consumption.
+pub(super) fn is_broadcast(members: &ConsumerConnection) -> bool {
+    members.message_model == MessageModel::Broadcasting
+}
+
+/// Returns the line that replaces the lag of a broadcast group.
+pub(super) fn broadcast_note(group: &str) -> String {
+    format!("the lag of {group} is unknown, because broadcast consumers keep their own offsets\n")
+}
+
 /// A (consumer group, topic) pair and its lag.
-pub(super) type GroupLag = ((String, String), Lag);
+pub(super) type GroupLag = ((String, String), TopicLag);
 
 /// Sorts by lag, largest first. Entries without lag are dropped unless `all` is set.
-pub(super) fn behind(lags: BTreeMap<(String, String), Lag>, all: bool) -> Vec<GroupLag> {
-    let mut lags: Vec<_> = lags.into_iter().filter(|(_, lag)| all || lag.messages > 0).collect();
-    lags.sort_by_key(|(_, lag)| -lag.messages);
+pub(super) fn behind(lags: BTreeMap<(String, String), TopicLag>, all: bool) -> Vec<GroupLag> {
+    let mut lags: Vec<_> =
+        lags.into_iter().filter(|(_, lag)| all || lag.total.messages > 0).collect();
+    lags.sort_by_key(|(_, lag)| -lag.total.messages);
     lags
 }
 
 /// Formats a lag entry as a table row.
 pub(super) fn row(((group, topic), lag): GroupLag) -> Vec<String> {
-    vec![group, topic, count(lag.messages), time(lag.consumed_to_ms)]
+    vec![group, topic, count(lag.total.messages), time(lag.displayed_ms())]
 }
 
 /// Formats a message count or an offset, showing negative values as 0.
@@ -119,5 +163,26 @@ pub(super) fn time(ms: i64) -> String {
     match u64::try_from(ms) {
         Ok(ms) if ms > 0 => utc(ms),
         _ => "-".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_lagging_queue_determines_the_displayed_time() {
+        let mut lag = TopicLag::default();
+        for (broker_offset, last_timestamp, expected) in
+            [(0, 10, 10), (5, 30, 30), (5, 20, 20), (5, 40, 20), (5, 0, 0)]
+        {
+            lag.add_queue(&OffsetWrapper {
+                broker_offset,
+                last_timestamp,
+                ..OffsetWrapper::default()
+            });
+            assert_eq!(lag.displayed_ms(), expected);
+        }
+        assert_eq!(lag.total.consumed_to_ms, 40);
     }
 }

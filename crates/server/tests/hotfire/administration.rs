@@ -15,6 +15,8 @@ fn group_settings_are_stored_and_updates_keep_the_other_settings() {
     server.assert_fails("group create g --pop Typo", "topic Typo not found");
     server.text("group create g --max-retries 3 --retry-policy 1s,1m30s --ordered --pop T");
     server.assert_fails("group create g", "already exists");
+    assert_eq!(server.command("group update g --on-mismatch drop", "").status.code(), Some(2));
+    server.text("group update g --on-mismatch wait");
     server.text("group update g --broadcast=false");
     server.signal("-TERM");
     server.wait();
@@ -24,6 +26,7 @@ fn group_settings_are_stored_and_updates_keep_the_other_settings() {
     let expected = json!({
         "maxRetries": 3, "retryPolicy": "1s,1m30s", "retryQueues": 1, "ordered": true,
         "enabled": true, "broadcast": false, "popTopics": ["T"],
+        "effectiveMaxRetries": 3, "onMismatch": "wait",
     });
     assert_eq!(settings(), expected);
     server.text("group update g --retry-policy default --ordered=false --pull T");

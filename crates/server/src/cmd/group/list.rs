@@ -40,7 +40,7 @@ pub(super) async fn run(session: &AdminSession, args: &GroupListArgs) -> Result<
         let from = lags.range((name.to_owned(), String::new())..);
         let mine = from.take_while(|((group, _), _)| group == name);
         let topics = mine.clone().map(|((_, topic), _)| topic.clone()).collect::<Vec<_>>();
-        (mine.map(|(_, lag)| lag.messages).sum::<i64>(), topics)
+        (mine.map(|(_, lag)| lag.total.messages).sum::<i64>(), topics)
     };
     if args.json {
         let line = |(name, brokers): (&String, &BTreeSet<String>)| {

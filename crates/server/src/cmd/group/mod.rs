@@ -1,6 +1,7 @@
 //! `hotfire group`: manages consumer groups and their offsets.
 
 mod delete;
+mod diagnosis;
 mod list;
 mod put;
 mod reset;
@@ -27,7 +28,7 @@ use show::GroupShowArgs;
 pub(crate) enum GroupCommand {
     /// List consumer groups with their total lag
     List(GroupListArgs),
-    /// Show a consumer group's settings, offsets per queue and connected consumers
+    /// Show a consumer group's settings, offsets, consumers and filters, and why it does not advance
     Show(GroupShowArgs),
     /// Create a consumer group
     Create(GroupPutArgs),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use hotfire_client::retry_policy;
-use hotfire_client::{ClientError, ConsumeMode, GroupChange, GroupRetryPolicy, Master};
+use hotfire_client::{ClientError, ConsumeMode, GroupChange, GroupRetryPolicy, Master, OnMismatch};
 use protocol::ResponseCode;
 use protocol::body::SubscriptionGroupConfig;
 use serde_json::json;
@@ -51,6 +51,11 @@ pub(crate) struct GroupPutArgs {
     /// retries from starving [default for a new group: 100]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
     priority_factor: Option<u8>,
+    /// Set the treatment of a message that matches only another consumer's filter: keep (transfer it
+    /// to that consumer, except from ordered and pull consumers), wait (like keep, but ordered and
+    /// pull consumers stop before it) or skip (as RocketMQ does) [default for a new group: keep]
+    #[arg(long, value_name = "ACTION", value_parser = mismatch_action)]
+    on_mismatch: Option<OnMismatch>,
     /// Consume this topic in POP mode, if the consumers let the broker assign their queues. Can be
     /// repeated
     #[arg(long, value_name = "TOPIC")]
@@ -68,6 +73,10 @@ pub(crate) struct GroupPutArgs {
 
 fn group_name(text: &str) -> Result<String, String> {
     message::group::validate(text).map(|()| text.to_owned()).map_err(|error| error.to_string())
+}
+
+fn mismatch_action(text: &str) -> Result<OnMismatch, String> {
+    OnMismatch::from_name(text).ok_or_else(|| "expected keep, wait or skip".to_owned())
 }
 
 /// The state of one broker before the change.
@@ -102,6 +111,7 @@ pub(super) async fn update(session: &AdminSession, args: &GroupPutArgs) -> Resul
     }
     if change(args) == GroupChange::default()
         && args.priority_factor.is_none()
+        && args.on_mismatch.is_none()
         && args.pop.is_empty()
         && args.pull.is_empty()
     {
@@ -174,12 +184,16 @@ async fn apply_to(
         let key = SubscriptionGroupConfig::PRIORITY_FACTOR_KEY;
         sent.attributes.insert(key.to_owned(), factor.to_string());
     }
+    if let Some(action) = args.on_mismatch {
+        sent.attributes.insert(OnMismatch::KEY.to_owned(), action.name().to_owned());
+    }
     admin.put_group_at(address, &sent).await.map_err(failed)?;
     // RocketMQ 4 accepts the request but drops the settings that it does not know.
     let stored = admin.group_at(address, name).await.map_err(failed)?;
     let stored = stored.ok_or_else(|| group_not_found(name))?;
     for (option, is_dropped) in [
         ("--retry-policy", stored.retry_policy() != sent.retry_policy()),
+        ("--on-mismatch", settings::on_mismatch(&stored) != settings::on_mismatch(&sent)),
         ("--ordered", stored.consume_message_orderly != sent.consume_message_orderly),
         (
             "--priority-factor",

@@ -1,6 +1,6 @@
 //! Formats a consumer group's settings for the output of the `group` commands.
 
-use hotfire_client::retry_policy;
+use hotfire_client::{OnMismatch, retry_policy};
 use protocol::body::SubscriptionGroupConfig;
 use serde_json::{Value, json};
 
@@ -17,7 +17,15 @@ pub(super) fn as_json(config: &SubscriptionGroupConfig) -> Value {
     if let Some(factor) = priority_factor(config) {
         object["priorityFactor"] = factor.into();
     }
+    if let Some(action) = on_mismatch(config) {
+        object["onMismatch"] = action.name().into();
+    }
     object
+}
+
+/// Returns the value of `--on-mismatch` if the group sets it.
+pub(super) fn on_mismatch(config: &SubscriptionGroupConfig) -> Option<OnMismatch> {
+    OnMismatch::from_name(config.attributes.get(OnMismatch::KEY)?)
 }
 
 /// Returns the priority factor if the group sets one.
@@ -40,5 +48,6 @@ pub(super) fn summary(config: &SubscriptionGroupConfig) -> Vec<String> {
         parts.extend(applies.then(|| part.to_owned()));
     }
     parts.extend(priority_factor(config).map(|factor| format!("priority factor {factor}%")));
+    parts.extend(on_mismatch(config).map(|action| format!("on mismatch {}", action.name())));
     parts
 }

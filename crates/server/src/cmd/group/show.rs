@@ -1,12 +1,13 @@
-//! `hotfire group show`: shows a consumer group's settings, offsets and connected consumers.
+//! `hotfire group show`: shows a consumer group's settings, offsets, consumers and problems.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use hotfire_client::{Admin, ClientError, retry_policy};
+use hotfire_client::{Admin, ClientError, OnMismatch, effective_retry_limit, retry_policy};
 use protocol::body::{ConsumeStats, OffsetWrapper, SubscriptionGroupConfig};
 use serde_json::{Value, json};
 
+use super::diagnosis::Diagnoses;
 use super::settings;
 use crate::cmd::clients::release;
 use crate::cmd::common::admin::AdminSession;
@@ -14,7 +15,7 @@ use crate::cmd::common::args::NameServers;
 use crate::cmd::common::diagnosis::group_not_found;
 use crate::cmd::common::system_names::is_user_topic;
 use crate::cmd::common::{pop_lag, pop_modes};
-use crate::cmd::lag::{count, time};
+use crate::cmd::lag::{broadcast_note, count, is_broadcast, time};
 use crate::failure::Failure;
 use crate::term::table::table;
 
@@ -36,6 +37,10 @@ struct BrokerSettings {
     config: SubscriptionGroupConfig,
     /// The topics that the group consumes in POP mode, or `None` if they are unknown.
     pop_topics: Option<Vec<String>>,
+    /// The limit that consumers last sent, or else the group's limit. Unknown without a diagnosis.
+    effective_max_retries: Option<i32>,
+    /// Unknown without a diagnosis, because RocketMQ and older versions ignore the setting.
+    on_mismatch: Option<OnMismatch>,
 }
 
 /// Formats the state of the group on all brokers.
@@ -44,10 +49,15 @@ pub(super) async fn run(session: &AdminSession, args: &GroupShowArgs) -> Result<
     let failed =
         |error| session.tool.failed(format!("failed to query consumer group {name}"), &error);
     let admin = session.reachable_admin().await?;
-    let stats = admin.progress(name, None).await.map_err(failed)?;
+    let mut stats = admin.progress(name, None).await.map_err(failed)?;
     let members = admin.members(name).await.map_err(failed)?;
+    let broadcasting = members.as_ref().is_some_and(is_broadcast);
+    if broadcasting {
+        stats.offset_table.clear();
+    }
     let members = members.map(|members| members.connection_set).unwrap_or_default();
-    let settings = fetch_settings(&admin, name).await.map_err(failed)?;
+    let diagnoses = Diagnoses::fetch(&admin, name).await;
+    let settings = fetch_settings(&admin, name, &diagnoses).await.map_err(failed)?;
     if settings.is_empty() && stats.offset_table.is_empty() && members.is_empty() {
         return Err(group_not_found(name));
     }
@@ -79,15 +89,19 @@ pub(super) async fn run(session: &AdminSession, args: &GroupShowArgs) -> Result<
             })
             .collect();
         let settings: BTreeMap<&String, Value> = (settings.iter())
-            .map(|(broker, BrokerSettings { config, pop_topics })| {
-                let mut object = settings::as_json(config);
-                object["popTopics"] = json!(pop_topics);
+            .map(|(broker, found)| {
+                let mut object = settings::as_json(&found.config);
+                object["popTopics"] = json!(found.pop_topics);
+                object["effectiveMaxRetries"] = json!(found.effective_max_retries);
+                object["onMismatch"] = json!(found.on_mismatch.map(OnMismatch::name));
                 (broker, object)
             })
             .collect();
         let object = json!({
             "group": name,
-            "lag": stats.total_diff(),
+            "lag": (!broadcasting).then(|| stats.total_diff()),
+            "broadcasting": broadcasting,
+            "diagnosis": diagnoses.as_json(),
             "pop": pop.is_complete.then(|| Vec::from_iter(pop.lags.values())),
             "queues": queues,
             "members": members,
@@ -96,16 +110,22 @@ pub(super) async fn run(session: &AdminSession, args: &GroupShowArgs) -> Result<
         return Ok(format!("{object}\n"));
     }
     let mut text = settings_table(&settings) + "\n";
-    text += &table(
-        &["TOPIC", "BROKER:QUEUE", "LAG", "COMMITTED", "END", "LAST CONSUMED"],
-        rows(&stats),
-    );
+    if broadcasting {
+        text += &broadcast_note(name);
+    } else {
+        text += &table(
+            &["TOPIC", "BROKER:QUEUE", "LAG", "COMMITTED", "END", "LAST CONSUMED"],
+            rows(&stats),
+        );
+    }
     text += &pop_lag::tables(&pop, true);
     text += "\n";
     let members = members.into_iter().map(|it| {
         vec![it.client_id, it.client_addr, it.language, release(it.version).unwrap_or("-".into())]
     });
     text += &table(&["CONSUMER", "ADDRESS", "LANGUAGE", "VERSION"], members);
+    text += &diagnoses.filters_table();
+    text += &diagnoses.findings_text();
     Ok(text)
 }
 
@@ -113,6 +133,7 @@ pub(super) async fn run(session: &AdminSession, args: &GroupShowArgs) -> Result<
 async fn fetch_settings(
     admin: &Admin,
     group: &str,
+    diagnoses: &Diagnoses,
 ) -> Result<BTreeMap<String, BrokerSettings>, ClientError> {
     let masters = admin.all_masters().await?;
     let mut all = BTreeMap::new();
@@ -129,14 +150,20 @@ async fn fetch_settings(
             Ok(found) if found.pairs.is_empty() && !found.is_complete => None,
             Ok(found) => Some(found.pairs.into_iter().map(|(_, topic)| topic).collect()),
         };
-        all.insert(master.name.clone(), BrokerSettings { config, pop_topics });
+        let diagnosis = diagnoses.known.get(&master.name);
+        let effective_max_retries =
+            diagnosis.map(|known| effective_retry_limit(&config, known.client_retry_limit));
+        let on_mismatch = diagnosis.map(|_| OnMismatch::of(&config));
+        let found = BrokerSettings { config, pop_topics, effective_max_retries, on_mismatch };
+        all.insert(master.name.clone(), found);
     }
     Ok(all)
 }
 
 fn settings_table(settings: &BTreeMap<String, BrokerSettings>) -> String {
     let word = |flag: bool| if flag { "yes" } else { "no" }.to_owned();
-    let rows = settings.iter().map(|(broker, BrokerSettings { config, pop_topics })| {
+    let rows = settings.iter().map(|(broker, found)| {
+        let BrokerSettings { config, pop_topics, on_mismatch, .. } = found;
         vec![
             broker.clone(),
             word(config.consume_enable),
@@ -149,12 +176,31 @@ fn settings_table(settings: &BTreeMap<String, BrokerSettings>) -> String {
                 Some(topics) if topics.is_empty() => "-".to_owned(),
                 Some(topics) => topics.join(", "),
             },
+            on_mismatch.map_or("unknown", OnMismatch::name).to_owned(),
         ]
     });
-    let headings =
-        ["BROKER", "ENABLED", "BROADCAST", "ORDERED", "MAX RETRIES", "RETRY POLICY", "POP TOPICS"];
+    let headings = [
+        "BROKER",
+        "ENABLED",
+        "BROADCAST",
+        "ORDERED",
+        "MAX RETRIES",
+        "RETRY POLICY",
+        "POP TOPICS",
+        "ON MISMATCH",
+    ];
     let mut text = table(&headings, rows);
-    for (broker, BrokerSettings { config, .. }) in settings {
+    for (broker, BrokerSettings { config, effective_max_retries, .. }) in settings {
+        let limit = match *effective_max_retries {
+            None => "unknown".to_owned(),
+            Some(limit) if limit == effective_retry_limit(config, None) => {
+                format!("{limit}, unless a consumer sends another limit")
+            }
+            Some(limit) => {
+                format!("{limit}, because a consumer's maxReconsumeTimes takes precedence")
+            }
+        };
+        text += &format!("effective retry limit on {broker}: {limit}\n");
         if let Some(factor) = super::settings::priority_factor(config) {
             text += &format!("priority factor on {broker}: {factor}%\n");
         }

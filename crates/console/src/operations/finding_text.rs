@@ -1,0 +1,219 @@
+//! The translated descriptions of health findings.
+
+use hotfire_client::health::Kind;
+
+use crate::locale::Text;
+
+/// The cause and the remedy of a finding in Chinese. Brokers report both only in English.
+pub(crate) struct ChineseAdvice {
+    pub(crate) cause: &'static str,
+    /// The remedy, with commands between backticks.
+    pub(crate) remedy: String,
+}
+
+/// Returns a sentence that summarizes a finding about `name` on `broker`.
+pub(super) fn title(kind: Kind, broker: &str, name: &str) -> Text {
+    let differs = |object: Text| {
+        t!("{object} {name} differs on {broker}.", "{broker} 上的{object} {name} 不一致。")
+    };
+    match kind {
+        Kind::BrokerMissing => t!(
+            "{broker} has no working leader, so it accepts no messages.",
+            "{broker} 没有可用的主节点，无法接收消息。"
+        ),
+        Kind::ReplicaOutOfSync => t!(
+            "Replica {name} of {broker} is down or out of sync.",
+            "{broker} 的副本 {name} 已离线或未同步。"
+        ),
+        Kind::DiskFull => t!(
+            "The disk of {broker} ({name}) is too full for new messages.",
+            "{broker}（{name}）的磁盘已满，无法存储新消息。"
+        ),
+        Kind::TierFailing => t!("{broker} cannot use its bucket.", "{broker} 无法正常使用存储桶。"),
+        Kind::DecommissionPending => t!("{broker} is being decommissioned.", "{broker} 正在下线。"),
+        Kind::BrokerNotJoined => {
+            t!("{broker} has not joined the cluster.", "{broker} 尚未加入集群。")
+        }
+        Kind::AccountDiffers => differs(t!("Account", "账号")),
+        Kind::TopicDiffers => differs(t!("Topic", "主题")),
+        Kind::GroupDiffers => differs(t!("Group", "消费者组")),
+        Kind::SettingDiffers => differs(t!("Setting", "配置项")),
+        Kind::QuotaDiffers => differs(t!("The quota of", "配额")),
+        Kind::QuorumInOneZone => t!(
+            "A failure of {name} would stop {broker}.",
+            "{name} 发生故障会导致 {broker} 停止服务。"
+        ),
+        Kind::LeadersUneven => t!("{name} has too many leaders.", "{name} 上的领导者过多。"),
+        Kind::DataSetAside => t!("{broker} has set data aside.", "{broker} 有被搁置的数据。"),
+        Kind::SeveralMasters => {
+            t!("{broker} has more than one master.", "{broker} 存在多个主节点。")
+        }
+        Kind::TierConflict => {
+            t!("The bucket of {broker} conflicts with its log.", "{broker} 的存储桶与其日志冲突。")
+        }
+        Kind::RetentionPending => {
+            t!("A shorter retention is pending on {broker}.", "{broker} 上有待生效的保留期缩短。")
+        }
+        Kind::MembersDiffer => {
+            t!("The replicas of {broker} differ in {name}.", "{broker} 各副本的 {name} 不一致。")
+        }
+        Kind::DiskStalled => {
+            t!("The disk of {broker} ({name}) has stalled.", "{broker}（{name}）的磁盘无响应。")
+        }
+        Kind::DiskSlow => {
+            t!("The disk of {broker} ({name}) is slow.", "{broker}（{name}）的磁盘写入缓慢。")
+        }
+        Kind::PeerUnreachable => t!(
+            "A link between the members of {broker} is blocked ({name}).",
+            "{broker} 的成员之间网络不通（{name}）。"
+        ),
+        Kind::NamesrvUnreachable if broker.is_empty() => {
+            t!("Name server {name} does not respond.", "NameServer {name} 没有响应。")
+        }
+        Kind::NamesrvUnreachable => t!(
+            "{broker} cannot register with a name server ({name}).",
+            "{broker} 无法向 NameServer 注册（{name}）。"
+        ),
+        Kind::DataQuarantined => t!(
+            "{broker} ({name}) has quarantined corrupt data.",
+            "{broker}（{name}）已隔离损坏的数据。"
+        ),
+        Kind::MessagesWithheld => t!(
+            "{broker} ({name}) is withholding messages.",
+            "{broker}（{name}）有消息暂时无法投递。"
+        ),
+        Kind::QueueBlockedByMessage => t!(
+            "A message blocks an ordered queue of group {name}.",
+            "消费者组 {name} 的顺序队列被一条消息阻塞。"
+        ),
+        Kind::ListenerHung => {
+            t!("A listener of group {name} is hung.", "消费者组 {name} 的监听器长时间未返回。")
+        }
+        Kind::QueueWithoutOwner => {
+            t!("A queue of group {name} has no owner.", "消费者组 {name} 有队列无人消费。")
+        }
+        Kind::GroupPaused => t!("Group {name} is paused.", "消费者组 {name} 已暂停消费。"),
+        Kind::GroupThrottled => t!("A quota delays group {name}.", "消费者组 {name} 被配额限流。"),
+        Kind::GroupDenied => t!(
+            "Access control denies the reads of group {name}.",
+            "消费者组 {name} 的读取被访问控制拒绝。"
+        ),
+        Kind::SubscriptionsDiffer => {
+            t!("The subscriptions of group {name} differ.", "消费者组 {name} 的订阅关系不一致。")
+        }
+        Kind::DuplicateClientId => t!(
+            "Consumers of group {name} share a client ID.",
+            "消费者组 {name} 存在重复的客户端 ID。"
+        ),
+        Kind::QueueBlockedByFilter => t!(
+            "A queue of group {name} waits for a consumer with another filter.",
+            "消费者组 {name} 有队列在等待过滤条件匹配的消费者。"
+        ),
+        Kind::MessagesSkipped => t!(
+            "Group {name} has skipped subscribed messages.",
+            "消费者组 {name} 跳过了已订阅的消息。"
+        ),
+        _ => Text::verbatim(format_args!("{broker}: {}: {name}", kind.name())),
+    }
+}
+
+/// Returns the advice for a finding about a disk, a link or a consumer group.
+pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<ChineseAdvice> {
+    let advice = |cause: &'static str, remedy: &str| {
+        Some(ChineseAdvice { cause, remedy: remedy.to_owned() })
+    };
+    match kind {
+        Kind::DiskStalled => advice(
+            "写入或刷盘长时间未完成，该副本无法存储新消息。",
+            "请检查磁盘和内核日志，必要时更换磁盘。",
+        ),
+        Kind::DiskSlow => advice(
+            "刷盘耗时持续偏高，可能拖慢发送和复制。",
+            "请检查磁盘的健康状况，以及是否有其他进程占用磁盘。",
+        ),
+        Kind::PeerUnreachable => advice(
+            "成员仍在运行，但其复制端口或客户端端口无法访问，故障切换可能失败。",
+            "请在所有成员之间放通 `dLegerPeers` 中的端口和 `listenPort`。",
+        ),
+        Kind::NamesrvUnreachable if broker.is_empty() => advice(
+            "客户端只能从其余 NameServer 获取路由。",
+            "请启动该 NameServer，或将其从地址列表中移除。",
+        ),
+        Kind::NamesrvUnreachable => advice(
+            "使用该 NameServer 的客户端可能找不到这个副本。",
+            "请检查 NameServer 是否在运行、网络是否连通，以及 `namesrvAddr` 是否正确。",
+        ),
+        Kind::DataQuarantined => advice(
+            "日志中有一段数据损坏，修复前无法从该副本读取其中的消息。",
+            "请启动数据完好的副本以便自动修复，并检查磁盘。损坏范围记录在 `quarantine.json` 中。",
+        ),
+        Kind::MessagesWithheld => advice(
+            "主节点离线，从节点无法确定最后一批消息是否已确认。",
+            "请启动主节点，或用 `hotfire promote` 提升从节点。",
+        ),
+        Kind::QueueBlockedByMessage => advice(
+            "队首消息反复消费失败或一直未处理完。为保证顺序，后续消息都在等待。",
+            &format!(
+                "请根据消费者日志排查这条消息。如果可以放弃它，请用 `hotfire group reset {name}` 将该队列的位点移到它之后。"
+            ),
+        ),
+        Kind::ListenerHung => advice(
+            "消费者已收到消息，但既未确认也未报告失败，消费位点无法推进。",
+            "请查看该消费者的线程堆栈，找出阻塞的调用。重启消费者后，消息会重新投递。",
+        ),
+        Kind::QueueWithoutOwner => advice(
+            "队列中有堆积的消息，但没有消费者在读取。",
+            "请确认消费者已启动，且组内所有消费者订阅的主题和队列分配策略一致。",
+        ),
+        Kind::GroupPaused => advice(
+            "该组被禁止消费，或其主题不可读。",
+            &format!("请运行 `hotfire group update {name} --enabled`，或恢复主题的读权限。"),
+        ),
+        Kind::GroupThrottled => advice(
+            "最近一分钟内，该组的读取因超出配额而被延迟。",
+            "请在“配额”页面调高或删除相应的读取配额。",
+        ),
+        Kind::GroupDenied => advice(
+            "最近一分钟内，该组有读取请求未通过权限检查。",
+            "请检查消费者的密钥，并在“账号”页面授予其对主题和消费者组的 SUB 权限。",
+        ),
+        Kind::SubscriptionsDiffer => advice(
+            "组内消费者订阅的主题或过滤条件不同。滚动发布期间这属于正常现象。",
+            "请完成或回滚发布。不同的应用应使用各自的消费者组。",
+        ),
+        Kind::DuplicateClientId => advice(
+            "客户端 ID 相同的消费者会分到相同的队列，导致其他队列无人消费。",
+            "请为每个消费者设置不同的 `instanceName`，然后重启。",
+        ),
+        Kind::QueueBlockedByFilter => advice(
+            "队首消息只匹配组内其他消费者的过滤条件，当前消费者停在了它之前。",
+            &format!(
+                "请完成发布，使过滤条件一致。如果可以跳过这类消息，请运行 `hotfire group update {name} --on-mismatch keep`。"
+            ),
+        ),
+        Kind::MessagesSkipped => advice(
+            "顺序消费者或拉取消费者跳过了只有组内其他消费者订阅的消息。",
+            &format!(
+                "请在过滤条件一致后，用 `hotfire group reset {name}` 回到第一条被跳过的消息。设置 `--on-mismatch wait` 可避免再次发生。"
+            ),
+        ),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::locale::{Language, Locale};
+
+    #[test]
+    fn every_kind_is_translated() {
+        let chinese = Locale { language: Language::Chinese, ..Locale::API };
+        for &kind in Kind::ALL {
+            assert!(!chinese.scope(|| title(kind, "b", "n").to_string()).is_ascii(), "{kind:?}");
+        }
+        for &kind in Kind::ALL.iter().skip_while(|kind| **kind != Kind::DiskStalled) {
+            assert!(chinese_advice(kind, "b", "n").is_some(), "{kind:?}");
+        }
+    }
+}
