@@ -10,8 +10,9 @@ use serde::Serialize;
 pub struct Digest(pub u64);
 
 /// The properties that the broker or the client adds, changes or removes. The digest ignores them.
-const SYSTEM: [&str; 36] = [
+const SYSTEM: [&str; 37] = [
     "DLQ_POPPED",
+    "HOTFIRE_TRANSFERRED",
     property::WAIT,
     property::DELAY,
     property::RETRY_TOPIC,

@@ -1,7 +1,7 @@
 //! The history: every operation and observation of the clients, in order. Invariants learn about
 //! messages only from the history and from the raw disks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use message::{Message, MessageExt, MessageQueue, PhysicalOffset, QueueOffset, property};
 
@@ -11,6 +11,7 @@ use crate::digest::Digest;
 pub use crate::due::Delay;
 use crate::identity::Identity;
 use crate::outcome::Class;
+pub use crate::rollout_event::{Reaction, RolloutOp};
 pub use crate::send_result::{Outcome, Placed};
 pub use crate::state_event::{StateEvent, StateKey, StateOp};
 
@@ -466,6 +467,15 @@ pub enum What {
     },
     /// A client changed or read a topic, an offset, a lock or a POP acknowledgement.
     State(StateEvent),
+    /// A group whose consumers change their filters made an observation.
+    Rollout {
+        /// The broker that the group reads from.
+        broker_name: String,
+        /// The name of the group and of its topic.
+        group: String,
+        /// The observation.
+        op: RolloutOp,
+    },
     /// A broker acknowledged the creation of a topic or consumer group.
     Created {
         /// The broker that created the entry.
@@ -677,6 +687,8 @@ pub struct History {
     events: Vec<Event>,
     sent: BTreeMap<Identity, Sent>,
     decommissioned: Vec<String>,
+    /// The groups in which each consumer has its own filter.
+    mixed_groups: BTreeSet<String>,
 }
 
 impl History {
@@ -717,6 +729,7 @@ impl History {
                 assert!(sent.ended.is_none(), "attempt {id} ended twice");
                 sent.ended = Some(Ended { index, at_ms, outcome: outcome.clone() });
             }
+            What::JoinedLate { group, .. } => _ = self.mixed_groups.insert(group.clone()),
             What::Cluster { op: ClusterOp::Decommissioned(name), .. } => {
                 self.decommissioned.push(name.clone())
             }
@@ -774,6 +787,13 @@ impl History {
             }
             _ => false,
         })
+    }
+
+    /// Returns true if brokers transfer messages between the consumers of `group` through `queue`.
+    /// Such a message arrives without a failure, and at the position of the queue's owner, which can
+    /// be another consumer.
+    pub(crate) fn is_transfer_queue(&self, group: &str, queue: &MessageQueue) -> bool {
+        message::topic::is_retry(&queue.topic) && self.mixed_groups.contains(group)
     }
 
     /// Returns each operation on the cluster, with its event and its period in true time.

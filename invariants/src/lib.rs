@@ -51,6 +51,7 @@ mod replication;
 mod responses;
 mod retention;
 pub mod retry;
+mod rollout_event;
 mod send_result;
 mod state;
 mod state_event;

@@ -199,28 +199,33 @@ pub(crate) fn state_disk(changes: &[&str]) -> NodeDisk {
             true => format!(r#"{{"version":1,"changes":[],{changes}}}"#),
             false => format!(r#"{{"version":1,"changes":[{changes}]}}"#),
         };
-        let host = "127.0.0.1:0".parse().expect("an address");
-        let record = Fields {
-            queue_id: 0,
-            flag: 0,
-            queue_offset: QueueOffset(0),
-            physical_offset: PhysicalOffset(log.len() as u64),
-            sys_flag: SysFlag(4),
-            born_timestamp: 7,
-            born_host: host,
-            store_timestamp: 7,
-            store_host: host,
-            reconsume_times: 0,
-            prepared_transaction_offset: PhysicalOffset(0),
-            body_crc: body_crc(body.as_bytes()),
-            body: body.as_bytes(),
-            topic: "rmq_sys_hotfire_state",
-            properties: &[],
-        };
-        log.extend(record.encode());
+        append_record(&mut log, message::topic::STATE, &body, "");
     }
     log.extend([0; 8]);
     NodeDisk::new("n", DiskImage::from([(LOG.to_owned(), log.into())]))
+}
+
+/// Appends a state record, or the message at offset 0 of queue 0 of another topic.
+pub(crate) fn append_record(log: &mut Vec<u8>, topic: &str, body: &str, properties: &str) {
+    let host = "127.0.0.1:0".parse().expect("an address");
+    let record = Fields {
+        queue_id: 0,
+        flag: 0,
+        queue_offset: QueueOffset(0),
+        physical_offset: PhysicalOffset(log.len() as u64),
+        sys_flag: SysFlag(if topic == message::topic::STATE { 4 } else { 0 }),
+        born_timestamp: 7,
+        born_host: host,
+        store_timestamp: 7,
+        store_host: host,
+        reconsume_times: 0,
+        prepared_transaction_offset: PhysicalOffset(0),
+        body_crc: body_crc(body.as_bytes()),
+        body: body.as_bytes(),
+        topic,
+        properties: &[properties.as_bytes()],
+    };
+    log.extend(record.encode());
 }
 
 /// Returns a disk whose only record declares a lost tail after offset `end` of [`queue`].

@@ -311,6 +311,11 @@ pub enum Run {
         /// The number of rounds of changes and traffic.
         rounds: Span,
     },
+    /// A group whose consumers change their filters one by one.
+    Rollout {
+        /// The number of rounds, each of which replaces at most one consumer.
+        rounds: Span,
+    },
     /// An operator of a cluster with several broker names.
     Cluster {
         /// The operator's activity.

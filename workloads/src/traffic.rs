@@ -11,7 +11,7 @@ use crate::smaller::{Number, Planned};
 use crate::stage::Workload;
 use crate::{
     admin, cluster, consume, create, delay, delete, grpc, lookup, pop, produce, quota, resend,
-    retention, state, transact, watch,
+    retention, rollout, state, transact, watch,
 };
 
 /// The number of topics if the scenario does not specify it.
@@ -79,6 +79,8 @@ traffic! {
     Cluster(cluster::Plan),
     /// A tenant that changes and exceeds its quota.
     Quota(quota::Plan),
+    /// A group whose consumers change their filters one by one.
+    Rollout(rollout::Plan),
     /// An operator who sets the retention of each topic.
     Retention(retention::Plan),
 }
@@ -90,11 +92,11 @@ impl Traffic {
     }
 
     /// Returns true if brokers may append messages on their own after this workload ends: delayed
-    /// messages, discarded half messages, or retries.
+    /// messages, discarded half messages, retries, or the record of an expired filter.
     pub fn stores_later(&self) -> bool {
         match self {
-            Self::Delay(_) | Self::Transact(_) | Self::Grpc(_) => true,
-            Self::Consume(plan) => plan.groups.iter().any(consume::GroupPlan::sends_back),
+            Self::Delay(_) | Self::Transact(_) | Self::Grpc(_) | Self::Rollout(_) => true,
+            Self::Consume(plan) => plan.groups.iter().any(|group| group.sends_back() || group.late),
             _ => false,
         }
     }
@@ -205,6 +207,9 @@ pub fn plan(scenario: &Scenario, rng: &Rng) -> Vec<Traffic> {
             }
             Run::Quota { rounds } => {
                 Traffic::Quota(quota::plan(&rng, number(at), rounds, lasts_ms))
+            }
+            Run::Rollout { rounds } => {
+                Traffic::Rollout(rollout::plan(&rng, number(at), rounds, lasts_ms))
             }
             Run::Cluster { task } => {
                 Traffic::Cluster(cluster::plan(&rng, number(at), task, topics))

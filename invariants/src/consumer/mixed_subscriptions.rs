@@ -16,9 +16,8 @@ const CLAIM: Claim = Claim {
     sentence: "If the consumers of a group subscribe to different tags, each consumer receives \
                only messages with its own tags.",
     source: "RocketMQ: the newest heartbeat sets the filter for the whole group",
-    limits: "Such a group is not guaranteed any message, because the owner of a queue either \
-             receives or skips each message. LIVE checks that the group reaches the end of its \
-             queues.",
+    limits: "C12 checks that a group with different filters skips no message. LIVE checks that the \
+             group reaches the end of its queues.",
 };
 
 impl Invariant for MixedSubscriptions {

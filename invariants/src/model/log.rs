@@ -287,6 +287,19 @@ impl<'a> Log<'a> {
         own.flat_map(|(_, queues)| queues.values().copied()).collect()
     }
 
+    /// Returns the true time of each change of the active filters of `group`, and whether any filter
+    /// remains recorded after the change.
+    pub(crate) fn filter_records(&self, group: &str) -> Vec<(u64, bool)> {
+        let mut records = Vec::new();
+        for written in &self.kept {
+            let changes = written.record.changes("setFilters");
+            for change in changes.iter().filter(|change| change["group"] == group) {
+                records.push((written.at_ms(), !change["filters"][0].is_null()));
+            }
+        }
+        records
+    }
+
     /// Returns the tables at log offset `end` under `base`.
     pub(crate) fn tables_at(&self, end: u64, base: Option<u64>) -> Tables {
         let adoption = base.and_then(|base| self.adoption(base));

@@ -8,6 +8,7 @@ mod messages;
 mod operations;
 mod queues;
 mod releases;
+mod rollouts;
 mod scaling;
 mod tables;
 #[cfg(test)]
@@ -27,6 +28,7 @@ fn rules() -> Vec<Rule> {
         lost_tails::RULES,
         operations::RULES,
         scaling::RULES,
+        rollouts::RULES,
     ]
     .concat()
 }

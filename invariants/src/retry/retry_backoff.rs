@@ -49,7 +49,8 @@ impl Invariant for RetryBackoff {
                 if !self.copies.insert((group.clone(), seen.queue.clone(), seen.offset)) {
                     return;
                 }
-                let before = seen.failures.saturating_sub(1);
+                // R2 checks that a record without a failure is a transfer.
+                let Some(before) = seen.failures.checked_sub(1) else { return };
                 let Some(id) = seen.id.filter(|_| model.clocks_hold(event.at_ms)) else { return };
                 // A message that the broker lost cannot be sent back, so the consumer retries it
                 // locally.

@@ -16,7 +16,8 @@ const CLAIM: Claim = Claim {
     sentence: "A message's first delivery has retry count 0, and a group receives retry count k \
                only after it failed on that message at count k - 1.",
     source: "internals.md §11.1: reconsumeTimes grows by one",
-    limits: "An earlier retry may be delivered again if a committed offset was lost.",
+    limits: "An earlier retry may be delivered again if a committed offset was lost. A transfer between \
+             consumers with different filters keeps the count.",
 };
 
 impl Invariant for RetryCountIncrements {
@@ -24,7 +25,7 @@ impl Invariant for RetryCountIncrements {
         &CLAIM
     }
 
-    fn on_event(&mut self, _world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
         match &event.what {
             What::Failed { group, id, failures, .. } => {
                 self.failed.insert((group.clone(), *id, *failures));
@@ -34,7 +35,7 @@ impl Invariant for RetryCountIncrements {
                 let is_retry = seen.queue.topic.starts_with(RETRY);
                 let holds = match seen.failures.checked_sub(1) {
                     Some(before) => self.failed.contains(&(group.clone(), id, before)),
-                    None => !is_retry,
+                    None => !is_retry || world.history.is_transfer_queue(group, &seen.queue),
                 };
                 found.check(holds, [event.index], || {
                     let (failures, queue) = (seen.failures, &seen.queue);
@@ -77,6 +78,18 @@ mod tests {
         for failures in [0, 2] {
             let (run, event) = again(failures);
             run.assert_red(&[event]);
+        }
+    }
+
+    #[test]
+    fn transfer_in_a_mixed_group_keeps_the_retry_count() {
+        for failures in [0, 1] {
+            let mut run = Run::new(RetryCountIncrements::default(), Flush::Sync);
+            run.event(What::JoinedLate { group: "g".into(), consumer: "c".into(), tags: None });
+            let id = run.send(0, 0);
+            let queue = message::MessageQueue { topic: "%RETRY%g".into(), ..queue() };
+            run.deliver(Seen { queue, failures, ..seen(id, 0) });
+            assert_eq!(run.has_violation(), failures == 1);
         }
     }
 }

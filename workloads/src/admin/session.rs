@@ -113,6 +113,7 @@ pub(crate) struct Session {
     client: remoting::Client,
     connection: Connection,
     callbacks: Arc<Callbacks>,
+    timeout: Duration,
 }
 
 impl Session {
@@ -136,12 +137,36 @@ impl Session {
             client,
             connection,
             callbacks,
+            timeout: TIMEOUT,
         })
     }
 
     /// Opens another connection to the same broker.
     pub(crate) async fn connect_again(&self) -> Step<Self> {
         self.connect_to(&self.address).await
+    }
+
+    /// Opens another connection to the same broker, on which `service` handles the broker's requests
+    /// and each request has the time limit `timeout`.
+    pub(crate) async fn connect_serving(
+        &self,
+        service: Arc<dyn Service>,
+        timeout: Duration,
+    ) -> Step<Self> {
+        let client =
+            remoting::Client::new((&self.stage.runtime).into(), Some(service), Default::default());
+        let connection = client.connection(&self.address).await;
+        Ok(Self {
+            broker_name: self.broker_name.clone(),
+            address: self.address.clone(),
+            name: self.name.clone(),
+            is_leader: self.is_leader,
+            stage: self.stage.clone(),
+            client,
+            connection: connection.map_err(|error| Failure::Interrupted(error.to_string()))?,
+            callbacks: Arc::default(),
+            timeout,
+        })
     }
 
     /// Opens a connection to a replica of the same broker name.
@@ -193,7 +218,7 @@ impl Session {
             credentials.sign(&mut request);
         }
         let (clock, began) = (&self.stage.runtime.clock, self.stage.runtime.clock.monotonic());
-        let command = self.connection.request(request, TIMEOUT).await;
+        let command = self.connection.request(request, self.timeout).await;
         let command = command.map_err(|error| Failure::Interrupted(format!("{code}: {error}")))?;
         if command.remark.as_ref().is_some_and(|it| it.contains("accounts may be outdated")) {
             return Err(Failure::Interrupted(format!("{code}: the replica has not caught up")));

@@ -45,6 +45,7 @@ pub(super) enum Feature {
     Grpc,
     Routes,
     Quota,
+    Rollout,
     /// A fault that can hit a broker.
     Fault(NemesisKind),
     /// A fault that hits only clients or name servers.

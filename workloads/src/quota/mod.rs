@@ -5,7 +5,6 @@ mod tenant;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hotfire_client::Client;
 use protocol::body::QuotaKind;
 use runtime::sync::race;
 use runtime::{Boxed, Rng};
@@ -15,14 +14,11 @@ use tokio::sync::Mutex;
 pub use self::tenant::Round;
 use self::tenant::Tenant;
 use crate::admin::CHECKPOINT_TIME;
-use crate::admin::session::{Failure, Session};
+use crate::admin::session::Failure;
+use crate::leader_search::{SEARCH_TIMEOUT, find_leader};
 use crate::scenario::Span;
 use crate::smaller::{Number, Operation, Planned, remove_ops};
 use crate::stage::{Stage, Workload};
-
-/// The time limit for finding a leader, and for querying the role of one replica.
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
-const ROLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The plan of one tenant.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -105,6 +101,7 @@ impl Workload for Quotas {
             let (plan, mut progress) = (&shared.0, shared.1.lock().await);
             let ((next, tenant), clock) = (&mut *progress, &stage.runtime.clock);
             let client = stage.client(format!("{}.{}", plan.name(), stage.incarnation));
+            let name = format!("Tenant-{}", plan.number);
             while let Some(round) = plan.rounds.get(*next) {
                 *next += 1;
                 race(stage.quiet.stopped(), clock.sleep(Duration::from_millis(round.pause_ms)))
@@ -112,7 +109,7 @@ impl Workload for Quotas {
                 if stage.quiet.is_stopped() {
                     break;
                 }
-                let search = clock.timeout(SEARCH_TIMEOUT, find_leader(&stage, &client, plan));
+                let search = clock.timeout(SEARCH_TIMEOUT, find_leader(&stage, &client, &name));
                 let Ok(Some((leader, follower))) = search.await else { continue };
                 match tenant.run(&leader, follower.as_deref(), round).await {
                     Ok(()) => {}
@@ -133,31 +130,4 @@ impl Workload for Quotas {
     fn topics(&self) -> Vec<String> {
         Vec::new()
     }
-}
-
-/// Connects to a leader of the first broker name. Also returns the address of another replica.
-async fn find_leader(
-    stage: &Stage,
-    client: &Client,
-    plan: &Plan,
-) -> Option<(Session, Option<String>)> {
-    let brokers = client.admin().clusters().await.ok()?.broker_addr_table;
-    // A name with `#` is a write name, which is an alias of a replica group.
-    let (name, broker) = brokers.into_iter().find(|(name, _)| !name.contains('#'))?;
-    let addresses: Vec<String> = broker.broker_addrs.into_values().collect();
-    for address in &addresses {
-        let leader = async {
-            let tenant = format!("Tenant-{}", plan.number);
-            let mut session = Session::connect(stage, &name, address.clone(), tenant).await?;
-            if session.read_role().await.is_ok() && session.is_leader {
-                return Some(session);
-            }
-            session.close().await;
-            None
-        };
-        if let Ok(Some(session)) = stage.runtime.clock.timeout(ROLE_TIMEOUT, leader).await {
-            return Some((session, addresses.iter().find(|it| *it != address).cloned()));
-        }
-    }
-    None
 }

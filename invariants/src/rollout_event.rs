@@ -1,0 +1,61 @@
+//! The observations of a group whose consumers change their filters, as the history records them.
+
+/// A consumer's reaction to a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Reaction {
+    /// The consumer processes the message.
+    Process,
+    /// The consumer reports a failure.
+    Fail,
+    /// The consumer neither processes the message nor responds.
+    Ignore,
+}
+
+/// An observation of a group that consumes queue 0 of the topic with the group's name. Each tag is
+/// one letter, and a filter is the string of the tags that it matches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RolloutOp {
+    /// The leader acknowledged the heartbeats of two connected consumers with different filters.
+    Mixed {
+        /// The start of the first heartbeat in ms of true time.
+        started_ms: u64,
+        /// The tags that either filter matches.
+        tags: String,
+    },
+    /// A consumer received a message.
+    Received {
+        /// The consumer's filter.
+        filter: String,
+        /// The message's tag.
+        tag: String,
+        /// The message's unique body.
+        body: String,
+        /// The number of earlier attempts that the broker reported.
+        retries: u32,
+        /// The number of pops so far that may have leased messages without delivering them.
+        failed_pops: u32,
+        /// The message's queue offset, if the group must receive its messages in order.
+        ordered_offset: Option<u64>,
+        /// The consumer's reaction.
+        reaction: Reaction,
+    },
+    /// A response moved the group past a range of queue offsets.
+    Advanced {
+        /// The group's topic or its retry topic.
+        topic: String,
+        /// The offsets that the group does not read again.
+        offsets: std::ops::Range<u64>,
+    },
+    /// The group stopped consuming.
+    Ended {
+        /// The true time since which all consumers had the same filter, in ms.
+        uniform_since_ms: u64,
+        /// Whether all other consumers had unregistered by that time.
+        has_unregistered: bool,
+        /// The number of unconsumed messages, including those in the retry topic.
+        lag: u64,
+    },
+}

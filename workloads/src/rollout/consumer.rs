@@ -1,0 +1,177 @@
+//! The requests of one consumer. It keeps no offsets, so each read starts at the committed offset.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use invariants::history::{Reaction, RolloutOp};
+use message::topic;
+use protocol::{RequestCode as Code, ResponseCode as Status};
+use runtime::sync::Mutex;
+use serde_json::json;
+
+use super::listener::Listener;
+use super::plan::{Filter, Mode};
+use crate::admin::session::{Response, Session, Step, post};
+use crate::admin::{deliveries, receipt};
+
+/// The time limit of a request, which exceeds the broker's wait for a direct delivery.
+const TIMEOUT: Duration = Duration::from_secs(35);
+/// How long the broker may suspend a pull, in ms.
+pub(super) const SUSPEND_MS: u64 = 300;
+/// The invisible time of a popped message, in ms.
+const INVISIBLE_MS: u64 = 3_000;
+/// The maximum number of consecutive reads of one queue.
+const READS_MAX: usize = 64;
+
+/// A registered consumer with its own connection.
+pub(super) struct Consumer {
+    session: Session,
+    client_id: String,
+    pub(super) listener: Arc<Listener>,
+}
+
+impl Consumer {
+    /// Connects to the broker of `leader` and sends a heartbeat.
+    pub(super) async fn join(
+        leader: &Session,
+        number: u64,
+        mode: Mode,
+        filter: &Filter,
+        reaction: Reaction,
+    ) -> Step<Self> {
+        let listener = Arc::new(Listener {
+            recorder: leader.stage.recorder.clone(),
+            broker_name: leader.broker_name.clone(),
+            group: leader.name.clone(),
+            mode,
+            filter: filter.clone(),
+            next_reaction: Mutex::new(reaction),
+        });
+        let session = leader.connect_serving(listener.clone(), TIMEOUT).await?;
+        let consumer = Self { session, client_id: format!("{}-{number}", leader.name), listener };
+        consumer.heartbeat().await?;
+        Ok(consumer)
+    }
+
+    pub(super) async fn heartbeat(&self) -> Step {
+        let Listener { group, mode, filter, .. } = &*self.listener;
+        let mut subscriptions = vec![json!({
+            "topic": group, "expressionType": filter.kind(), "subString": filter.expression(),
+            "subVersion": 1,
+        })];
+        if *mode == Mode::Push {
+            subscriptions.push(json!({
+                "topic": topic::retry(group), "expressionType": "TAG", "subString": "*",
+                "subVersion": 1,
+            }));
+        }
+        let kind = if *mode == Mode::Pull { "CONSUME_ACTIVELY" } else { "CONSUME_PASSIVELY" };
+        let consumer = json!({
+            "groupName": group, "consumeType": kind, "messageModel": "CLUSTERING",
+            "consumeFromWhere": "CONSUME_FROM_FIRST_OFFSET", "subscriptionDataSet": subscriptions,
+        });
+        let body = json!({ "clientID": self.client_id, "consumerDataSet": [consumer] });
+        self.session.ok(post(Code::HEART_BEAT, body)).await.map(drop)
+    }
+
+    /// Unregisters and closes the connection.
+    pub(super) async fn leave(self) -> Step {
+        self.session.query(Code::UNREGISTER_CLIENT, json!({ "clientID": self.client_id })).await?;
+        self.session.close().await;
+        Ok(())
+    }
+
+    /// Reads until the group stops advancing, and returns its lag.
+    pub(super) async fn read(&self, retry_suspend_ms: u64, failed_pops: &mut u32) -> Step<u64> {
+        let name = &self.session.name;
+        match self.listener.mode {
+            Mode::Pop | Mode::OrderedPop => self.pop(failed_pops).await,
+            Mode::Pull => self.pull(name, SUSPEND_MS).await,
+            Mode::Push => {
+                let lag = self.pull(name, SUSPEND_MS).await?;
+                Ok(lag + self.pull(&topic::retry(name), retry_suspend_ms).await?)
+            }
+        }
+    }
+
+    /// Returns the offsets that are neither committed nor expired.
+    async fn unconsumed(&self, topic: &str) -> Step<Range<u64>> {
+        let session = &self.session;
+        let queue = json!({ "topic": topic });
+        let first = session.query(Code::GET_MIN_OFFSET, queue.clone()).await?.number("offset")?;
+        let end = session.query(Code::GET_MAX_OFFSET, queue.clone()).await?.number("offset")?;
+        let committed =
+            session.call(session.queue_request(Code::QUERY_CONSUMER_OFFSET, queue)).await?;
+        if committed.code() == Status::QUERY_NOT_FOUND {
+            return Ok(first..end);
+        }
+        Ok(committed.number("offset")?.max(first)..end)
+    }
+
+    async fn pull(&self, topic: &str, suspend_ms: u64) -> Step<u64> {
+        let session = &self.session;
+        let mut unconsumed = self.unconsumed(topic).await?;
+        for _ in 0..READS_MAX {
+            if unconsumed.is_empty() {
+                break;
+            }
+            // The flag allows a long poll, and selects the filter of the heartbeat.
+            let fields = json!({
+                "topic": topic, "queueOffset": unconsumed.start, "sysFlag": 2, "subVersion": 1,
+                "suspendTimeoutMillis": suspend_ms,
+            });
+            let pulled = session.call(session.pull_request(fields)).await?;
+            let next = pulled.number("nextBeginOffset")?;
+            self.process(&pulled, 0)?;
+            if next == unconsumed.start {
+                break;
+            }
+            let offsets = unconsumed.start..next;
+            self.listener.record(RolloutOp::Advanced { topic: topic.to_owned(), offsets });
+            let commit = json!({ "topic": topic, "commitOffset": next });
+            session.query(Code::UPDATE_CONSUMER_OFFSET, commit).await?;
+            unconsumed.start = next;
+        }
+        Ok(unconsumed.end.saturating_sub(unconsumed.start))
+    }
+
+    async fn pop(&self, failed_pops: &mut u32) -> Step<u64> {
+        let session = &self.session;
+        let Listener { group, mode, filter, .. } = &*self.listener;
+        let is_ordered = *mode == Mode::OrderedPop;
+        let request = session.pop_request(json!({
+            "queueId": -1, "maxMsgNums": 4, "invisibleTime": INVISIBLE_MS, "pollTime": SUSPEND_MS,
+            "order": is_ordered, "expType": filter.kind(), "exp": filter.expression(),
+        }));
+        for _ in 0..READS_MAX {
+            // Count the pop in advance, because the node can be killed before the response.
+            *failed_pops += 1;
+            let popped = session.call_once(request.clone()).await?;
+            if popped.is_failed_pop() {
+                continue;
+            }
+            let leases = deliveries(&popped)?;
+            *failed_pops -= 1;
+            if leases.is_empty() {
+                break;
+            }
+            self.process(&popped, *failed_pops)?;
+            for lease in &leases {
+                session.query(Code::ACK_MESSAGE, receipt(lease, is_ordered)).await?;
+            }
+        }
+        let unconsumed = self.unconsumed(group).await?;
+        self.listener
+            .record(RolloutOp::Advanced { topic: group.clone(), offsets: 0..unconsumed.start });
+        Ok(unconsumed.end.saturating_sub(unconsumed.start))
+    }
+
+    fn process(&self, response: &Response, failed_pops: u32) -> Step {
+        let messages = message::record::decode_all(response.command.body.clone());
+        for received in messages.map_err(|error| response.malformed(error.to_string()))? {
+            self.listener.receive(&received, Reaction::Process, failed_pops);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,109 @@
+//! The steps of a group's rounds.
+
+use invariants::history::{Reaction, RolloutOp};
+use protocol::RequestCode as Code;
+use serde_json::json;
+
+use super::consumer::{Consumer, SUSPEND_MS};
+use super::plan::{Filter, Mode, Plan, Round};
+use crate::admin::session::{Failure, Session, Step, post};
+
+/// The suspend time of a pull whose direct delivery may time out, in ms.
+const LONG_SUSPEND_MS: u64 = 15_000;
+
+/// The progress of a group, which survives restarts of its node.
+#[derive(Default)]
+pub(super) struct Group {
+    /// The index of the next round.
+    pub(super) next: usize,
+    /// The number of rounds whose consumers have not unregistered.
+    pub(super) unfinished_rounds: u32,
+    /// The number of messages and consumers so far.
+    serial: u64,
+    failed_pops: u32,
+}
+
+impl Group {
+    /// Runs one round on new connections.
+    pub(super) async fn run(&mut self, leader: &Session, plan: &Plan, round: &Round) -> Step {
+        let first_filter = &plan.filters[usize::from(round.upgraded[0])];
+        let second_filter = &plan.filters[usize::from(round.upgraded[1])];
+        let epoch = leader_epoch(leader).await?;
+        create(leader, plan.mode).await?;
+        self.unfinished_rounds += 1;
+        let started_ms = leader.stage.recorder.now_ms();
+        let first =
+            Consumer::join(leader, self.next_serial(), plan.mode, first_filter, Reaction::Process)
+                .await?;
+        // After an election, only the replicated state has the other consumer's filter.
+        first.read(SUSPEND_MS, &mut self.failed_pops).await?;
+        let second =
+            Consumer::join(leader, self.next_serial(), plan.mode, second_filter, round.reaction)
+                .await?;
+        // This response proves that both consumers were connected at the same time.
+        first.heartbeat().await?;
+        if first_filter.tags != second_filter.tags && leader_epoch(leader).await? == epoch {
+            let tags = format!("{}{}", first_filter.tags, second_filter.tags);
+            first.listener.record(RolloutOp::Mixed { started_ms, tags });
+        }
+        self.send(leader, &round.sends).await?;
+        let may_time_out = round.reaction == Reaction::Ignore && first_filter != second_filter;
+        let suspend_ms = if may_time_out { LONG_SUSPEND_MS } else { SUSPEND_MS };
+        first.read(suspend_ms, &mut self.failed_pops).await?;
+        second.read(SUSPEND_MS, &mut self.failed_pops).await?;
+        first.leave().await?;
+        second.leave().await?;
+        self.unfinished_rounds -= 1;
+        self.send(leader, &round.backlog).await
+    }
+
+    /// Reads with a single consumer, and returns the remaining lag.
+    pub(super) async fn drain(
+        &mut self,
+        leader: &Session,
+        mode: Mode,
+        filter: &Filter,
+    ) -> Step<u64> {
+        create(leader, mode).await?;
+        let consumer =
+            Consumer::join(leader, self.next_serial(), mode, filter, Reaction::Process).await?;
+        let lag = consumer.read(SUSPEND_MS, &mut self.failed_pops).await?;
+        consumer.leave().await?;
+        Ok(lag)
+    }
+
+    /// Sends one message for each letter of `tags`.
+    async fn send(&mut self, leader: &Session, tags: &str) -> Step {
+        for letter in tags.chars() {
+            let body = format!("m{}", self.next_serial());
+            let tag = letter.to_string();
+            let request = leader.send_request(&body, &[("TAGS", tag.as_str())]);
+            leader.ok(request).await?;
+        }
+        Ok(())
+    }
+
+    fn next_serial(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+}
+
+/// Creates the topic and the group. Each round repeats this, because a pair can lose both.
+async fn create(leader: &Session, mode: Mode) -> Step {
+    leader.ok(leader.topic_request(json!({}))).await?;
+    let mut group = json!({ "groupName": leader.name });
+    if mode.waits() {
+        group["attributes"] = json!({ "+subscription.mismatch": "wait" });
+    }
+    leader.ok(post(Code::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, group)).await.map(drop)
+}
+
+/// Returns the epoch, or `None` for a broker without replicas. Fails unless the broker leads.
+async fn leader_epoch(leader: &Session) -> Step<Option<u64>> {
+    let epoch = leader.replica_status().await.ok().map(|status| status.epoch);
+    if leader.setting("brokerId").await? != "0" {
+        return Err(Failure::Interrupted("the broker is no longer the leader".to_owned()));
+    }
+    Ok(epoch)
+}
