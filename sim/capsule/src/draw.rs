@@ -30,6 +30,7 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         skips: rng.stream("skips").chance(0.9),
         starts_directly: rng.stream("starts_directly").chance(0.5),
         keeps_budget: is_dense,
+        checks_health: scenario.name != MISTAKES && rng.stream("health").chance(HEALTH_SHARE),
         downtime_ms_max: is_dense.then_some(3_000),
         // Each split wakes the reader once more, so most seeds have few.
         split_one_in: rng.stream("splits").chance(0.75).then_some(30),
@@ -80,6 +81,8 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
     plan
 }
 
+/// The share of the seeds without mistakes that end with the health phase.
+const HEALTH_SHARE: f64 = 0.045;
 /// The default limit on open `ConsumeQueue` files.
 const QUEUE_FILES_OPEN: u64 = 3;
 /// The default number of entries in an `IndexFile`.

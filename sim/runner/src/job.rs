@@ -2,13 +2,17 @@
 
 use std::path::PathBuf;
 
-use sim_capsule::{Plan, draw};
+use sim_capsule::{Phases, Plan, draw};
 use workloads::generator::{
     self, DENSE, EXPIRY, GENERATED, GENERATED_ALL, MISTAKES, OPERATIONS, TIER,
 };
 use workloads::scenario;
 
 use crate::error::RunnerError;
+
+/// The name of the scenario that has only the health phase.
+const HEALTH: &str = "health";
+const HEALTH_TITLE: &str = "the cluster check with hung and slow devices";
 
 /// A run to execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,6 +84,7 @@ pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
         (TIER, "like `expiry`, with a faulty bucket and restores", named_weight / 12),
         (MISTAKES, "an operator confuses settings, stores and commands", named_weight * 3 / 10),
         (GENERATED_ALL, "like `generated`, including combinations without a guarantee", 0),
+        (HEALTH, HEALTH_TITLE, 0),
     ];
     entries.extend(generated.map(|(name, title, weight)| ScenarioEntry {
         name: name.to_owned(),
@@ -94,6 +99,9 @@ pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
 /// # Errors
 /// Returns an error if the scenario is unknown.
 pub(crate) fn draw(name: &str, seed: u64) -> Result<Plan, RunnerError> {
+    if name == HEALTH {
+        return health_plan(seed);
+    }
     let rng = sim::root(seed).stream("plan");
     match generator::generate(name, &rng.stream("scenario")).or_else(|| scenario::named(name)) {
         Some(scenario) => Ok(draw::plan(&scenario, seed, &rng)),
@@ -104,4 +112,20 @@ pub(crate) fn draw(name: &str, seed: u64) -> Result<Plan, RunnerError> {
             Err(RunnerError::UnknownScenario { name: name.to_owned(), known })
         }
     }
+}
+
+/// Returns a plan without traffic or faults that ends with the health phase.
+fn health_plan(seed: u64) -> Result<Plan, RunnerError> {
+    let calm = draw("calm", seed)?;
+    Ok(Plan {
+        scenario: HEALTH.to_owned(),
+        title: HEALTH_TITLE.to_owned(),
+        checks_health: true,
+        phases: Phases { calm_ms: 0, fault_ms: 0, ..calm.phases },
+        traffic: Vec::new(),
+        stay_dead: Vec::new(),
+        cut_off: Vec::new(),
+        clocks_off: Vec::new(),
+        ..calm
+    })
 }

@@ -6,6 +6,7 @@ mod bit_rot;
 mod budget;
 mod class;
 mod config;
+mod config_file;
 mod corruption;
 mod delayed;
 mod deletion;
@@ -13,6 +14,7 @@ mod diagnosis;
 mod director;
 mod divergence;
 mod expiry;
+mod health;
 mod inject;
 mod latencies;
 mod log;
@@ -39,7 +41,7 @@ use crate::sink::Sink;
 /// Returns the id and the sentence of every invariant.
 fn claims() -> Vec<(&'static str, &'static str)> {
     let claims = invariants::all().into_iter().map(|invariant| invariant.claim());
-    let own = [verdict::EQUAL_STATE, wholeness::CLAIM, mistakes::CLAIM];
+    let own = [verdict::EQUAL_STATE, wholeness::CLAIM, mistakes::CLAIM, health::CLAIM];
     claims.map(|claim| (claim.id, claim.sentence)).chain(own).collect()
 }
 

@@ -27,7 +27,7 @@ use super::log::Log;
 use super::observer::Observer;
 use super::servers::{Role, Server};
 use super::tier::Tier;
-use super::{expiry, latencies, migration, mistakes, newcomer, notes, offline, verdict};
+use super::{expiry, health, latencies, migration, mistakes, newcomer, notes, offline, verdict};
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 
 /// The node of the client that waits for consumers to drain and reads all queues back.
@@ -89,6 +89,9 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
             } else {
                 stalls.extend(newcomer::join(&director).await);
                 stalls.extend(migration::migrate(&director).await);
+            }
+            if plan.checks_health && stalls.is_empty() {
+                stalls.extend(health::check(&mut director).await);
             }
         }
         (director, stalls)

@@ -57,6 +57,7 @@ pub(crate) fn outcome(
             ("STATE".to_owned(), world.probes().state_comparisons()),
             ("WHOLE".to_owned(), director.wholeness.checks),
             ("KEPT".to_owned(), director.kept_checks),
+            ("HEALTH".to_owned(), director.health_checks),
         ])
         .collect();
     let goals = world.probes().goals().into_iter();

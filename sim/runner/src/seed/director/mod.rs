@@ -99,6 +99,8 @@ pub(crate) struct Director {
     pub(crate) has_mistakes: bool,
     /// The number of acknowledgements that were checked after those mistakes.
     pub(crate) kept_checks: u64,
+    /// The number of cluster checks in the health phase.
+    pub(crate) health_checks: u64,
     /// The time at which a branch ends the fault phase early.
     pub(crate) heals_at: Duration,
     /// Signals producers to stop sending.
@@ -171,6 +173,7 @@ impl Director {
             leader_faults: 0,
             has_mistakes: false,
             kept_checks: 0,
+            health_checks: 0,
             heals_at: Duration::MAX,
             quiet: Stop::new(),
             leave: Stop::new(),

@@ -14,9 +14,9 @@ use protocol::body::{Quota, QuotaKind, SubscriptionGroupConfig, TopicConfig};
 use runtime::Boxed;
 use sim::Node;
 
-use super::config_file::RETENTION_HOURS;
 use super::job;
 use super::operator::{Attempt, Operator, Step};
+use crate::seed::config_file::RETENTION_HOURS;
 
 /// The topic and the group that contain nothing of value.
 const SCRATCH: &str = "Scratch";

@@ -5,7 +5,6 @@
 //! [`Mistake`] and a weight in `INVENTORIES`.
 
 mod commands;
-mod config_file;
 mod devices;
 mod job;
 mod operator;

@@ -13,8 +13,8 @@ use runtime::{Boxed, Rng};
 use sim::{Control, Node};
 use sim_capsule::{Replication, Strike};
 
-use super::config_file::ConfigFile;
 use super::site::{Episode, Site, address};
+use crate::seed::config_file::ConfigFile;
 use crate::seed::director::Director;
 use crate::seed::servers::{Role, Server};
 

@@ -10,13 +10,13 @@ use sim::fault::wiped_disk;
 use workloads::{Stage, settle};
 
 use super::commands::Misuse;
-use super::config_file::ConfigFile;
 use super::operator::{Attempt, Operator, Step};
 use super::rule::{self, Readable};
 use super::settings;
 use super::site::address;
 use super::staging::Staging;
 use crate::seed::config::lay_credentials;
+use crate::seed::config_file::ConfigFile;
 
 const STARTUP_TIME: Duration = Duration::from_secs(40);
 

@@ -5,8 +5,8 @@
 use server_config::{Effect, Key, Kind, Role, known};
 use sim::Node;
 
-use super::config_file::{ConfigFile, Section};
 use super::operator::Operator;
+use crate::seed::config_file::{ConfigFile, Section};
 
 /// The outdated value of each text key. No node has an address in 192.0.2.0/24.
 const OUTDATED_TEXTS: &[(&str, &str)] = &[

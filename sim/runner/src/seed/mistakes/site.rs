@@ -8,8 +8,8 @@ use invariants::identity::Identity;
 use sim::{Bucket, Control, Node};
 use sim_capsule::{BrokerPlan, Plan};
 
-use super::config_file::ConfigFile;
 use crate::seed::config::{BROKER_PORT, namesrv_addresses};
+use crate::seed::config_file::ConfigFile;
 use crate::seed::tier::Tier;
 
 /// One mistake and the recovery from it.

@@ -5,9 +5,9 @@ use std::time::Duration;
 use hotfire_client::Message;
 use sim::Node;
 
-use super::config_file::{ConfigFile, Section};
 use super::operator::Operator;
 use crate::seed::config::namesrv_addresses;
+use crate::seed::config_file::{ConfigFile, Section};
 use crate::seed::servers::{Role, Server};
 
 /// The time in which a new cluster elects a leader and registers.
