@@ -32,8 +32,7 @@ const CLAIM: Claim = Claim {
     sentence: "A consumer does not receive a message that it has already processed, unless its \
                position in the queue was rewound in between.",
     source: "Jepsen's duplicate: each duplicate must have an identifiable cause",
-    limits: "A direct delivery from the retry queue of a group with different filters can be repeated. \
-             Compares queue offsets; Q5 detects an attempt that is stored twice. C1 checks that a \
+    limits: "Compares queue offsets; Q5 detects an attempt that is stored twice. C1 checks that a \
              rewind does not go back too far, so together they explain every duplicate. R9 checks \
              popped messages.",
 };
@@ -43,7 +42,7 @@ impl Invariant for DuplicatesAreExplained {
         &CLAIM
     }
 
-    fn on_event(&mut self, world: &World<'_>, event: &Event, found: &mut Found) {
+    fn on_event(&mut self, _world: &World<'_>, event: &Event, found: &mut Found) {
         match &event.what {
             What::Leased { group, .. } => {
                 self.popping.insert(group.clone());
@@ -53,7 +52,6 @@ impl Invariant for DuplicatesAreExplained {
                 let member = self.members.entry((group.clone(), consumer.clone())).or_default();
                 let place = (seen.queue.clone(), seen.offset);
                 let done = member.done.get(&place).filter(|(done, _)| *done == id);
-                let done = done.filter(|_| !world.history.is_transfer_queue(group, &seen.queue));
                 let events = done.map(|(_, finished)| *finished).into_iter().chain([event.index]);
                 found.check(done.is_none(), events, || {
                     format!(

@@ -291,10 +291,17 @@ impl<'a> Log<'a> {
     /// remains recorded after the change.
     pub(crate) fn filter_records(&self, group: &str) -> Vec<(u64, bool)> {
         let mut records = Vec::new();
+        let mut active = std::collections::BTreeSet::new();
         for written in &self.kept {
-            let changes = written.record.changes("setFilters");
+            let changes = written.record.changes("setFilter");
             for change in changes.iter().filter(|change| change["group"] == group) {
-                records.push((written.at_ms(), !change["filters"][0].is_null()));
+                let filter = change["filter"].to_string();
+                if change["isActive"] == true {
+                    active.insert(filter);
+                } else {
+                    active.remove(&filter);
+                }
+                records.push((written.at_ms(), !active.is_empty()));
             }
         }
         records

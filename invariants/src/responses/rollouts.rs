@@ -259,8 +259,8 @@ mod tests {
             self.run.write("n", &image);
         }
 
-        fn set_filters(&mut self, filters: &[&str]) {
-            let change = serde_json::json!({ "setFilters": { "group": "g", "filters": filters } });
+        fn set_filter(&mut self, is_active: bool) {
+            let change = serde_json::json!({ "setFilter": { "group": "g", "filter": "TAG:A", "isActive": is_active } });
             self.append(topic::STATE, &format!(r#"{{"changes":[{change}]}}"#));
         }
 
@@ -297,7 +297,7 @@ mod tests {
         let rule = *RULES.iter().find(|rule| rule.0.id == id).expect("the rule exists");
         for has_bug in [false, true] {
             let mut script = Script { run: Run::new(rule, Flush::Sync), log: Vec::new() };
-            script.set_filters(&["A", "B"]);
+            script.set_filter(true);
             let started_ms = script.run.now_ms();
             script.record(RolloutOp::Mixed { started_ms, tags: "AB".into() });
             script.append("g", "m0");
@@ -368,12 +368,12 @@ mod tests {
     #[test]
     fn a_uniform_group_has_no_lag_and_no_filter_record() {
         detects("C15", |script, has_bug| {
-            script.set_filters(&[]);
+            script.set_filter(false);
             script.end(u64::from(has_bug));
         });
         detects("C15", |script, has_bug| {
             if !has_bug {
-                script.set_filters(&[]);
+                script.set_filter(false);
             }
             script.end(0);
         });

@@ -133,7 +133,7 @@ impl RetentionLeader for Retention {
     }
 
     fn is_handing_over(&self) -> bool {
-        let (now, is_wanted) = (self.clock.monotonic(), prefers_to_follow(self));
+        let (now, is_wanted) = (self.clock.monotonic(), lacks_space_to_lead(self));
         let mut since = self.handover_since.lock();
         *since = is_wanted.then_some(since.unwrap_or(now));
         since.is_some_and(|since| now.since(since) < HANDOVER_WAIT_MAX)

@@ -81,6 +81,7 @@ fn kind(what: &What) -> &'static str {
         What::Queried(_) => "queried",
         What::Administered(_) => "administered",
         What::Cluster { .. } => "cluster",
+        What::Rollout { .. } => "rollout",
         What::State(_) => "state",
         What::Created { .. } => "created",
         What::Listed { .. } => "listed",
