@@ -30,6 +30,9 @@ CASES = {
     "hotfire_replica_whole": ("0+0x20 1+0x39", ZERO, "ReplicaNotWhole"),
     "hotfire_store_failed": (ZERO, ONE, "StoreFailed"),
     "rocketmq_brokeruntime_commitlog_disk_ratio": ("0.76+0x60", "0.82+0x60", "DiskFilling"),
+    'rocketmq_brokeruntime_commitlog_disk_ratio{boottime="1"}': ("0.5 stale", "0.5 stale", None),
+    'rocketmq_brokeruntime_commitlog_disk_ratio{boottime="2"}': ("_ 0.5 stale", "_ 0.5 stale", None),
+    'rocketmq_brokeruntime_commitlog_disk_ratio{boottime="3"}': ("_x40 0.5", "_x20 0.5", "StoreFailed"),
     "hotfire_disk_full": (ZERO, ONE, "DiskFull"),
     "hotfire_store_damaged_ranges": (ZERO, ONE, "Corruption"),
     "hotfire_store_repairs_total": (ONE, RISING, "Corruption"),
@@ -40,6 +43,7 @@ CASES = {
     'hotfire_send_seconds_bucket{le="+Inf"}': (RISING, RISING, None),
     "rocketmq_consumer_lag_latency_milliseconds": ("0+60000x12 0+0x47", "0+60000x60", "ConsumerLag"),
     "rocketmq_send_to_dlq_messages_total": ("7+0x30 0+0x29", "7+0x30 8+0x29", "DeadLetters"),
+    'rocketmq_send_to_dlq_messages_total{job="shop/mq-hotfire"}': ("7 stale _ 7+0x57", "_x30 7+0x29", "DeadLetters"),
     "hotfire_unconsumed_messages_deleted_total": (ONE, RISING, "UnconsumedDeleted"),
     "hotfire_delayed_set_aside": (ZERO, ONE, "DelayedStuck"),
     "rocketmq_timer_dequeue_latency_milliseconds": (ONE, "0+60000x60", "DelayedStuck"),
@@ -47,6 +51,12 @@ CASES = {
     "hotfire_tier_unpacked_bytes": ("1073741824+0x60", "0+1e9x60", "BackupBehind"),
     "hotfire_tier_errors_total": ("0+0x20 5+0x39", RISING, "BucketErrors"),
     "hotfire_tier_fenced": ("0 1 0+0x58", ONE, "TierFenced"),
+    'hotfire_findings{kind="disk-stalled"}': ("1 stale", ONE, "DiskStalled"),
+    'hotfire_findings{kind="disk-slow"}': ("1 stale", ONE, None),
+    'hotfire_group_findings{kind="listener-hung"}': ("1+0x4 stale", ONE, "GroupStuck"),
+    'hotfire_group_findings{kind="group-throttled"}': ("1 stale", ONE, None),
+    'hotfire_group_findings{kind="subscriptions-differ"}': ("1+0x14 stale", "1+0x15 stale", "SubscriptionsDiffer"),
+    'hotfire_group_findings{kind="messages-skipped"}': ("stale", "1 stale", "MessagesSkipped"),
 }
 
 

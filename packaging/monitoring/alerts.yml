@@ -44,11 +44,21 @@ groups:
           runbook: docs/runbooks.md#hotfirereplicanotwhole
 
       - alert: HotfireStoreFailed
+        # A failed broker exits before the next scrape, so also count its startups. Each has its own `boottime` label.
         expr: hotfire_store_failed > 0
+          or count by (job, cluster, instance) (count_over_time(rocketmq_brokeruntime_commitlog_disk_ratio[30m])) > 3
         labels: {severity: critical}
         annotations:
-          summary: "A write or fsync has failed on {{ $labels.instance }}."
+          summary: "A write or fsync has failed on {{ $labels.instance }}, or the broker keeps restarting."
           runbook: docs/runbooks.md#hotfirestorefailed
+
+      - alert: HotfireDiskStalled
+        expr: hotfire_findings{kind="disk-stalled"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has stopped completing writes."
+          runbook: docs/runbooks.md#hotfirediskstalled
 
       - alert: HotfireDiskFilling
         expr: max by (job, cluster, instance) (rocketmq_brokeruntime_commitlog_disk_ratio) > 0.8
@@ -96,8 +106,36 @@ groups:
           summary: "{{ $labels.consumer_group }} lags by over 10 minutes in {{ $labels.topic }}."
           runbook: docs/runbooks.md#hotfireconsumerlag
 
+      - alert: HotfireGroupStuck
+        expr: max by (job, cluster, consumer_group)
+          (hotfire_group_findings{kind=~"queue-blocked-by-message|queue-blocked-by-filter|listener-hung|queue-without-owner"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A queue of {{ $labels.consumer_group }} does not advance."
+          runbook: docs/runbooks.md#hotfiregroupstuck
+
+      - alert: HotfireSubscriptionsDiffer
+        expr: max by (job, cluster, consumer_group) (hotfire_group_findings{kind="subscriptions-differ"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The consumers of {{ $labels.consumer_group }} have different subscriptions."
+          runbook: docs/runbooks.md#hotfiresubscriptionsdiffer
+
+      - alert: HotfireMessagesSkipped
+        expr: max by (job, cluster, consumer_group) (hotfire_group_findings{kind="messages-skipped"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.consumer_group }} has skipped messages that it subscribes to."
+          runbook: docs/runbooks.md#hotfiremessagesskipped
+
       - alert: HotfireDeadLetters
+        # increase() ignores a series' first value, so the second part covers new series on known servers.
         expr: sum by (job, cluster, consumer_group) (increase(rocketmq_send_to_dlq_messages_total[15m])) > 0
+          or sum by (job, cluster, consumer_group) (
+            (rocketmq_send_to_dlq_messages_total unless rocketmq_send_to_dlq_messages_total offset 15m)
+            and on (job, instance) up offset 15m == 1) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.consumer_group }} has new dead letters."
