@@ -21,6 +21,8 @@ class Bucket(ThreadingHTTPServer):
         self.objects: dict[str, bytes] = {}
         self.puts = 0
         self.delay = DELAY_SECONDS
+        # While this is true, every response has status 503.
+        self.is_down = False
 
     def listing(self, query: dict[str, str]) -> bytes:
         prefix, after = query["prefix"], query.get("continuation-token", "")
@@ -70,7 +72,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def respond(self, status: int, body: bytes | memoryview = b"") -> None:
         time.sleep(self.server.delay)
-        self.send_response_only(status)
+        self.send_response_only(503 if self.server.is_down else status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)

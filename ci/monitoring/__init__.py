@@ -1,0 +1,1 @@
+"""The staged failures of `ci/alerts`, and their replay in promtool."""

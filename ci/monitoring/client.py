@@ -1,0 +1,103 @@
+"""A remoting client that sends single requests, so that a case can act as a faulty consumer."""
+
+import json
+import socket
+import struct
+import time
+
+from benchmarks.servers import Failed
+
+TOPIC = "Orders"
+GROUP = "billing"
+
+SEND_MESSAGE = 10
+PULL_MESSAGE = 11
+UPDATE_CONSUMER_OFFSET = 15
+HEART_BEAT = 34
+LOCK_BATCH_MQ = 41
+# SUCCESS, PULL_NOT_FOUND and PULL_RETRY_IMMEDIATELY.
+ACCEPTED_CODES = (0, 19, 20)
+RESPONSE_FLAG = 1
+HAS_SUBSCRIPTION_FLAG = 4
+
+
+class Client:
+    """One connection, which uses queue 0. The tag is `*` or one letter."""
+
+    def __init__(self, port: int, tag: str) -> None:
+        with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
+            self.stream = connection.makefile("rwb")
+            self.id = f"consumer@{connection.getsockname()[1]}"
+        self.tag = tag
+
+    def call(self, code: int, body: bytes = b"", **fields: object) -> None:
+        strings = {name: str(value) for name, value in fields.items()}
+        request = {"code": code, "language": "JAVA", "version": 401, "opaque": 1, "flag": 0, "extFields": strings}
+        header = json.dumps(request).encode()
+        self.stream.write(struct.pack(">II", 4 + len(header) + len(body), len(header)) + header + body)
+        self.stream.flush()
+        while prefix := self.stream.read(8):
+            frame_len, header_len = struct.unpack(">II", prefix)
+            response = json.loads(self.stream.read(frame_len - 4)[:header_len])
+            if response["flag"] & RESPONSE_FLAG:
+                if response["code"] not in ACCEPTED_CODES:
+                    raise Failed(f"request {code} failed: {response}")
+                return
+        raise Failed(f"request {code} failed: the broker closed the connection")
+
+    def send(self, body: bytes = b"order", topic: str = TOPIC, **properties: object) -> None:
+        self.call(
+            SEND_MESSAGE,
+            body,
+            producerGroup="shop",
+            topic=topic,
+            defaultTopic="TBW102",
+            defaultTopicQueueNums=1,
+            queueId=0,
+            sysFlag=0,
+            flag=0,
+            bornTimestamp=int(time.time() * 1000),
+            properties="".join(f"{name}\1{value}\2" for name, value in properties.items()),
+        )
+
+    def subscribe(self) -> None:
+        tags = [] if self.tag == "*" else [self.tag]
+        subscription = {
+            "topic": TOPIC,
+            "subString": self.tag,
+            "expressionType": "TAG",
+            "subVersion": 1,
+            "tagsSet": tags,
+            "codeSet": [ord(tag) for tag in tags],
+        }
+        consumer = {
+            "groupName": GROUP,
+            "consumeType": "CONSUME_PASSIVELY",
+            "messageModel": "CLUSTERING",
+            "consumeFromWhere": "CONSUME_FROM_FIRST_OFFSET",
+            "subscriptionDataSet": [subscription],
+        }
+        self.call(HEART_BEAT, json.dumps({"clientID": self.id, "consumerDataSet": [consumer]}).encode())
+
+    def lock(self) -> None:
+        queue = {"topic": TOPIC, "brokerName": "broker-a", "queueId": 0}
+        self.call(LOCK_BATCH_MQ, json.dumps({"consumerGroup": GROUP, "clientId": self.id, "mqSet": [queue]}).encode())
+
+    def pull(self, offset: int) -> None:
+        self.call(
+            PULL_MESSAGE,
+            consumerGroup=GROUP,
+            topic=TOPIC,
+            queueId=0,
+            queueOffset=offset,
+            maxMsgNums=32,
+            sysFlag=HAS_SUBSCRIPTION_FLAG,
+            commitOffset=0,
+            suspendTimeoutMillis=0,
+            subscription=self.tag,
+            subVersion=1,
+            expressionType="TAG",
+        )
+
+    def commit(self, offset: int) -> None:
+        self.call(UPDATE_CONSUMER_OFFSET, consumerGroup=GROUP, topic=TOPIC, queueId=0, commitOffset=offset)
