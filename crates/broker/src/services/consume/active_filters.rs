@@ -252,7 +252,8 @@ impl ActiveFilters {
         self.poppers.lock().expire(now);
         let log = self.tables.log.as_ref().filter(|log| log.is_ready());
         self.entries.lock().retain(|(group, topic), entry| {
-            log.is_some_and(|log| !log.is_applied(entry.ticket)) || self.is_stored(group, topic)
+            log.is_some_and(|log| !log.is_applied(entry.ticket))
+                || self.tables.state().filters.topics_of(group).any(|mixed| mixed == topic)
         });
         let Some(log) = log else { return };
         for (group, topic) in log.state().filters.keys() {
