@@ -217,3 +217,24 @@ def pipelined(run: Run) -> None:
                     ]
                 if number:
                     run.add(f"{row}, messages/s: hotfire / baseline", rates[current], rates[earlier])
+
+
+def startup(run: Run) -> None:
+    """Compares the restarts of the two binaries, each on its own store with messages and delayed messages."""
+    kinds = ["hotfire", BASELINE]
+    for number in range(2 * run.rounds + 1):
+        times = {}
+        for kind in kinds[:: -1 if number % 2 else 1]:
+            os.sync()
+            server = Server(kind, run.scratch / f"restarted-{kinds.index(kind)}", "ASYNC", run.version)
+            times[kind] = time.time() * 1000 - server.started_ms
+            try:
+                if not number:
+                    server.wait_until_writable()
+                    fill(server, "stored", run.size["read"] // 5)
+                    delayed = [hotfire(), "produce", "-n", server.namesrv, "-t", "stored", "--delay", "2d"]
+                    subprocess.run(delayed, input=b"later\n" * run.size["delay"], capture_output=True, check=True)
+            finally:
+                server.stop()
+        if number:
+            run.add("restart until the port is open, ms: hotfire / baseline", times["hotfire"], times[BASELINE])

@@ -396,6 +396,17 @@ pub enum What {
         /// True if the broker has confirmed the recall, false if the request is only being sent.
         is_ok: bool,
     },
+    /// A consumer's next delivery of a message results from the pull of another consumer.
+    SentDirectly {
+        /// The consumer group.
+        group: String,
+        /// The receiving consumer.
+        consumer: String,
+        /// The retry queue of the message.
+        queue: MessageQueue,
+        /// The message's offset in that queue.
+        offset: QueueOffset,
+    },
     /// A broker accepted a failed message that a consumer sent back for retry.
     HandedBack {
         /// The consumer group.

@@ -63,7 +63,7 @@ fn joined(items: &[Value]) -> Option<String> {
 fn refusal(origin: &Origin, key: &str) -> ConfigError {
     ConfigError::Syntax(format!(
         "{origin}: {key}: expected a string, a number, a boolean or an array of strings; tables \
-         are not supported"
+         are not supported, so put a key with dots in quotes"
     ))
 }
 

@@ -28,10 +28,13 @@ const RETURN_AFTER_STALL_TICKS: u32 = 6_000;
 const CHANGE_TICKS: u32 = 50;
 /// How long a transfer waits for the leader's requests and for the target's log, in ticks.
 const PAUSE_TICKS: u32 = 10;
+/// How long a member does not campaign after it has resigned, in ticks. It exceeds every election timeout.
+const RESIGNED_TICKS: u32 = 3 * SILENCE_TICKS;
 
 impl Election {
     /// Proposes the next step, if this member is the Raft leader and a step is due.
     pub(crate) fn decide(&mut self) {
+        self.resign_if_slow();
         if !self.is_coordinator() {
             self.coordinator.changes.clear();
             self.coordinator.transfer = None;
@@ -50,6 +53,33 @@ impl Election {
         if let Some(step) = step {
             self.propose(step);
         }
+    }
+
+    /// Leaves the Raft leadership to a quorum of faster members. After each slow write, this member would
+    /// find all reports outdated, and start another term instead of completing the election.
+    fn resign_if_slow(&mut self) {
+        let is_repeated =
+            self.coordinator.resigned_at.is_some_and(|at| self.is_within(at, STALL_TICKS));
+        if !self.now.broker.is_saving_slowly || !self.is_coordinator() || is_repeated {
+            return;
+        }
+        let members = &self.raft.store().decision.members;
+        let mut faster = self.reports(RESIGNED_TICKS);
+        faster.retain(|(id, report)| {
+            members.votes(*id) && !(report.is_saving_slowly || report.is_stalled || report.is_new)
+        });
+        if faster.len() >= members.quorum() {
+            tracing::warn!(
+                "the election file is slow to write; another member will coordinate the elections"
+            );
+            self.coordinator.resigned_at = Some(self.now.time);
+            let term = self.raft.raft.term;
+            self.raft.raft.become_follower(term, raft::INVALID_ID);
+        }
+    }
+
+    pub(crate) fn has_just_resigned(&self) -> bool {
+        self.coordinator.resigned_at.is_some_and(|at| self.is_within(at, RESIGNED_TICKS))
     }
 
     /// Starts a new term if the group has no working leader. Otherwise returns any planned change.
@@ -139,9 +169,13 @@ impl Election {
         reports.retain(|(id, _)| members.votes(*id));
         let mut healthy = reports.clone();
         healthy.retain(|(_, it)| !it.is_stalled && !it.is_isolated);
-        healthy.sort_by_key(|(_, it)| (it.prefers_to_follow, std::cmp::Reverse(it.position)));
+        healthy.sort_by_key(|(_, it)| {
+            (it.prefers_to_follow, it.is_impaired, std::cmp::Reverse(it.position))
+        });
         let is_healthy = |id: &u64| healthy.iter().any(|(other, _)| other == id);
-        let yields = |id: &u64| reports.iter().any(|(of, it)| of == id && it.prefers_to_follow);
+        let yields = |id: &u64| {
+            reports.iter().any(|(of, it)| of == id && (it.prefers_to_follow || it.is_impaired))
+        };
         let configured = self.config.preferred.filter(|id| !yields(id));
         let targets = [transfer_to, configured].into_iter().flatten().filter(is_healthy);
         let preferred: Vec<u64> = targets.chain(healthy.iter().map(|(id, _)| *id)).collect();
@@ -169,11 +203,12 @@ impl Election {
             if decision.transfer_to == transfer_to { RETURN_AGAIN_TICKS } else { RETURN_TICKS };
         let is_due = ![transfer_to, decision.transfer_to].contains(&decision.leader)
             && !self.is_within(self.coordinator.decided_at, backoff)
-            && !self.has_replaced_within(RETURN_AFTER_STALL_TICKS);
+            && !self.has_replaced_within(RETURN_AFTER_STALL_TICKS)
+            && !reports.iter().any(|(id, report)| *id == preferred && report.is_impaired);
         (is_due && can_take_over(decision, reports, preferred)).then_some(preferred)
     }
 
-    /// Returns the successor of a `leader` that prefers to follow or is not whole, if another
+    /// Returns the successor of a `leader` that prefers to follow, is impaired or is not whole, if another
     /// voter can take over.
     fn hand_over(
         &self,
@@ -184,11 +219,13 @@ impl Election {
         let has_failed = decision.transfer_to.is_some() && decision.transfer_to != decision.leader;
         let backoff = if has_failed && !leader.is_leaving { RETURN_TICKS } else { SILENCE_TICKS };
         let yields = leader.prefers_to_follow || !leader.is_whole();
-        if !yields || self.is_within(self.coordinator.decided_at, backoff) {
+        if !(yields || leader.is_impaired) || self.is_within(self.coordinator.decided_at, backoff) {
             return None;
         }
         let targets = reports.iter().filter(|(id, _)| can_take_over(decision, reports, *id));
-        let (target, _) = targets.max_by_key(|(_, it)| (it.has_spare_space, it.position))?;
+        let targets = targets.filter(|(_, report)| yields || !report.is_impaired);
+        let (target, _) =
+            targets.max_by_key(|(_, it)| (!it.is_impaired, it.has_spare_space, it.position))?;
         Some(*target)
     }
 

@@ -200,6 +200,12 @@ pub struct Report {
     /// See [`BrokerStatus::prefers_to_follow`](crate::BrokerStatus::prefers_to_follow).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) prefers_to_follow: bool,
+    /// See [`BrokerStatus::is_impaired`](crate::BrokerStatus::is_impaired).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_impaired: bool,
+    /// See [`BrokerStatus::is_saving_slowly`](crate::BrokerStatus::is_saving_slowly).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_saving_slowly: bool,
     /// See [`BrokerStatus::is_leaving`](crate::BrokerStatus::is_leaving).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_leaving: bool,

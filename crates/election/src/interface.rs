@@ -71,6 +71,10 @@ pub struct BrokerStatus {
     pub has_spare_space: bool,
     /// True if another voter should lead where possible.
     pub prefers_to_follow: bool,
+    /// True if the broker is slow or hard to reach. It still succeeds a leader that prefers to follow.
+    pub is_impaired: bool,
+    /// True if a recent write of the election file took several ticks.
+    pub is_saving_slowly: bool,
     /// True if the broker is about to shut down, so a leadership transfer is urgent.
     pub is_leaving: bool,
     /// The term in which the leader has paused its clients and completed their requests, or 0.

@@ -95,6 +95,8 @@ pub(crate) struct Coordinator {
     pub(crate) transfer: Option<Transfer>,
     /// When a leader was last replaced because its disk stalled.
     pub(crate) replaced_at: Option<Duration>,
+    /// When this member last gave up the Raft leadership because of its slow disk.
+    pub(crate) resigned_at: Option<Duration>,
     /// The pending membership changes and their arrival times. The Raft leader applies them one at
     /// a time.
     pub(crate) changes: Vec<(Change, Duration)>,
@@ -271,6 +273,8 @@ impl Election {
             has_spare_space: broker.has_spare_space,
             prefers_to_follow: broker.prefers_to_follow || broker.is_leaving,
             is_leaving: broker.is_leaving,
+            is_impaired: broker.is_impaired,
+            is_saving_slowly: broker.is_saving_slowly,
             paused_term: broker.paused_term,
             ending_term: self.coordinator.transfer.map(|it| it.term),
             counters: Some(self.saved.counters(report.process)),

@@ -121,7 +121,7 @@ impl Election {
 
     fn tick_once(&mut self) {
         self.restore_group();
-        if self.may_vote() {
+        if self.may_vote() && !self.has_just_resigned() {
             self.raft.tick();
         }
         let raft = &mut self.raft.raft;

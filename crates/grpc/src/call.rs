@@ -126,6 +126,9 @@ impl Call<'_> {
     ) -> Result<RemotingCommand, Status> {
         let code = request.request_code();
         request.language = self.language;
+        if code == RequestCode::POP_MESSAGE && self.login.is_some() {
+            *self.link.group.lock() = request.ext_fields.get("consumerGroup").map(str::to_owned);
+        }
         self.check(code, |caller| {
             caller.check(&request)?;
             if let Some(credentials) = caller.credentials() {
@@ -338,6 +341,9 @@ pub(crate) fn deny(
 ) -> Status {
     let mut request = RemotingCommand::request_without_header(code);
     request.ext_fields = access_key.map(|name| ("AccessKey", name)).into_iter().collect();
+    if let Some(group) = link.group.lock().clone() {
+        request.ext_fields.insert("consumerGroup", group);
+    }
     link.endpoint.host.record_denial(link.peer, &request, denied);
     let code = if denied.is_unauthenticated() { Code::UNAUTHORIZED } else { Code::FORBIDDEN };
     Status::new(code, format!("[ACL] {denied}"))

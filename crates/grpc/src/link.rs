@@ -49,6 +49,8 @@ pub(crate) struct Link {
     pub(crate) checks: Arc<Checks>,
     pub(crate) state: Arc<Mutex<ConnectionState>>,
     pub(crate) ack_batches: AckBatches,
+    /// The latest consumer group on this connection. A failed authentication precedes the call's body.
+    pub(crate) group: Mutex<Option<String>>,
     pub(crate) topics: Configs<TopicConfig>,
     pub(crate) groups: Configs<SubscriptionGroupConfig>,
     /// The round-robin position of sends. Receives have their own, so that a client that alternates
@@ -83,6 +85,7 @@ impl Link {
             upstream: remoting::Client::new(handles, Some(checks.clone()), ClientConfig::default()),
             checks,
             state: Arc::new(Mutex::new(ConnectionState::Open)),
+            group: Mutex::default(),
             ack_batches: AckBatches::default(),
             topics: Configs::default(),
             groups: Configs::default(),

@@ -27,6 +27,13 @@ impl Ha {
         }
     }
 
+    /// Like [`Ha::set_prefers_to_follow`], but this member still succeeds a leader with that preference.
+    pub fn set_impaired(&self, is_impaired: bool) {
+        if let Some(election) = self.election() {
+            election.set_impaired(is_impaired);
+        }
+    }
+
     /// Returns the last term that this role has led, or `None` on a follower and in a pair.
     pub fn leader_term(&self) -> Option<u64> {
         self.0.replicas.leader_term()

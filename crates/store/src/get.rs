@@ -13,7 +13,7 @@ use crate::cold::STEP_MIN;
 use crate::commit_log::{CommitLog, check_stored};
 use crate::consume_queue::{Entry, Queue, QueueHandle};
 use crate::layout::ENTRY_LEN;
-use crate::rebuild_entry::{rebuild_entry, verified_tags_code};
+use crate::rebuild_entry::{rebuild_entry, rebuild_if_misplaced, verified_tags_code};
 use crate::segment_set::Segment;
 use crate::verify::{VerifyError, verify_records};
 
@@ -428,10 +428,10 @@ impl<'a> Batch<'a> {
                 if !self.skip(0..u64::MAX) {
                     break;
                 }
-            } else if let Some(entry) = entry {
+            } else if let Some(mut entry) = entry {
                 let is_match = (self.request.filter)(entry.tags_code)
                     || self.doubts_code(&entry)
-                        && Box::pin(self.is_hidden_match(&entry, next)).await?;
+                        && Box::pin(self.is_hidden_match(&mut entry, next)).await?;
                 if is_match && !self.offer(&entry, next).await? {
                     break;
                 }
@@ -458,12 +458,17 @@ impl<'a> Batch<'a> {
     }
 
     /// Returns true if the filter rejected the entry only because its tags code is corrupt.
-    async fn is_hidden_match(&mut self, entry: &Entry, queue_offset: u64) -> io::Result<bool> {
-        self.verified_codes += 1;
+    async fn is_hidden_match(&mut self, entry: &mut Entry, queue_offset: u64) -> io::Result<bool> {
         let queue = self.request.queue.queue();
         let Some(code) = verified_tags_code(self.log, queue, queue_offset, entry).await? else {
-            return Ok(false);
+            let is_rebuilt = rebuild_if_misplaced(self.log, queue, queue_offset, entry).await?;
+            self.verified_codes += u32::from(!is_rebuilt);
+            let rebuilt = if is_rebuilt { queue.entry(queue_offset).await? } else { None };
+            *entry = rebuilt.unwrap_or(*entry);
+            return Ok((self.request.filter)(entry.tags_code));
         };
+        // Corruption rarely affects only one entry, so a corrupt entry does not count towards the limit.
+        self.verified_codes += u32::from(code == entry.tags_code);
         self.log.tag_codes.confirm(self.topic_hash(), code);
         Ok((self.request.filter)(code))
     }

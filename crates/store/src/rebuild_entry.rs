@@ -104,6 +104,25 @@ pub(crate) async fn verified_tags_code(
     Ok(Some(tags_code))
 }
 
+/// Rebuilds a durable entry that points to no record of its own. Returns true if it was rewritten.
+pub(crate) async fn rebuild_if_misplaced(
+    log: &CommitLog,
+    queue: &Queue,
+    queue_offset: u64,
+    entry: &Entry,
+) -> io::Result<bool> {
+    let is_explained =
+        entry.physical < log.min_offset() || log.quarantine.end_of(entry.physical).is_some();
+    if is_explained
+        || log.refusal().is_some()
+        || !queue.is_durable(queue_offset)
+        || record_of(log, queue, queue_offset).await?.is_some()
+    {
+        return Ok(false);
+    }
+    rebuild_entry(log, queue, queue_offset).await
+}
+
 async fn rewrite_entry(log: &CommitLog, queue: &Queue, view: &View<'_>) -> io::Result<()> {
     let queue_offset = view.queue_offset.0;
     let tags_code = match queue.entry(queue_offset).await? {

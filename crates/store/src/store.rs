@@ -472,6 +472,11 @@ impl Store {
         u64::try_from(self.0.log.held().as_millis()).unwrap_or(u64::MAX)
     }
 
+    /// Returns the path of a corrupt IndexFile, which the next startup rebuilds.
+    pub fn corrupt_index_file(&self) -> Option<String> {
+        self.0.index.corrupt_file()
+    }
+
     /// Returns true if appends are rejected because an fsync has been running for too long.
     pub fn is_fsync_stalled(&self) -> bool {
         self.0.log.stalled_fsync().is_some()

@@ -30,7 +30,8 @@ pub(crate) struct DuplicatesAreExplained {
 const CLAIM: Claim = Claim {
     id: "C4",
     sentence: "A consumer does not receive a message that it has already processed, unless its \
-               position in the queue was rewound in between.",
+               position in the queue was rewound in between, or the pull of another consumer has \
+               caused a direct delivery.",
     source: "Jepsen's duplicate: each duplicate must have an identifiable cause",
     limits: "Compares queue offsets; Q5 detects an attempt that is stored twice. C1 checks that a \
              rewind does not go back too far, so together they explain every duplicate. R9 checks \
@@ -46,6 +47,10 @@ impl Invariant for DuplicatesAreExplained {
         match &event.what {
             What::Leased { group, .. } => {
                 self.popping.insert(group.clone());
+            }
+            What::SentDirectly { group, consumer, queue, offset } => {
+                let member = self.members.entry((group.clone(), consumer.clone())).or_default();
+                member.done.remove(&(queue.clone(), *offset));
             }
             What::Delivered { group, consumer, seen, .. } => {
                 let Some(id) = seen.id.filter(|_| !self.popping.contains(group)) else { return };

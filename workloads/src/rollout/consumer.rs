@@ -60,6 +60,10 @@ impl Consumer {
             "topic": group, "expressionType": filter.kind(), "subString": filter.expression(),
             "subVersion": 1,
         })];
+        if !filter.is_sql {
+            subscriptions[0]["tagsSet"] = json!(Vec::from_iter(filter.tags.chars()));
+            subscriptions[0]["codeSet"] = json!(filter.tags.as_bytes());
+        }
         if *mode == Mode::Push {
             subscriptions.push(json!({
                 "topic": topic::retry(group), "expressionType": "TAG", "subString": "*",

@@ -91,7 +91,14 @@ impl Read<'_> {
             members.identify(&header.topic, connection.id(), header.sub_version)
         });
         let leader = cx.as_leader().map(|leader| (&leader.send_backs, &leader.direct));
-        let reader = Reader { pulls: &cx.pulls, leader, group: &group, queue: &pull.queue, member };
+        let reader = Reader {
+            pulls: &cx.pulls,
+            leader,
+            group: &group,
+            queue: &pull.queue,
+            member,
+            connection: connection.id(),
+        };
         let omitted = reader.route(pull.mixed.as_ref(), result).await;
         if result.count == 0 {
             *code = ResponseCode::PULL_RETRY_IMMEDIATELY;

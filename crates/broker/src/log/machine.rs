@@ -89,6 +89,8 @@ pub(crate) struct Machine {
     pub(crate) trusted_time: TrustedTime,
     pub(crate) retention_inputs: Mutex<RetentionInputs>,
     pub(crate) group_events: GroupEvents,
+    /// The client addresses of the followers to which this leader fails to connect, by broker ID.
+    pub(crate) blocked_followers: Mutex<std::collections::BTreeMap<i64, String>>,
     /// Serializes a leader's changes of retention times and holds.
     pub(crate) retention_changes: tokio::sync::Mutex<()>,
 }

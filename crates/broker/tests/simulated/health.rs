@@ -4,6 +4,8 @@ use broker::{BrokerConfig, Role};
 use hotfire_client::health::{Kind, Report};
 use hotfire_client::{Admin, Client, ClientConfig};
 use namesrv::NamesrvConfig;
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use sim::fault::full_disk;
 use state::topics::plain;
 use store::FlushMode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -160,5 +162,68 @@ fn one_unflushed_member_is_reported_and_weakens_the_guarantee() {
         on.sleep(8).await;
         assert_eq!(guarantee(admin.check_cluster().await.unwrap()), Some(false));
         assert_findings(&admin, &[(Kind::MembersDiffer, "flushDiskType")]).await;
+    });
+}
+
+#[test]
+fn a_slave_that_restarts_alone_is_routed_and_a_restarted_name_server_learns_that_quickly() {
+    run(6110, async |on| {
+        let patient = |at| BrokerConfig { register_interval_ms: 30_000, ..on.replica(at) };
+        start(&on, (0..2).map(patient)).await;
+        on.sleep(40).await;
+        assert_eq!(on.send(0).await, ResponseCode::SUCCESS);
+        on.sleep(12).await;
+        kill(&on, 0).await;
+        kill(&on, 1).await;
+        on.control.kill(&on.control.node("namesrv"));
+        on.start(1, patient(1));
+        on.sleep(70).await;
+        on.start_namesrv("namesrv", NamesrvConfig::default()).await;
+        on.sleep(4).await;
+        assert!(route(&on).await.contains(&on.address(1, 10911)));
+    });
+}
+
+async fn route(on: &Deployment) -> String {
+    let mut request = RemotingCommand::request_without_header(RequestCode::GET_ROUTEINFO_BY_TOPIC);
+    request.ext_fields.insert("topic", crate::scene::TOPIC);
+    String::from_utf8_lossy(&on.request("namesrv:9876", request).await.body).into_owned()
+}
+
+#[test]
+fn a_replica_that_is_no_member_is_not_routed() {
+    run(6111, async |on| {
+        start(&on, (0..4).map(|at| on.member(at, if at < 3 { 3 } else { 4 }))).await;
+        assert_eq!(on.send(0).await, ResponseCode::SUCCESS);
+        on.sleep(8).await;
+        assert_eq!(on.registered("namesrv").await.len(), 4);
+        let route = route(&on).await;
+        assert_eq!([2, 3].map(|at| route.contains(&on.address(at, 10911))), [true, false]);
+    });
+}
+
+#[test]
+fn a_group_with_full_disks_elects_a_leader_after_a_restart() {
+    run(6112, async |on| {
+        (0..3).for_each(|at| full_disk::capacity(&on.control, &on.node(at), 256 << 20));
+        start(&on, (0..3).map(|at| on.member(at, 3))).await;
+        assert_eq!(on.send(0).await, ResponseCode::SUCCESS);
+        let before = on.status(0).await.epoch;
+        // The second round takes the space that the running members have released.
+        for _ in 0..2 {
+            (0..3).for_each(|at| full_disk::fill(&on.control, &on.node(at), 100));
+            on.sleep(5).await;
+        }
+        for at in 0..3 {
+            on.control.kill(&on.node(at));
+            full_disk::fill(&on.control, &on.node(at), 100);
+            on.start(at, on.member(at, 3));
+        }
+        on.sleep(30).await;
+        let statuses = [on.status(0).await, on.status(1).await, on.status(2).await];
+        assert!(
+            statuses.iter().any(|status| status.leads && status.epoch > before),
+            "{statuses:?}"
+        );
     });
 }

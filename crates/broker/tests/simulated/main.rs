@@ -37,6 +37,7 @@ mod log_start;
 mod lost_tail;
 mod members;
 mod metrics;
+mod mixed_groups;
 mod overload;
 mod pop;
 mod pop_retention;

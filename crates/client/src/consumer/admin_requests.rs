@@ -124,6 +124,9 @@ async fn consume(member: &Member, request: &RemotingCommand) -> Result<Bytes, St
     {
         messages[0].message.topic = origin.to_owned();
     }
+    if let Some(observer) = &member.config.observer {
+        observer.received_directly(&queue, messages[0].queue_offset);
+    }
     let failures = messages[0].reconsume_times;
     let clock = &member.client.0.clock;
     let began = clock.monotonic();

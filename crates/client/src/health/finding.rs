@@ -88,6 +88,8 @@ pub enum Kind {
     DuplicateClientId,
     /// A queue waits for a consumer with another filter.
     QueueBlockedByFilter,
+    /// Messages that waited for a filter were dropped, because the filter no longer has a consumer.
+    MessagesDropped,
     /// A consumer has skipped messages that another consumer of its group subscribes to.
     MessagesSkipped,
 }
@@ -128,6 +130,7 @@ impl Kind {
         Self::SubscriptionsDiffer,
         Self::DuplicateClientId,
         Self::QueueBlockedByFilter,
+        Self::MessagesDropped,
         Self::MessagesSkipped,
     ];
 
@@ -167,6 +170,7 @@ impl Kind {
             Self::SubscriptionsDiffer => "subscriptions-differ",
             Self::DuplicateClientId => "duplicate-client-id",
             Self::QueueBlockedByFilter => "queue-blocked-by-filter",
+            Self::MessagesDropped => "messages-dropped",
             Self::MessagesSkipped => "messages-skipped",
         }
     }

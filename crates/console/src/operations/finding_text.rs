@@ -109,6 +109,9 @@ pub(super) fn title(kind: Kind, broker: &str, name: &str) -> Text {
             "A queue of group {name} waits for a consumer with another filter.",
             "消费者组 {name} 有队列在等待过滤条件匹配的消费者。"
         ),
+        Kind::MessagesDropped => {
+            t!("Group {name} has dropped waiting messages.", "消费者组 {name} 丢弃了等待中的消息。")
+        }
         Kind::MessagesSkipped => t!(
             "Group {name} has skipped subscribed messages.",
             "消费者组 {name} 跳过了已订阅的消息。"
@@ -189,6 +192,12 @@ pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<Chi
             "队首消息只匹配组内其他消费者的过滤条件，当前消费者停在了它之前。",
             &format!(
                 "请完成发布，使过滤条件一致。如果可以跳过这类消息，请运行 `hotfire group update {name} --on-mismatch keep`。"
+            ),
+        ),
+        Kind::MessagesDropped => advice(
+            "订阅这些消息的过滤条件已有两分钟没有消费者。",
+            &format!(
+                "如果仍需要这些消息，请启动相应的消费者，再用 `hotfire group reset {name}` 回退位点。"
             ),
         ),
         Kind::MessagesSkipped => advice(

@@ -64,6 +64,7 @@ pub(super) async fn query_assignment(
 ) -> Result<QueryAssignmentResponse, Status> {
     let topic = names::topic(request.topic.as_ref())?;
     let group = names::group(request.group.as_ref())?;
+    *call.link.group.lock() = Some(group.to_owned());
     call.check(RequestCode::GET_ROUTEINFO_BY_TOPIC, |caller| caller.check_route(topic))?;
     let endpoints = endpoints(call, request.endpoints)?;
     call.update_session(|_| ());

@@ -120,6 +120,7 @@ async fn apply(
         }
         (_, _, Some(subscription)) => {
             let group = names::group(subscription.group.as_ref())?;
+            *call.link.group.lock() = Some(group.to_owned());
             let subscriptions = subscription.entries.iter().filter_map(subscription_data);
             membership.group = Some(group.to_owned());
             membership.subscriptions = subscriptions.take(TOPICS_MAX).collect();

@@ -14,6 +14,11 @@ use super::handle::{Election, Event, Shared};
 /// The backoff before a failed write of the election file is retried.
 const BACKOFF_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
+/// The duration of a slow write of the election file, which is most of the time for which a report is valid.
+const SLOW_SAVE_TICKS: u32 = 7;
+/// The time for which a member reports a slow write.
+const SLOW_SAVE_MEMORY: Duration = Duration::from_secs(60);
+
 pub(super) struct Driver {
     handle: Election,
     core: election::Election,
@@ -149,6 +154,10 @@ impl Driver {
         now.broker = candidate.map(|it| it.broker_status()).unwrap_or_default();
         let mut state = self.handle.state();
         now.broker.prefers_to_follow |= state.prefers_to_follow;
+        now.broker.is_impaired = state.is_impaired;
+        now.broker.is_saving_slowly = state
+            .saved_slowly_at
+            .is_some_and(|at| Monotonic(now.time).since(at) < SLOW_SAVE_MEMORY);
         (now.broker.is_leaving, now.broker.paused_term) = (state.is_leaving, state.paused_term);
         if now.broker.position.is_some() && !now.broker.has_state_defect {
             state.reported_intact_in = state.decision.term;
@@ -164,6 +173,7 @@ impl Driver {
             state.identity = identity;
             store::checked_file::encode(&state)
         };
+        let began = handles.clock.monotonic();
         while let Err(error) = handles.disk.replace_with_identity(&config.path, encode).await {
             if !retries || closing.is_stopped() {
                 return Err(error);
@@ -177,6 +187,9 @@ impl Driver {
             failed_writes.raise_to(failed_writes.reached() + 1);
             race(closing.stopped(), handles.clock.sleep(BACKOFF_AFTER_FAILURE)).await;
         }
+        let ended = handles.clock.monotonic();
+        self.handle.state().saved_slowly_at =
+            (ended.since(began) > SLOW_SAVE_TICKS * config.tick).then_some(ended);
         Ok(())
     }
 

@@ -89,6 +89,9 @@ pub(super) struct State {
     pub(super) is_complete: bool,
     pub(super) prefers_to_follow: bool,
     pub(super) is_leaving: bool,
+    pub(super) is_impaired: bool,
+    /// When the latest write of the election file ended, if that write was slow.
+    pub(super) saved_slowly_at: Option<Monotonic>,
     pub(super) may_lack_tail: bool,
     /// See [`BrokerStatus::paused_term`].
     pub(super) paused_term: Option<u64>,
@@ -221,6 +224,10 @@ impl Election {
 
     pub(crate) fn set_prefers_to_follow(&self, prefers: bool) {
         self.state().prefers_to_follow = prefers;
+    }
+
+    pub(crate) fn set_impaired(&self, is_impaired: bool) {
+        self.state().is_impaired = is_impaired;
     }
 
     /// Announces a shutdown. From now on, this member leads only if no other voter can.

@@ -98,7 +98,9 @@ impl<'a> TlsSources<'a> {
             }
         }
         for (key, _) in defaults::jvm_properties() {
-            if key.starts_with("tls.") && !self.is_set(&key) {
+            let is_setting =
+                key.starts_with("tls.") || key == "rocketmq.broker.rebalance.lockMaxLiveTime";
+            if is_setting && !self.is_set(&key) {
                 warnings.push(format!(
                     "-D{key} in $JAVA_OPT or $JAVA_OPT_EXT has no effect; set {key} in the \
                      configuration file"

@@ -52,6 +52,8 @@ pub(super) struct State {
     pub(super) names_dirty: bool,
     /// Whether the index directory is known to exist.
     pub(super) has_directory: bool,
+    /// The path of a file in which a lookup has found corruption.
+    corrupt: Option<String>,
 }
 
 /// An IndexFile that is full.
@@ -207,6 +209,10 @@ impl Index {
         }
     }
 
+    pub(crate) fn corrupt_file(&self) -> Option<String> {
+        self.state.lock().corrupt.clone()
+    }
+
     /// Unlinks a corrupt file, so that the next startup rebuilds it. The open file still serves its
     /// other chains. Returns the error for the lookup.
     pub(super) async fn discard(
@@ -216,6 +222,7 @@ impl Index {
     ) -> String {
         let path = join(&self.directory, &name::text(name));
         let error = format!("{path} is corrupt ({cause}), so restart the broker to rebuild it");
+        self.state.lock().corrupt = Some(path.clone());
         if self.disk.remove_file(&path).await.is_ok() {
             let synced = self.disk.sync_dir(&self.directory).await;
             tracing::error!(?synced, "failed to look up a key: {error}");

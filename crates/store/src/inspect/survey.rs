@@ -134,6 +134,7 @@ impl Survey {
             // Truncated records, work that is pending for the next startup, and an empty ring.
             ("cut" | "set-aside", true) | ("cut-to" | "rebuild-queues" | "ring.unused", false) => {}
             ("log-start" | "log-volume" | "lost-tail", false) => {}
+            ("reserve-0" | "reserve-1", false) => {}
             ("ring", false) => self.has_ring = true,
             ("abort", false) => self.unclean = true,
             // If the index is configured to be elsewhere, a directory at the default path is not

@@ -21,6 +21,8 @@ pub(crate) struct Hindrance {
 pub(crate) struct Skipped {
     pub(crate) first: u64,
     pub(crate) count: u64,
+    /// The hash of the filter of the skipping readers, if they all had the same.
+    pub(crate) reader: Option<u64>,
     /// The time of the last skip, and the position of the state then.
     pub(crate) at: Monotonic,
     pub(crate) position: u64,
@@ -30,6 +32,10 @@ pub(crate) struct Skipped {
 pub(crate) struct Events {
     pub(crate) denied: Option<Hindrance>,
     pub(crate) throttled: Option<Hindrance>,
+    /// The latest drop of a waiting message, and the earliest born time of the dropped messages.
+    pub(crate) dropped: Option<(Monotonic, u64)>,
+    /// The retry queue offset and the consumer of the latest direct delivery.
+    pub(crate) direct: Option<(u64, String)>,
     pub(crate) client_retry_limit: Option<i32>,
     /// The offset of the foreign message at which a read of each queue last ended.
     pub(crate) blocked: BTreeMap<QueueName, u64>,
@@ -57,6 +63,7 @@ impl GroupEvents {
         if let Some(events) = self.0.lock().get_mut(group) {
             events.skipped.remove(queue);
             events.blocked.remove(queue);
+            events.dropped = None;
         }
     }
 

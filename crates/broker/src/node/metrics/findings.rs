@@ -9,7 +9,10 @@ use crate::node::metrics::page::{Page, node_labels};
 pub(super) async fn collect(cx: &Context, page: &mut Page) {
     let own = findings::collect(cx).await;
     let [cluster, node_type, id] = node_labels(cx);
-    for (kind, count) in count(own.iter().map(|finding| finding.kind)) {
+    let mut counts = count(own.iter().map(|finding| finding.kind));
+    // One series always exists, which distinguishes a healthy replica from an older version.
+    counts.entry("disk-stalled").or_default();
+    for (kind, count) in counts {
         page.put("hotfire_findings", &[cluster, node_type, id, ("kind", kind)], count);
     }
     for (group, found) in cx.diagnoses.findings.lock().iter() {

@@ -82,6 +82,7 @@ impl Consumers {
             last_heartbeat: now,
             consume_type: beat.consume_mode.consume_type,
             contested_heartbeats: 0,
+            is_broadcasting: beat.consume_mode.message_model == MessageModel::Broadcasting,
             versions: BTreeMap::new(),
         };
         let subscriptions = beat.subscriptions.into_iter().flatten().collect();
@@ -198,11 +199,11 @@ impl Consumers {
         self.groups.contains_key(group)
     }
 
-    /// Returns true if the group consumes in broadcasting mode.
+    /// Returns true if all consumers of the group are in broadcasting mode.
     pub(crate) fn is_broadcasting(&self, group: &str) -> bool {
         self.groups
             .get(group)
-            .is_some_and(|group| group.consume_mode.message_model == MessageModel::Broadcasting)
+            .is_some_and(|group| group.members.broadcasting == group.members.all().len())
     }
 
     /// Returns the group's newest subscription to the topic.

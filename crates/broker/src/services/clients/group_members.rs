@@ -15,6 +15,7 @@ pub(crate) struct Member {
     pub(crate) software: Software,
     pub(crate) last_heartbeat: Monotonic,
     pub(crate) consume_type: ConsumeType,
+    pub(crate) is_broadcasting: bool,
     /// The number of heartbeats since a newer connection has used the same client ID.
     pub(crate) contested_heartbeats: u32,
     /// This consumer's subscription versions by topic. They are timestamps from the client's clock.
@@ -29,6 +30,8 @@ pub(crate) struct GroupMembers {
     by_connection: BTreeMap<u64, Member>,
     /// The connections of each client ID.
     by_client: BTreeMap<String, BTreeSet<u64>>,
+    /// The number of connections whose consumer broadcasts.
+    pub(crate) broadcasting: usize,
     /// The topics that any consumer subscribes to.
     pub(crate) topics: BTreeMap<String, Subscribers>,
 }
@@ -52,6 +55,7 @@ impl GroupMembers {
             earlier.as_ref().map_or(0, |earlier| earlier.contested_heartbeats);
         self.by_client.entry(member.client.clone()).or_default().insert(connection);
         let now = member.last_heartbeat;
+        self.broadcasting += usize::from(member.is_broadcasting);
         self.by_connection.insert(connection, member);
         self.touch(connection, now);
         earlier.is_some_and(|earlier| self.prune(&earlier)) || has_added
@@ -65,6 +69,7 @@ impl GroupMembers {
     fn detach(&mut self, connection: u64) -> Option<Member> {
         let member = self.by_connection.remove(&connection)?;
         unindex(&mut self.by_client, &member.client, &connection);
+        self.broadcasting -= usize::from(member.is_broadcasting);
         for (topic, version) in &member.versions {
             if let Some(subscribers) = self.topics.get_mut(topic) {
                 subscribers.remove(connection, *version);

@@ -94,7 +94,7 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
         if is_withdrawn(service) {
             return withdraw(service, client, server).await;
         }
-        let members = member_ids(service);
+        let standing = standing(service);
         let registering = async {
             // Without a quorum, another replica may already be registered as the leader.
             while service.lacks_majority().is_some() {
@@ -125,7 +125,7 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
                     () = service.leaving.stopped(), if !service.is_leader() => {}
                     _ = connection.closed() => {}
                     () = full_due => {}
-                    () = members_changed(service, &members) => previous = None,
+                    () = standing_changed(service, &standing) => previous = None,
                     // Force a full registration even though the topics are unchanged.
                     ids = unreachable_replicas_changed(service, &silent) => {
                         (previous, silent) = (None, ids);
@@ -188,12 +188,15 @@ fn route_permission(service: &Registrar) -> u32 {
 }
 
 /// On an elected leader with `dLegerWriteNames`, returns the comma-separated broker IDs of the
-/// replicas that are not following it.
+/// replicas that are not following it, or whose client port it cannot reach.
 fn unreachable_replicas(service: &Registrar) -> Option<String> {
     let has_write_names = service.config().peers.as_ref()?.write_names;
     let status = service.ha.as_ref()?.status();
     let ids = status.members.iter().map(|member| member.id as i64);
-    let silent = ids.filter(|id| status.replicas.iter().all(|replica| replica.id != *id));
+    let blocked = service.machine.blocked_followers.lock().clone();
+    let silent = ids.filter(|id| {
+        blocked.contains_key(id) || status.replicas.iter().all(|replica| replica.id != *id)
+    });
     let silent: Vec<String> = silent.map(|id| id.to_string()).collect();
     (has_write_names && status.leads).then(|| silent.join(","))
 }
@@ -220,11 +223,17 @@ fn member_ids(service: &Registrar) -> Option<String> {
     Some(Vec::from_iter(ids.map(|id| id.to_string())).join(","))
 }
 
-async fn members_changed(service: &Registrar, reported: &Option<String>) {
-    if reported.is_none() {
+/// Returns the fields of a registration that change with replication instead of with the topics.
+fn standing(service: &Registrar) -> Option<String> {
+    member_ids(service).or_else(|| can_serve_alone(service).then(String::new))
+}
+
+async fn standing_changed(service: &Registrar, reported: &Option<String>) {
+    // Only an elected leader and a slave have such fields.
+    if service.is_leader() != service.config().peers.is_some() {
         return std::future::pending().await;
     }
-    while member_ids(service) == *reported {
+    while standing(service) == *reported {
         service.clock.sleep(INITIAL_BACKOFF).await;
     }
 }

@@ -30,6 +30,9 @@ const ACTIVE_TIME: Duration = Duration::from_secs(120);
 /// The maximum number of active filters of one group in one topic.
 const FILTERS_MAX: usize = 16;
 
+/// The time in which a consumer sends two heartbeats.
+const HEARTBEAT_WAIT_MAX: Duration = Duration::from_secs(65);
+
 const RECORD_VERSION: u32 = 4;
 
 /// A filter and the names of its connected consumers.
@@ -52,15 +55,32 @@ pub(crate) struct ActiveFilters {
     /// Its lock precedes that of the consumers.
     pub(crate) poppers: Mutex<Poppers>,
     entries: Mutex<BTreeMap<(String, String), Entry>>,
+    /// The first and the latest mixed read on each connection that has sent no heartbeat.
+    unidentified: Mutex<BTreeMap<u64, (Monotonic, Monotonic)>>,
 }
 
 impl ActiveFilters {
     pub(crate) fn new(tables: Arc<Tables>, clients: Arc<ClientRegistry>) -> Self {
-        Self { tables, clients, poppers: Mutex::default(), entries: Mutex::default() }
+        Self {
+            tables,
+            clients,
+            poppers: Mutex::default(),
+            entries: Mutex::default(),
+            unidentified: Mutex::default(),
+        }
     }
 
     pub(crate) fn is_stored(&self, group: &str, topic: &str) -> bool {
         !self.tables.state().filters.get(group, topic).is_empty()
+    }
+
+    /// Returns true while a reader without a heartbeat may be a consumer that has just reconnected.
+    pub(crate) fn awaits_heartbeat(&self, connection: u64) -> bool {
+        let now = self.tables.clock.monotonic();
+        let mut unidentified = self.unidentified.lock();
+        let (first, latest) = unidentified.entry(connection).or_insert((now, now));
+        *latest = now;
+        now.since(*first) < HEARTBEAT_WAIT_MAX
     }
 
     /// Returns the view of a reader with the filter `own`, or `None` if it may skip what it rejects.
@@ -195,6 +215,15 @@ impl ActiveFilters {
     fn with_connected(&self, group: &str, topic: &str) -> Option<FilterSet> {
         let mut filters =
             self.stored(group, topic).map_or_else(Vec::new, |set| set.filters.to_vec());
+        if let Some(entry) = self.entries.lock().get(&(group.to_owned(), topic.to_owned())) {
+            let now = self.tables.clock.monotonic();
+            filters.retain(|filter| {
+                entry
+                    .unused_since
+                    .get(&filter.encode())
+                    .is_none_or(|since| now.since(*since) < ACTIVE_TIME)
+            });
+        }
         for (filter, _) in self.connected(group, topic, 1) {
             if !filters.contains(&filter) && filters.len() < FILTERS_MAX {
                 filters.push(filter);
@@ -250,12 +279,13 @@ impl ActiveFilters {
     /// filter of a group that is uniform again.
     pub(crate) fn expire(&self, now: Monotonic) {
         self.poppers.lock().expire(now);
+        self.unidentified.lock().retain(|_, (_, latest)| now.since(*latest) < ACTIVE_TIME);
         let log = self.tables.log.as_ref().filter(|log| log.is_ready());
         self.entries.lock().retain(|(group, topic), entry| {
             log.is_some_and(|log| !log.is_applied(entry.ticket))
                 || self.tables.state().filters.topics_of(group).any(|mixed| mixed == topic)
         });
-        let Some(log) = log else { return };
+        let Some(log) = log else { return self.track_without_master(now) };
         for (group, topic) in log.state().filters.keys() {
             if let Err(refusal) = self.expire_topic(log, &group, &topic, now) {
                 tracing::debug!(
@@ -264,6 +294,27 @@ impl ActiveFilters {
                     ?refusal,
                     "failed to remove an unused filter; retrying"
                 );
+            }
+        }
+    }
+
+    /// Times the unused filters on a slave whose master is down, because no record will remove them.
+    fn track_without_master(&self, now: Monotonic) {
+        let master = self.tables.ha.as_ref().and_then(|ha| ha.status().master);
+        let is_alone = !self.tables.is_leader()
+            && self.tables.config().peers.is_none()
+            && master.is_none_or(|(_, is_connected)| !is_connected);
+        for (group, topic) in self.tables.state().filters.keys() {
+            let connected = self.connected(&group, &topic, 1);
+            let Some(stored) = self.stored(&group, &topic) else { continue };
+            let mut entries = self.entries.lock();
+            let unused_since = &mut entries.entry((group, topic)).or_default().unused_since;
+            for filter in stored.filters.iter() {
+                if is_alone && connected.iter().all(|(used, _)| used != filter) {
+                    unused_since.entry(filter.encode()).or_insert(now);
+                } else {
+                    unused_since.remove(&filter.encode());
+                }
             }
         }
     }
@@ -292,8 +343,8 @@ impl ActiveFilters {
             now.since(*entry.unused_since.entry(filter.clone()).or_insert(now)) >= ACTIVE_TIME
         });
         // The last filter must remain while its consumers restart, because another filter may connect first.
-        let is_uniform =
-            stored.len() == expired.len() + 1 && entry.unused_since.len() == expired.len();
+        let is_uniform = stored.len() == expired.len() + 1
+            && entry.unused_since.values().filter(|since| **since < now).count() == expired.len();
         for filter in if is_uniform { stored } else { expired } {
             entry.unused_since.remove(&filter);
             entry.ticket = log.queue(Change::SetFilter {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use message::record::View;
 use protocol::body::OnMismatch;
+use state::Hashed;
 use store::QueueHandle;
 
 use crate::base::counters::group_events::Skipped;
@@ -82,9 +83,16 @@ pub(crate) fn record_blocked(replica: &Replica, group: &str, queue: &QueueHandle
 }
 
 /// Counts a skipped foreign message, and logs the first of its queue.
-pub(crate) fn record_skipped(replica: &Replica, group: &str, queue: &QueueHandle, offset: u64) {
+pub(crate) fn record_skipped(
+    replica: &Replica,
+    group: &str,
+    own: &Filter,
+    queue: &QueueHandle,
+    offset: u64,
+) {
     let (topic, queue_id) = (queue.topic(), queue.queue_id());
     let at = replica.clock.monotonic();
+    let reader = Some(own.encode().hashed());
     let position = replica.store.visible().reached().saturating_sub(1);
     replica.machine.group_events.update(group, |events| {
         let skipped = events.skipped.entry((topic.to_owned(), queue_id)).or_insert_with(|| {
@@ -93,22 +101,26 @@ pub(crate) fn record_skipped(replica: &Replica, group: &str, queue: &QueueHandle
                 "a consumer skips messages that another consumer of its group subscribes to; reset the \
                  group to this offset once the filters are equal, and see `hotfire group update --on-mismatch`"
             );
-            Skipped { first: offset, count: 0, at, position }
+            Skipped { first: offset, count: 0, reader, at, position }
         });
-        *skipped = Skipped { first: skipped.first.min(offset), count: skipped.count + 1, at, position };
+        *skipped = Skipped { first: skipped.first.min(offset), count: skipped.count + 1, reader: skipped.reader.filter(|_| skipped.reader == reader), at, position };
         events.skipped_count += 1;
     });
 }
 
 /// Counts a transferred message that no active filter matches any longer.
-pub(crate) fn record_dropped(replica: &Replica, group: &str) {
+pub(crate) fn record_dropped(replica: &Replica, group: &str, record: &View<'_>) {
     replica.machine.group_events.update(group, |events| {
         events.dropped_count += 1;
+        let born_ms =
+            events.dropped.map_or(u64::MAX, |(_, born_ms)| born_ms).min(record.born_timestamp);
+        events.dropped = Some((replica.clock.monotonic(), born_ms));
         if events.dropped_count.is_power_of_two() {
             let total = events.dropped_count;
             tracing::warn!(
                 group,
                 total,
+                born_ms,
                 "dropped a waiting message, because no consumer has its filter any longer"
             );
         }

@@ -356,7 +356,14 @@ fn subscribed(
         Refusal::new(ResponseCode::SUBSCRIPTION_NOT_EXIST, remark)
     };
     let consumers = pulls.clients.consumers();
-    if consumers.is_broadcasting(&header.consumer_group) && !group.consume_broadcast_enable {
+    if !group.consume_broadcast_enable
+        && consumers.group(&header.consumer_group).is_some_and(|members| {
+            members
+                .all()
+                .get(&connection.id())
+                .map_or(members.broadcasting > 0, |member| member.is_broadcasting)
+        })
+    {
         let remark = format!(
             "the consumer group[{}] can not consume by broadcast way",
             header.consumer_group

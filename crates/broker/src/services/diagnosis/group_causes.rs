@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use message::{permission, topic};
 use protocol::body::{GroupFinding, OnMismatch};
-use state::queue_key;
+use state::{Hashed, queue_key};
 
 use crate::base::counters::group_events::Hindrance;
 use crate::services::diagnosis::subject::{NAMES_MAX, Subject, finding, list, word};
@@ -14,6 +14,9 @@ const HINDRANCE_TIME: Duration = Duration::from_secs(60);
 
 /// The time for which skipped messages are reported, unless the group is reset.
 const SKIPPED_TIME: Duration = Duration::from_secs(24 * 3_600);
+
+/// The time for which dropped messages are reported. A release that removes a tag also drops some.
+const DROPPED_TIME: Duration = Duration::from_secs(3_600);
 
 /// The number of characters of a filter in a description.
 const EXPRESSION_LEN_MAX: usize = 80;
@@ -68,7 +71,9 @@ pub(super) fn hindrances(subject: &Subject<'_>) -> Vec<GroupFinding> {
 /// Returns the findings for the topics in which the consumers differ.
 pub(super) fn differences(subject: &Subject<'_>) -> Vec<GroupFinding> {
     let describe = |name: &String| {
-        let detail = different_filters(subject, name).or_else(|| non_subscribers(subject, name))?;
+        let detail = different_filters(subject, name)
+            .or_else(|| non_subscribers(subject, name))
+            .or_else(|| broadcasters(subject, name))?;
         let fix = "complete or roll back the release, or use a separate group for each service";
         let mut found = finding("subscriptions-differ", detail, fix.to_owned());
         found.topic = Some(name.clone());
@@ -109,6 +114,34 @@ fn non_subscribers(subject: &Subject<'_>, name: &str) -> Option<String> {
     (!others.is_empty()).then(|| format!("only some consumers subscribe to {name}, so any of its queues that are assigned to {others} are not read"))
 }
 
+fn broadcasters(subject: &Subject<'_>, name: &str) -> Option<String> {
+    let consumers = subject.pulls.clients.consumers();
+    let members = consumers.group(subject.name).filter(|members| members.broadcasting > 0)?;
+    let names = list(
+        members.all().values().filter(|member| member.is_broadcasting).map(|member| &member.client),
+    );
+    Some(format!(
+        "{names} read {name} in broadcasting mode, but the other consumers share its queues with them"
+    ))
+}
+
+/// Returns the finding for recently dropped messages.
+pub(super) fn drops(subject: &Subject<'_>) -> Option<GroupFinding> {
+    let (at, born_ms) = subject.events.dropped?;
+    if subject.now.since(at) >= DROPPED_TIME {
+        subject.pulls.machine.group_events.update(subject.name, |events| events.dropped = None);
+        return None;
+    }
+    let detail =
+        "waiting messages were dropped, because their filter had no consumer for two minutes";
+    let minutes = subject.pulls.clock.now_ms().saturating_sub(born_ms) / 60_000 + 5;
+    let fix = format!(
+        "if they are needed, start that consumer and run `hotfire group reset {} -t TOPIC --to {minutes}m`",
+        word(subject.name)
+    );
+    Some(finding("messages-dropped", detail.to_owned(), fix))
+}
+
 pub(super) fn duplicates(subject: &Subject<'_>) -> Vec<GroupFinding> {
     let clients = &subject.pulls.clients;
     let duplicates = clients.consumers().group(subject.name).map(|members| members.duplicates());
@@ -137,7 +170,10 @@ pub(super) fn skips(subject: &Subject<'_>) -> Vec<GroupFinding> {
         let (key, _) = queue_key(topic, name, 0);
         let is_deleted = pulls.machine.offset(topic, name, *id as i32).is_none()
             && pulls.state().offsets.fences.rejects(&key, skipped.position);
-        if is_deleted || now.since(skipped.at) >= SKIPPED_TIME {
+        // The release has ended with the filter that skipped the messages, so no consumer needs them.
+        let is_unwanted = !pulls.filters.is_stored(name, topic)
+            && matches!(&pulls.filters.connected(name, topic, 1)[..], [(only, _)] if Some(only.encode().hashed()) == skipped.reader);
+        if is_unwanted || is_deleted || now.since(skipped.at) >= SKIPPED_TIME {
             pulls.machine.group_events.update(name, |events| _ = events.skipped.remove(queue));
             continue;
         }

@@ -90,6 +90,7 @@ fn with_findings(name: String, findings: Vec<GroupFinding>) -> GroupDiagnosis {
 fn evaluate(subject: &Subject<'_>, positions: &Positions, is_offline: bool) -> Vec<GroupFinding> {
     // A follower reports the skips from its time as the leader, because no other replica knows them.
     let mut findings = group_causes::skips(subject);
+    findings.extend(group_causes::drops(subject));
     if !subject.pulls.is_leader() {
         return findings;
     }

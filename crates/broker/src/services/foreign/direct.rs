@@ -20,9 +20,8 @@ use crate::services::consume::filtered_read::matches;
 use crate::services::security::access::Access;
 use crate::services::send_back::{self, SendBacks};
 
-/// The timeout of a message's first request. It doubles with each further request.
-const FIRST_TIMEOUT: Duration = Duration::from_secs(10);
-const TIMEOUT_MAX: Duration = Duration::from_secs(16 * 60);
+/// The time limit for a listener. It is the default `consumeTimeout` of RocketMQ's clients.
+const TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// A message in a group's retry topic.
 pub(super) struct Retry<'a> {
@@ -37,7 +36,6 @@ pub(super) struct Retry<'a> {
 struct Request {
     physical: u64,
     connection: u64,
-    timeout: Duration,
     ended: Stop,
     /// Whether the listener succeeded, once it has responded.
     is_consumed: Mutex<Option<bool>>,
@@ -83,12 +81,13 @@ impl DirectDeliveries {
         let key = (retry.group.to_owned(), retry.view.queue_id);
         let physical = retry.view.physical_offset.0;
         let mut requests = self.requests.lock();
-        let mut timeout = FIRST_TIMEOUT;
         if let Some(earlier) = requests.get(&key).filter(|earlier| earlier.physical == physical) {
-            if !earlier.ended.is_stopped() || earlier.is_consumed.lock().is_some() {
+            // The consumer on a half-open connection leaves the group when its heartbeats expire.
+            let is_member =
+                candidates.iter().any(|(_, connection)| connection.id() == earlier.connection);
+            if is_member && !earlier.ended.is_stopped() || earlier.is_consumed.lock().is_some() {
                 return Some(earlier.clone());
             }
-            timeout = TIMEOUT_MAX.min(2 * earlier.timeout);
         }
         let is_busy = |id: u64| {
             requests.values().any(|other| other.connection == id && !other.ended.is_stopped())
@@ -96,6 +95,8 @@ impl DirectDeliveries {
         candidates.retain(|(_, connection)| !is_busy(connection.id()));
         let chosen = service.rng.below(candidates.len().max(1) as u64) as usize;
         let (client, connection) = candidates.into_iter().nth(chosen)?;
+        let awaited = (retry.view.queue_offset.0, client.clone());
+        service.machine.group_events.update(retry.group, |events| events.direct = Some(awaited));
         let header = ConsumeMessageDirectlyRequestHeader {
             consumer_group: retry.group.to_owned(),
             client_id: Some(client),
@@ -107,7 +108,6 @@ impl DirectDeliveries {
         let request = Arc::new(Request {
             physical,
             connection: connection.id(),
-            timeout,
             ended: Stop::new(),
             is_consumed: Mutex::default(),
         });
@@ -116,7 +116,7 @@ impl DirectDeliveries {
         let draining = service.draining.clone();
         self.tasks.detach("broker.direct_delivery", async move {
             if let Either::Right(response) =
-                race(draining.stopped(), connection.request(command, timeout)).await
+                race(draining.stopped(), connection.request(command, TIMEOUT)).await
             {
                 *running.is_consumed.lock() =
                     response.ok().and_then(|response| is_consumed(&response));

@@ -31,6 +31,7 @@ pub(crate) struct Reader<'a> {
     pub(crate) queue: &'a QueueHandle,
     /// The connection of its heartbeats, if it has sent any.
     pub(crate) member: Option<u64>,
+    pub(crate) connection: u64,
 }
 
 /// The treatment of a reader's foreign messages.
@@ -88,7 +89,10 @@ impl Reader<'_> {
             Some(members.all().get(&self.member?)?.consume_type == ConsumeType::Passively)
         });
         // The next heartbeat identifies a consumer that has reconnected.
-        let Some(is_push) = is_push else { return Policy::Wait };
+        if is_push.is_none() && self.pulls.filters.awaits_heartbeat(self.connection) {
+            return Policy::Wait;
+        }
+        let is_push = is_push == Some(true);
         let is_concurrent = is_push
             && self.group.retry_queue_nums > 0
             && self.pulls.state().locks.of(name).next().is_none();
@@ -128,7 +132,7 @@ impl Reader<'_> {
             Policy::Wait => Route::EndRead,
             Policy::Skip => {
                 for view in &foreign {
-                    record_skipped(self.pulls, group, self.queue, view.queue_offset.0);
+                    record_skipped(self.pulls, group, &mixed.own, self.queue, view.queue_offset.0);
                 }
                 Route::Omit
             }
@@ -181,7 +185,7 @@ impl Reader<'_> {
             Ok(Some(set)) if set.matching(view) != 0 => None,
             Ok(_) if !is_transferred || own.is_none() => Some(Route::Deliver),
             Ok(_) if is_current => {
-                record_dropped(self.pulls, group);
+                record_dropped(self.pulls, group, view);
                 Some(Route::Omit)
             }
             _ => Some(Route::EndRead),

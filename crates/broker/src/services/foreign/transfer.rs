@@ -7,7 +7,6 @@ use state::queue_key;
 use crate::base::{Refusal, properties};
 use crate::log::ack;
 use crate::log::append::{self, copy_of};
-use crate::services::admission;
 use crate::services::retry::{TRANSFERRED, redelivery, retry_properties};
 use crate::services::send_back::SendBacks;
 use crate::services::send_back::recent::Claimed;
@@ -63,7 +62,7 @@ async fn copy(
     message: &View<'_>,
 ) -> Result<u64, Refusal> {
     let topic = redelivery::pull_destination(&service.tables, group).await?;
-    admission::check_writable(&service.config(), &topic)?;
+    // Write permissions do not apply, because the consumers of a read-only broker must finish its backlog.
     let queue = redelivery::tracked_queue(&service.pops.log, &topic, &group.group_name).await?;
     let mut marked = retry_properties(message, false);
     properties::set(&mut marked, TRANSFERRED, "true");

@@ -1,5 +1,6 @@
-//! Detects a leader that replicates but is unreachable for clients. Its followers probe its client port.
+//! Detects a member that replicates but is unreachable for clients. The members probe each other's client ports.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ha::Ha;
@@ -17,7 +18,7 @@ const BLOCKED_PROBES: u32 = 3;
 const REPORT_AGE_MAX: Duration = Duration::from_secs(7);
 
 /// Probes the leader for as long as this member follows. The periodic report carries the result.
-pub(super) async fn keep_probing(replica: &Replica, ha: &Ha, net: &Net) {
+pub(super) async fn keep_probing_leader(replica: &Replica, ha: &Ha, net: &Net) {
     let mut failures = 0;
     let mut previous = None;
     while replica.sleep(PROBE_INTERVAL).await {
@@ -37,23 +38,35 @@ pub(super) async fn keep_probing(replica: &Replica, ha: &Ha, net: &Net) {
     }
 }
 
-/// Completes once no voter reaches this leader's client port, but this leader reaches that of a voter.
-/// If no member reaches another, the addresses may work only for clients, and a transfer would not help.
-pub(super) async fn wait_until_blocked(replica: &Replica, ha: &Ha, net: &Net) {
-    loop {
-        replica.clock.sleep(PROBE_INTERVAL).await;
+/// Probes the followers of this leader, so that no write name points to an unreachable follower.
+///
+/// Calls `on_blocked` while no voter reaches this leader, but this leader reaches a voter. If no member
+/// reaches another, the addresses may work only for clients, and a transfer would not help.
+pub(super) async fn keep_probing_followers(
+    replica: &Replica,
+    ha: &Ha,
+    net: &Net,
+    on_blocked: impl Fn(),
+) {
+    let mut failures = BTreeMap::new();
+    while replica.sleep(PROBE_INTERVAL).await {
+        let earlier = std::mem::take(&mut failures);
+        let mut blocked = BTreeMap::new();
+        for follower in ha.status().replicas {
+            let is_open = net.connect(&follower.address, PROBE_TIMEOUT).await.is_ok();
+            let count =
+                if is_open { 0 } else { earlier.get(&follower.id).map_or(1, |count| count + 1) };
+            failures.insert(follower.id, count);
+            blocked.extend((count >= BLOCKED_PROBES).then_some((follower.id, follower.address)));
+        }
+        *replica.machine.blocked_followers.lock() = blocked;
         let now = replica.clock.monotonic();
         let mut reports = replica.machine.retention_inputs.lock().reports.clone();
         reports.retain(|_, (_, at)| now.since(*at) < REPORT_AGE_MAX);
-        if !reports.values().all(|(report, _)| report.is_leader_blocked) {
-            continue;
-        }
-        for follower in ha.status().replicas {
-            if reports.contains_key(&(follower.id as u64))
-                && net.connect(&follower.address, PROBE_TIMEOUT).await.is_ok()
-            {
-                return;
-            }
+        if reports.values().all(|(report, _)| report.is_leader_blocked)
+            && reports.keys().any(|id| failures.get(&(*id as i64)) == Some(&0))
+        {
+            on_blocked();
         }
     }
 }

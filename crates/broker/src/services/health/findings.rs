@@ -36,12 +36,22 @@ pub(crate) fn collect(health: &Health, replica: &Replica) -> Vec<Finding> {
         );
     }
     drop(samples);
+    for address in replica.machine.blocked_followers.lock().values() {
+        let detail = format!(
+            "the leader fails to connect to the client port {address} of a running follower"
+        );
+        add("peer-unreachable", detail, "open listenPort between all members, and check brokerIP1");
+    }
     let blocked = replica.machine.retention_inputs.lock().blocked_leader.clone();
     if let Some(address) = blocked {
         let detail = format!(
             "the follower fails to connect to its leader's client port {address}, so it cannot forward sends"
         );
         add("peer-unreachable", detail, "open listenPort between all members, and check brokerIP1");
+    }
+    if let Some(path) = replica.store.corrupt_index_file() {
+        let detail = format!("{path} is corrupt, so some lookups by key fail");
+        add("data-quarantined", detail, "restart the replica to rebuild the file; check the disk");
     }
     let mut ranges = replica.store.quarantined();
     ranges.retain(|range| range.to > replica.store.min_offset().0);
@@ -70,7 +80,7 @@ pub(crate) fn collect(health: &Health, replica: &Replica) -> Vec<Finding> {
         add(
             "messages-withheld",
             detail,
-            "start the master, or run `hotfire replica promote` if the master is lost",
+            "start the master, or run `hotfire promote` if the master is lost",
         );
     }
     findings

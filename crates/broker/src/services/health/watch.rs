@@ -57,27 +57,34 @@ impl Health {
     pub(crate) async fn keep_watching(&self, registrar: &Registrar, net: &Net) {
         let group = registrar.ha.as_ref().filter(|ha| ha.election().is_some());
         registrar.machine.retention_inputs.lock().blocked_leader = None;
+        registrar.machine.blocked_followers.lock().clear();
+        // An operator may have chosen this member after a repair, and the probes begin again.
+        self.0.lock().blocked_at.take_if(|_| registrar.is_leader());
         let sampling = async {
+            let mut logged = None;
             while registrar.sleep(SAMPLE_INTERVAL).await {
                 self.sample(registrar);
-                if let Some(ha) = group {
-                    let lacks_tier = registrar.missing_tier_url().is_some();
-                    ha.set_prefers_to_follow(
-                        lacks_tier || lacks_space_to_lead(registrar) || self.is_unfit(registrar),
-                    );
+                let Some(ha) = group else { continue };
+                let lacks_tier = registrar.missing_tier_url().is_some();
+                ha.set_prefers_to_follow(lacks_tier || lacks_space_to_lead(registrar));
+                let cause = self.impairment(registrar);
+                ha.set_impaired(cause.is_some());
+                if std::mem::replace(&mut logged, cause) != cause
+                    && cause.is_some()
+                    && registrar.is_leader()
+                {
+                    tracing::warn!(cause, "this leader hands over if another member is healthier");
                 }
             }
         };
         let Some(ha) = group else { return sampling.await };
+        ha.set_impaired(self.impairment(registrar).is_some());
         let probing = async {
-            while registrar.is_leader() {
-                client_port::wait_until_blocked(registrar, ha, net).await;
-                tracing::error!(
-                    "no follower can connect to this leader's client port; transferring the leadership"
-                );
-                self.0.lock().blocked_at = Some(registrar.clock.monotonic());
+            if !registrar.is_leader() {
+                return client_port::keep_probing_leader(registrar, ha, net).await;
             }
-            client_port::keep_probing(registrar, ha, net).await;
+            let on_blocked = || self.0.lock().blocked_at = Some(registrar.clock.monotonic());
+            client_port::keep_probing_followers(registrar, ha, net, on_blocked).await;
         };
         race(sampling, race(probing, reserve::maintain(registrar))).await;
     }
@@ -115,20 +122,21 @@ impl Health {
         };
     }
 
-    /// Returns true if clients would be served better by a member without this member's problems.
-    fn is_unfit(&self, replica: &Replica) -> bool {
+    /// Returns the problem because of which another member would serve the clients better.
+    fn impairment(&self, replica: &Replica) -> Option<&'static str> {
         let samples = self.0.lock();
         let now = replica.clock.monotonic();
-        if samples.dispatched.is_stalled()
-            || samples.blocked_at.is_some_and(|at| now.since(at) < BLOCKED_TIME)
-        {
-            return true;
-        }
-        if !replica.is_leader() {
-            return !samples.speed.is_fast() || samples.isolation > 0;
-        }
-        let is_slow = samples.speed.slow_mean().is_some();
-        let is_unregistered = samples.isolation >= UNREGISTERED_SAMPLES;
-        is_slow || is_unregistered
+        let leads = replica.is_leader();
+        let is_slow =
+            if leads { samples.speed.slow_mean().is_some() } else { !samples.speed.is_fast() };
+        let is_unregistered =
+            if leads { samples.isolation >= UNREGISTERED_SAMPLES } else { samples.isolation > 0 };
+        let is_blocked = samples.blocked_at.is_some_and(|at| now.since(at) < BLOCKED_TIME);
+        let problems = [
+            (is_slow || samples.dispatched.is_stalled(), "its disk is slow"),
+            (is_unregistered, "it reaches no name server"),
+            (is_blocked, "no follower can connect to its client port"),
+        ];
+        problems.into_iter().find_map(|(is_present, cause)| is_present.then_some(cause))
     }
 }

@@ -19,7 +19,9 @@ use crate::base::{Limits, Refusal};
 use crate::log::Ticket;
 use crate::services::consume::filtered_read;
 use crate::services::consume::lost_tail::consumed_offset;
-use crate::services::consume::mixed::{Readers, record_blocked, record_dropped, record_skipped};
+use crate::services::consume::mixed::{
+    Mixed, Readers, record_blocked, record_dropped, record_skipped,
+};
 use crate::services::consume::new_groups::{is_first_message_recent, must_read_all};
 use crate::services::consume::pull::record_read_time;
 use crate::services::pop::budget::Budget;
@@ -420,7 +422,7 @@ impl Selection {
                 return Ok(());
             }
             if foreign::is_unclaimed(&lease) && !filtered_read::matches(&pop.filter, &view) {
-                record_dropped(pops, pop.group);
+                record_dropped(pops, pop.group, &view);
                 self.update.remove.push(offset);
                 return Ok(());
             }
@@ -478,7 +480,7 @@ impl Selection {
             return Ok(());
         }
         if let Some((mixed, left)) = left {
-            self.leave_foreign(pops, pop, foreign::skips(pop.mode, mixed), left);
+            self.leave_foreign(pops, pop, mixed, left);
         }
         for (view, _) in new.messages.iter().flat_map(|it| views(it).map_while(Result::ok)) {
             self.delivered.push((view.queue_offset.0, Lease { deliveries: 1, ..Lease::default() }));
@@ -499,13 +501,13 @@ impl Selection {
         &mut self,
         pops: &Pops,
         pop: &PopRequest<'_>,
-        skips: bool,
+        mixed: &Mixed,
         left: Vec<(u64, Readers)>,
     ) {
-        if skips {
-            return left
-                .iter()
-                .for_each(|(offset, _)| record_skipped(pops, pop.group, &self.queue, *offset));
+        if foreign::skips(pop.mode, mixed) {
+            return left.iter().for_each(|(offset, _)| {
+                record_skipped(pops, pop.group, &mixed.own, &self.queue, *offset)
+            });
         }
         if !pop.mode.is_ordered && !left.is_empty() {
             runtime::sometimes!("broker: a foreign message got a visible lease");

@@ -46,11 +46,14 @@ pub(crate) fn consumer_groups(request: &RemotingCommand) -> Vec<String> {
     /// The sender is not authenticated, so a larger heartbeat is not decoded.
     const HEARTBEAT_LEN_MAX: usize = 64 << 10;
     match request.request_code() {
-        RequestCode::HEART_BEAT if request.body.len() <= HEARTBEAT_LEN_MAX => {
+        RequestCode::HEART_BEAT if (1..=HEARTBEAT_LEN_MAX).contains(&request.body.len()) => {
             let data = protocol::body::HeartbeatData::decode(&request.body).unwrap_or_default();
             data.consumer_data_set.into_iter().map(|consumer| consumer.group_name).collect()
         }
-        RequestCode::PULL_MESSAGE
+        // The gRPC endpoint adds the field to its heartbeats and route queries.
+        RequestCode::HEART_BEAT
+        | RequestCode::GET_ROUTEINFO_BY_TOPIC
+        | RequestCode::PULL_MESSAGE
         | RequestCode::LITE_PULL_MESSAGE
         | RequestCode::POP_MESSAGE
         | RequestCode::NOTIFICATION

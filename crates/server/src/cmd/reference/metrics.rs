@@ -25,11 +25,13 @@ use crate::node::embedded::Standalone;
 use crate::node::topology::Topology;
 
 const GROUP: &str = "reference";
+const THROTTLED: &str = "throttled";
 /// An ordinary topic, and the retry and dead-letter topics of `GROUP`.
 const TOPICS: [&str; 3] = ["Reference", "%RETRY%reference", "%DLQ%reference"];
 
 /// One metric for each condition under which the broker exports additional metrics.
-const CONDITIONAL: [&str; 16] = [
+const CONDITIONAL: [&str; 17] = [
+    "hotfire_group_findings",
     "hotfire_unconsumed_deleted_total",
     "hotfire_grpc_call_seconds",
     "hotfire_quota_delayed_total",
@@ -124,6 +126,7 @@ async fn collect() -> Result<Metrics, Failure> {
         .set("tierEndpoint", format!("http://{}", bucket.address))
         .set("tierCredentialsFile", bucket.credentials.path().display())
         .set("cleanResourceInterval", "200")
+        .set("consumerStallTime", "1000")
         .topology(Topology::MasterSlave)
         // Accept sends even if this machine's disk is almost full.
         .set("diskSpaceWarningLevelRatio", "0.99")
@@ -170,6 +173,19 @@ async fn attempt(server: &Standalone, client: &Client) -> Result<Metrics, AnyErr
         consumer.pull(queue, QueueOffset(0), 1, &PullOptions::default()).await?;
         producer.send_to(queue, Message::new(queue.topic.clone(), "sample")).await?;
         consumer.commit(queue, QueueOffset(0)).await?;
+    }
+    // The second read exceeds the quota, which is a finding of its group.
+    let mut quota = hotfire_client::Quota::new(hotfire_client::QuotaKind::Group, THROTTLED);
+    quota.read_bytes = Some(1);
+    admin.set_quota_at(&broker, &quota).await?;
+    let throttled = PullConsumer::new(client, THROTTLED)?;
+    for _ in 0..2 {
+        let options = PullOptions::default();
+        let _ = tokio::time::timeout(
+            SETTLE_TIME,
+            throttled.pull(&queues[0], QueueOffset(0), 1, &options),
+        )
+        .await;
     }
     let config = ProducerConfig::default();
     let committer = TransactionProducer::start(client, "committer", config, Arc::new(Commit))?;

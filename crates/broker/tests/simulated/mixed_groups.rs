@@ -1,0 +1,136 @@
+//! Groups whose consumers have different filters or a start time. The `rollout` workload adds faults.
+
+use protocol::body::{
+    ConsumeFromWhere, ConsumeType, ConsumerData, Diagnosis, GroupDiagnosis, HeartbeatData,
+    SubscriptionData,
+};
+use protocol::header::{PopMessageRequestHeader, PullMessageRequestHeader};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use store::FlushMode;
+
+use crate::pop::{deliveries, header, pop_with};
+use crate::scene::{Pulled, SECOND, Scene, TOPIC, config, pull_header, run, send_header};
+
+/// Connects a consumer whose client ID is its expression.
+async fn join(scene: &Scene, tags: &str, data: ConsumerData) -> Scene {
+    let subscription_data_set = SubscriptionData::for_tags(TOPIC, tags).into_iter().collect();
+    let consumer_data_set =
+        vec![ConsumerData { group_name: "CG".into(), subscription_data_set, ..data }];
+    let beat =
+        HeartbeatData { client_id: tags.into(), consumer_data_set, ..HeartbeatData::default() };
+    let client = scene.another_client();
+    let request =
+        RemotingCommand::request_without_header(RequestCode::HEART_BEAT).with_body(beat.encode());
+    assert_eq!(client.ask(request).await.response_code(), ResponseCode::SUCCESS);
+    client
+}
+
+async fn send_tags(scene: &Scene, tags: &str) {
+    for tag in tags.chars() {
+        scene.send_as(&send_header(&format!("TAGS\u{1}{tag}")), &tag.to_string()).await;
+    }
+    scene.control.sleep(SECOND).await;
+}
+
+async fn pull(client: &Scene, from: i64) -> Pulled {
+    client.pull_as(PullMessageRequestHeader { sys_flag: 0, ..pull_header(from) }).await
+}
+
+async fn diagnose(scene: &Scene) -> GroupDiagnosis {
+    let mut request = RemotingCommand::request_without_header(RequestCode::GET_CONSUME_STATS);
+    request.ext_fields.insert("consumerGroup", "CG");
+    request.ext_fields.insert(Diagnosis::FIELD, "true");
+    Diagnosis::decode(&scene.ask(request).await.body).unwrap().groups.remove(0)
+}
+
+async fn waiting(scene: &Scene) -> Vec<Option<u64>> {
+    diagnose(scene).await.filters.iter().map(|filter| filter.waiting).collect()
+}
+
+#[test]
+fn repeated_pull_transfers_a_foreign_message_once() {
+    run(7_400, config(FlushMode::Sync), async |scene| {
+        send_tags(&scene, "ABC").await;
+        let old = join(&scene, "A", ConsumerData::default()).await;
+        let _new = join(&scene, "A||B", ConsumerData::default()).await;
+        for _ in 0..2 {
+            assert_eq!(pull(&old, 0).await.bodies(), ["A"]);
+            scene.control.sleep(SECOND).await;
+            assert_eq!(waiting(&scene).await, [Some(0), Some(1)]);
+        }
+    });
+}
+
+#[test]
+fn pull_consumer_that_skips_a_foreign_message_is_reported_with_its_offset() {
+    run(7_401, config(FlushMode::Sync), async |scene| {
+        send_tags(&scene, "CBA").await;
+        let pulling =
+            ConsumerData { consume_type: ConsumeType::Actively, ..ConsumerData::default() };
+        let old = join(&scene, "A", pulling.clone()).await;
+        let _new = join(&scene, "B", pulling).await;
+        assert_eq!(pull(&old, 0).await.bodies(), ["A"]);
+        let found = diagnose(&scene).await.findings.remove(0);
+        assert_eq!((found.kind.as_str(), found.offset), ("messages-skipped", Some(1)));
+    });
+}
+
+#[test]
+fn foreign_lease_survives_a_restart_until_its_filter_expires() {
+    run(7_402, config(FlushMode::Sync), async |scene| {
+        let tagged = |tag: &str| PopMessageRequestHeader {
+            exp: Some(tag.into()),
+            max_msg_nums: 1,
+            invisible_time: 900_000,
+            ..header()
+        };
+        send_tags(&scene, "C").await;
+        let new = scene.another_client();
+        assert!(pop_with(&new, &tagged("B")).await.is_empty());
+        send_tags(&scene, "BBA").await;
+        assert_eq!(deliveries(&pop_with(&scene, &tagged("A")).await), [("A", 0)]);
+        scene.power_cycle().await;
+        assert!(pop_with(&scene, &tagged("A")).await.is_empty());
+        assert_eq!(waiting(&scene).await, [Some(0), Some(2)]);
+        let new = scene.another_client();
+        assert_eq!(deliveries(&pop_with(&new, &tagged("B")).await), [("B", 0)]);
+        new.disconnect();
+        for _ in 0..15 {
+            scene.control.sleep(10 * SECOND).await;
+            assert!(pop_with(&scene, &tagged("A")).await.is_empty());
+        }
+        assert_eq!(waiting(&scene).await, [Some(0)]);
+        assert!(pop_with(&scene, &tagged("B")).await.is_empty(), "the second message was dropped");
+    });
+}
+
+#[test]
+fn seventeenth_filter_cannot_read() {
+    run(7_403, config(FlushMode::Sync), async |scene| {
+        send_tags(&scene, "A").await;
+        let mut clients = Vec::new();
+        for number in 0..17 {
+            clients.push(join(&scene, &format!("A||{number}"), ConsumerData::default()).await);
+        }
+        assert_eq!(pull(&clients[15], 0).await.bodies(), ["A"]);
+        let request = PullMessageRequestHeader { sys_flag: 0, ..pull_header(0) };
+        let refused = clients[16].request(RequestCode::PULL_MESSAGE, &request).await;
+        assert!(refused.remark.unwrap().contains("limit of 16"));
+    });
+}
+
+#[test]
+fn new_group_with_a_start_time_gets_no_offset() {
+    run(7_404, config(FlushMode::Sync), async |scene| {
+        send_tags(&scene, "A").await;
+        assert_eq!(scene.committed("CG").await, Ok(0));
+        let timed = ConsumerData {
+            consume_from_where: ConsumeFromWhere::Timestamp,
+            ..ConsumerData::default()
+        };
+        assert_eq!(
+            join(&scene, "*", timed).await.committed("CG").await,
+            Err(ResponseCode::QUERY_NOT_FOUND)
+        );
+    });
+}
