@@ -24,6 +24,7 @@ const NOT_GENERATED: &[(&str, &str)] = &[
         "create_account_at create_user_at update_account_at delete_account_at",
         "the scenario has no access control, because the binary resolves the account files",
     ),
+    ("set_on_mismatch_at", "its only change is one call of `put_group_at`"),
     (
         "retry_dead_letters delete_dead_letters_through",
         "the scenario has no dead letters, for which a consumer must fail for hours",

@@ -128,11 +128,10 @@ impl ReplicaState {
 
     async fn read(disk: &Disk, path: &str) -> Result<Option<Identified>, ReplicaStateError> {
         match checked_file::read(disk, path).await {
-            Ok(Checked::Valid(file)) => Ok(Some(file)),
-            Ok(Checked::Missing) => Ok(None),
-            Ok(Checked::Corrupt(cause)) => {
-                Err(ReplicaStateError::Damaged { path: path.into(), cause: cause.to_string() })
-            }
+            Ok(file) => Checked::into_result(file).map_err(|cause| ReplicaStateError::Damaged {
+                path: path.into(),
+                cause: cause.to_string(),
+            }),
             Err(source) => Err(ReplicaStateError::Disk { path: path.into(), source }),
         }
     }

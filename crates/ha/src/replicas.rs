@@ -324,6 +324,7 @@ mod tests {
         let followers =
             [(2, "old:1", 90), (3, "other:1", 10), (2, "new:1", 95)].map(|(id, address, held)| {
                 Follower {
+                    stalled_since: None,
                     id,
                     address: address.to_owned(),
                     appended: held,

@@ -22,6 +22,7 @@ const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The result of reading a file.
 #[derive(Debug)]
+#[non_exhaustive]
 pub enum Checked<T> {
     /// The file has these contents.
     Valid(T),
@@ -47,6 +48,18 @@ pub enum CheckError {
 }
 
 impl<T> Checked<T> {
+    /// Returns the contents, or `None` for a missing file.
+    ///
+    /// # Errors
+    /// Returns the cause if the file is corrupt.
+    pub fn into_result(self) -> Result<Option<T>, CheckError> {
+        match self {
+            Self::Valid(contents) => Ok(Some(contents)),
+            Self::Missing => Ok(None),
+            Self::Corrupt(cause) => Err(cause),
+        }
+    }
+
     /// Returns the contents of a file that the caller can rebuild, and logs a corrupt file.
     pub fn or_rebuild(self, path: &str, consequence: &str) -> Option<T> {
         match self {

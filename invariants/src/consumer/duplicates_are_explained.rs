@@ -15,6 +15,8 @@ struct ConsumerState {
     at: BTreeMap<Identity, BTreeSet<Position>>,
     unattributed: BTreeMap<Identity, usize>,
     done: BTreeMap<Position, (Identity, usize)>,
+    /// The position of the next delivery, if that delivery does not result from this consumer's pull.
+    direct: Option<Position>,
 }
 
 type Position = (MessageQueue, QueueOffset);
@@ -50,12 +52,16 @@ impl Invariant for DuplicatesAreExplained {
             }
             What::SentDirectly { group, consumer, queue, offset } => {
                 let member = self.members.entry((group.clone(), consumer.clone())).or_default();
-                member.done.remove(&(queue.clone(), *offset));
+                member.direct = Some((queue.clone(), *offset));
             }
             What::Delivered { group, consumer, seen, .. } => {
                 let Some(id) = seen.id.filter(|_| !self.popping.contains(group)) else { return };
                 let member = self.members.entry((group.clone(), consumer.clone())).or_default();
                 let place = (seen.queue.clone(), seen.offset);
+                if member.direct.take_if(|direct| *direct == place).is_some() {
+                    *member.unattributed.entry(id).or_default() += 1;
+                    return;
+                }
                 let done = member.done.get(&place).filter(|(done, _)| *done == id);
                 let events = done.map(|(_, finished)| *finished).into_iter().chain([event.index]);
                 found.check(done.is_none(), events, || {

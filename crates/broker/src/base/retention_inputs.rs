@@ -115,7 +115,10 @@ mod tests {
             let mut inputs =
                 RetentionInputs { quorum: 3, requires_report: true, ..Default::default() };
             for (id, wall_ms) in (0..).zip(followers.iter().copied()) {
-                inputs.reports.insert(id, (Report { id, wall_ms, file: inputs.file }, now));
+                inputs.reports.insert(
+                    id,
+                    (Report { is_leader_blocked: false, id, wall_ms, file: inputs.file }, now),
+                );
             }
             assert_eq!(inputs.agreed_ms(90_000, local_ms, now), expected, "{followers:?}");
         }

@@ -324,10 +324,10 @@ impl Generations {
 }
 
 fn valid<T>(read: io::Result<Checked<T>>, name: &str) -> Result<T, SnapshotError> {
-    match read.map_err(named(name))? {
-        Checked::Valid(contents) => Ok(contents),
-        Checked::Missing => Err(SnapshotError::Missing(name.to_owned())),
-        Checked::Corrupt(cause) => Err(SnapshotError::Corrupt { name: name.to_owned(), cause }),
+    match read.map_err(named(name))?.into_result() {
+        Ok(Some(contents)) => Ok(contents),
+        Ok(None) => Err(SnapshotError::Missing(name.to_owned())),
+        Err(cause) => Err(SnapshotError::Corrupt { name: name.to_owned(), cause }),
     }
 }
 

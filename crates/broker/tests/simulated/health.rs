@@ -211,12 +211,12 @@ fn a_group_with_full_disks_elects_a_leader_after_a_restart() {
         let before = on.status(0).await.epoch;
         // The second round takes the space that the running members have released.
         for _ in 0..2 {
-            (0..3).for_each(|at| full_disk::fill(&on.control, &on.node(at), 100));
+            (0..3).for_each(|at| full_disk::tighten(&on.control, &on.node(at), 256 << 20, 100));
             on.sleep(5).await;
         }
         for at in 0..3 {
             on.control.kill(&on.node(at));
-            full_disk::fill(&on.control, &on.node(at), 100);
+            full_disk::tighten(&on.control, &on.node(at), 256 << 20, 100);
             on.start(at, on.member(at, 3));
         }
         on.sleep(30).await;

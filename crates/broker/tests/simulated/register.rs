@@ -191,13 +191,13 @@ fn a_table_of_topics_beyond_one_frame_is_registered_in_parts() {
 }
 
 /// Responds to one request. Returns `None` if the peer has disconnected.
-async fn answer_one(stream: &mut Stream, buffer: &mut BytesMut) -> Option<()> {
+async fn answer_one(stream: &mut Stream, buffer: &mut BytesMut) -> Option<RequestCode> {
     loop {
         if let Some(frame) = next_frame(buffer).ok()? {
             let request = frame.decode().ok()?;
             let mut answer = BytesMut::new();
             RemotingCommand::response_to(&request, ResponseCode::SUCCESS).encode(&mut answer);
-            return stream.write_all(&answer).await.ok();
+            return stream.write_all(&answer).await.ok().map(|()| request.request_code());
         }
         if stream.read_buf(buffer).await.ok()? == 0 {
             return None;
@@ -220,8 +220,11 @@ fn registration_is_repeated_if_its_connection_closes() {
                 let mut hangs_up = true;
                 while let Ok(mut stream) = listener.accept().await {
                     let mut buffer = BytesMut::new();
-                    while answer_one(&mut stream, &mut buffer).await.is_some() {
-                        heard.fetch_add(1, Ordering::Relaxed);
+                    while let Some(code) = answer_one(&mut stream, &mut buffer).await {
+                        heard.fetch_add(
+                            u32::from(code == RequestCode::REGISTER_BROKER),
+                            Ordering::Relaxed,
+                        );
                         if std::mem::take(&mut hangs_up) {
                             break;
                         }

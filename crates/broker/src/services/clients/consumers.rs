@@ -377,7 +377,7 @@ mod tests {
                 (variants, Some(2))
             );
         }
-        consumers.heartbeat(wanting(3, "twin", 15, "D"), at(0));
+        consumers.heartbeat(wanting(3, "third", 15, "D"), at(0));
         assert_eq!(
             consumers.group("g").unwrap().identify("T", 9, 15),
             None,

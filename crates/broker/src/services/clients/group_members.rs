@@ -148,31 +148,35 @@ fn unindex<T: Ord>(index: &mut BTreeMap<String, BTreeSet<T>>, key: &str, value: 
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use protocol::body::SubscriptionData;
 
     use super::*;
 
-    fn member(client: &str, topic: &str, version: i64) -> Member {
-        Member {
-            client: client.to_owned(),
-            software: Software::default(),
-            last_heartbeat: Monotonic(Duration::ZERO),
-            wants: [(topic.to_owned(), "*".to_owned())].into(),
-            versions: [(topic.to_owned(), version)].into(),
-        }
-    }
-
     #[test]
-    fn replaced_and_removed_consumers_leave_no_index_entries() {
+    fn indexes_follow_replaced_and_removed_members() {
         let mut members = GroupMembers::default();
-        members.insert(1, member("a", "T", 5));
-        members.insert(2, member("b", "T", 5));
-        members.insert(1, member("c", "U", 7));
-        assert_eq!(Vec::from_iter(members.clients()), ["b", "c"]);
-        assert_eq!((members.version_from("T", 4), members.version_from("T", 6)), (Some(5), None));
+        for (connection, client, sub_version) in [(1, "a", 5), (2, "a", 7), (2, "b", 6)] {
+            let member = Member {
+                client: client.to_owned(),
+                software: Software::default(),
+                last_heartbeat: Monotonic::default(),
+                consume_type: ConsumeType::Passively,
+                is_broadcasting: true,
+                contested_heartbeats: 0,
+                versions: BTreeMap::new(),
+            };
+            let data = SubscriptionData { sub_version, ..SubscriptionData::default() };
+            members.insert(
+                connection,
+                member,
+                [("T".to_owned(), Subscription { data, filter: None })].into(),
+            );
+        }
+        assert_eq!(members.of_client("a").unwrap().versions["T"], 5);
+        assert_eq!([6, 7].map(|version| members.topics["T"].sender_of(version)), [Some(2), None]);
         members.remove(1);
         members.remove(2);
-        assert!(members.by_client.is_empty() && members.versions.is_empty());
-        assert!(members.subscribers.is_empty());
+        assert!(members.by_client.is_empty() && members.topics.is_empty());
+        assert_eq!(members.broadcasting, 0);
     }
 }

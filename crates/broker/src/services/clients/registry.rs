@@ -129,11 +129,12 @@ impl ClientRegistry {
     pub(crate) fn consumer_connection(&self, group: &str) -> Option<ConsumerConnection> {
         let (consume_mode, members, subscription_table) = {
             let consumers = self.consumers();
-            (
-                consumers.consume_mode(group)?,
-                consumers.members(group),
-                consumers.subscriptions(group),
-            )
+            let mut mode = consumers.consume_mode(group)?;
+            if !consumers.is_broadcasting(group) {
+                // Tools would hide the lag of the clustering consumers.
+                mode.message_model = body::MessageModel::Clustering;
+            }
+            (mode, consumers.members(group), consumers.subscriptions(group))
         };
         let members = members.iter().map(|it| (it.connection, it.client.as_str(), it.software));
         Some(ConsumerConnection {

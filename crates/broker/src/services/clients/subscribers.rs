@@ -44,6 +44,8 @@ pub(crate) struct LastPull {
 pub(crate) struct Subscribers {
     /// A uniform group has one variant.
     pub(crate) variants: Vec<Variant>,
+    /// The subscriptions of one variant share their parsed filter.
+    by_connection: BTreeMap<u64, Arc<Subscription>>,
     /// Each subscription version, with the connection that sent it.
     versions: BTreeSet<(i64, u64)>,
     /// Keyed by queue ID.
@@ -51,14 +53,16 @@ pub(crate) struct Subscribers {
 }
 
 impl Subscribers {
-    pub(super) fn insert(&mut self, connection: u64, subscription: Subscription) {
+    pub(super) fn insert(&mut self, connection: u64, mut subscription: Subscription) {
         self.versions.insert((subscription.data.sub_version, connection));
+        let known =
+            self.variants.iter_mut().find(|known| known.subscription.filter == subscription.filter);
+        if let Some(known) = &known {
+            subscription.filter.clone_from(&known.subscription.filter);
+        }
         let subscription = Arc::new(subscription);
-        match self
-            .variants
-            .iter_mut()
-            .find(|known| known.subscription.filter == subscription.filter)
-        {
+        self.by_connection.insert(connection, subscription.clone());
+        match known {
             Some(variant) => {
                 variant.subscription = subscription;
                 variant.connections.insert(connection);
@@ -69,6 +73,7 @@ impl Subscribers {
 
     pub(super) fn remove(&mut self, connection: u64, version: i64) {
         self.versions.remove(&(version, connection));
+        self.by_connection.remove(&connection);
         self.variants.retain_mut(|variant| {
             variant.connections.remove(&connection);
             !variant.connections.is_empty()
@@ -77,13 +82,7 @@ impl Subscribers {
 
     /// Returns the subscription of the consumer on a connection.
     pub(crate) fn on(&self, connection: u64) -> Option<&Arc<Subscription>> {
-        Some(
-            &self
-                .variants
-                .iter()
-                .find(|variant| variant.connections.contains(&connection))?
-                .subscription,
-        )
+        self.by_connection.get(&connection)
     }
 
     /// Returns the subscription with the highest version, for tools that expect one per group.

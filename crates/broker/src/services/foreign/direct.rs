@@ -32,9 +32,9 @@ pub(super) struct Retry<'a> {
     pub(super) record: &'a Bytes,
 }
 
-/// The latest request for one retry queue.
+/// The latest request for one message.
 struct Request {
-    physical: u64,
+    sent: Monotonic,
     connection: u64,
     ended: Stop,
     /// Whether the listener succeeded, once it has responded.
@@ -44,8 +44,8 @@ struct Request {
 pub(crate) struct DirectDeliveries {
     tasks: Tasks,
     access: Option<Arc<Access>>,
-    /// Keyed by group and queue ID.
-    requests: Mutex<BTreeMap<(String, u32), Arc<Request>>>,
+    /// Keyed by group and log offset.
+    requests: Mutex<BTreeMap<(String, u64), Arc<Request>>>,
 }
 
 impl DirectDeliveries {
@@ -78,10 +78,11 @@ impl DirectDeliveries {
     /// Returns the message's pending or completed request, or else sends a new one.
     fn start(&self, service: &SendBacks, retry: &Retry<'_>) -> Option<Arc<Request>> {
         let mut candidates = self.candidates(service, retry);
-        let key = (retry.group.to_owned(), retry.view.queue_id);
-        let physical = retry.view.physical_offset.0;
+        let key = (retry.group.to_owned(), retry.view.physical_offset.0);
+        let now = service.clock.monotonic();
         let mut requests = self.requests.lock();
-        if let Some(earlier) = requests.get(&key).filter(|earlier| earlier.physical == physical) {
+        requests.retain(|_, request| now.since(request.sent) < TIMEOUT);
+        if let Some(earlier) = requests.get(&key) {
             // The consumer on a half-open connection leaves the group when its heartbeats expire.
             let is_member =
                 candidates.iter().any(|(_, connection)| connection.id() == earlier.connection);
@@ -106,7 +107,7 @@ impl DirectDeliveries {
         let command = RemotingCommand::request(RequestCode::CONSUME_MESSAGE_DIRECTLY, &header)
             .with_body(retry.record.clone());
         let request = Arc::new(Request {
-            physical,
+            sent: now,
             connection: connection.id(),
             ended: Stop::new(),
             is_consumed: Mutex::default(),

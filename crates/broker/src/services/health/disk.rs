@@ -54,6 +54,12 @@ impl Speed {
         }
     }
 
+    /// Discards the slow samples, because the load explains them.
+    pub(super) fn forget(&mut self) {
+        self.mean = Duration::ZERO;
+        self.slow_samples = 0;
+    }
+
     /// Returns the mean fsync time if the disk is slow.
     pub(super) fn slow_mean(&self) -> Option<Duration> {
         (self.slow_samples >= SLOW_SAMPLES).then_some(self.mean)

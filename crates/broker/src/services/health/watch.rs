@@ -24,6 +24,9 @@ pub(super) const UNREGISTERED_SAMPLES: u32 = 10;
 /// The time for which a member declines the leadership after clients could not reach it.
 const BLOCKED_TIME: Duration = Duration::from_secs(600);
 
+/// The bytes per sample from which long fsyncs are normal with ASYNC_FLUSH.
+const BULK_LEN: u64 = 4 << 20;
+
 /// The samples of one open store, across its roles.
 #[derive(Default)]
 pub(crate) struct Health(pub(super) Mutex<Samples>);
@@ -32,6 +35,7 @@ pub(crate) struct Health(pub(super) Mutex<Samples>);
 pub(super) struct Samples {
     stored: Progress,
     dispatched: Progress,
+    flushed: u64,
     pub(super) speed: Speed,
     /// The number of consecutive samples without a registration, by name server.
     pub(super) unregistered: BTreeMap<String, u32>,
@@ -101,10 +105,12 @@ impl Health {
         samples
             .dispatched
             .sample(dispatched, must_advance && dispatched < store.visible().reached());
-        // With ASYNC_FLUSH, no request waits for an fsync, and a busy broker has long ones.
-        if registrar.config().store.flush == FlushMode::Sync {
-            let fsyncs = &store.timings().flush;
-            samples.speed.sample(fsyncs.counts().iter().sum(), fsyncs.sum());
+        let fsyncs = &store.timings().flush;
+        samples.speed.sample(fsyncs.counts().iter().sum(), fsyncs.sum());
+        let flushed = store.flushed().reached();
+        let len = flushed.saturating_sub(std::mem::replace(&mut samples.flushed, flushed));
+        if len > BULK_LEN && registrar.config().store.flush != FlushMode::Sync {
+            samples.speed.forget();
         }
         let earlier = std::mem::take(&mut samples.unregistered);
         for server in registrar.servers.current() {
