@@ -77,8 +77,6 @@ async fn starting_offset(
     let starts_at_time =
         start == Some(ConsumeFromWhere::Timestamp) && !message::topic::is_retry(topic);
     let is_exact = starts_at_time || header.set_zero_if_not_found == Some(false);
-    // An established group must read all of a queue that was added since.
-    let skippable = if starts_at_time && skippable > 0 { u64::MAX } else { skippable };
     if is_exact && skippable == u64::MAX {
         return Ok(None);
     }

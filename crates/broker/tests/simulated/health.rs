@@ -205,19 +205,25 @@ fn a_replica_that_is_no_member_is_not_routed() {
 #[test]
 fn a_group_with_full_disks_elects_a_leader_after_a_restart() {
     run(6112, async |on| {
-        (0..3).for_each(|at| full_disk::capacity(&on.control, &on.node(at), 256 << 20));
-        start(&on, (0..3).map(|at| on.member(at, 3))).await;
+        // As in production, the reserve must exceed the 1 MiB that the log allocates at startup.
+        let member = |at| {
+            let mut config = on.member(at, 3);
+            config.store.segment_size = 4 << 20;
+            config
+        };
+        (0..3).for_each(|at| full_disk::capacity(&on.control, &on.node(at), 1 << 30));
+        start(&on, (0..3).map(member)).await;
         assert_eq!(on.send(0).await, ResponseCode::SUCCESS);
         let before = on.status(0).await.epoch;
         // The second round takes the space that the running members have released.
         for _ in 0..2 {
-            (0..3).for_each(|at| full_disk::tighten(&on.control, &on.node(at), 256 << 20, 100));
+            (0..3).for_each(|at| full_disk::tighten(&on.control, &on.node(at), 1 << 30, 100));
             on.sleep(5).await;
         }
         for at in 0..3 {
             on.control.kill(&on.node(at));
-            full_disk::tighten(&on.control, &on.node(at), 256 << 20, 100);
-            on.start(at, on.member(at, 3));
+            full_disk::tighten(&on.control, &on.node(at), 1 << 30, 100);
+            on.start(at, member(at));
         }
         on.sleep(30).await;
         let statuses = [on.status(0).await, on.status(1).await, on.status(2).await];
