@@ -77,10 +77,10 @@ func failover(topic string) {
 		var sends sync.WaitGroup
 		for i := 0; !over.Load(); i++ {
 			sends.Add(1)
-			go func() {
+			go func(i int) {
 				defer sends.Done()
 				send(fmt.Sprintf("go-%d", i), fmt.Sprint(i%100))
-			}()
+			}(i)
 			time.Sleep(interval)
 		}
 		sends.Wait()
