@@ -128,6 +128,7 @@ impl Replica {
         let ends = queues.iter().map(|queue| (queue.topic(), queue.known_end().0));
         let mut statistics = self.statistics.lock();
         statistics.count_stored(ends, self.clock.monotonic());
+        statistics.count_dead_letters(self.is_leader());
         statistics
     }
 }

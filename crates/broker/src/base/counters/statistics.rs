@@ -131,6 +131,9 @@ pub(crate) struct Totals {
 pub(crate) struct Statistics {
     /// For each topic, the sum of its queue ends at startup and the messages stored since then.
     stored: BTreeMap<String, (u64, Counter)>,
+    /// For each dead letter topic, the messages counted so far, and those stored as the leader.
+    dead_letters: BTreeMap<String, (u64, u64)>,
+    was_leader: bool,
     /// The delivered messages, by group and topic.
     delivered: BTreeMap<String, BTreeMap<String, Delivered>>,
     /// The messages sent back for retry, by group and topic.
@@ -160,6 +163,8 @@ impl Statistics {
     pub(crate) fn new<'a>(queues: impl Iterator<Item = (&'a str, u64)>, at: Monotonic) -> Self {
         let sums = sums(queues).into_iter();
         Self {
+            dead_letters: BTreeMap::new(),
+            was_leader: false,
             stored: sums.map(|(topic, sum)| (topic.to_owned(), (sum, Counter::new(at)))).collect(),
             delivered: BTreeMap::new(),
             sent_back: BTreeMap::new(),
@@ -201,6 +206,24 @@ impl Statistics {
         self.stored.retain(|topic, _| sums.contains_key(topic.as_str()));
         self.stored_total.add(more, more);
         self.counted = at;
+    }
+
+    /// Counts the new dead letters unless they were only replicated, so that a sum over the replicas is
+    /// correct. Both leaders count those of the interval with a role change.
+    pub(crate) fn count_dead_letters(&mut self, is_leader: bool) {
+        let has_led = std::mem::replace(&mut self.was_leader, is_leader) || is_leader;
+        self.dead_letters.retain(|topic, _| self.stored.contains_key(topic));
+        for (topic, (_, count)) in
+            self.stored.iter().filter(|(topic, _)| message::topic::is_dead_letter(topic))
+        {
+            let (counted, own) = self.dead_letters.entry(topic.clone()).or_default();
+            let new = count.sum().saturating_sub(std::mem::replace(counted, count.sum()));
+            *own += if has_led { new } else { 0 };
+        }
+    }
+
+    pub(crate) fn own_dead_letters(&self, topic: &str) -> u64 {
+        self.dead_letters.get(topic).map_or(0, |(_, own)| *own)
     }
 
     /// Counts messages delivered to a group.
@@ -386,5 +409,17 @@ mod tests {
         statistics.count_stored(std::iter::empty(), at(10));
         statistics.count_stored([("T", 2)].into_iter(), at(20));
         assert_eq!(statistics.totals().stored, 2);
+    }
+
+    #[test]
+    fn replicated_dead_letters_are_not_counted() {
+        let mut statistics = Statistics::new([("T", 5)].into_iter(), at(0));
+        for (end, is_leader, expected) in
+            [(5, false, 0), (7, true, 2), (8, false, 3), (9, false, 3)]
+        {
+            statistics.count_stored([("%DLQ%g", end)].into_iter(), at(end));
+            statistics.count_dead_letters(is_leader);
+            assert_eq!(statistics.own_dead_letters("%DLQ%g"), expected);
+        }
     }
 }

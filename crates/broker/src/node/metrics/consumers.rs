@@ -42,7 +42,7 @@ async fn group_metrics(
     let labels = [cluster, kind, id, ("consumer_group", group)];
     page.put("rocketmq_consumer_connections", &labels, members as f64);
     // A follower exports the counter too, because `increase` ignores the first value of a series.
-    let dead_letters = cx.statistics.lock().stored_of(&topic::dead_letter(group));
+    let dead_letters = cx.statistics.lock().own_dead_letters(&topic::dead_letter(group));
     page.put("rocketmq_send_to_dlq_messages_total", &labels, dead_letters as f64);
     for topic in topics {
         let Some(config) = consumed(cx, group, &topic) else { continue };
