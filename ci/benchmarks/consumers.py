@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from datetime import datetime
 from pathlib import Path
 
 from .production import log_bytes
@@ -227,14 +228,16 @@ def startup(run: Run) -> None:
         for kind in kinds[:: -1 if number % 2 else 1]:
             os.sync()
             server = Server(kind, run.scratch / f"restarted-{kinds.index(kind)}", "ASYNC", run.version)
-            times[kind] = time.time() * 1000 - server.started_ms
             try:
+                server.wait_until_writable()
+                # The wait for the port polls too rarely to time a restart.
+                ready = [line for line in server.log.read_text().splitlines() if "broker started" in line][-1]
+                times[kind] = datetime.fromisoformat(ready.split()[0]).timestamp() * 1000 - server.started_ms
                 if not number:
-                    server.wait_until_writable()
                     fill(server, "stored", run.size["read"] // 5)
                     delayed = [hotfire(), "produce", "-n", server.namesrv, "-t", "stored", "--delay", "2d"]
                     subprocess.run(delayed, input=b"later\n" * run.size["delay"], capture_output=True, check=True)
             finally:
                 server.stop()
         if number:
-            run.add("restart until the port is open, ms: hotfire / baseline", times["hotfire"], times[BASELINE])
+            run.add("restart, ms: hotfire / baseline", times["hotfire"], times[BASELINE])
