@@ -16,6 +16,7 @@ use runtime::sync::Wait;
 use runtime::{Boxed, Monotonic, Stream};
 
 use crate::budget::Share;
+use crate::own_address::{self, OwnAddress};
 use crate::routes;
 use crate::session::Session;
 use crate::shared::Shared;
@@ -65,6 +66,7 @@ struct Connection {
     connect_at: Monotonic,
     backoff: Duration,
     lookups: FuturesUnordered<Boxed<'static, RemotingCommand>>,
+    own_address: OwnAddress,
     retained: Share,
     /// The reservation and the deadline of a large, incomplete request.
     large_frame: Option<(Share, Monotonic)>,
@@ -92,6 +94,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, index: usize, stream: Stream) {
         connect_at: now,
         backoff: BACKOFF_MIN,
         lookups: FuturesUnordered::new(),
+        own_address: OwnAddress::default(),
         retained: shared.retained.take(0),
         large_frame: None,
         active_at: now,
@@ -160,6 +163,14 @@ impl Connection {
     }
 
     fn read_broker(&mut self, context: &mut Context<'_>, now: Monotonic) -> bool {
+        if self.session.uses_store_host() {
+            let local = self.client.stream.local_addr().ip();
+            let start = || own_address::look_up(self.shared.clone(), self.index, local);
+            let Poll::Ready(address) = self.own_address.poll(context, now, start) else {
+                return false;
+            };
+            self.session.set_store_host(address);
+        }
         let Upstream::Open { socket, .. } = &mut self.upstream else { return false };
         let session = &mut self.session;
         if session.to_client.len() >= BACKLOG_LEN_MAX {

@@ -17,6 +17,7 @@ mod error;
 mod frames;
 mod leader;
 mod metrics;
+mod own_address;
 mod port;
 mod routes;
 mod scan;

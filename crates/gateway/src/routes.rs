@@ -17,7 +17,7 @@ use crate::session::FORWARD_TIMEOUT;
 use crate::shared::Shared;
 
 #[derive(Debug, thiserror::Error)]
-enum RouteError {
+pub(crate) enum RouteError {
     #[error("no name server has responded")]
     NoNameServer,
     #[error("the broker {0} has no port; list all broker names in --brokers")]
@@ -99,7 +99,8 @@ async fn query(shared: &Shared, request: &RemotingCommand) -> Result<RemotingCom
     rejection.ok_or(RouteError::NoNameServer)
 }
 
-async fn advertised(shared: &Shared, local: IpAddr) -> Result<PortRange, RouteError> {
+/// Returns the advertised ports for a client that has connected to `local`.
+pub(crate) async fn advertised(shared: &Shared, local: IpAddr) -> Result<PortRange, RouteError> {
     let count = shared.ports.len();
     match &shared.config.advertise {
         Advertise::Local => Ok(SocketAddr::new(local, shared.local_addr.port()).into()),

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
+use std::net::SocketAddrV4;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -13,6 +14,7 @@ use super::callbacks::Callbacks;
 use super::policy;
 use super::registrations::Registrations;
 use super::request::{FORWARD_TIMEOUT, Request};
+use super::store_host;
 use crate::frames::InvalidFrame;
 use crate::scan::{Head, decode};
 
@@ -88,6 +90,9 @@ pub(crate) struct Session {
     callbacks: Callbacks,
     is_stopping: bool,
     has_ended_java_pull: bool,
+    /// True if the client addresses send-backs to the store host, or `None` before its first pull.
+    uses_store_host: Option<bool>,
+    store_host: Option<SocketAddrV4>,
 }
 
 impl Session {
@@ -113,6 +118,9 @@ impl Session {
         } else if policy::is_unsupported(head.code) {
             self.respond(head, ResponseCode::REQUEST_CODE_NOT_SUPPORTED, GATEWAY_REJECTION);
         } else {
+            if head.code == RequestCode::PULL_MESSAGE && self.uses_store_host.is_none() {
+                self.uses_store_host = decode(frame).as_ref().map(store_host::is_used_by);
+            }
             self.sequence += 1;
             let request = Request {
                 head,
@@ -153,7 +161,7 @@ impl Session {
                 }
             }
             Link::Up | Link::Draining(_) => {
-                self.to_client.extend_from_slice(frame);
+                self.relay_response(head, frame);
                 let freed = match head.is_continued() {
                     // The client would append a repeated response to the parts that it has.
                     true => self.pending.get_mut(&head.opaque).map(Request::discard_frame),
@@ -269,6 +277,28 @@ impl Session {
     /// Returns the memory of the retained and unwritten requests, in bytes.
     pub(crate) fn retained_len(&self) -> usize {
         self.requests_len + self.registrations.retained_len() + self.to_broker.len()
+    }
+
+    /// Returns true if the caller must set the store host before it reports further broker frames.
+    pub(crate) fn uses_store_host(&self) -> bool {
+        self.uses_store_host == Some(true)
+    }
+
+    /// Sets the store host of pulled records. `None` keeps the address of the broker.
+    pub(crate) fn set_store_host(&mut self, host: Option<SocketAddrV4>) {
+        self.store_host = host;
+    }
+
+    fn relay_response(&mut self, head: Head, frame: &[u8]) {
+        if let Some(host) = self.store_host
+            && let Some(request) = self.pending.get(&head.opaque)
+            && request.head.code == RequestCode::PULL_MESSAGE
+            && let Some(replaced) = store_host::replace(frame, host)
+        {
+            replaced.encode(&mut self.to_client);
+        } else {
+            self.to_client.extend_from_slice(frame);
+        }
     }
 
     fn forward(&mut self, mut request: Request, frame: &[u8]) {

@@ -5,6 +5,7 @@ mod machine;
 mod policy;
 mod registrations;
 mod request;
+mod store_host;
 #[cfg(test)]
 mod tests;
 

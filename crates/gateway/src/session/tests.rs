@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use bytes::BytesMut;
+use message::record::{Fields, body_crc};
+use message::{PhysicalOffset, QueueOffset, SysFlag};
 use protocol::frame::next_frame;
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
 use runtime::Monotonic;
 
 use super::machine::Session;
@@ -335,4 +337,67 @@ fn a_repeated_pull_keeps_its_deadline_and_gets_one_response() {
     harness.broker_sends(&success(1));
     harness.assert_received(&[(1, ResponseCode::PULL_NOT_FOUND.0)]);
     assert_eq!(harness.session.retained_len(), 0);
+}
+
+const BROKER: &str = "10.0.0.1:10911";
+const GATEWAY: &str = "10.0.0.9:9880";
+
+fn record(store_host: &str, has_checksum: bool) -> Vec<u8> {
+    let fields = Fields {
+        queue_id: 1,
+        flag: 2,
+        queue_offset: QueueOffset(3),
+        physical_offset: PhysicalOffset(4),
+        sys_flag: SysFlag(1),
+        born_timestamp: 5,
+        born_host: "10.0.0.6:7".parse().unwrap(),
+        store_timestamp: 8,
+        store_host: store_host.parse().unwrap(),
+        reconsume_times: 9,
+        prepared_transaction_offset: PhysicalOffset(10),
+        body_crc: body_crc(b"body"),
+        body: b"body",
+        topic: "Orders",
+        properties: &[b"TAGS\x01paid\x02".as_slice()],
+    };
+    match has_checksum {
+        true => fields.with_checksummed_parts(|parts| parts.concat()),
+        false => fields.with_parts(|parts| parts.concat()),
+    }
+}
+
+#[test]
+fn a_repeated_pull_gets_the_new_store_host_and_matching_checksums() {
+    let mut harness = Harness::with_pending(&[pull(1)]);
+    harness.session.set_store_host(GATEWAY.parse().ok());
+    harness.reconnect();
+    let stored = [record(BROKER, true), record("[fd00::1]:10911", true), record(BROKER, false)];
+    let expected = [record(GATEWAY, true), record(GATEWAY, true), record(GATEWAY, false)];
+    harness.broker_sends(&success(1).with_body(stored.concat()));
+    assert_eq!(harness.assert_received(&[(1, OK)])[0].body, expected.concat());
+}
+
+#[test]
+fn malformed_records_and_other_responses_keep_their_store_host() {
+    let stored = record(BROKER, true);
+    for (command, body) in [
+        (pull(1), stored[..stored.len() - 1].to_vec()),
+        (request(1, RequestCode::VIEW_MESSAGE_BY_ID), stored.clone()),
+    ] {
+        let mut harness = Harness::with_pending(&[command]);
+        harness.session.set_store_host(GATEWAY.parse().ok());
+        let response = success(1).with_body(body);
+        harness.broker_sends(&response);
+        assert_eq!(harness.session.to_client, encode(&response));
+    }
+}
+
+#[test]
+fn only_old_cpp_clients_use_the_store_host() {
+    for (language, version, expected) in
+        [(Language::CPP, 63, true), (Language::CPP, 333, false), (Language::JAVA, 63, false)]
+    {
+        let harness = Harness::with_pending(&[RemotingCommand { language, version, ..pull(1) }]);
+        assert_eq!(harness.session.uses_store_host(), expected, "{language:?} {version}");
+    }
 }

@@ -5,6 +5,9 @@ use std::net::TcpStream;
 use std::process::Stdio;
 use std::time::Duration;
 
+use protocol::{Language, RemotingCommand, RequestCode};
+
+use super::limits::call;
 use super::{Standalone, error_of, hotfire, run};
 
 fn word_after(banner: &str, label: &str) -> String {
@@ -82,6 +85,39 @@ fn a_standalone_gateway_reads_its_address_after_startup() {
     std::fs::write(&file, format!("\u{feff}{}\r\n", server.namesrv)).unwrap();
     server.produce("demo", "first\n");
     assert_eq!(server.consume("demo", 1), ["first"]);
+}
+
+#[test]
+fn an_old_cpp_client_gets_the_advertised_address_as_the_store_host() {
+    let data = tempfile::tempdir().unwrap();
+    let server =
+        Standalone::start(data.path(), &["--gateway=127.0.0.1:0", "--advertise=localhost:19880"]);
+    server.text("topic create demo --queues 1");
+    server.produce("demo", "first\n");
+    let store_host = |language: Language| {
+        let mut pull = RemotingCommand::request_without_header(RequestCode::PULL_MESSAGE);
+        pull.language = language;
+        pull.version = 63;
+        for name in ["queueId", "queueOffset", "commitOffset", "subVersion"] {
+            pull.ext_fields.insert(name, "0");
+        }
+        for (name, value) in [
+            ("consumerGroup", "billing"),
+            ("topic", "demo"),
+            ("subscription", "*"),
+            ("maxMsgNums", "1"),
+            ("sysFlag", "6"),
+            ("suspendTimeoutMillis", "15000"),
+        ] {
+            pull.ext_fields.insert(name, value);
+        }
+        let mut stream = TcpStream::connect(word_after(&server.printed, "  gateway ")).unwrap();
+        let response = call(&mut stream, &pull);
+        assert_eq!(response.code, 0, "{response:?}");
+        message::record::decode_all(response.body).unwrap().remove(0).store_host.to_string()
+    };
+    assert_eq!(store_host(Language::CPP), "127.0.0.1:19880");
+    assert_eq!(store_host(Language::JAVA), word_after(&server.printed, "  broker "));
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn request(
         .with_body(body.into())
 }
 
-fn call(stream: &mut TcpStream, request: &RemotingCommand) -> RemotingCommand {
+pub(crate) fn call(stream: &mut TcpStream, request: &RemotingCommand) -> RemotingCommand {
     let mut bytes = BytesMut::new();
     request.encode(&mut bytes);
     stream.write_all(&bytes).unwrap();
