@@ -41,11 +41,15 @@ impl fmt::Display for Loss {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         let number = |count: &Option<u64>| count.map_or("an unknown number of".to_owned(), grouped);
         match self {
+            Self::Messages(Some(1)) => {
+                to.write_str("delete 1 stored message and all delayed and uncommitted messages")
+            }
             Self::Messages(count) => write!(
                 to,
                 "delete {} stored messages and all delayed and uncommitted messages",
                 number(count)
             ),
+            Self::Retention(Some(1)) => to.write_str("delete 1 unconsumed or tiered message"),
             Self::Retention(count) => {
                 write!(to, "delete {} unconsumed or tiered messages", number(count))
             }

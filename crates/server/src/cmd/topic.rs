@@ -373,7 +373,9 @@ async fn report_saved(
     object["broker"] = json!(target.name);
     object["result"] = json!(verb);
     object["warning"] = json!(removal.map(|loss| planning::describe(step, loss)));
-    let mut line = format!("{verb} {name} on {}: {} queues", target.name, queues(config));
+    let count = queues(config);
+    let noun = if count == "1" { "queue" } else { "queues" };
+    let mut line = format!("{verb} {name} on {}: {count} {noun}", target.name);
     let permission = format_permission(config.perm);
     if permission != "rw" {
         line += &format!("; permission {permission}");

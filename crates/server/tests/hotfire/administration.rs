@@ -309,3 +309,12 @@ fn dry_runs_show_values_and_losses_and_change_nothing() {
     }
     assert_eq!(state(), before);
 }
+
+#[test]
+fn a_count_of_one_has_a_singular_noun() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    assert!(server.text("topic create T --queues 1").ends_with(": 1 queue\n"));
+    server.text("produce -t T a");
+    assert!(server.text("topic purge T --dry-run").contains("delete 1 stored message and"));
+}
