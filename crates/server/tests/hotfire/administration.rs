@@ -66,7 +66,12 @@ fn offsets_are_reset_to_now_or_in_one_queue() {
         ("--queue 1 --to now", [3, 2]),
         ("--queue 0 --offset 2", [2, 2]),
     ] {
-        server.text(&format!("group reset g -t T {options}"));
+        let output = server.command(&format!("group reset g -t T {options}"), "");
+        assert!(text_of(&output).contains("COMMITTED"), "{options}");
+        assert_eq!(
+            error_of(&output).contains("nothing was changed"),
+            options.contains("--dry-run")
+        );
         assert_eq!(committed(), json!(expected), "{options}");
     }
     server.assert_fails("group reset g -t T --queue 0 --offset 4", "from 0 to 3");

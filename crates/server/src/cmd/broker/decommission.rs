@@ -88,6 +88,7 @@ async fn decommission(session: &AdminSession, args: &DecommissionArgs) -> Result
     }
     admin.check_decommission(name, &options).await.map_err(failed)?;
     if args.dry_run {
+        output::status(&format!("dry run: {name} meets the preconditions; nothing was changed"));
         return Ok(());
     }
     confirm(

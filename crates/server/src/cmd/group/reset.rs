@@ -89,7 +89,9 @@ pub(super) async fn run(session: &AdminSession, args: &GroupResetArgs) -> Result
         false => plan(&moves, &ranges),
     };
     if args.dry_run {
-        return Ok(text);
+        output::write(text.as_bytes())?;
+        output::status("dry run: nothing was changed");
+        return Ok(String::new());
     }
     let (mut is_reset, mut has_members) = (false, false);
     for master in masters {
