@@ -123,8 +123,11 @@ fn stored_messages_are_selected_by_count_condition_queue_and_offset() {
         assert_eq!(printed.lines().collect::<Vec<_>>().join(" "), expected, "{options}");
     }
     server.assert_fails("consume -t T --queue 1 --offset 103", "from 0 to 102");
-    server.assert_fails("consume -t T --sql amount>", "invalid SQL92");
-    server.assert_fails("consume -t T --sql amount> --group g", "invalid SQL92");
+    for line in ["consume -t T --sql amount>", "consume -t T --sql amount> --group g"] {
+        let output = server.command(line, "");
+        assert_eq!(output.status.code(), Some(2), "{line}");
+        assert!(error_of(&output).contains("invalid SQL92"), "{line}");
+    }
     server.assert_fails("consume -t Typo --until-end", "Typo does not exist");
     assert!(error_of(&server.command("consume -t T --queue 9", "")).contains("no queue 9"));
 }

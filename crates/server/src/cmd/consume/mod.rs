@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use hotfire_client::ClientError;
 use message::QueueOffset;
+use protocol::ResponseCode;
 use runtime::sync::{Either, race};
 use text::Position;
 
@@ -74,8 +75,15 @@ async fn prepare(tool: &Tool, args: &mut ConsumeArgs) -> Result<(), Failure> {
         let group = args.group.as_deref().unwrap_or(source::GROUP);
         let checked = tool.client.check_subscription(group, &args.subscription()).await;
         checked.map_err(|error| {
-            tool.failed("failed to apply the SQL92 filter", &error)
-                .or_remedy("check the condition, and that enablePropertyFilter is true")
+            let failure = tool.failed("failed to apply the SQL92 filter", &error);
+            match error {
+                ClientError::Refused { code: ResponseCode::SUBSCRIPTION_PARSE_FAILED, .. } => {
+                    failure.remedy("correct the condition of --sql").usage_error()
+                }
+                _ => {
+                    failure.or_remedy("check the condition, and that enablePropertyFilter is true")
+                }
+            }
         })?;
     }
     Ok(())
