@@ -143,8 +143,15 @@ pub(crate) fn change(
     };
     let mut next = config.clone();
     let taken = (setting.set)(&mut next, value.trim());
+    let size_max = config.store.message_size_max as usize;
+    if name == "maxMessageSize" && next.body_size_max > size_max {
+        return Err(format!(
+            "{name} cannot be raised above {size_max} at runtime; set it in the configuration \
+             file and restart"
+        ));
+    }
     let is_valid = next.permission <= 7
-        && (1..=config.store.message_size_max as usize).contains(&next.body_size_max)
+        && (1..=size_max).contains(&next.body_size_max)
         && next.transaction_check_interval_ms > 0
         && (name != "diskMaxUsedSpaceRatio"
             || (1..=100).contains(&next.store.retention.disk_used_max_percent))
@@ -194,6 +201,7 @@ mod tests {
             ("brokerPermission", "9", "invalid value"),
             ("longPollingEnable", "yes", "invalid value"),
             ("maxMessageSize", "0", "invalid value"),
+            ("maxMessageSize", "8388608", "restart"),
             ("fileReservedTime", "0", "invalid value"),
             ("fileReservedTime", "18446744073709551615", "invalid value"),
             ("diskMaxUsedSpaceRatio", "101", "invalid value"),
