@@ -13,7 +13,8 @@ pub(crate) fn confirm(what: &str, yes: bool) -> Result<(), Failure> {
     }
     if !std::io::stdin().is_terminal() {
         return Err(Failure::new("nothing was changed")
-            .because(format!("this would {what}, and standard input is not a terminal"))
+            .because("a confirmation is required, but standard input is not a terminal")
+            .because(format!("this would {what}"))
             .remedy("pass --yes to confirm"));
     }
     output::status(&format!("This will {what}. Continue? [y/N]"));

@@ -323,3 +323,11 @@ fn a_count_of_one_has_a_singular_noun() {
     server.text("produce -t T a");
     assert!(server.text("topic purge T --dry-run").contains("delete 1 stored message and"));
 }
+
+#[test]
+fn a_missing_terminal_and_the_unconfirmed_effect_are_separate_causes() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    server.text("topic create T");
+    server.assert_fails("topic delete T", "not a terminal\ncause: this would delete topic T");
+}
