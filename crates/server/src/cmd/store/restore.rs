@@ -160,9 +160,12 @@ fn render(args: &StoreRestoreArgs, data: &Path, restored: &Restored, elapsed: Du
             grouped(restored.missing_objects)
         ));
     }
-    lines.push(
-        "next: start the broker, and restart the consumers, because later offsets are reused"
-            .into(),
-    );
+    let next = match args.take_over {
+        true => "start the broker, and restart the consumers, because later offsets are reused",
+        false => {
+            "start this drill only with its own name server, because it has the same broker name"
+        }
+    };
+    lines.push(format!("next: {next}"));
     lines.join("\n") + "\n"
 }
