@@ -182,7 +182,7 @@ fn settings_table(settings: &BTreeMap<String, BrokerSettings>) -> String {
     let headings = [
         "BROKER",
         "ENABLED",
-        "BROADCAST",
+        "ALLOWS BROADCAST",
         "ORDERED",
         "MAX RETRIES",
         "RETRY POLICY",
