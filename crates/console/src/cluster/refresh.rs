@@ -156,7 +156,7 @@ fn merge_groups(warnings: Vec<Text>, parts: Parts<BrokerGroups>) -> Groups {
     }
     let list = all.into_iter().map(|(name, group)| Group {
         name: name.to_owned(),
-        is_system: Group::is_system_name(name),
+        is_system: Group::is_system_name(name) || message::group::BROWSING.contains(&name),
         ..group
     });
     Groups { warnings, list: list.collect(), parts }
