@@ -153,6 +153,11 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<(), Failure> {
     let mut secured = None;
     if broker.acl_file.is_some() || broker.cluster_secret.is_some() {
         findings.push(cluster_traffic(&broker));
+        config::tls::TlsSources::for_server(&settings)?.read().map_err(|error| {
+            Failure::from(error).remedy(
+                "run `hotfire doctor` in the broker's working directory, or correct the setting",
+            )
+        })?;
         let tls = tls::start(&runtime, &settings, &args.config)?;
         secured = Some(tls::over(&tls, runtime.clone(), &[]));
     }

@@ -261,8 +261,12 @@ impl<'a> TlsSources<'a> {
         if path.is_empty() {
             return Ok(None);
         }
-        let bytes = std::fs::read(&path)
-            .map_err(|error| self.refuse(key, &format!("failed to read {path}: {error}")))?;
+        let bytes = std::fs::read(&path).map_err(|error| {
+            let is_relative = std::path::Path::new(&path).is_relative();
+            let note =
+                if is_relative { "; the path is relative to the working directory" } else { "" };
+            self.refuse(key, &format!("failed to read {path}: {error}{note}"))
+        })?;
         // A byte-order mark selects the encoding. Lossy decoding is safe, because PEM files contain
         // non-ASCII characters only in comments.
         let (text, _, _) = encoding_rs::UTF_8.decode(&bytes);
@@ -340,6 +344,7 @@ mod tests {
     fn incomplete_settings_are_rejected_with_the_key_name() {
         for (set, expected) in [
             ("tls.server.certPath=/nowhere/server.pem", "certPath: failed to read /nowhere"),
+            ("tls.server.certPath=missing.pem", "relative to the working directory"),
             ("tls.server.authClient=true", "tls.server.trustCertPath"),
             ("tls.client.verifyHostname=true", "requires tls.client.authServer"),
         ] {
