@@ -78,6 +78,7 @@ impl Producer {
     /// After a retriable failure, the message is retried on another broker if possible, up to
     /// [`ProducerConfig::retries_max`] times. All attempts share [`ProducerConfig::send_timeout`].
     /// If a quota rejects the message, the retry follows the delay that the broker suggests.
+    /// The retries end once access control has denied the message on every broker.
     ///
     /// # Errors
     /// Returns [`SendError::Rejected`] if the message is definitely not stored, and
@@ -218,7 +219,7 @@ impl Producer {
                 AttemptResult::Failed(attempt) => {
                     let again = is_retriable(&attempt.outcome);
                     attempts.push(attempt);
-                    if !again {
+                    if !again || route.publish.iter().all(|queue| has_denied(queue, &attempts)) {
                         break;
                     }
                 }
@@ -311,6 +312,19 @@ fn is_retriable(outcome: &AttemptOutcome) -> bool {
         AttemptOutcome::Answered { code, .. } => is_retriable_code(*code),
         AttemptOutcome::NotSent { .. } | AttemptOutcome::Unknown { .. } => true,
     }
+}
+
+/// Returns true if the ACL of the broker of `queue` has denied an attempt. Another broker may have
+/// different accounts, but the write names (`NAME#N`) of one broker share them.
+fn has_denied(queue: &MessageQueue, attempts: &[Attempt]) -> bool {
+    let broker = queue.broker_name.split('#').next();
+    attempts.iter().any(|attempt| match &attempt.outcome {
+        AttemptOutcome::Answered { code, remark: Some(remark) } => {
+            ClientError::is_denial(*code, remark)
+                && attempt.queue.broker_name.split('#').next() == broker
+        }
+        _ => false,
+    })
 }
 
 /// Combines failed attempts into one error. If any attempt's outcome is unknown, the result is

@@ -5,7 +5,7 @@ use std::time::Duration;
 use message::{Message, MessageQueue, java_hash};
 use runtime::Monotonic;
 
-use super::{Payload, Producer, SendResult, combine_failures, is_retriable, target};
+use super::{Payload, Producer, SendResult, combine_failures, has_denied, is_retriable, target};
 use crate::attempt::AttemptOutcome;
 use crate::error::SendError;
 use crate::producer::sender::AttemptResult;
@@ -85,7 +85,7 @@ impl Producer {
                         || matches!(attempt.outcome, AttemptOutcome::Unknown { .. });
                     attempts.push(attempt);
                     let next = clock.monotonic() + SAME_QUEUE_BACKOFF;
-                    if is_over || next >= deadline {
+                    if is_over || has_denied(queue, &attempts) || next >= deadline {
                         break;
                     }
                     clock.sleep_until(next).await;

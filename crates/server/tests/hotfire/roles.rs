@@ -344,3 +344,12 @@ fn only_a_decommission_with_a_backlog_needs_an_administrator() {
         client.shutdown().await;
     });
 }
+
+#[test]
+fn a_denied_send_is_attempted_once() {
+    let fixture = Fixture::start();
+    for task in ["produce -t payroll body", "produce -t payroll --queue 0 body"] {
+        let error = fixture.perform("team-app", task).unwrap_err();
+        assert!(error.contains("[ACL]") && !error.contains("attempts)"), "{task}: {error}");
+    }
+}
