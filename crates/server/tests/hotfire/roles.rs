@@ -353,3 +353,9 @@ fn a_denied_send_is_attempted_once() {
         assert!(error.contains("[ACL]") && !error.contains("attempts)"), "{task}: {error}");
     }
 }
+
+#[test]
+fn a_denied_read_suggests_granting_sub() {
+    let error = Fixture::start().perform("team-app", "consume -t payroll --last 1").unwrap_err();
+    assert!(error.contains("--allow 'Topic:payroll=Sub'"), "{error}");
+}

@@ -52,7 +52,7 @@ impl Source {
 
     /// Returns the offsets of the queue's stored messages.
     pub(super) async fn range(&self, queue: &MessageQueue) -> Result<Range<u64>, ClientError> {
-        Ok(self.consumer.min_offset(queue).await?.0..self.consumer.max_offset(queue).await?.0)
+        Ok(self.resolve(queue, Position::First).await?.0..self.consumer.max_offset(queue).await?.0)
     }
 
     /// Resolves a position to an offset in `queue`.
@@ -61,11 +61,19 @@ impl Source {
         queue: &MessageQueue,
         position: Position,
     ) -> Result<QueueOffset, ClientError> {
-        match position {
+        let result = match position {
             Position::First => self.consumer.min_offset(queue).await,
             Position::Last => self.consumer.max_offset(queue).await,
             Position::Time(ms) => self.consumer.search_offset(queue, ms).await,
+        };
+        // The denial of an offset query suggests granting Get, but reading messages requires Sub.
+        if result.as_ref().is_err_and(ClientError::is_denied)
+            && let Err(error) = self.pull(queue, QueueOffset(0), Duration::ZERO).await
+            && error.is_denied()
+        {
+            return Err(error);
         }
+        result
     }
 
     /// Pulls the next matching messages. The broker waits up to `hold` for a new message.
