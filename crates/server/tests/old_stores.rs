@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use hotfire_client::{Client, PopConsumer, PopOptions, Subscription};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The settings that the stores were written with. Retention is 100 years, so nothing expires.
 const SETTINGS: [&str; 11] = [
@@ -130,6 +130,22 @@ impl Cluster {
         Self::start(dir, &MEMBERS.map(|id| (id, settings(id))))
     }
 
+    /// Starts one broker on `dir/store` and `dir/bucket`.
+    fn tiered(dir: &Path) -> Self {
+        Self::start(dir, &[("store", start_bucket(dir))])
+    }
+
+    /// Restores a store from `dir/bucket`, and starts one broker on that store.
+    fn restored(dir: &Path) -> Self {
+        let tier = start_bucket(dir);
+        let data = format!("--data={}", dir.join("restored").display());
+        let mut arguments = vec!["store", "restore", "--take-over", &data];
+        let settings = SETTINGS.into_iter().chain(tier.iter().map(String::as_str));
+        arguments.extend(settings.flat_map(|setting| ["--set", setting]));
+        assert!(Process::spawn(&arguments, Stdio::null()).succeeds("the restore"));
+        Self::start(dir, &[("restored", tier)])
+    }
+
     /// Starts a broker for each store name and extra settings, and waits until all have registered.
     /// The broker of a crashed store also crashes during its migration.
     fn start(dir: &Path, brokers: &[(&str, Vec<String>)]) -> Self {
@@ -219,7 +235,7 @@ fn interrupt_migration(store: &Path, arguments: &[&str]) {
 }
 
 /// Replaces the members' old addresses in a copied group, so that no member connects to a port that
-/// now belongs to another process. The rest of each file stays byte for byte as it was written.
+/// now belongs to another process. Apart from its checksum, the rest of each file stays as written.
 fn relocate_members(dir: &Path, addresses: &[String]) {
     let election = read_json(&dir.join("n0/election.json"));
     let members = election["decision"]["members"]["all"].as_object().unwrap();
@@ -229,6 +245,9 @@ fn relocate_members(dir: &Path, addresses: &[String]) {
         let mut text = fs::read_to_string(path).unwrap();
         for (member, address) in members.values().zip(addresses) {
             text = text.replace(member["address"].as_str().unwrap(), address);
+        }
+        if let Some((fields, _)) = text.split_once(",\"fileChecksum\"") {
+            text = format!("{fields}}}");
         }
         fs::write(path, text).unwrap();
     }
@@ -474,8 +493,7 @@ fn start_bucket(dir: &Path) -> Vec<String> {
 }
 
 /// Verifies a tiered fixture, whose topic `Quiet` is only in the bucket.
-fn verify_tiered(dir: &Path, store: &str, settings: Vec<String>) {
-    let cluster = Cluster::start(dir, &[(store, settings)]);
+fn verify_tiered(cluster: Cluster, dir: &Path) {
     Messages::read(dir).verify_topic(&cluster, "Quiet", 10);
     verify_manifest(&cluster, dir);
     cluster.stop();
@@ -484,17 +502,66 @@ fn verify_tiered(dir: &Path, store: &str, settings: Vec<String>) {
 #[test]
 fn tiered_store_of_ed714d92_reads_its_bucket() {
     let dir = copy_fixture("ed714d92/tiered");
-    verify_tiered(dir.path(), "store", start_bucket(dir.path()));
+    verify_tiered(Cluster::tiered(dir.path()), dir.path());
 }
 
 #[test]
 fn bucket_of_ed714d92_is_restored() {
     let dir = copy_fixture("ed714d92/tiered");
-    let tier = start_bucket(dir.path());
-    let data = format!("--data={}", dir.path().join("restored").display());
-    let mut arguments = vec!["store", "restore", "--take-over", &data];
-    let settings = SETTINGS.into_iter().chain(tier.iter().map(String::as_str));
-    arguments.extend(settings.flat_map(|setting| ["--set", setting]));
-    assert!(Process::spawn(&arguments, Stdio::null()).succeeds("the restore"));
-    verify_tiered(dir.path(), "restored", tier);
+    verify_tiered(Cluster::restored(dir.path()), dir.path());
+}
+
+/// Verifies the filters, the skip, the dead letters and the quota of a fixture of 0.3.0 or later.
+/// Call this first, because a filter without consumers expires two minutes after startup.
+fn verify_0_3_0_state(cluster: &Cluster) {
+    let groups = cluster.json("group show mixed");
+    let diagnosis = &groups[0]["diagnosis"];
+    let filters = json!([{ "expression": "A" }, { "expression": "B" }]);
+    verify_fields("filters", diagnosis["filters"].as_array().unwrap(), &filters);
+    let mut skips = diagnosis["findings"].as_array().unwrap().clone();
+    skips.retain(|finding| finding["kind"] == "messages-skipped");
+    verify_fields("skips", &skips, &json!([{ "topic": "Mixed", "offset": 1 }]));
+    let dead_letters =
+        json!([{ "body": "job 0", "status": "retried" }, { "body": "job 2", "status": "new" }]);
+    verify_fields("dead letters", &cluster.json("dlq list --group failing"), &dead_letters);
+    let quotas = json!([{ "name": "Padding", "sendMessages": 1000 }]);
+    verify_fields("quotas", &cluster.json("quota list"), &quotas);
+}
+
+#[test]
+fn store_of_0_3_0_is_intact_with_and_without_crash_recovery() {
+    for has_crashed in [false, true] {
+        let dir = copy_fixture("0.3.0/single");
+        if has_crashed {
+            mark_as_crashed(&dir.path().join("store"));
+        }
+        let cluster = Cluster::single(dir.path());
+        verify_0_3_0_state(&cluster);
+        verify_575dd3ab(cluster, dir.path());
+        verify_topic_configs("0.3.0/single/store", &dir.path().join("store"));
+    }
+}
+
+#[test]
+fn replica_group_of_0_3_0_elects_a_leader_and_is_intact() {
+    let dir = copy_fixture("0.3.0/group");
+    let cluster = Cluster::group(dir.path());
+    verify_0_3_0_state(&cluster);
+    verify_575dd3ab(cluster, dir.path());
+}
+
+#[test]
+fn tiered_store_of_0_3_0_reads_its_bucket() {
+    let dir = copy_fixture("0.3.0/tiered");
+    let cluster = Cluster::tiered(dir.path());
+    verify_0_3_0_state(&cluster);
+    verify_tiered(cluster, dir.path());
+}
+
+#[test]
+fn bucket_of_0_3_0_is_restored() {
+    let dir = copy_fixture("0.3.0/tiered");
+    let cluster = Cluster::restored(dir.path());
+    verify_0_3_0_state(&cluster);
+    verify_tiered(cluster, dir.path());
 }
