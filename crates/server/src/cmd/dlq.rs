@@ -1,5 +1,7 @@
 //! `hotfire dlq`: lists, retries, resends and deletes the dead letters of a consumer group.
 
+use std::io::IsTerminal;
+
 use clap::{Args, Subcommand};
 use hotfire_client::{ClientError, DeadLetter};
 use serde_json::json;
@@ -143,24 +145,27 @@ async fn list(tool: &Tool, args: &DlqListArgs) -> Result<String, Failure> {
             })
             .collect());
     }
+    // Scripts read the body from the seventh column to the end of the line.
+    let shows_status = std::io::stdout().is_terminal();
     let rows = dead.iter().map(|letter| {
         let DeadLetter { queue, message: stored } = letter;
         let message = &stored.message;
-        vec![
+        let mut row = vec![
             utc(stored.store_timestamp),
             format!("{}:{}", queue.broker_name, queue.queue_id),
             letter.origin().unwrap_or("-").to_owned(),
             stored.reconsume_times.to_string(),
             message.keys().map_or_else(|| "-".into(), |it| preview(it.as_bytes(), SHOWN_MAX)),
             stored.message_id(),
-            status(letter).unwrap_or("unknown").to_owned(),
-            preview(&message.body, SHOWN_MAX),
-        ]
+        ];
+        row.extend(shows_status.then(|| status(letter).unwrap_or("unknown").to_owned()));
+        row.push(preview(&message.body, SHOWN_MAX));
+        row
     });
-    Ok(table(
-        &["STORED", "BROKER:QUEUE", "TOPIC", "FAILURES", "KEYS", "ID", "STATUS", "BODY"],
-        rows,
-    ))
+    let mut headings = vec!["STORED", "BROKER:QUEUE", "TOPIC", "FAILURES", "KEYS", "ID"];
+    headings.extend(shows_status.then_some("STATUS"));
+    headings.push("BODY");
+    Ok(table(&headings, rows))
 }
 
 async fn retry(tool: &Tool, args: &DlqLettersArgs, must_delete: bool) -> Result<String, Failure> {

@@ -103,6 +103,16 @@ fn one_dead_letter_is_deleted_and_another_is_marked() {
 }
 
 #[test]
+fn piped_dead_letters_have_the_body_in_the_seventh_column() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    server.text("produce -t %DLQ%g -p RETRY_TOPIC=T order");
+    let listed = server.text("dlq list -g g");
+    let last_columns = listed.lines().flat_map(|line| line.split_whitespace().skip(6));
+    assert_eq!(Vec::from_iter(last_columns), ["BODY", "order"]);
+}
+
+#[test]
 fn message_is_redelivered_once_and_to_one_group() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &[]);
