@@ -14,6 +14,7 @@ mod current;
 mod error;
 mod execute;
 mod fields;
+mod hidden_quotas;
 mod loss;
 mod permissions;
 mod planner;

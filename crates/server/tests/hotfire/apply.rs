@@ -60,12 +60,16 @@ fn refused_runs_change_nothing_and_prune_keeps_other_sections() {
     server.text("group create kept");
     let before = server.text(EXPORT);
     let new = "topics:\n  New: {}\n";
+    let too_long = "groups:\n  new: {}\ntopics:\n  New: {retention: 30d}";
     for (options, file, code, message) in [
         ("--prune --yes", "", 2, "has no section"),
         ("--prune --yes", "topics:\n", 2, "has no entries"),
         ("--prune --yes", "cluster: other\ntopics: {}", 2, "belongs to DefaultCluster"),
         ("--prune --yes", "topics: {}\ngroups:\n  kept: {pop: Old}", 2, "line 3"),
         ("--prune --yes --max-deletions 0", new, 1, "--max-deletions 1"),
+        ("--yes", "topics:\n  Old:\n", 2, "write `Old: {}`"),
+        ("--dry-run", too_long, 1, "the retention of New exceeds fileReservedTime"),
+        ("--yes", too_long, 1, "the retention of New exceeds fileReservedTime"),
         ("--prune", new, 1, "--yes"),
         ("--json", "topics:\n  New: {}\n  Old: {queues: 1}", 1, "--yes"),
         ("--yes", "topics:\n  New: {}\n  TBW102: {}", 2, "line 3: TBW102 is a built-in"),
@@ -109,7 +113,7 @@ fn accounts_follow_a_windows_file_and_prune_keeps_the_caller() {
     };
     let operator = |line: &str| run_as("operator", "12345678", line);
     let may_send = |secret: &str| run_as("shop-app", secret, "produce -t T body").status.success();
-    let text = "\u{feff}# 商店\r\ntopics:\r\n  T:\r\naccounts:\r\n  shop-app:\r\n    \
+    let text = "\u{feff}# 商店\r\ntopics:\r\n  T: {}\r\naccounts:\r\n  shop-app:\r\n    \
                 secret-file: key\r\n    allow: Topic:T=Pub,Sub\r\n    group: billing=SUB\r\n";
     write("mq/mq.yaml", &Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes)));
     write("mq/key", "\u{feff}first-secret\r\n".as_bytes());
@@ -139,8 +143,20 @@ fn accounts_follow_a_windows_file_and_prune_keeps_the_caller() {
     text_of(&deployer("apply mq/mq.yaml --yes"));
     assert!(may_send("third-secret"));
 
-    write("truncated.yaml", b"accounts:\n  operator:");
-    assert_exit(&operator("apply truncated.yaml --yes"), 2, "your own account");
+    text_of(&operator("quota set --topic Hidden --send-bytes 1MiB"));
+    text_of(&operator(
+        "account create limited --allow Topic:T=Get --allow *=Update --secret-file mq/key",
+    ));
+    let limited = |line: &str| run_as("limited", "third-secret", line);
+    write("quotas.yaml", b"quotas: [{topic: Hidden, send-messages: 5}]");
+    assert_exit(&limited("apply quotas.yaml --check"), 2, "failed to compare the quotas");
+    assert_exit(&limited("apply quotas.yaml --yes"), 1, "failed to compare the quotas");
+    assert!(text_of(&operator(EXPORT)).contains("send-bytes: 1048576"));
+    write("quotas.yaml", b"quotas: [{topic: T, send-messages: 5}]");
+    assert_exit(&limited("apply quotas.yaml"), 0, "applied 1 change");
+
+    write("demoted.yaml", b"accounts:\n  operator: {}");
+    assert_exit(&operator("apply demoted.yaml --yes"), 2, "your own account");
 }
 
 #[test]

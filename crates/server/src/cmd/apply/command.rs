@@ -8,6 +8,7 @@ use hotfire_client::plan::{Current, Kind, Plan, Planner};
 
 use super::changes;
 use super::file::{self, Definition};
+use super::retention_limit;
 use super::yaml::Invalid;
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
@@ -85,6 +86,10 @@ async fn apply(session: &AdminSession, args: &ApplyArgs, file: &Definition) -> R
     let deletions = changes::plan(&mut planner, &current, file, caller.as_deref(), args.prune)
         .map_err(|error| args.invalid(&error))?;
     let plan = planner.finish(&session.admin).await;
+    plan.verify_missing_quotas(&session.admin).await.map_err(|error| {
+        let what = "failed to compare the quotas, so nothing was changed";
+        args.not_compared(session.tool.failed(what, &error))
+    })?;
     for name in &plan.unverified_secrets {
         if args.check {
             return Err(Failure::new(format!("failed to compare the secret key of {name}"))
@@ -115,6 +120,7 @@ async fn apply(session: &AdminSession, args: &ApplyArgs, file: &Definition) -> R
             )));
     }
     let authorized = planning::authorize(session, &plan).await?;
+    retention_limit::check(&session.admin, &plan).await?;
     let changes = count_changes(&plan);
     if args.dry_run {
         for master in authorized.unchecked() {

@@ -75,7 +75,14 @@ fn section<T>(
     let mut section = BTreeMap::new();
     for (name, value) in node.entries()? {
         name.parse(validate)?;
-        section.insert(name.text()?.to_owned(), Listed { line: name.line, settings: read(value)? });
+        let text = name.text()?;
+        // A truncated file can end after a name, which would reset every setting of that resource.
+        if !value.is_collection() {
+            return Err(name.invalid(format!(
+                "{text} has no `key: value` settings; for the defaults, write `{text}: {{}}`"
+            )));
+        }
+        section.insert(text.to_owned(), Listed { line: name.line, settings: read(value)? });
     }
     Ok(section)
 }
@@ -123,6 +130,10 @@ mod tests {
             ("# empty\n", "line 1: the file has no section"),
             ("cluster: a\n", "line 1: the file has no section"),
             ("groups: {}\ntopics:\n", "line 2: topics has no entries"),
+            ("topics:\n  A:\n", "line 2: A has no `key: value` settings"),
+            ("groups:\n  g: null", "write `g: {}`"),
+            ("accounts:\n  a:", "write `a: {}`"),
+            ("topics:\n  A:\n    <<:", "expected entries"),
             ("topics: null\n", "line 1: topics has no entries"),
             ("topics:\n  A: {qeues: 2}", "line 2: unknown key qeues; did you mean queues?"),
             ("topics:\n  A:\n    queues: 0", "line 3: queues: expected a whole number"),
@@ -148,7 +159,8 @@ mod tests {
 
     #[test]
     fn names_stay_text_and_anchors_share_settings() {
-        let text = "topics:\n  007: &a {queues: 2, type: fifo}\n  no: {<<: *a, queues: 3}\n  null:";
+        let text =
+            "topics:\n  007: &a {queues: 2, type: fifo}\n  no: {<<: *a, queues: 3}\n  null: {}";
         let topics = parse(text, Path::new(".")).unwrap().topics.unwrap();
         assert_eq!(topics["007"].settings.queues, Some(2));
         assert_eq!(topics["no"].settings.queues, Some(3));

@@ -4,6 +4,7 @@ mod changes;
 mod command;
 pub(crate) mod export;
 mod file;
+mod retention_limit;
 mod settings;
 mod yaml;
 

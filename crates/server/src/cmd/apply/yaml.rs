@@ -74,13 +74,10 @@ impl Node {
         }
     }
 
-    /// Returns the keys and values of a mapping. An omitted value has no entries.
+    /// Returns the keys and values of a mapping.
     pub(super) fn entries(&self) -> Result<&[(Node, Node)], Invalid> {
         match &self.value {
             Value::Mapping(entries) => Ok(&entries[..]),
-            Value::Omitted => Ok(&[]),
-            // YAML formatters write an omitted value in these ways.
-            Value::Text(text) if matches!(&**text, "null" | "~") => Ok(&[]),
             _ => Err(self.invalid("expected entries of the form `key: value`")),
         }
     }
