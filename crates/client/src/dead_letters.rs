@@ -12,7 +12,7 @@ use crate::config::ProducerConfig;
 use crate::consumer::{PullConsumer, PullOptions, PullStatus};
 use crate::decompress::whole_body;
 use crate::error::{ClientError, SendError};
-use crate::producer::Producer;
+use crate::producer::{Producer, SendResult, SendStatus};
 
 /// The number of messages requested per pull.
 const PULL_BATCH_SIZE: u32 = 32;
@@ -142,7 +142,7 @@ impl Client {
     }
 
     /// Resends dead letters to their original topics, with their retry and delay properties
-    /// removed. Stops at the first failure.
+    /// removed. Stops at the first failure, which includes any status other than [`SendStatus::Ok`].
     ///
     /// Every group that subscribes to those topics receives the messages again. To redeliver them
     /// only to the group that failed, use [`Admin::retry_dead_letters`].
@@ -171,7 +171,7 @@ impl Client {
                     Err(ClientError::Answer { address, reason }.into())
                 }
             };
-            if let Err(error) = sent {
+            if let Err(error) = sent.and_then(require_durable) {
                 resent.failed = Some((id, error));
                 break;
             }
@@ -242,6 +242,18 @@ impl Admin {
         let response = self.0.0.transport.request(&master.address, request).await?;
         Ok(response.ext_fields.get(ConsumerSendMsgBackRequestHeader::REPEATED) != Some("true"))
     }
+}
+
+/// Fails if a crash or a failover can still lose the message, so that its dead letter is not marked.
+fn require_durable(sent: SendResult) -> Result<(), SendError> {
+    let reason = match sent.status {
+        SendStatus::Ok => return Ok(()),
+        SendStatus::FlushDiskTimeout => "the broker has not flushed it to disk",
+        SendStatus::FlushSlaveTimeout | SendStatus::SlaveNotAvailable => {
+            "no slave has confirmed it"
+        }
+    };
+    Err(SendError::Unknown { reason: reason.to_owned(), attempts: sent.attempts })
 }
 
 fn origin(message: &Message) -> Option<&str> {
