@@ -12,7 +12,7 @@ use crate::plan::{BucketStrike, Plan, Replication, TierPlan};
 pub const BUCKET: &str = "bucket";
 
 /// The names of the faults of `sim::BucketFault`. The last one destroys objects.
-const FAULTS: [&str; 11] = [
+const FAULTS: [&str; 12] = [
     "Unavailable",
     "Denied",
     "Slow",
@@ -23,6 +23,7 @@ const FAULTS: [&str; 11] = [
     "StaleListing",
     "FlippedBit",
     "Missing",
+    "ErrorWithStatus200",
     "LostObject",
 ];
 const NETWORK_FAULTS: [Kind; 5] =

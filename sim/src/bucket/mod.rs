@@ -44,6 +44,8 @@ pub enum BucketFault {
     FlippedBit,
     /// A GET of an existing object fails with status 404.
     Missing,
+    /// The request has no effect, and its response has status 200 and an error as its body.
+    ErrorWithStatus200,
     /// A new object under `segments/` is lost immediately after its PUT has succeeded. A repeated
     /// PUT loses nothing, because the verified object can already be the only copy of its messages.
     LostObject,
@@ -51,7 +53,7 @@ pub enum BucketFault {
 
 impl BucketFault {
     /// All faults.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Unavailable,
         Self::Denied,
         Self::Slow,
@@ -62,6 +64,7 @@ impl BucketFault {
         Self::StaleListing,
         Self::FlippedBit,
         Self::Missing,
+        Self::ErrorWithStatus200,
         Self::LostObject,
     ];
 }

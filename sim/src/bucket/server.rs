@@ -56,6 +56,9 @@ impl Bucket {
         if self.strikes(BucketFault::Unavailable) {
             return error(503, "SlowDown");
         }
+        if self.strikes(BucketFault::ErrorWithStatus200) {
+            return error(200, "InternalError");
+        }
         let access_key = request.parameter("X-Amz-Credential").split('/').next();
         if access_key != Some(super::ACCESS_KEY) || self.strikes(BucketFault::Denied) {
             return error(403, "AccessDenied");
