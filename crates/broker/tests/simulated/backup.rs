@@ -1,5 +1,6 @@
 //! The backup of the log to a bucket, and restores from that backup.
 
+mod faulty_bucket;
 mod histories;
 
 use broker::{Broker, BrokerConfig, RestoreError, RestoreOptions, Restored, Role};

@@ -32,7 +32,7 @@ where
 }
 
 /// Returns the request that makes `message` a dead letter of `group`.
-fn dead_letter_request(message: &MessageExt, group: &str) -> RemotingCommand {
+pub(crate) fn dead_letter_request(message: &MessageExt, group: &str) -> RemotingCommand {
     let header = ConsumerSendMsgBackRequestHeader {
         offset: message.physical_offset.0 as i64,
         group: group.into(),
