@@ -179,7 +179,7 @@ impl State {
             }
         }
         if to_rest && let Change::Reset(target) = change {
-            self.skips.set(&target.key(), None);
+            self.skips.reset(&target.key(), target.offset);
         }
         if to_rest && self.lost_tails.latest().is_some() {
             self.trust_chosen_offset(change);
@@ -232,6 +232,7 @@ mod tests {
         for (last, remains) in [
             (Change::Commit(GroupOffset::new("T", "g", 0, 9)), true),
             (Change::Reset(GroupOffset::new("T", "g", 1, 0)), true),
+            (Change::Reset(GroupOffset::new("T", "g", 0, 4)), true),
             (Change::DeleteGroup { group: "h".into(), with_offsets: true }, true),
             (Change::Reset(GroupOffset::new("T", "g", 0, 3)), false),
             (Change::DeleteGroup { group: "g".into(), with_offsets: false }, false),

@@ -37,6 +37,11 @@ impl Fences {
         position < self.floor || keys.iter().any(|key| self.positions.get(*key) > Some(&position))
     }
 
+    /// Returns the position of the latest reset of `topic@group`, unless its fence has been merged.
+    pub fn reset_position(&self, key: &str) -> Option<u64> {
+        self.positions.get(key).copied()
+    }
+
     /// Returns the lowest position that no fence rejects.
     pub fn latest(&self) -> u64 {
         self.positions.values().copied().fold(self.floor, u64::max)

@@ -21,6 +21,11 @@ impl Skip {
         Self { first: offset, reader: Some(reader) }
     }
 
+    /// Returns true if a reset to `offset` delivers all of the skipped messages.
+    pub fn is_recovered_from(self, offset: i64) -> bool {
+        u64::try_from(offset).is_ok_and(|offset| offset <= self.first)
+    }
+
     /// Returns the entry that also covers the `earlier` messages.
     pub fn merged(self, earlier: Option<Self>) -> Self {
         let Some(earlier) = earlier else { return self };
@@ -59,6 +64,13 @@ impl Skips {
         match skip.map(|skip| skip.merged(self.get(key))) {
             Some(merged) => self.0.insert_in(key, merged),
             None => self.0.remove_in(key),
+        }
+    }
+
+    /// Removes a queue's entry if a reset to `offset` recovers its messages.
+    pub(crate) fn reset(&mut self, key: &QueueKey, offset: i64) {
+        if self.get(key).is_some_and(|skip| skip.is_recovered_from(offset)) {
+            self.0.remove_in(key);
         }
     }
 

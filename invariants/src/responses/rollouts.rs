@@ -283,7 +283,6 @@ fn skip_is_reported(group: &Group<'_>, event: &Event, op: &RolloutOp, found: &mu
             });
         }
         RolloutOp::Diagnosed { skipped } if group.keeps_all_reads() => {
-            // The finding may end once the filter of a skipped message has expired.
             let mut offsets = group.unfinished(&(0..u64::MAX), event.at_ms);
             offsets.retain(|offset| group.skipped.contains(offset));
             let Some(offset) = offsets.into_iter().min() else { return };

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use message::{QueueOffset, topic};
 use protocol::ResponseCode;
+use protocol::body::OnMismatch;
 use protocol::header::PullMessageRequestHeader;
 use remoting::Connection;
 use store::{GetResult, GetStatus};
@@ -57,6 +58,33 @@ impl Read<'_> {
         QueueOffset(self.header.queue_offset.max(0) as u64)
     }
 
+    /// Returns the cause if this follower may lack a filter whose messages the group keeps.
+    fn filter_defect(&self) -> Option<&'static str> {
+        let cx = self.cx;
+        let lineage = cx.machine.lineage();
+        if cx.is_leader() || lineage.gap.is_none() {
+            return None;
+        }
+        let name = &self.header.consumer_group;
+        let policy = cx.tables.group(name).map(|group| OnMismatch::of(&group));
+        let may_skip =
+            policy == Some(OnMismatch::Skip) || cx.clients.consumers().is_broadcasting(name);
+        lineage.defect().filter(|_| !may_skip)
+    }
+
+    /// Empties the result, and returns the code with which the consumer repeats its pull.
+    fn discard(&self, result: &mut GetResult, status: GetStatus) -> ResponseCode {
+        *result = GetResult {
+            status,
+            next_begin: self.from(),
+            messages: Vec::new(),
+            count: 0,
+            bytes: 0,
+            ..*result
+        };
+        ResponseCode::PULL_RETRY_IMMEDIATELY
+    }
+
     /// Removes the foreign messages from the result. Returns their length, which counts against quotas.
     pub(crate) async fn complete(
         &self,
@@ -70,27 +98,25 @@ impl Read<'_> {
             applied
                 .map_err(|_| Refusal::unavailable("this replica has not applied its log yet"))?;
         }
-        if !cx.is_leader()
-            && self.has_filtered(result)
-            && cx.machine.lineage().gap.is_some()
-            && let Some(defect) = cx.machine.defect()
+        if self.has_filtered(result)
+            && let Some(defect) = self.filter_defect()
         {
-            let remark = format!("this replica may lack the group's filters, because {defect}");
-            return Err(Refusal::unavailable(remark));
+            if has_leader(cx.ha.as_ref()) {
+                // This status redirects the consumer to the leader.
+                *code = self.discard(result, GetStatus::MessageWasRemoving);
+                drop(held);
+                delay_redirect(&cx.pulls, connection, header, permit).await;
+                return Ok(0);
+            }
+            if !cx.pulls.filters.have_unknown_expired() {
+                let remark = format!("this replica may lack the group's filters, because {defect}");
+                return Err(Refusal::unavailable(remark));
+            }
         }
         if self.has_filtered(result)
             && admit(&cx.pulls, connection, header).await?.mixed != pull.mixed
         {
-            let status = GetStatus::NoMatchedMessage;
-            *result = GetResult {
-                status,
-                next_begin: self.from(),
-                messages: Vec::new(),
-                count: 0,
-                bytes: 0,
-                ..*result
-            };
-            *code = ResponseCode::PULL_RETRY_IMMEDIATELY;
+            *code = self.discard(result, GetStatus::NoMatchedMessage);
             return Ok(0);
         }
         let group = cx.pulls.tables.group_for_reading(&header.consumer_group).await?;

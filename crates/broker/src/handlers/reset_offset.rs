@@ -12,7 +12,7 @@ use message::MessageQueue;
 use protocol::body::ResetOffsetBody;
 use protocol::header::{CloneGroupOffsetRequestHeader, ResetOffsetRequestHeader};
 use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
-use state::{Change, GroupOffset};
+use state::{Change, GroupOffset, queue_key};
 use store::Boundary;
 
 use crate::base::{HandlerResult, Refusal, success};
@@ -20,7 +20,7 @@ use crate::handlers::context::{Context, Leader};
 use crate::log::Ticket;
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::consume::lost_tail::consumed_offset;
-use crate::services::queues::find_current;
+use crate::services::queues::{self, find_current};
 
 /// Resets a group's offsets in a topic and notifies its consumers. Responds once the reset is
 /// committed.
@@ -36,7 +36,7 @@ pub(crate) async fn reset(
         offset_table.insert(queue, target_offset(cx, &header, id as i32).await?);
     }
     let body = ResetOffsetBody { offset_table };
-    let ticket = move_offsets(leader, &header, &body).await?;
+    let ticket = move_offsets(cx, leader, &header, &body).await?;
     notify_consumers(&cx.clients, header, &body);
     leader.log.check_replicated(ticket)?;
     Ok(success(request).with_body(body.encode()).into())
@@ -92,18 +92,46 @@ async fn target_offset(
 
 /// Commits the new offsets, which drops the group's pop leases, and wakes its waiting pops.
 async fn move_offsets(
+    cx: &Context,
     leader: &Leader,
     header: &ResetOffsetRequestHeader,
     body: &ResetOffsetBody,
 ) -> Result<Ticket, Refusal> {
     let ResetOffsetRequestHeader { topic, group, .. } = header;
     let mut changes = Vec::new();
+    let mut replayed = Vec::new();
     for (queue, offset) in &body.offset_table {
         changes.push(Change::Reset(GroupOffset::new(topic, group, queue.queue_id as i32, *offset)));
+        if replays_truncated_queue(cx, queue, *offset) {
+            replayed.push((topic.clone(), queue.queue_id));
+            let queue = queue.queue_id as i32;
+            if cx.state().skips.get(&queue_key(topic, group, queue)).is_some() {
+                changes.push(Change::SetSkip {
+                    topic: topic.clone(),
+                    group: group.clone(),
+                    queue,
+                    skip: None,
+                });
+            }
+        }
     }
     let submitted = leader.log.submit(changes).await;
     leader.pops.table.wake(topic, group);
+    if submitted.is_ok() {
+        // The skips are only in memory while a replica has an older version.
+        for queue in &replayed {
+            cx.machine.group_events.reset(group, queue, 0);
+        }
+    }
     submitted
+}
+
+/// Returns true if the messages before `offset` are deleted. Such a reset recovers all skipped
+/// messages that still exist, so it ends their finding.
+fn replays_truncated_queue(cx: &Context, queue: &MessageQueue, offset: i64) -> bool {
+    let handle = cx.store.find_queue(&queue.topic, queue.queue_id);
+    let first = handle.and_then(|handle| queues::first_offset(cx, &handle).ok());
+    first.is_some_and(|first| first > 0 && offset <= first as i64)
 }
 
 /// Sends the new offsets to the group's connected consumers.

@@ -223,7 +223,7 @@ impl Machine {
                 Effect::Committed(key, offset) => local.confirm(&key, offset),
                 Effect::ResetStarted(key, offset) => {
                     if let Some((topic, group)) = key.0.split_once('@') {
-                        self.group_events.reset(group, &(topic.to_owned(), key.1 as u32));
+                        self.group_events.reset(group, &(topic.to_owned(), key.1 as u32), offset);
                     }
                     local.reset(key, offset)
                 }

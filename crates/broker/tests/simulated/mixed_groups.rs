@@ -1,14 +1,24 @@
 //! Groups whose consumers have different filters or a start time. The `rollout` workload adds faults.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use grpc::proto::{Code, Filter, FilterKind, ReceiveMessageRequest};
+use hotfire_client::{
+    Client, ClientConfig, ConsumeStatus, Delivery, MessageListener, PushConfig, PushConsumer,
+    Subscription,
+};
 use protocol::body::{
     ConsumeFromWhere, ConsumeType, ConsumerData, Diagnosis, GroupDiagnosis, HeartbeatData,
     SubscriptionData,
 };
 use protocol::header::{PopMessageRequestHeader, PullMessageRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use runtime::Boxed;
+use serde_json::json;
 use store::FlushMode;
 
+use crate::access_scene::{request, succeed};
 use crate::grpc::{ADDRESS, run_with_sdk};
 use crate::pop::{deliveries, header, pop_with};
 use crate::scene::{Pulled, SECOND, Scene, TOPIC, config, pull_header, run, send_header};
@@ -82,7 +92,7 @@ fn pull_consumer_that_skips_a_foreign_message_is_reported_with_its_offset() {
 }
 
 #[test]
-fn skip_of_an_ordered_pop_survives_a_restart_until_only_its_filter_remains() {
+fn skip_of_an_ordered_pop_survives_a_restart_and_the_expiry_of_the_other_filter() {
     run(7_405, config(FlushMode::Sync), async |scene| {
         let ordered =
             |tag: &str| PopMessageRequestHeader { exp: Some(tag.into()), order: true, ..header() };
@@ -99,14 +109,13 @@ fn skip_of_an_ordered_pop_survives_a_restart_until_only_its_filter_remains() {
         send_tags(&scene, "BBA").await;
         assert_eq!(deliveries(&pop_with(&scene, &ordered("A")).await), [("A", 0)]);
         scene.power_cycle().await;
-        for round in 0..15 {
+        for _ in 0..15 {
             pop_with(&scene, &ordered("A")).await;
-            if round < 10 {
-                assert_eq!(skipped().await, Some(1));
-            }
+            assert_eq!(skipped().await, Some(1));
             scene.control.sleep(10 * SECOND).await;
         }
-        assert_eq!(skipped().await, None);
+        assert_eq!(waiting(&scene).await.len(), 1, "the other filter has expired");
+        assert_eq!(skipped().await, Some(1));
     });
 }
 
@@ -194,5 +203,51 @@ fn new_group_with_a_start_time_gets_no_offset() {
             join(&scene, "*", timed).await.committed("CG").await,
             Err(ResponseCode::QUERY_NOT_FOUND)
         );
+    });
+}
+
+/// A listener that counts its calls.
+#[derive(Default)]
+struct Calls(AtomicU32);
+
+impl MessageListener for Calls {
+    fn consume<'a>(&'a self, _: &'a Delivery) -> Boxed<'a, ConsumeStatus> {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        Box::pin(async { ConsumeStatus::Success })
+    }
+}
+
+#[test]
+fn rust_consumer_replays_its_retry_topic_after_a_reset_without_a_notification() {
+    const RETRY: &str = "%RETRY%CG";
+    run(7_407, config(FlushMode::Sync), async |scene| {
+        send_tags(&scene, "B").await;
+        // The lowest client ID owns the first queue of both topics.
+        let old = join(&scene, "0", ConsumerData::default()).await;
+        let namesrv = vec!["namesrv:9876".into()];
+        let settings = ClientConfig { namesrv, host: scene.client.ip(), ..ClientConfig::default() };
+        let client = Client::start(&scene.control.runtime(&scene.client), settings);
+        let calls = Arc::new(Calls::default());
+        let wanted = vec![Subscription::new(TOPIC, "B")];
+        let _consumer =
+            PushConsumer::start(&client, PushConfig::new("CG"), wanted, calls.clone()).unwrap();
+        scene.control.sleep(5 * SECOND).await;
+        assert_eq!(pull(&old, 0).await.header.next_begin_offset, 1);
+        scene.commit("CG", 1).await;
+        let start =
+            json!({ "consumerGroup": "start", "topic": RETRY, "queueId": 0, "commitOffset": 0 });
+        succeed(&scene, request(RequestCode::UPDATE_CONSUMER_OFFSET, &start)).await;
+        // Cloning offsets is a reset that notifies no consumer.
+        let clone =
+            json!({ "srcGroup": "start", "destGroup": "CG", "topic": RETRY, "offline": true });
+        for expected in 1..=2 {
+            scene.control.sleep(SECOND).await;
+            old.pull_as(PullMessageRequestHeader { topic: RETRY.into(), ..pull_header(0) }).await;
+            assert_eq!(calls.0.load(Ordering::Relaxed), expected, "direct deliveries");
+            succeed(&scene, request(RequestCode::CLONE_GROUP_OFFSET, &clone)).await;
+        }
+        old.disconnect();
+        scene.control.sleep(60 * SECOND).await;
+        assert_eq!(calls.0.load(Ordering::Relaxed), 3, "the new owner pulls the message");
     });
 }

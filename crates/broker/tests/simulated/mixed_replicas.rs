@@ -2,10 +2,11 @@
 
 use broker::BrokerConfig;
 use namesrv::NamesrvConfig;
-use protocol::body::{ConsumeType, ConsumerData, Diagnosis};
+use protocol::body::{ConsumeType, ConsumerData, Diagnosis, MessageModel};
 use protocol::header::{PullMessageRequestHeader, PullMessageResponseHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
-use serde_json::json;
+use serde_json::{Map, Value, json};
+use store::checked_file;
 
 use crate::access_scene::request;
 use crate::deployment::{Deployment, run};
@@ -32,12 +33,15 @@ async fn join(on: &Deployment, at: usize, tags: &str, consume_type: ConsumeType)
     client
 }
 
-/// Pulls up to two messages, and returns the next offset.
-async fn pull(client: &Deployment, at: usize, from: i64) -> i64 {
+async fn try_pull(client: &Deployment, at: usize, from: i64) -> RemotingCommand {
     let header = PullMessageRequestHeader { sys_flag: 0, max_msg_nums: 2, ..pull_header(from) };
     let command = RemotingCommand::request(RequestCode::PULL_MESSAGE, &header);
-    let response = client.request(&client.address(at, 10911), command).await;
-    header_of::<PullMessageResponseHeader>(&response).next_begin_offset
+    client.request(&client.address(at, 10911), command).await
+}
+
+/// Pulls up to two messages, and returns the next offset.
+async fn pull(client: &Deployment, at: usize, from: i64) -> i64 {
+    header_of::<PullMessageResponseHeader>(&try_pull(client, at, from).await).next_begin_offset
 }
 
 /// Returns the skipped offsets that a broker reports to the cluster check.
@@ -102,5 +106,103 @@ fn readable_slave_leaves_a_foreign_message_to_its_master() {
         assert_eq!(pull(&at_slave, 1, 0).await, 1);
         assert_eq!(pull(&at_slave, 1, 1).await, 1);
         assert_eq!(pull(&old, 0, 1).await, 2);
+    });
+}
+
+async fn reset_to(on: &Deployment, offset: i64) {
+    let fields = json!({
+        "topic": TOPIC, "group": "CG", "timestamp": 0, "isForce": true, "queueId": 0, "offset": offset
+    });
+    succeed(on, 0, request(RequestCode::INVOKE_BROKER_TO_RESET_OFFSET, &fields)).await;
+    on.sleep(6).await;
+}
+
+#[test]
+fn reset_after_the_first_skipped_offset_keeps_the_finding() {
+    run(7_413, async |on| {
+        let [old, _new] = start_mixed(&on, "ABA").await;
+        assert_eq!(pull(&old, 0, 0).await, 2);
+        reset_to(&on, 2).await;
+        assert_eq!(skipped(&on, 0).await, [Some(1)]);
+        reset_to(&on, 1).await;
+        assert!(skipped(&on, 0).await.is_empty());
+    });
+}
+
+#[test]
+fn reset_to_the_oldest_message_ends_the_finding_of_a_deleted_offset() {
+    run(7_414, async |on| {
+        let [old, _new] = start_mixed(&on, "AB").await;
+        assert_eq!(pull(&old, 0, 0).await, 2);
+        succeed(&on, 0, request(RequestCode::PURGE_TOPIC, &json!({ "topic": TOPIC }))).await;
+        send_tags(&on, "A").await;
+        reset_to(&on, 3).await;
+        let query = request(RequestCode::GET_BROKER_CONSUME_STATS, &json!({ "diagnose": "true" }));
+        let response = succeed(&on, 0, query).await;
+        let report = String::from_utf8_lossy(&response.body);
+        assert!(report.contains("--queue broker-a:0 --to first"), "{report}");
+        reset_to(&on, 2).await;
+        assert!(skipped(&on, 0).await.is_empty());
+    });
+}
+
+/// Stores the tags `A` and `B`, and restarts a master and a readable slave with incomplete metadata.
+/// The master sends no snapshot, because its second slave is down and may have the missing changes.
+async fn start_with_gaps(on: &Deployment) {
+    const MANIFEST: &str = "store/state/manifest";
+    let config = |at| BrokerConfig { slave_read: true, ..on.replica(at) };
+    on.start_namesrv("namesrv", NamesrvConfig::default()).await;
+    (0..3).for_each(|at| on.start(at, config(at)));
+    on.sleep(12).await;
+    send_tags(on, "AB").await;
+    on.sleep(30).await;
+    (0..3).for_each(|at| on.control.kill(&on.node(at)));
+    for at in 0..2 {
+        let node = on.node(at);
+        let files = on.control.disk_image(&node).cache;
+        let mut manifest: Map<String, Value> = checked_file::decode(&files[MANIFEST]).unwrap();
+        manifest.remove("fileChecksum");
+        manifest.insert("gap".to_owned(), json!("inherited"));
+        on.control.lay_file(&node, MANIFEST, &checked_file::encode(&manifest).unwrap()).unwrap();
+        on.start(at, config(at));
+    }
+    on.sleep(40).await;
+}
+
+#[test]
+fn slave_with_incomplete_metadata_redirects_or_waits_until_the_filters_expire() {
+    run(7_415, async |on| {
+        start_with_gaps(&on).await;
+        let reader = join(&on, 1, "A", ConsumeType::Passively).await;
+        let response = try_pull(&reader, 1, 0).await;
+        assert_eq!(response.response_code(), ResponseCode::PULL_RETRY_IMMEDIATELY);
+        let header = header_of::<PullMessageResponseHeader>(&response);
+        assert_eq!((header.next_begin_offset, header.suggest_which_broker_id), (0, 0));
+        on.control.kill(&on.node(0));
+        on.sleep(60).await;
+        let remark = format!("{:?}", try_pull(&reader, 1, 0).await.remark);
+        assert!(remark.contains("may lack"), "{remark}");
+        on.sleep(120).await;
+        let reader = join(&on, 1, "A", ConsumeType::Passively).await;
+        assert_eq!(pull(&reader, 1, 0).await, 2);
+    });
+}
+
+#[test]
+fn slave_with_incomplete_metadata_serves_broadcast_and_skipping_groups() {
+    run(7_416, async |on| {
+        start_with_gaps(&on).await;
+        let data =
+            ConsumerData { message_model: MessageModel::Broadcasting, ..ConsumerData::default() };
+        succeed(&on, 1, heartbeat("A", data)).await;
+        assert_eq!(pull(&on, 1, 0).await, 2);
+        let reader = join(&on, 1, "A||C", ConsumeType::Passively).await;
+        assert_eq!(pull(&reader, 1, 0).await, 0);
+        let group =
+            json!({ "groupName": "CG", "attributes": { "+subscription.mismatch": "skip" } });
+        let update = request(RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, &json!({}));
+        succeed(&on, 0, update.with_body(group.to_string())).await;
+        on.sleep(2).await;
+        assert_eq!(pull(&reader, 1, 0).await, 2);
     });
 }

@@ -132,6 +132,11 @@ async fn consume(member: &Member, request: &RemotingCommand) -> Result<Bytes, St
     let clock = &member.client.0.clock;
     let began = clock.monotonic();
     let delivery = Delivery { queue, messages, failures };
+    if let Some(field) = request.ext_fields.get(OnMismatch::RESET_FIELD)
+        && let Ok(position) = field.parse::<u64>()
+    {
+        member.processed_retries.observe_reset(&delivery.queue, position);
+    }
     // An operator can ask for the same message more than once.
     let status = match request.ext_fields.get(OnMismatch::DIRECT_FIELD) {
         Some(_) => member.call_once(&delivery, Source::Direct).await,

@@ -2,6 +2,9 @@
 //!
 //! In a group with different filters, such a record arrives with a pull or directly from the broker.
 //! The queue's position covers only the pulls, and a broker that lost a response sends the record again.
+//!
+//! The notification of a reset can be lost, and a duplicate is better than a suppressed replay. A queue's
+//! records are therefore also forgotten when the broker sets its position or reports another reset.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,6 +31,15 @@ pub(crate) struct ProcessedRetries(Mutex<Entries>);
 struct Entries {
     sources: BTreeMap<Key, Source>,
     oldest_first: VecDeque<Key>,
+    /// The latest reset that a direct delivery has reported for each queue.
+    resets: BTreeMap<MessageQueue, u64>,
+}
+
+impl Entries {
+    fn forget(&mut self, queue: &MessageQueue) {
+        self.sources.retain(|(known, ..), _| known != queue);
+        self.oldest_first.retain(|(known, ..)| known != queue);
+    }
 }
 
 impl ProcessedRetries {
@@ -68,6 +80,21 @@ impl ProcessedRetries {
         })
     }
 
+    /// Forgets the records of a queue whose position may be the result of a reset.
+    pub(crate) fn forget(&self, queue: &MessageQueue) {
+        if topic::is_retry(&queue.topic) {
+            self.0.lock().forget(queue);
+        }
+    }
+
+    /// Forgets the records of a queue, unless the reset at log offset `position` is already known.
+    pub(crate) fn observe_reset(&self, queue: &MessageQueue, position: u64) {
+        let mut entries = self.0.lock();
+        if entries.resets.insert(queue.clone(), position) != Some(position) {
+            entries.forget(queue);
+        }
+    }
+
     /// Lets a reset of the retry topic deliver every message again.
     pub(crate) fn clear(&self) {
         *self.0.lock() = Entries::default();
@@ -103,6 +130,17 @@ mod tests {
         };
         let queue = MessageQueue::new("%RETRY%g", "b", 0);
         Delivery { queue, messages: offsets.map(message).collect(), failures: 0 }
+    }
+
+    #[test]
+    fn reported_reset_repeats_a_record_only_once() {
+        let processed = ProcessedRetries::default();
+        let record = delivery(0..1);
+        for (position, is_suppressed) in [(7, false), (7, true), (9, false)] {
+            processed.record(&record, Source::Direct);
+            processed.observe_reset(&record.queue, position);
+            assert_eq!(processed.remainder(&record, Source::Direct).is_some(), is_suppressed);
+        }
     }
 
     #[test]

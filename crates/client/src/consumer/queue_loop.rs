@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use message::{MessageExt, QueueOffset, property, topic};
+use message::{MessageExt, MessageQueue, QueueOffset, property, topic};
 use protocol::ResponseCode;
 use runtime::sometimes;
 use runtime::sync::{Either, race};
@@ -40,7 +40,7 @@ pub(crate) async fn begin(member: &Member, assigned: &AssignedQueue) {
             Ok(from) => {
                 let from = assigned.begin(from);
                 tracing::debug!(queue = %assigned.queue, %from, "started consuming the queue");
-                return member.observer.begins(&assigned.queue, from);
+                return report_position(member, &assigned.queue, from);
             }
             Err(error) => {
                 member.denial.record(&error);
@@ -57,6 +57,12 @@ pub(crate) async fn begin(member: &Member, assigned: &AssignedQueue) {
             }
         }
     }
+}
+
+/// Reports a position from the broker, which may result from a reset whose notification was lost.
+fn report_position(member: &Member, queue: &MessageQueue, offset: QueueOffset) {
+    member.processed_retries.forget(queue);
+    member.observer.begins(queue, offset);
 }
 
 /// Determines the start offset of a queue that is released before consumption began, so that the
@@ -189,7 +195,7 @@ async fn react(
             let (queue, to) = (&assigned.queue, pulled.next_begin);
             let code = ResponseCode::PULL_OFFSET_MOVED;
             tracing::warn!(%queue, %to, %code, remark = %pulled.remark, "correcting an out-of-range offset");
-            member.observer.begins(queue, to);
+            report_position(member, queue, to);
             assigned.with_progress_in_epoch(epoch, |progress| progress.restart(to));
         }
         (Reaction::Introduce, _) => {

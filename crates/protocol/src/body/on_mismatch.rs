@@ -20,6 +20,8 @@ impl OnMismatch {
     pub const KEY: &str = "subscription.mismatch";
     /// Marks a CONSUME_MESSAGE_DIRECTLY request that delivers a foreign message.
     pub const DIRECT_FIELD: &str = "foreign";
+    /// The field of such a request that identifies the latest reset of the group's retry topic.
+    pub const RESET_FIELD: &str = "resetPosition";
     /// All values.
     pub const ALL: &[Self] = &[Self::Keep, Self::Wait, Self::Skip];
 

@@ -57,10 +57,12 @@ impl GroupEvents {
         self.0.lock().get(group).cloned().unwrap_or_default()
     }
 
-    /// Forgets the skips in a queue whose offset an operator has reset.
-    pub(crate) fn reset(&self, group: &str, queue: &QueueName) {
+    /// Forgets the events that end with a queue's reset to `offset`.
+    pub(crate) fn reset(&self, group: &str, queue: &QueueName, offset: i64) {
         if let Some(events) = self.0.lock().get_mut(group) {
-            events.skipped.remove(queue);
+            if events.skipped.get(queue).is_some_and(|entry| entry.skip.is_recovered_from(offset)) {
+                events.skipped.remove(queue);
+            }
             events.blocked.remove(queue);
             events.dropped = None;
         }

@@ -14,7 +14,7 @@ use message::topic;
 use protocol::body::{OnMismatch, SubscriptionGroupConfig};
 use runtime::Monotonic;
 use runtime::sync::Mutex;
-use state::{Change, Hashed, Skip};
+use state::{Change, Hashed};
 
 use crate::base::Refusal;
 use crate::log::{StateLog, Ticket};
@@ -60,6 +60,8 @@ pub(crate) struct ActiveFilters {
     entries: Mutex<BTreeMap<(String, String), Entry>>,
     /// The first and the latest mixed read on each connection that has sent no heartbeat.
     unidentified: Mutex<BTreeMap<u64, (Monotonic, Monotonic)>>,
+    /// The time since which this slave has had no master.
+    alone_since: Mutex<Option<Monotonic>>,
 }
 
 impl ActiveFilters {
@@ -71,6 +73,7 @@ impl ActiveFilters {
             skips: SkipLog::default(),
             entries: Mutex::default(),
             unidentified: Mutex::default(),
+            alone_since: Mutex::default(),
         }
     }
 
@@ -78,15 +81,18 @@ impl ActiveFilters {
         !self.tables.state().filters.get(group, topic).is_empty()
     }
 
-    /// Returns true if no consumer needs the skipped messages, because their group or topic is deleted,
-    /// or the release has ended with the filter that skipped them.
-    pub(crate) fn is_obsolete(&self, group: &str, topic: &str, skip: Skip) -> bool {
-        if self.tables.group(group).is_none() || self.tables.topic(topic).is_none() {
-            return true;
-        }
-        let connected = self.connected(group, topic, 1);
-        let [(only, _)] = &connected[..] else { return false };
-        !self.is_stored(group, topic) && Some(only.encode().hashed()) == skip.reader
+    /// Returns true if no consumer needs the skipped messages, because their group or topic is deleted.
+    /// An expired filter is not enough, because a consumer's outage looks like a rollback.
+    pub(crate) fn is_obsolete(&self, group: &str, topic: &str) -> bool {
+        self.tables.group(group).is_none() || self.tables.topic(topic).is_none()
+    }
+
+    /// Returns true if this slave has had no master for [`ACTIVE_TIME`], so that the filters that its
+    /// state may lack have expired.
+    pub(crate) fn have_unknown_expired(&self) -> bool {
+        let now = self.tables.clock.monotonic();
+        let alone_since = *self.alone_since.lock();
+        alone_since.is_some_and(|since| now.since(since) >= ACTIVE_TIME)
     }
 
     /// Returns true while a reader without a heartbeat may be a consumer that has just reconnected.
@@ -319,6 +325,8 @@ impl ActiveFilters {
         let is_alone = !self.tables.is_leader()
             && self.tables.config().peers.is_none()
             && master.is_none_or(|(_, is_connected)| !is_connected);
+        let earlier = *self.alone_since.lock();
+        *self.alone_since.lock() = is_alone.then_some(earlier.unwrap_or(now));
         for (group, topic) in self.tables.state().filters.keys() {
             let connected = self.connected(&group, &topic, 1);
             let Some(stored) = self.stored(&group, &topic) else { continue };

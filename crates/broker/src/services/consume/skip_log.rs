@@ -14,7 +14,7 @@ use store::QueueHandle;
 use crate::base::Refusal;
 use crate::log::{StateLog, Ticket};
 
-/// The time for which skipped messages are reported, unless the group is reset.
+/// The time for which skipped messages are reported, unless a reset recovers them.
 pub(crate) const SKIPPED_TIME: Duration = Duration::from_secs(24 * 3_600);
 
 const RECORD_VERSION: u32 = 4;
@@ -86,12 +86,12 @@ impl SkipLog {
     }
 
     /// Removes the entries that have had no skip for [`SKIPPED_TIME`] in this role, and the entries
-    /// for whose group, topic and skip `is_obsolete` returns true.
+    /// for whose group and topic `is_obsolete` returns true.
     pub(crate) fn expire(
         &self,
         log: &StateLog,
         now: Monotonic,
-        is_obsolete: impl Fn(&str, &str, Skip) -> bool,
+        is_obsolete: impl Fn(&str, &str) -> bool,
     ) -> Result<(), Refusal> {
         let mut entries = self.0.lock();
         entries.retain(|key, entry| {
@@ -99,10 +99,10 @@ impl SkipLog {
         });
         let stored = log.state().skips.clone();
         for (topic, group) in stored.keys() {
-            for (id, skip) in stored.of(topic, group) {
+            for (id, _) in stored.of(topic, group) {
                 let entry =
                     entries.entry(queue_key(topic, group, id)).or_insert_with(|| Entry::new(now));
-                let is_due = now >= entry.at + SKIPPED_TIME || is_obsolete(group, topic, skip);
+                let is_due = now >= entry.at + SKIPPED_TIME || is_obsolete(group, topic);
                 if is_due && log.is_applied(entry.ticket) {
                     entry.ticket = log.queue(change(topic, group, id, None))?;
                     entry.queued = None;

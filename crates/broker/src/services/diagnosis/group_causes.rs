@@ -169,7 +169,7 @@ fn local_skips(subject: &Subject<'_>) -> BTreeMap<QueueName, Skip> {
         let (key, _) = queue_key(topic, name, 0);
         let is_deleted = pulls.machine.offset(topic, name, *id as i32).is_none()
             && pulls.state().offsets.fences.rejects(&key, skipped.position);
-        let is_obsolete = pulls.filters.is_obsolete(name, topic, skipped.skip);
+        let is_obsolete = pulls.filters.is_obsolete(name, topic);
         if is_obsolete || is_deleted || now.since(skipped.at) >= SKIPPED_TIME {
             pulls.machine.group_events.update(name, |events| _ = events.skipped.remove(queue));
         } else {
@@ -192,16 +192,26 @@ pub(super) fn skips(subject: &Subject<'_>) -> Vec<GroupFinding> {
     }
     let mut findings = Vec::new();
     for ((topic, id), skipped) in &all {
-        let detail = format!(
+        let mut detail = format!(
             "the reader of queue {id} of {topic} has skipped messages for another consumer, starting at offset {}",
             skipped.first
         );
+        let queue = pulls.store.find_queue(topic, *id);
+        let oldest = queue.map(|queue| pulls.history().first_offset(&queue));
+        let target = match oldest.filter(|oldest| *oldest > skipped.first) {
+            Some(oldest) => {
+                detail = format!(
+                    "{detail}; the messages before offset {oldest} are deleted and cannot be recovered"
+                );
+                "--to first".to_owned()
+            }
+            None => format!("--offset {}", skipped.first),
+        };
         let group = word(name);
         let fix = format!(
-            "run `hotfire group update {group} --on-mismatch wait`, and then `hotfire group reset {group} -t {} --queue {}:{id} --offset {}`",
+            "run `hotfire group update {group} --on-mismatch wait`, and then `hotfire group reset {group} -t {} --queue {}:{id} {target}`",
             word(topic),
-            pulls.name,
-            skipped.first
+            pulls.name
         );
         let mut found = finding("messages-skipped", detail, fix);
         found.topic = Some(topic.clone());

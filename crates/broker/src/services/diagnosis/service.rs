@@ -100,9 +100,9 @@ fn maintain_skips(pulls: &Pulls) -> Result<(), Refusal> {
     for group in pulls.machine.group_events.retain(|_| true) {
         filters.skips.queue(log, &group)?;
     }
-    filters.skips.expire(log, pulls.clock.monotonic(), |group, topic, skip| {
-        filters.is_obsolete(group, topic, skip)
-    })
+    filters
+        .skips
+        .expire(log, pulls.clock.monotonic(), |group, topic| filters.is_obsolete(group, topic))
 }
 
 fn with_findings(name: String, findings: Vec<GroupFinding>) -> GroupDiagnosis {

@@ -127,6 +127,10 @@ impl DirectDeliveries {
         let mut command = RemotingCommand::request(RequestCode::CONSUME_MESSAGE_DIRECTLY, &header)
             .with_body(retry.record.clone());
         command.ext_fields.insert(OnMismatch::DIRECT_FIELD, "true");
+        let (fence, _) = state::queue_key(retry.view.topic, retry.group, 0);
+        if let Some(position) = service.state().offsets.fences.reset_position(&fence) {
+            command.ext_fields.insert(OnMismatch::RESET_FIELD, position.to_string());
+        }
         let request = Arc::new(Request {
             sent: now,
             connection: connection.id(),
