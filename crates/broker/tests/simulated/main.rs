@@ -29,6 +29,7 @@ mod failover;
 mod flow;
 mod forward;
 mod forwarded_addresses;
+mod gateway_retries;
 mod grpc;
 mod grpc_cluster;
 mod grpc_sessions;
