@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use protocol::replication::{Member, Status};
+use protocol::replication::{Member, NO_QUORUM, Status};
 
 use crate::consensus::Election;
 use crate::node::Ha;
@@ -131,7 +131,7 @@ impl Ha {
         };
         let members: Vec<String> = election.members().iter().map(silent).collect();
         Some(format!(
-            "no quorum: a majority of the replica group is unreachable or not replicating: {}",
+            "{NO_QUORUM}: a majority of the replica group is unreachable or not replicating: {}",
             members.join("; ")
         ))
     }

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 /// The field of a PROMOTE_BROKER request that, if `true`, promotes a slave despite its defect.
 pub const ACCEPT_LOSS_FIELD: &str = "acceptLoss";
 
+/// The prefix of [`Status::trouble`] on an elected leader that has no quorum.
+pub const NO_QUORUM: &str = "no quorum";
+
 /// Formats an epoch number for operators: `term 2` in a replica group, and otherwise the number of
 /// promotions and the number of restarts since the last promotion, such as `1.4`.
 pub fn format_epoch(epoch: u64) -> String {
@@ -58,6 +61,18 @@ impl Status {
     /// Returns an error if the body is malformed or comes from RocketMQ, which uses another format.
     pub fn read(body: &[u8]) -> Result<Self, String> {
         FullStatus::read(body).map(|full| full.status)
+    }
+
+    /// Returns whether an elected leader has a quorum. Returns `None` for other replicas, and if the
+    /// leader reports a different problem.
+    pub fn has_quorum(&self) -> Option<bool> {
+        if !self.leads || self.number.is_none() {
+            return None;
+        }
+        match &self.trouble {
+            None => Some(true),
+            Some(cause) => cause.starts_with(NO_QUORUM).then_some(false),
+        }
     }
 
     /// Returns true if the follower with this broker id is connected to this leader and in sync.

@@ -1,7 +1,7 @@
 //! Known brokers, the cluster check, and changes that must reach every replica.
 
 use broker::{BrokerConfig, Role};
-use hotfire_client::health::{Kind, Report};
+use hotfire_client::health::{Kind, Replica, Report};
 use hotfire_client::{Admin, Client, ClientConfig};
 use namesrv::NamesrvConfig;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
@@ -31,6 +31,10 @@ async fn assert_findings(admin: &Admin, expected: &[(Kind, &str)]) {
     let report = admin.check_cluster().await.unwrap();
     let found: Vec<_> = report.findings.iter().map(|it| (it.kind, &*it.name)).collect();
     assert!(found == expected && report.missed.is_empty(), "{report:?}");
+}
+
+async fn roles(admin: &Admin) -> Vec<&'static str> {
+    admin.survey().await.unwrap().replicas.iter().map(Replica::role_label).collect()
 }
 
 /// Changes a setting everywhere, and returns the missed brokers and replicas.
@@ -83,6 +87,23 @@ fn a_dead_member_is_reported_and_misses_only_local_settings() {
         kill(&on, 1).await;
         kill(&on, 2).await;
         assert_eq!(metric(&on, "hotfire_leader{", "").await, Some('0'));
+    });
+}
+
+#[test]
+fn a_leader_is_listed_as_no_quorum_until_a_majority_returns() {
+    run(6101, async |on| {
+        let admin = start(&on, (0..3).map(|at| on.member(at, 3))).await;
+        assert_eq!(roles(&admin).await, ["leader", "follower", "follower"]);
+        kill(&on, 2).await;
+        assert_eq!(roles(&admin).await, ["leader", "follower", "down"]);
+        kill(&on, 1).await;
+        on.sleep(5).await;
+        assert_eq!(roles(&admin).await, ["no-quorum", "down", "down"]);
+        on.start(1, on.member(1, 3));
+        on.start(2, on.member(2, 3));
+        on.sleep(60).await;
+        assert_eq!(roles(&admin).await, ["leader", "follower", "follower"]);
     });
 }
 

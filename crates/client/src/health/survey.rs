@@ -68,6 +68,17 @@ impl Replica {
         }
     }
 
+    /// Returns whether an elected leader has a quorum, or `None` if unknown or not applicable.
+    pub fn has_quorum(&self) -> Option<bool> {
+        self.status.as_ref()?.has_quorum()
+    }
+
+    /// Returns the [role](Self::role) for a table, or `no-quorum` for a leader without a quorum. Such
+    /// a leader stays registered, because it still serves committed messages.
+    pub fn role_label(&self) -> &'static str {
+        if self.has_quorum() == Some(false) { "no-quorum" } else { self.role() }
+    }
+
     /// Returns the member name, or the address of a replica that is not in a replica group.
     pub fn label(&self) -> &str {
         self.member.as_deref().unwrap_or(&self.address)

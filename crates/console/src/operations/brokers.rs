@@ -50,6 +50,8 @@ pub(crate) struct BrokerSummary {
     /// Empty if no replica of the broker is known.
     pub(crate) address: String,
     pub(crate) role: Role,
+    /// Whether an elected leader has a quorum.
+    pub(crate) has_quorum: Option<bool>,
     /// The reason why the broker's statistics are unavailable.
     pub(crate) error: Option<Text>,
     pub(crate) version: Option<String>,
@@ -186,6 +188,7 @@ fn summary(brokers: &Brokers, replica: &health::Replica) -> BrokerSummary {
             (false, true) => Role::Master,
             (false, false) => Role::Slave,
         },
+        has_quorum: replica.has_quorum(),
         error: match broker {
             Some(broker) => {
                 broker.stats.as_ref().err().map(|it| it.message.clone()).or(brokers.warning.clone())

@@ -78,6 +78,9 @@ fn role(broker: &BrokerSummary) -> Markup {
     let leading = if broker.error.is_none() { Tone::Good } else { Tone::Neutral };
     match (broker.role, broker.membership) {
         (Role::Master, _) => badge(leading, t!("Master", "主节点")),
+        (Role::Leader, _) if broker.has_quorum == Some(false) => {
+            badge(Tone::Bad, t!("No quorum", "无多数派"))
+        }
         (Role::Leader, _) => badge(leading, t!("Leader", "领导者")),
         (Role::Slave, _) => badge(Tone::Neutral, t!("Slave", "从节点")),
         (Role::Follower, Some("learner")) => badge(Tone::Neutral, t!("Learner", "学习者")),

@@ -217,6 +217,7 @@ fn describe(broker: &str, own: &[ReplicaStatus], status: Option<&FullStatus>) ->
         "clientAddress": status.map(|it| &it.address),
         "zone": status.and_then(|it| it.zone.as_ref()),
         "role": role,
+        "hasQuorum": status.and_then(|status| status.has_quorum()),
         "leads": status.map(|it| it.leads),
         "replication": master.map(|it| if it.sync { "sync" } else { "async" }),
         "membership": null,
@@ -260,6 +261,7 @@ fn as_table(replicas: &[Value]) -> String {
     let cell = |replica: &Value, field: &str| match replica[field].as_u64() {
         Some(epoch) if field == "epoch" => format_epoch(epoch),
         Some(number) => grouped(number),
+        None if field == "role" && replica["hasQuorum"] == false => "no-quorum".to_owned(),
         None => replica[field].as_str().unwrap_or("-").to_owned(),
     };
     table(&headings, replicas.iter().map(|it| fields.iter().map(|field| cell(it, field)).collect()))
@@ -277,4 +279,30 @@ fn as_json((member, status): &ReplicaStatus) -> Value {
         "status": status,
         "error": error,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::replication::NO_QUORUM;
+
+    use super::*;
+
+    #[test]
+    fn only_an_elected_leader_without_a_quorum_is_listed_as_no_quorum() {
+        for (number, leads, trouble, expected) in [
+            (Some(1), true, None, "leader"),
+            (Some(1), true, Some(NO_QUORUM), "no-quorum"),
+            (Some(1), true, Some("another problem"), "leader"),
+            (Some(1), false, Some(NO_QUORUM), "follower"),
+            (None, true, Some(NO_QUORUM), "master"),
+        ] {
+            let fields = json!({
+                "id": 0, "address": "a:1", "sync": true, "epoch": 0, "end": 0, "replicas": [],
+                "number": number, "leads": leads, "trouble": trouble,
+            });
+            let status: FullStatus = serde_json::from_value(fields).unwrap();
+            let text = as_table(&[describe("a", &[], Some(&status))]);
+            assert!(text.contains(expected), "{expected}: {text}");
+        }
+    }
 }

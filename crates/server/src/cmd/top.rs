@@ -132,7 +132,7 @@ async fn frame(session: &AdminSession, rates: &mut Rates) -> Result<String, Fail
         rows.push(vec![
             replica.broker.clone(),
             replica.member.as_deref().unwrap_or("-").to_owned(),
-            replica.role().to_owned(),
+            replica.role_label().to_owned(),
             replica.address.clone(),
             rate(stat("putTps")),
             rate(stat("getTransferedTps")),
