@@ -36,7 +36,11 @@ fn unset_setting_follows_the_configuration_again() {
     assert!(listed.contains("transactionCheckMax") && !listed.contains("traceOn"), "{listed}");
     assert!(server.text("broker config --all").contains("traceOn"));
     server.assert_fails("broker config --get traceon", "no setting");
+    let preview = server.json("broker config transactionCheckMax=9 --dry-run").remove(0);
+    assert_eq!(["before", "after"].map(|field| preview["changes"][0][field].clone()), ["7", "9"]);
+    assert_eq!(current(&server), ["7", "startup"]);
     server.text("broker config transactionCheckMax=9");
+    server.text("broker config --unset transactionCheckMax --dry-run");
     assert_eq!(current(&server), ["9", "runtime"]);
     server.text("broker config --unset transactionCheckMax");
     assert_eq!(current(&server), ["7", "startup"]);

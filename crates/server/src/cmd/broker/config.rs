@@ -8,6 +8,7 @@ use protocol::settings::{CHANGED_AT_RUNTIME, UNSET};
 use serde_json::json;
 use server_config::durations;
 
+use super::config_preview;
 use super::config_view::SettingsView;
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
@@ -36,6 +37,9 @@ pub(crate) struct BrokerSettingsArgs {
     unset: Vec<String>,
     #[command(flatten)]
     view: SettingsView,
+    /// Show the values before and after, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     /// Apply a shorter retention immediately, even if it deletes unconsumed or tiered messages.
     /// Otherwise a terminal prompts, and in a script such a retention applies after 24 hours
     #[arg(long)]
@@ -104,10 +108,13 @@ async fn settings(session: &AdminSession, args: &BrokerSettingsArgs) -> Result<S
     }
     let targets = match &args.replica {
         Some(replica) => vec![find_replica(session, broker, replica).await?],
-        None if !args.set.is_empty() => return change_all(session, args).await,
+        None if !args.set.is_empty() && !args.dry_run => return change_all(session, args).await,
         None if broker.is_none() => session.available_masters().await?,
         None => session.masters(broker).await?,
     };
+    if args.dry_run && !args.set.is_empty() {
+        return config_preview::render(session, &targets, &args.set, args.json).await;
+    }
     let mut text = String::new();
     for master in targets {
         let name = &master.name;

@@ -1,6 +1,7 @@
 //! `hotfire broker`: runs a broker, or administers running brokers.
 
 mod config;
+mod config_preview;
 mod config_view;
 mod decommission;
 mod forget;

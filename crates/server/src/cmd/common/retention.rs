@@ -33,7 +33,7 @@ impl NewRetention<'_> {
     }
 
     /// Describes the messages that the retention would delete on one broker, if there can be any.
-    async fn describe_deleted(self, admin: &Admin, master: &Master) -> Option<String> {
+    pub(crate) async fn describe_deleted(self, admin: &Admin, master: &Master) -> Option<String> {
         let count = match self.preview(admin, master).await {
             Ok(preview) => preview?.messages,
             Err(_) => None,
