@@ -99,12 +99,12 @@ fn settings(cx: &Context, account: &AccountInfo) -> Markup {
             "每行一条“名称=权限”。名称可以用 * 结尾。权限为 PUB、SUB、PUB|SUB 或 DENY。"
         )) }
         (field(t!("Policy rules", "策略规则"),
-            textarea(cx, "policies", &account.policies.join("\n"), 5, "Topic:team_*=ALLOW PUB|SUB|CREATE"), None))
+            textarea(cx, "policies", &account.policies.join("\n"), 5, "Topic:team_*=Allow Pub,Sub,Create"), None))
         p .note {
             (t!("One rule per line. Resources:", "每行一条规则。资源：")) " "
             code { "Topic:a*" } " " code { "Group:b" } " " code { "Cluster:*" } " " code { "*" } br;
-            (t!("Decisions:", "决策：")) " " code { "ALLOW" } " " code { "DENY" } br;
-            (t!("Actions:", "操作：")) " " code { "PUB|SUB|CREATE|UPDATE|DELETE|GET|LIST|ALL" }
+            (t!("Decisions:", "决策：")) " " code { "Allow" } " " code { "Deny" } br;
+            (t!("Actions:", "操作：")) " " code { "Pub,Sub,Create,Update,Delete,Get,List,All" }
         }
         (checkbox(cx, "admin", t!("Administrator", "管理员"), account.admin))
         (checkbox(cx, "disabled", t!("Disabled", "停用"), account.disabled))
