@@ -5,7 +5,7 @@ use hotfire_client::health::{Kind, Replica, Report};
 use hotfire_client::{Admin, Client, ClientConfig};
 use namesrv::NamesrvConfig;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
-use sim::fault::full_disk;
+use sim::fault::{full_disk, partition};
 use state::topics::plain;
 use store::FlushMode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -202,6 +202,26 @@ fn a_slave_that_restarts_alone_is_routed_and_a_restarted_name_server_learns_that
         on.start_namesrv("namesrv", NamesrvConfig::default()).await;
         on.sleep(4).await;
         assert!(route(&on).await.contains(&on.address(1, 10911)));
+    });
+}
+
+#[test]
+fn a_slave_without_its_master_reports_the_messages_that_it_withholds() {
+    run(6121, async |on| {
+        let admin = start(&on, (0..2).map(|at| on.replica(at))).await;
+        let is_reported = async || {
+            let findings = admin.check_cluster().await.unwrap().findings;
+            findings.iter().any(|finding| finding.kind == Kind::MessagesWithheld)
+        };
+        assert_eq!(on.send(0).await, ResponseCode::SUCCESS);
+        on.sleep(2).await;
+        assert!(!is_reported().await);
+        // The slave receives the next message, but its master never learns that.
+        partition::one_way(&on.control, &on.node(1), &on.node(0));
+        runtime::sync::race(on.send(0), on.control.sleep(SECOND / 2)).await;
+        kill(&on, 0).await;
+        on.sleep(30).await;
+        assert!(is_reported().await);
     });
 }
 

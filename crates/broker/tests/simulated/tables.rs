@@ -69,5 +69,8 @@ fn snapshot_is_written_as_soon_as_a_log_range_is_quarantined() {
         assert_eq!(scene.pull(0).await.bodies(), ["intact"]);
         scene.control.sleep(SECOND).await;
         assert!(is_topic_saved());
+        let request = RemotingCommand::request_without_header(RequestCode::GET_BROKER_RUNTIME_INFO);
+        let statistics = scene.ask(request).await.body;
+        assert!(String::from_utf8_lossy(&statistics).contains("data-quarantined"));
     });
 }

@@ -28,8 +28,8 @@ const OBSERVATIONS: [&str; 10] = [
     "delayed list",
     "topic show team_orders",
     "topic show payroll",
-    "dlq list -g team_billing",
-    "dlq list -g salaries",
+    "dlq list -g team_billing --json",
+    "dlq list -g salaries --json",
     "group list",
 ];
 
@@ -248,6 +248,35 @@ fn a_lead_manages_only_the_resources_of_its_team() {
     for task in TEAM_CHANGES {
         fixture.succeed(role, task);
     }
+}
+
+#[test]
+fn a_lead_applies_files_and_redelivers_only_for_its_team() {
+    let fixture = Fixture::start();
+    let role = "team-lead";
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("cluster.yaml");
+    let apply = format!("apply {}", file.display());
+    std::fs::write(&file, "topics: {team_new: {}, zoo: {}}").unwrap();
+    fixture.assert_denied(role, &[&apply]);
+    std::fs::write(&file, "topics: {team_new: {}}").unwrap();
+    fixture.succeed(role, &apply);
+    fixture.succeed(role, "topic show team_new");
+
+    let tasks = |topic: &str, group: &str| {
+        let listed = fixture.succeed(ADMIN, &format!("dlq list -g {group}"));
+        let id = listed.split_whitespace().nth_back(1).unwrap();
+        [
+            format!("redeliver {id} -t {topic} -g {group}"),
+            format!(r#"/dead-letters/retry {{"group":"{group}","id":["{id}"]}}"#),
+            format!(r#"/dead-letters/delete-selected {{"group":"{group}","id":["{id}"]}}"#),
+        ]
+    };
+    fixture.assert_denied(role, &tasks("payroll", "salaries").each_ref().map(String::as_str));
+    for task in tasks("team_orders", "team_billing") {
+        fixture.succeed(role, &task);
+    }
+    assert!(!fixture.succeed(role, "dlq list -g team_billing").contains("-body"));
 }
 
 #[test]
