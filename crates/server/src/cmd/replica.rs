@@ -223,8 +223,9 @@ async fn wait_until(
     condition: impl Fn(&BTreeMap<u64, Row>) -> bool,
     within: Duration,
 ) -> bool {
-    let rounds = within.as_millis() / POLL_INTERVAL.as_millis();
-    for _ in 0..rounds {
+    let clock = &tool.runtime.clock;
+    let began = clock.monotonic();
+    while clock.monotonic().since(began) < within {
         if let Ok((_, rows)) = members(tool, broker).await
             && condition(&rows)
         {
@@ -341,7 +342,12 @@ pub(crate) async fn add_voter(
             change(tool, broker, add, is_added).await?;
         }
     }
-    let votes = |rows: &BTreeMap<u64, Row>| matches!(standing(rows), Some((_, Standing::Member)));
+    // A member that has lost its disk is still listed as a voter, so it must confirm that it is whole.
+    let votes = |rows: &BTreeMap<u64, Row>| {
+        let own = rows.get(&number).and_then(|row| row.status.as_ref());
+        matches!(standing(rows), Some((_, Standing::Member)))
+            && own.is_some_and(|status| status.defect.is_none() && status.trouble.is_none())
+    };
     match wait_until(tool, broker, votes, within).await {
         true => Ok(()),
         false => Err(Failure::new(format!("{} has not caught up yet", name(number)))),

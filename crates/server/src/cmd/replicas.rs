@@ -53,8 +53,15 @@ pub(crate) async fn fetch_statuses(
     tool: &Tool,
     name: Option<&str>,
 ) -> Result<Vec<ReplicaStatus>, Failure> {
-    let members = tool.client.brokers().await;
-    let members = members.map_err(|error| tool.failed("failed to list the brokers", &error))?;
+    // A name server that has just started lists only some replicas, and the others would appear down.
+    let known = tool.client.admin().known_brokers().await;
+    let known = known.map_err(|error| tool.failed("failed to list the brokers", &error))?;
+    let mut members = Vec::new();
+    for broker in known.brokers.into_values() {
+        for (id, address) in broker.addresses {
+            members.push(Member { name: broker.name.clone(), id, address });
+        }
+    }
     let mut found = Vec::new();
     for member in members.into_iter().filter(|member| name.is_none_or(|name| name == member.name)) {
         let status = match tool.client.copies(&member.address).await {

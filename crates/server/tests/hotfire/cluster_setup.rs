@@ -219,7 +219,7 @@ fn a_cluster_renews_its_certificates_and_replaces_and_adds_hosts() {
     operator.assert_fails(&format!("{replace} 1s"), 1, "has not started");
     assert!(!operator.read("prod/operator/cluster.json").contains(&successor));
     assert!(operator.read(&format!("prod/{successor}/broker.conf")).contains(edits));
-    let _successor = operator.start(&format!("prod/{successor}"));
+    let successor_node = operator.start(&format!("prod/{successor}"));
     assert!(operator.text(&format!("{replace} 2m")).contains("voter n2"));
     assert!(!operator.text("context list").contains(&lost));
 
@@ -236,6 +236,16 @@ fn a_cluster_renews_its_certificates_and_replaces_and_adds_hosts() {
     operator.until(&format!("{through_added} consume -t Orders --until-end"), |text| {
         text.contains("kept")
     });
+
+    // A new machine with the old address is listed as a voter before it has any data.
+    drop(successor_node);
+    fs::remove_dir_all(operator.path(&format!("prod/{successor}/data"))).unwrap();
+    let replace = format!("cluster replace-host prod {successor} {successor} --timeout");
+    let starting = std::net::TcpListener::bind(format!("{successor}:9876")).unwrap();
+    operator.assert_fails(&format!("{replace} 1s"), 1, "has not caught up");
+    drop(starting);
+    let _successor = operator.start(&format!("prod/{successor}"));
+    assert!(operator.text(&format!("{replace} 2m")).contains("voter n2"));
 
     fs::write(operator.path("prod/operator/cluster.json"), outdated).unwrap();
     operator.assert_fails(&format!("{add} 1s"), 1, "lacks the voter n2");

@@ -24,6 +24,18 @@ fn runtime_settings_accept_durations() {
 }
 
 #[test]
+fn replica_status_combines_the_lists_of_all_name_servers() {
+    let data = tempfile::tempdir().unwrap();
+    let [first, second] = ["first", "second"].map(|name| {
+        Standalone::start(&data.path().join(name), &[&format!("--set=brokerName={name}")])
+    });
+    let both = format!("{};{}", first.namesrv, second.namesrv);
+    let output = super::hotfire().args(["replica", "status", "-n", &both]).output().unwrap();
+    let table = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(table.matches(" master").count(), 2, "{table}");
+}
+
+#[test]
 fn unset_setting_follows_the_configuration_again() {
     let data = tempfile::tempdir().unwrap();
     let server = Standalone::start(data.path(), &["--set=transactionCheckMax=7"]);
