@@ -98,4 +98,6 @@ pub struct Voter {
     pub has_spare_space: bool,
     /// See [`BrokerStatus::prefers_to_follow`].
     pub prefers_to_follow: bool,
+    /// True if the voter is impaired and writes its election file slowly.
+    pub has_slow_disk: bool,
 }

@@ -318,6 +318,7 @@ impl Election {
                 log_start: it.log_start,
                 has_spare_space: it.has_spare_space,
                 prefers_to_follow: it.prefers_to_follow,
+                has_slow_disk: it.is_impaired && it.is_saving_slowly,
             },
         };
         self.links.iter().filter(|id| members.votes(**id)).map(voter).collect()

@@ -5,6 +5,8 @@ use crate::log::Replica;
 use crate::services::consume::pull::has_leader;
 use crate::services::health::watch::{Health, UNREGISTERED_SAMPLES};
 
+const SLOW_DISK_FIX: &str = "check the device, its I/O limits and its other users";
+
 pub(crate) fn collect(health: &Health, replica: &Replica) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut add = |kind, detail: String, fix: &str| {
@@ -19,11 +21,7 @@ pub(crate) fn collect(health: &Health, replica: &Replica) -> Vec<Finding> {
     }
     let samples = health.0.lock();
     if let Some(mean) = samples.speed.slow_mean() {
-        add(
-            "disk-slow",
-            format!("an fsync takes {} ms", mean.as_millis()),
-            "check the device, its I/O limits and its other users",
-        );
+        add("disk-slow", format!("an fsync takes {} ms", mean.as_millis()), SLOW_DISK_FIX);
     }
     for (address, _) in
         samples.unregistered.iter().filter(|(_, count)| **count >= UNREGISTERED_SAMPLES)
@@ -82,6 +80,28 @@ pub(crate) fn collect(health: &Health, replica: &Replica) -> Vec<Finding> {
             detail,
             "start the master, or run `hotfire promote` if the master is lost",
         );
+    }
+    findings.extend(absent_slow_members(replica));
+    findings
+}
+
+/// Reports the slow disks of the members that do not follow this leader yet. Such a disk can prolong
+/// a role change by a minute, during which the member is not registered and cannot be asked.
+fn absent_slow_members(replica: &Replica) -> Vec<Finding> {
+    let Some(ha) = replica.ha.as_ref().filter(|_| replica.is_leader()) else { return Vec::new() };
+    let followers = ha.status().replicas;
+    let mut findings = Vec::new();
+    for voter in ha.voters() {
+        let is_following = followers.iter().any(|follower| follower.id == voter.id.cast_signed());
+        if voter.has_slow_disk && !is_following {
+            findings.push(Finding {
+                kind: "disk-slow",
+                name: format!("n{}", voter.id.saturating_sub(1)),
+                detail: "the replica is running, but its disk is slow and it does not replicate"
+                    .to_owned(),
+                fix: SLOW_DISK_FIX.to_owned(),
+            });
+        }
     }
     findings
 }
