@@ -30,12 +30,20 @@ pub(crate) async fn check_health(session: &Session) -> Step {
             other => return Err(malformed(format!("the health of the server is {other:?}"))),
         };
         sometimes!("admin: a gRPC health check found an unready replica", expected == "503");
-        match fetch(session, "GET /readyz", &[expected]).await {
+        match fetch(session, equivalent_probe(session).await?, &[expected]).await {
             Err(Failure::Mismatch(_)) => {}
             result => return result.map(drop),
         }
     }
     Err(malformed("the gRPC health status differs from /readyz".to_owned()))
+}
+
+/// Returns the HTTP probe whose status must equal the gRPC health, which does not depend on the name
+/// servers. `/readyz` checks them after all other conditions that the replica's probe omits.
+async fn equivalent_probe(session: &Session) -> Step<&'static str> {
+    let reason = fetch(session, "GET /readyz", &["200", "503"]).await?;
+    let is_unregistered = reason.contains("not registered with any name server");
+    Ok(if is_unregistered { "GET /readyz?scope=replica" } else { "GET /readyz" })
 }
 
 /// Calls a method of the health service, and returns the first status in the response.
