@@ -200,11 +200,11 @@ fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Director {
         }
         super::config::lower_limits(&mut config, &control.stream("limits"));
         super::config::prepare_operations(&mut config, plan, &control.stream("drain"));
-        if plan
-            .strikes
-            .iter()
-            .any(|it| matches!(it.kind, NemesisKind::BitRot | NemesisKind::MisdirectedWrite))
-        {
+        let can_corrupt_log = plan.strikes.iter().any(|strike| {
+            matches!(strike.kind, NemesisKind::BitRot | NemesisKind::MisdirectedWrite)
+                || strike.files == sim_capsule::ANY_FILE
+        });
+        if can_corrupt_log {
             config.properties.push(("scrubInterval".to_owned(), SCRUB_INTERVAL_MS.to_string()));
         }
         if let Some(bytes) = broker.disk_bytes {
