@@ -63,7 +63,11 @@ async function startListener(topic, group, attempts, fails) {
   const consumer = new Consumer({
     ...options, consumerGroup: group, consumeFromWhere: 'CONSUME_FROM_FIRST_OFFSET', maxReconsumeTimes: attempts,
   });
-  consumer.on('error', () => {});
+  const errors = new Set();
+  consumer.on('error', error => errors.add(error.message));
+  // Each subscription has its own startup, after which it waits for this event.
+  let readsRetries = false;
+  consumer.on('newListener', event => { readsRetries ||= event === `topic_%RETRY%${group}_changed`; });
   consumer.subscribe(topic, '*', async message => {
     const body = message.body.toString();
     if (!byBody.has(body)) byBody.set(body, []);
@@ -73,15 +77,15 @@ async function startListener(topic, group, attempts, fails) {
   });
   await consumer.ready();
   const has = topic => [ ...consumer.processQueueTable.values() ].some(it => it.messageQueue.topic === topic);
-  const started = () => order.length && (!fails(0) || has(`%RETRY%${group}`));
+  const started = () => order.length && (!fails(0) || readsRetries && has(`%RETRY%${group}`));
   for (let i = 0; i < 900 && !started(); i++) await sleep(100);
-  return { order, byBody, close: () => consumer.close() };
+  return { order, byBody, errors, close: () => consumer.close() };
 }
 
 async function exactly(listener, count) {
   for (let i = 0; i < 900 && listener.order.length < count; i++) await sleep(100);
   await sleep(1500);
-  if (listener.order.length !== count) throw new Error(`${listener.order.length} instead of ${count} received: ${listener.order}`);
+  if (listener.order.length !== count) throw new Error(`${listener.order.length} instead of ${count} received: ${listener.order}; errors: ${[ ...listener.errors ]}`);
   for (const [ body, all ] of listener.byBody) {
     for (const one of all) if (one.keys !== `key-${body}`) throw new Error(`the keys of ${body} are ${one.keys}`);
   }
