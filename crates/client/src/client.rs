@@ -60,7 +60,7 @@ pub(crate) struct Shared {
     pub(crate) replies: Arc<Replies>,
     /// In-flight offset commits, keyed by broker address, group and topic.
     pub(crate) commits: FirstRequestGate<[String; 3]>,
-    routes: RouteCache,
+    pub(crate) routes: RouteCache,
     unique_ids: UniqueIds,
     /// Maps each broker address to the registry version last sent to it. The lock also serializes
     /// heartbeats and unregister requests.

@@ -138,12 +138,19 @@ impl TransactionProducer {
             broker_name: Some(half.queue.broker_name.clone()),
         };
         let command = RemotingCommand::request(RequestCode::END_TRANSACTION, &header);
-        self.client
-            .0
-            .transport
-            .request(&broker.to_string(), command)
-            .await
-            .map(|response| took_effect(&response))
+        let address = self.routed_address(half, broker.to_string());
+        let response = self.client.0.transport.request(&address, command).await?;
+        Ok(took_effect(&response))
+    }
+
+    /// Returns the address for ending a transaction. Behind a gateway, the route does not list the
+    /// store host, which may be unreachable.
+    fn routed_address(&self, half: &SendResult, store_host: String) -> String {
+        let Some(route) = self.client.0.routes.cached(&half.queue.topic) else { return store_host };
+        if route.addresses().any(|address| address == store_host) {
+            return store_host;
+        }
+        route.master(&half.queue.broker_name).map_or(store_host, str::to_owned)
     }
 }
 

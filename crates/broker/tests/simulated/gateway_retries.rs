@@ -1,12 +1,20 @@
-//! Retries of consumers that use a gateway and address their send-backs to the store host.
+//! Requests that must pass through a gateway, although messages name the broker as their store host.
+
+use std::sync::Arc;
 
 use broker::{Broker, BrokerConfig};
 use gateway::{Gateway, GatewayConfig};
-use message::MessageExt;
+use hotfire_client::{
+    Client, ClientConfig, ProducerConfig, TransactionListener, TransactionProducer,
+    TransactionState,
+};
+use message::{Message, MessageExt};
 use namesrv::NamesrvConfig;
 use protocol::header::{ConsumerSendMsgBackRequestHeader, PullMessageRequestHeader};
 use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
 use remoting::proxy_protocol::accepting;
+use runtime::Boxed;
+use sim::fault::partition;
 use store::FlushMode;
 
 use crate::deployment::{Deployment, run};
@@ -46,6 +54,37 @@ async fn pull_first(cluster: &Deployment, address: &str, topic: &str) -> Message
     let request = RemotingCommand::request(RequestCode::PULL_MESSAGE, &header);
     let response = call(cluster, address, request).await;
     message::record::decode_all(response.body).unwrap().remove(0)
+}
+
+struct RollBack;
+
+impl TransactionListener for RollBack {
+    fn execute<'a>(&'a self, _: &'a Message) -> Boxed<'a, TransactionState> {
+        Box::pin(std::future::ready(TransactionState::RollBack))
+    }
+
+    fn check<'a>(&'a self, _: &'a MessageExt) -> Boxed<'a, TransactionState> {
+        Box::pin(std::future::ready(TransactionState::Unknown))
+    }
+}
+
+#[test]
+fn a_transaction_ends_through_the_gateway() {
+    run(2, async |cluster| {
+        let address = start(&cluster).await;
+        let node = cluster.control.node("client");
+        partition::both_ways(&cluster.control, &node, &cluster.node(0));
+        let client =
+            Client::start(&cluster.control.runtime(&node), ClientConfig::new(vec![address]));
+        let producer = TransactionProducer::start(
+            &client,
+            "PG",
+            ProducerConfig::default(),
+            Arc::new(RollBack),
+        );
+        let result = producer.unwrap().send(Message::new(TOPIC, "order")).await.unwrap();
+        assert!(result.is_confirmed, "{result:?}");
+    });
 }
 
 #[test]
