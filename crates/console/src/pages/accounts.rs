@@ -99,7 +99,7 @@ fn settings(cx: &Context, account: &AccountInfo) -> Markup {
             "每行一条“名称=权限”。名称可以用 * 结尾。权限为 PUB、SUB、PUB|SUB 或 DENY。"
         )) }
         (field(t!("Policy rules", "策略规则"),
-            textarea(cx, "policies", &account.policies.join("\n"), 5, "Topic:team_*=Allow Pub,Sub,Create"), None))
+            textarea(cx, "policies", &account.policies.join("\n"), 5, "Topic:team_*=ALLOW PUB,SUB,CREATE"), None))
         p .note {
             (t!("One rule per line. Resources:", "每行一条规则。资源：")) " "
             code { "Topic:a*" } " " code { "Group:b" } " " code { "Cluster:*" } " " code { "*" } br;
