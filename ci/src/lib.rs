@@ -1,6 +1,6 @@
 //! Checks of the project's structure and documentation.
 //!
-//! Each check is a function that returns the violations in a source tree. `tests/project_checks.rs`
+//! Each check is a function that returns the violations in a source tree. `tests/checks/project_checks.rs`
 //! runs each check on this repository and on a small fixture that violates it.
 
 #![expect(clippy::disallowed_methods, reason = "the checks read the source tree from disk")]

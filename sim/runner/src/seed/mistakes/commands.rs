@@ -1,6 +1,6 @@
 //! Interrupts, repeats and overlaps the commands that change a cluster.
 //!
-//! The inventory is the list of `Admin`'s methods; `ci/tests/generated_commands.rs` compares the two. A
+//! The inventory is the list of `Admin`'s methods; `ci/tests/checks/generated_commands.rs` compares the two. A
 //! command that deletes at once is a confirmed command, so it only targets the scratch topic or group.
 
 use std::task::Poll;

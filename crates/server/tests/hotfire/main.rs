@@ -2,37 +2,27 @@
 
 #![expect(clippy::disallowed_methods, reason = "end-to-end tests use real processes and files")]
 
-#[path = "hotfire/administration.rs"]
 mod administration;
-#[path = "hotfire/chaos.rs"]
+mod apply;
 mod chaos;
 // Only Linux has more than one loopback address by default.
-#[path = "hotfire/apply.rs"]
-mod apply;
 #[cfg(target_os = "linux")]
-#[path = "hotfire/cluster_setup.rs"]
 mod cluster_setup;
-#[path = "hotfire/configuration.rs"]
 mod configuration;
-#[path = "hotfire/contexts.rs"]
 mod contexts;
-#[path = "hotfire/conveniences.rs"]
 mod conveniences;
-#[path = "hotfire/gateway.rs"]
 mod gateway;
 mod limits;
-#[path = "hotfire/messages.rs"]
 mod messages;
+mod no_simulator;
 mod old_bucket;
-#[path = "hotfire/results.rs"]
+mod old_stores;
+mod reference;
 mod results;
-#[path = "hotfire/roles.rs"]
 mod roles;
-#[path = "hotfire/set_aside.rs"]
 mod set_aside;
-#[path = "hotfire/stuck_groups.rs"]
+mod store_commands;
 mod stuck_groups;
-#[path = "hotfire/tier_check.rs"]
 mod tier_check;
 
 use std::io::{BufRead, BufReader, Write};

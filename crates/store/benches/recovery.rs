@@ -1,5 +1,5 @@
 //! Measures how soon a store accepts messages after `kill -9`, and when dispatch has caught up:
-//! `cargo run --release -p store --example recovery [GIB] [BYTES] [--no-checkpoint]`.
+//! `cargo bench -p store --bench recovery -- [GIB] [BYTES] [--no-checkpoint]`.
 //!
 //! A child process writes GIB of messages and is killed while it is still writing. This process
 //! then opens the child's store. `--no-checkpoint` removes the checkpoint first, which forces
@@ -28,7 +28,8 @@ type Outcome = Result<(), Box<dyn Error>>;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> Outcome {
-    let mut arguments: Vec<String> = std::env::args().skip(1).collect();
+    let mut arguments: Vec<String> =
+        std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
     let forgets = arguments.iter().position(|argument| argument == "--no-checkpoint");
     let forgets = forgets.map(|at| arguments.remove(at)).is_some();
     let number = |at: usize| arguments.get(at).map(|number| number.parse::<u64>()).transpose();

@@ -1,4 +1,4 @@
-//! Measures the cost of many queues: `cargo run --release -p store --example queues [MESSAGES]
+//! Measures the cost of many queues: `cargo bench -p store --bench queues -- [MESSAGES]
 //! [TOPICS]`.
 //!
 //! The same messages are sent to 5 queues and to `TOPICS` × 5 queues (default 100,000). Each run
@@ -30,7 +30,8 @@ const QUEUES_PER_TOPIC: u64 = 5;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> Result<(), Failure> {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let arguments: Vec<String> =
+        std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
     if let [verb, root, topics] = arguments.as_slice()
         && verb == "victim"
     {

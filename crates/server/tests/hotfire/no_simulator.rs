@@ -1,7 +1,5 @@
 //! Verifies that the binary contains no simulator code, even though both share one build tree.
 
-#![expect(clippy::disallowed_methods, reason = "it reads the binary under test")]
-
 fn mentions(bytes: &[u8], name: &[u8]) -> bool {
     bytes.windows(name.len()).any(|window| window == name)
 }

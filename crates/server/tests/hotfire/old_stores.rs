@@ -2,10 +2,6 @@
 //!
 //! `ci/old-stores/README.md` describes the stores.
 
-#![expect(clippy::disallowed_methods, reason = "the tests run real processes on real files")]
-
-mod old_bucket;
-
 use std::fs;
 use std::io::Write;
 use std::net::TcpListener;
@@ -16,6 +12,8 @@ use std::time::{Duration, Instant};
 
 use hotfire_client::{Client, PopConsumer, PopOptions, Subscription};
 use serde_json::{Value, json};
+
+use crate::old_bucket;
 
 /// The settings that the stores were written with. Retention is 100 years, so nothing expires.
 const SETTINGS: [&str; 11] = [

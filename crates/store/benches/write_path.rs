@@ -1,5 +1,5 @@
 //! Compares the cost of an append with the minimum that the machine needs for the same work:
-//! `cargo run --release -p store --example write_path`
+//! `cargo bench -p store --bench write_path`
 //! `[SECONDS] [DIRECTORY] [--rounds=3] [--json] [--only=ASYNC/128]`.
 //!
 //! Each writer is a task that appends and waits for the acknowledgement. Under ASYNC_FLUSH it
@@ -117,8 +117,10 @@ struct Measured {
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> Result<(), Failed> {
-    let (options, plain): (Vec<_>, Vec<_>) =
-        std::env::args().skip(1).partition(|it| it.starts_with("--"));
+    let (options, plain): (Vec<_>, Vec<_>) = std::env::args()
+        .skip(1)
+        .filter(|argument| argument != "--bench")
+        .partition(|it| it.starts_with("--"));
     let json = options.iter().any(|it| it == "--json");
     let only = options.iter().find_map(|it| it.strip_prefix("--only="));
     let rounds = options.iter().find_map(|it| it.strip_prefix("--rounds="));

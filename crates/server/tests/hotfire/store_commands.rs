@@ -1,7 +1,5 @@
 //! End-to-end tests of `hotfire store` on stores written by a real broker.
 
-#![expect(clippy::disallowed_methods, reason = "end-to-end tests use real processes and files")]
-
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};

@@ -1,4 +1,4 @@
-//! Benchmarks appends on one core: `cargo run --release -p store --example append [MESSAGES]
+//! Benchmarks appends on one core: `cargo bench -p store --bench append -- [MESSAGES]
 //! [BYTES]`.
 //!
 //! Measures appends, then dispatch, then pulls that read every message back.
@@ -18,7 +18,10 @@ const QUEUES: u32 = 8;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let mut arguments = std::env::args().skip(1).map(|argument| argument.parse::<u64>());
+    let mut arguments = std::env::args()
+        .skip(1)
+        .filter(|argument| argument != "--bench")
+        .map(|argument| argument.parse::<u64>());
     let messages = arguments.next().transpose()?.unwrap_or(2_000_000);
     let bytes = arguments.next().transpose()?.unwrap_or(1024);
     let root = tempfile::tempdir()?;

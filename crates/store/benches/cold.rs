@@ -1,5 +1,5 @@
 //! Measures producer latency while consumers replay a backlog that is not in the page cache:
-//! `cargo run --release -p store --example cold [GIB] [MIB_PER_S]… [--dir DIR]`.
+//! `cargo bench -p store --bench cold -- [GIB] [MIB_PER_S]… [--dir DIR]`.
 //!
 //! Writes GIB of backlog (default 4) and evicts it from the page cache. Then measures a SYNC_FLUSH
 //! producer, first alone and then alongside consumers that replay the backlog. The replay runs once
@@ -34,7 +34,8 @@ type Failure = Box<dyn Error + Send + Sync>;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> Result<(), Failure> {
-    let mut arguments: Vec<String> = std::env::args().skip(1).collect();
+    let mut arguments: Vec<String> =
+        std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
     let directory = match arguments.iter().position(|argument| argument == "--dir") {
         Some(at) => {
             let taken: Vec<String> = arguments.drain(at..).collect();

@@ -1,7 +1,5 @@
 //! Verifies that the generated pages in `docs/reference/` are up to date and complete.
 
-#![expect(clippy::disallowed_methods, reason = "the tests read files of the repository")]
-
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

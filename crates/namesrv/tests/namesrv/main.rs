@@ -1,0 +1,4 @@
+//! Tests of the name server.
+
+mod route_table;
+mod simulated;
