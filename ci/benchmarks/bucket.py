@@ -91,3 +91,10 @@ def running_bucket() -> Iterator[Bucket]:
             yield bucket
         finally:
             bucket.shutdown()
+
+
+if __name__ == "__main__":
+    # `cargo xtask reference` runs this file, and reads the endpoint.
+    with Bucket() as server:
+        print(f"http://127.0.0.1:{server.server_port}", flush=True)
+        server.serve_forever()

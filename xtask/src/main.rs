@@ -11,6 +11,7 @@ mod failover;
 mod harness;
 mod kill9;
 mod load;
+mod reference;
 mod release;
 mod scaling;
 mod screenshot;
@@ -26,6 +27,13 @@ use anyhow::{Result, anyhow, bail};
 
 const USAGE: &str = "\
 Usage: cargo xtask TASK
+
+The reference cluster (three secured nodes, a gateway, a bucket and two teams):
+  reference [--set KEY=VALUE]...
+                        Start the cluster with traffic, print its consoles and logins, and wait
+  reference [--set KEY=VALUE]... -- COMMAND...
+                        Run a command as the operator of an idle cluster. HOTFIRE_REFERENCE names a
+                        JSON file with the addresses and accounts
 
 Tests with real processes:
   kill9 [ROUNDS]        Kill a broker under load and verify every acknowledged message [10 rounds]
@@ -87,6 +95,7 @@ fn main() -> ExitCode {
 
 fn run(arguments: &[&str]) -> Result<()> {
     match *arguments {
+        ["reference", ref arguments @ ..] => reference::run(arguments),
         ["kill9"] => kill9::run(10),
         ["kill9", rounds] => kill9::run(positive(rounds)?),
         ["failover"] => failover::run(10),

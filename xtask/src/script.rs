@@ -15,12 +15,18 @@ use crate::harness::{Harness, ports, wait};
 /// `$SCRATCH/*.log` is printed.
 pub(crate) fn exec(program: &str, arguments: &[&str]) -> Result<()> {
     Harness::run(|harness| {
-        let mut command = Command::new(program);
-        command.args(arguments).stdin(Stdio::null());
-        command.env("SCRATCH", harness.scratch()).env("XTASK", std::env::current_exe()?);
-        command.env("HOTFIRE_TEST_SETTINGS", hotfire::TEST_SETTINGS.join(" "));
+        let mut command = command(harness, program, arguments)?;
         harness.spawn_unlogged(program, &mut command)?.await_success(Duration::MAX)
     })
+}
+
+/// Returns a command with the variables that [`exec`] describes.
+pub(crate) fn command(harness: &Harness, program: &str, arguments: &[&str]) -> Result<Command> {
+    let mut command = Command::new(program);
+    command.args(arguments).stdin(Stdio::null());
+    command.env("SCRATCH", harness.scratch()).env("XTASK", std::env::current_exe()?);
+    command.env("HOTFIRE_TEST_SETTINGS", hotfire::TEST_SETTINGS.join(" "));
+    Ok(command)
 }
 
 /// Prints `count` free ports on one line.

@@ -39,13 +39,9 @@ fn run_page(page: &Path, binary: &Path) -> Result<()> {
     let taken = taken_ports();
     ensure!(taken.is_empty(), "the default ports {taken:?} are in use; stop the servers on them");
     Harness::run(|harness| {
-        let (home, bin) = (harness.scratch().join("home"), harness.scratch().join("bin"));
+        let home = harness.scratch().join("home");
         fs::create_dir(&home)?;
-        fs::create_dir(&bin)?;
-        std::os::unix::fs::symlink(binary, bin.join("hotfire"))?;
-        let inherited = std::env::var_os("PATH").unwrap_or_default();
-        let path =
-            std::env::join_paths([bin].into_iter().chain(std::env::split_paths(&inherited)))?;
+        let path = hotfire::install(binary, harness.scratch())?;
         let mut bash = Command::new("bash");
         // Line 1 of a page is never inside a block, so the trap can take that line.
         bash.args(["-euo", "pipefail", "-c", &format!("{ERROR_TRAP}{script}")]).arg(page);

@@ -1,5 +1,6 @@
 //! Command lines for the `hotfire` binary under test.
 
+use std::ffi::OsString;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -24,6 +25,15 @@ pub(crate) fn binary() -> Result<PathBuf> {
         None => workspace::build("ci/hotfire", &[])?,
     };
     path.canonicalize().with_context(|| format!("failed to find the binary {}", path.display()))
+}
+
+/// Links `binary` as `bin/hotfire` in `directory`, and returns a `PATH` that finds it first.
+pub(crate) fn install(binary: &Path, directory: &Path) -> Result<OsString> {
+    let bin = directory.join("bin");
+    std::fs::create_dir(&bin)?;
+    std::os::unix::fs::symlink(binary, bin.join("hotfire"))?;
+    let inherited = std::env::var_os("PATH").unwrap_or_default();
+    Ok(std::env::join_paths([bin].into_iter().chain(std::env::split_paths(&inherited)))?)
 }
 
 /// Builds `hotfire` commands for the cluster behind one name server.

@@ -29,6 +29,11 @@ impl<'a> Process<'a> {
         Ok(Self { name: name.to_owned(), child, reaper, status: None })
     }
 
+    /// Returns the child's process id.
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Takes the pipe to the child's stdin.
     pub(crate) fn take_stdin(&mut self) -> ChildStdin {
         self.child.stdin.take().expect("stdin is piped and is taken only once")

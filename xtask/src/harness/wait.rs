@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 /// The default timeout. It only bounds a hang, so it is long enough for an overloaded machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(180);
@@ -34,4 +34,17 @@ pub(crate) fn until(
     mut poll: impl FnMut() -> Result<bool>,
 ) -> Result<()> {
     until_some(what, timeout, || Ok(poll()?.then_some(())))
+}
+
+/// Repeats `check` every second until it succeeds. After [`TIMEOUT`], returns its last error.
+pub(crate) fn until_ok<T>(what: &str, mut check: impl FnMut() -> Result<T>) -> Result<T> {
+    let start = Instant::now();
+    loop {
+        let result = check();
+        if result.is_ok() || start.elapsed() >= TIMEOUT {
+            return result
+                .with_context(|| format!("timed out after {TIMEOUT:?} waiting for {what}"));
+        }
+        std::thread::sleep(Duration::from_secs(1));
+    }
 }

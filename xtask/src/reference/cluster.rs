@@ -1,0 +1,152 @@
+//! Starts the reference cluster, and owns its processes.
+
+use std::fs;
+use std::net::TcpListener;
+
+use anyhow::{Context, Result, ensure};
+
+use super::bucket::{self, Bucket};
+use super::cli::{Cli, SETUP, capture};
+use super::host::{self, GATEWAY_PORT, Host};
+use super::teams::{self, Account};
+use crate::harness::{Harness, wait};
+
+pub(crate) const BROKER_NAME: &str = "broker-a";
+
+/// The `apply` file, relative to [`Cli::directory`].
+pub(crate) const DEFINITION_FILE: &str = "teams.yaml";
+
+/// The additions to the settings of `cluster init`. The last two tolerate a nearly full disk.
+const SETTINGS: [&str; 4] = [
+    "autoCreateTopicEnable=false",
+    "autoCreateSubscriptionGroup=false",
+    "diskSpaceWarningLevelRatio=0.99",
+    "cleanFileForciblyEnable=false",
+];
+
+/// The running cluster. Dropping it kills its processes.
+pub(crate) struct Reference<'a> {
+    pub(crate) harness: &'a Harness,
+    pub(crate) cli: Cli,
+    /// The nodes, in the order of their member ids.
+    pub(crate) nodes: Vec<Host<'a>>,
+    pub(crate) gateway: Host<'a>,
+    pub(crate) subnet: Subnet,
+    _bucket: Bucket<'a>,
+}
+
+impl<'a> Reference<'a> {
+    /// Starts the cluster with additional broker settings, and waits until it is healthy.
+    pub(crate) fn start(harness: &'a Harness, settings: &[&str]) -> Result<Self> {
+        let cli = Cli::new(harness)?;
+        let bucket = Bucket::start(harness)?;
+        let bucket_settings = bucket.settings();
+        let mut subnet = Subnet::reserve()?;
+        let gateway_ip = subnet.next_ip();
+        let ips = [(); 3].map(|()| subnet.next_ip());
+
+        let mut init = cli.command(Account::Operator, &["cluster", "init", "--out", SETUP]);
+        init.args(&ips).args(["--name", &Account::Operator.name(), "--gateway", &gateway_ip]);
+        // Linux gives every outgoing loopback connection this source address.
+        capture(init.args(["--gateway-source", "127.0.0.1"]).env_remove("HOTFIRE_CONTEXT"))?;
+
+        let source = cli.setup_path(&format!("gateway-{gateway_ip}"));
+        let gateway = Host::install(harness, &gateway_ip, &source)?;
+        let mut cluster =
+            Self { harness, cli, nodes: Vec::new(), gateway, subnet, _bucket: bucket };
+        for ip in &ips {
+            let file = cluster.cli.setup_path(ip).join("broker.conf");
+            let defaults = SETTINGS.into_iter().chain(bucket_settings.iter().map(String::as_str));
+            for setting in defaults.chain(settings.iter().copied()) {
+                host::configure(&file, setting)?;
+            }
+            cluster.nodes.push(cluster.start_node(ip)?);
+        }
+        cluster.await_healthy()?;
+        cluster.gateway.start(&cluster.cli)?;
+        cluster.create_teams()?;
+        cluster.await_healthy()?;
+        Ok(cluster)
+    }
+
+    /// Copies the directory that the operator has prepared for `ip`, and starts its node.
+    pub(crate) fn start_node(&self, ip: &str) -> Result<Host<'a>> {
+        let mut node = Host::install(self.harness, ip, &self.cli.setup_path(ip))?;
+        host::write_private(&node.directory.join(bucket::CREDENTIALS_FILE), bucket::CREDENTIALS)?;
+        node.start(&self.cli)?;
+        Ok(node)
+    }
+
+    fn create_teams(&self) -> Result<()> {
+        for account in Account::of_teams() {
+            self.generate_key(account)?;
+        }
+        fs::write(self.cli.directory.join(DEFINITION_FILE), teams::DEFINITION)?;
+        self.cli.run(&["apply", DEFINITION_FILE]).map(drop)
+    }
+
+    /// Writes a new key to the account's secret file and context. `apply` sends it to the cluster.
+    pub(crate) fn generate_key(&self, account: Account) -> Result<()> {
+        let name = account.name();
+        let file = self.cli.secret_file(account);
+        host::write_private(&file, &random_secret())?;
+        let mut command = self.cli.command(Account::Operator, &["context", "add", &name]);
+        command.args(["-n", &self.namesrv(), "--access-key", &name]);
+        command.arg("--secret-file").arg(file).arg("--tls-config").arg(self.cli.tls_config());
+        capture(&mut command).map(drop)
+    }
+
+    /// Waits until `cluster check` has no finding.
+    pub(crate) fn await_healthy(&self) -> Result<()> {
+        wait::until_ok("a healthy cluster", || {
+            let findings = self.cli.run(&["cluster", "check", "--json"])?;
+            ensure!(findings.is_empty(), "`cluster check` reports {findings}");
+            Ok(())
+        })
+    }
+
+    pub(crate) fn namesrv(&self) -> String {
+        Vec::from_iter(self.nodes.iter().map(Host::namesrv_address)).join(";")
+    }
+
+    pub(crate) fn grpc_endpoints(&self) -> String {
+        Vec::from_iter(self.nodes.iter().map(Host::grpc_address)).join(";")
+    }
+
+    pub(crate) fn gateway_address(&self) -> String {
+        format!("{}:{GATEWAY_PORT}", self.gateway.ip)
+    }
+}
+
+/// Returns a secret for a test cluster. The generator is not cryptographic.
+pub(crate) fn random_secret() -> String {
+    format!("{:032x}", fastrand::u128(..))
+}
+
+/// A block of loopback addresses, so that concurrent clusters can all use the default ports.
+pub(crate) struct Subnet {
+    prefix: String,
+    next_host: u8,
+    /// Keeps other clusters from selecting this block.
+    _reservation: TcpListener,
+}
+
+impl Subnet {
+    fn reserve() -> Result<Self> {
+        let attempt = |_| {
+            let prefix = format!("127.{}.{}", fastrand::u8(1..255), fastrand::u8(..));
+            let reservation = TcpListener::bind(format!("{prefix}.1:9876")).ok()?;
+            Some(Self { prefix, next_host: 10, _reservation: reservation })
+        };
+        (0..10).find_map(attempt).context(
+            "failed to reserve loopback addresses; use Linux, and stop any server on 0.0.0.0:9876",
+        )
+    }
+
+    /// Returns an address that no host has used.
+    pub(crate) fn next_ip(&mut self) -> String {
+        let ip = format!("{}.{}", self.prefix, self.next_host);
+        self.next_host += 1;
+        ip
+    }
+}
