@@ -106,10 +106,10 @@ class MonitoringTest(unittest.TestCase):
                 self.assertEqual(labels.difference({"job", "instance"}, *(exported[it] for it in metrics)), set())
 
     def test_each_alert_has_a_runbook(self) -> None:
-        headings = re.findall(r"(?m)^### (Hotfire\w+)$", (ROOT / "docs/runbooks.md").read_text())
+        headings = re.findall(r"(?m)^### (Hotfire\w+)$", (ROOT / "docs/operate/monitoring.md").read_text())
         self.assertEqual(headings, [it["alert"] for it in RULES])
         for rule in RULES:
-            self.assertEqual(rule["annotations"]["runbook"], f"docs/runbooks.md#{rule['alert'].lower()}")
+            self.assertEqual(rule["annotations"]["runbook"], f"docs/operate/monitoring.md#{rule['alert'].lower()}")
 
 
 if __name__ == "__main__":

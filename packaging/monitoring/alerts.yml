@@ -8,7 +8,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
-          runbook: docs/runbooks.md#hotfireserverdown
+          runbook: docs/operate/monitoring.md#hotfireserverdown
 
       - alert: HotfireNoNameServer
         expr: absent(hotfire_namesrv_topics)
@@ -16,7 +16,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No name server reports metrics."
-          runbook: docs/runbooks.md#hotfirenonameserver
+          runbook: docs/operate/monitoring.md#hotfirenonameserver
 
       - alert: HotfireNoLeader
         expr: max by (job, cluster, broker) (hotfire_namesrv_has_master) == 0
@@ -24,7 +24,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.broker }} has no leader or master."
-          runbook: docs/runbooks.md#hotfirenoleader
+          runbook: docs/operate/monitoring.md#hotfirenoleader
 
       - alert: HotfireReplicaOutOfSync
         expr: min by (job, cluster, broker) (hotfire_replica_in_sync) == 0
@@ -33,7 +33,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A replica of {{ $labels.broker }} is down or lags."
-          runbook: docs/runbooks.md#hotfirereplicaoutofsync
+          runbook: docs/operate/monitoring.md#hotfirereplicaoutofsync
 
       - alert: HotfireReplicaNotWhole
         expr: hotfire_replica_whole == 0
@@ -41,7 +41,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} lacks data and cannot lead."
-          runbook: docs/runbooks.md#hotfirereplicanotwhole
+          runbook: docs/operate/monitoring.md#hotfirereplicanotwhole
 
       - alert: HotfireStoreFailed
         # A failed broker exits before the next scrape, so also count its startups. Each has its own `boottime` label.
@@ -50,7 +50,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A write or fsync has failed on {{ $labels.instance }}, or the broker keeps restarting."
-          runbook: docs/runbooks.md#hotfirestorefailed
+          runbook: docs/operate/monitoring.md#hotfirestorefailed
 
       - alert: HotfireDiskStalled
         expr: hotfire_findings{kind="disk-stalled"} > 0
@@ -58,7 +58,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} has stopped completing writes."
-          runbook: docs/runbooks.md#hotfirediskstalled
+          runbook: docs/operate/monitoring.md#hotfirediskstalled
 
       - alert: HotfireDiskFilling
         expr: max by (job, cluster, instance) (rocketmq_brokeruntime_commitlog_disk_ratio) > 0.8
@@ -66,7 +66,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} is over 80% full."
-          runbook: docs/runbooks.md#hotfirediskfilling
+          runbook: docs/operate/monitoring.md#hotfirediskfilling
 
       - alert: HotfireDiskFull
         expr: hotfire_disk_full > 0
@@ -74,21 +74,21 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} is too full for sends."
-          runbook: docs/runbooks.md#hotfirediskfull
+          runbook: docs/operate/monitoring.md#hotfirediskfull
 
       - alert: HotfireCorruption
         expr: hotfire_store_damaged_ranges > 0 or increase(hotfire_store_repairs_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found corrupt records."
-          runbook: docs/runbooks.md#hotfirecorruption
+          runbook: docs/operate/monitoring.md#hotfirecorruption
 
       - alert: HotfireReplicasDiffer
         expr: hotfire_store_conflicting_queues > 0 or increase(hotfire_state_digest_mismatches_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} differs from another replica."
-          runbook: docs/runbooks.md#hotfirereplicasdiffer
+          runbook: docs/operate/monitoring.md#hotfirereplicasdiffer
 
       - alert: HotfireSlowSends
         expr: histogram_quantile(0.99, sum by (job, cluster, node_id, le) (rate(hotfire_send_seconds_bucket[5m]))) > 0.5
@@ -96,7 +96,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The P99 of sends to {{ $labels.node_id }} exceeds 500 ms."
-          runbook: docs/runbooks.md#hotfireslowsends
+          runbook: docs/operate/monitoring.md#hotfireslowsends
 
       - alert: HotfireConsumerLag
         expr: max by (job, cluster, consumer_group, topic) (rocketmq_consumer_lag_latency_milliseconds) > 600000
@@ -104,7 +104,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.consumer_group }} lags by over 10 minutes in {{ $labels.topic }}."
-          runbook: docs/runbooks.md#hotfireconsumerlag
+          runbook: docs/operate/monitoring.md#hotfireconsumerlag
 
       - alert: HotfireGroupStuck
         expr: max by (job, cluster, consumer_group)
@@ -113,7 +113,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A queue of {{ $labels.consumer_group }} does not advance."
-          runbook: docs/runbooks.md#hotfiregroupstuck
+          runbook: docs/operate/monitoring.md#hotfiregroupstuck
 
       - alert: HotfireSubscriptionsDiffer
         expr: max by (job, cluster, consumer_group) (hotfire_group_findings{kind="subscriptions-differ"}) > 0
@@ -121,14 +121,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The consumers of {{ $labels.consumer_group }} have different subscriptions."
-          runbook: docs/runbooks.md#hotfiresubscriptionsdiffer
+          runbook: docs/operate/monitoring.md#hotfiresubscriptionsdiffer
 
       - alert: HotfireMessagesSkipped
         expr: max by (job, cluster, consumer_group) (hotfire_group_findings{kind="messages-skipped"}) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.consumer_group }} has skipped messages that it subscribes to."
-          runbook: docs/runbooks.md#hotfiremessagesskipped
+          runbook: docs/operate/monitoring.md#hotfiremessagesskipped
 
       - alert: HotfireDeadLetters
         # increase() ignores a series' first value, so the second part covers new series on known servers.
@@ -139,14 +139,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.consumer_group }} has new dead letters."
-          runbook: docs/runbooks.md#hotfiredeadletters
+          runbook: docs/operate/monitoring.md#hotfiredeadletters
 
       - alert: HotfireUnconsumedDeleted
         expr: increase(hotfire_unconsumed_messages_deleted_total[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: "Retention has deleted unconsumed messages on {{ $labels.instance }}."
-          runbook: docs/runbooks.md#hotfireunconsumeddeleted
+          runbook: docs/operate/monitoring.md#hotfireunconsumeddeleted
 
       - alert: HotfireDelayedStuck
         expr: hotfire_delayed_set_aside > 0 or rocketmq_timer_dequeue_latency_milliseconds > 60000
@@ -154,7 +154,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Delayed messages are overdue on {{ $labels.instance }}."
-          runbook: docs/runbooks.md#hotfiredelayedstuck
+          runbook: docs/operate/monitoring.md#hotfiredelayedstuck
 
       - alert: HotfireBackupBehind
         expr: hotfire_tier_backup_lag_bytes > 1073741824 or hotfire_tier_unpacked_bytes > 4294967296
@@ -162,7 +162,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The uploads of {{ $labels.node_id }} do not keep up with its log."
-          runbook: docs/runbooks.md#hotfirebackupbehind
+          runbook: docs/operate/monitoring.md#hotfirebackupbehind
 
       - alert: HotfireBucketErrors
         expr: increase(hotfire_tier_errors_total[5m]) > 0
@@ -170,7 +170,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The bucket requests of {{ $labels.instance }} keep failing."
-          runbook: docs/runbooks.md#hotfirebucketerrors
+          runbook: docs/operate/monitoring.md#hotfirebucketerrors
 
       - alert: HotfireTierFenced
         expr: hotfire_tier_fenced > 0
@@ -178,4 +178,4 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Another broker has replaced {{ $labels.instance }} in its bucket."
-          runbook: docs/runbooks.md#hotfiretierfenced
+          runbook: docs/operate/monitoring.md#hotfiretierfenced

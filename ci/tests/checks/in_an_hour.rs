@@ -1,4 +1,4 @@
-//! Checks that the source text quoted by the steps of `docs/simulation/in-an-hour.md` still exists.
+//! Checks that the source text quoted in `docs/internals/simulation/in-an-hour.md` still exists.
 
 #![expect(clippy::disallowed_methods, reason = "the test reads the source tree from disk")]
 
@@ -21,7 +21,7 @@ fn edits(page: &str) -> Vec<(String, String)> {
 
 #[test]
 fn every_step_quotes_source_text_that_occurs_once() {
-    let page = std::fs::read_to_string(root().join("docs/simulation/in-an-hour.md"));
+    let page = std::fs::read_to_string(root().join("docs/internals/simulation/in-an-hour.md"));
     let edits = edits(&page.expect("the page can be read"));
     assert!(edits.len() > 5, "found only {} steps; has their format changed?", edits.len());
     for (file, quote) in edits {

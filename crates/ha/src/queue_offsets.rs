@@ -57,7 +57,7 @@ impl Ha {
                 count = queues.len(),
                 queues = ?&queues[..queues.len().min(NAMED_MAX)],
                 "the replicas disagree on queue offsets, so the peer does not serve some messages; \
-                 see \"Conflicting queue offsets\" in docs/replication.md"
+                 see \"Conflicting queue offsets\" in docs/operate/upgrading.md"
             );
         }
         self.0.conflicts.lock().insert(peer, queues.len());

@@ -1,4 +1,4 @@
-// Three small applications, each with its test. docs/chaos.md explains their mistakes.
+// Three small applications, each with its test. docs/develop/test.md explains their mistakes.
 package main
 
 import (

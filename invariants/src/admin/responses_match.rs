@@ -20,7 +20,7 @@ const CLAIM: Claim = Claim {
     id: "A1",
     sentence: "An administrative response is well formed and agrees with what the operator changed \
         or sent before, and an invalid request is rejected.",
-    source: "docs/guarantees.md, and RocketMQ's responses as described in protocol.md",
+    source: "docs/start/guarantees.md, and RocketMQ's responses as described in protocol.md",
     limits: "The workload computes the expected responses, and a timeout ends its procedure without \
         a result. A disk fault excuses all later mismatches of its broker, except malformed \
         responses and accepted invalid requests. A failover excuses the loss of topics, groups, \

@@ -26,7 +26,8 @@ const CLAIM: Claim = Claim {
     id: "G1",
     sentence: "A gateway responds to a request at most once, forwards a send, send-back or pop at \
                most once, and responds to a send-back only after a broker has.",
-    source: "docs/gateway.md; the Go client treats any response to a send-back as success",
+    source: "docs/internals/failover.md; the Go client treats any response to a send-back as \
+             success",
     limits: "The parts of a split response are one response.",
 };
 

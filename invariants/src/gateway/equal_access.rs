@@ -22,7 +22,7 @@ const CLAIM: Claim = Claim {
     id: "G3",
     sentence: "A gateway's route has the send list of a direct route, brokers see each client's \
                own address, and a client with a wrong key cannot send through a gateway.",
-    source: "docs/gateway.md; a client must not inherit the gateway's entry in a white list",
+    source: "docs/deploy/network.md; a client must not inherit the gateway's entry in a white list",
     limits: "Compares a route with all routes that name servers returned to gateways during the \
              query. LIVE detects the denial of a valid key.",
 };

@@ -54,7 +54,7 @@ const CLAIM: Claim = Claim {
     id: "G4",
     sentence: "A gateway forwards pending pulls within 1 s after a reachable leader registers, and \
                repeats the client's heartbeat first.",
-    source: "docs/gateway.md",
+    source: "docs/internals/failover.md",
     limits: "The time limit requires that the client, the gateway, the name servers and the new \
              leader were reachable from 10 s before the pull. It does not apply while the leader \
              processes the heartbeat.",

@@ -26,7 +26,7 @@ const CLAIM: Claim = Claim {
     id: "G2",
     sentence: "A gateway forwards the sends of a connection in order, and acknowledged sends keep \
                that order in the log across a switch of the upstream.",
-    source: "docs/gateway.md",
+    source: "docs/internals/failover.md",
     limits: "A send with an unknown outcome can be stored at any later time, as on a direct \
              connection.",
 };

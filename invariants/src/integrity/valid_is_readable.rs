@@ -10,7 +10,8 @@ const CLAIM: Claim = Claim {
     id: "D16",
     sentence: "The final read returns every acknowledged message that is valid on the leader's \
                disk, unless quarantine.json reports its record.",
-    source: "docs/guarantees.md: corruption is reported, and affects only the corrupt messages",
+    source: "docs/start/guarantees.md: corruption is reported, and affects only the corrupt \
+             messages",
     limits: "Covers plain messages that the leader does not list as expired, which D13 checks.",
 };
 

@@ -1,4 +1,4 @@
-//! Decides whether an observed loss is legal. This is the table of `docs/guarantees.md`.
+//! Decides whether an observed loss is legal. This is the table of `docs/reference/durability.md`.
 //!
 //! | Cause | Single broker or pair | Replica group |
 //! |---|---|---|

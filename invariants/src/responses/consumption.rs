@@ -178,7 +178,7 @@ fn retry_is_stored(model: &Model<'_>, found: &mut Found) {
 const LEASE: Claim = Claim {
     id: "R12",
     sentence: "A popped message ends processed or as a dead letter, even if its retention ends.",
-    source: "docs/guarantees.md, Consumption",
+    source: "docs/start/guarantees.md, Consumption",
     limits: "A legal truncation can remove the lease. A full or failing disk cannot store a dead \
              letter.",
 };

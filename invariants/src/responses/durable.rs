@@ -18,7 +18,8 @@ const AT_SUCCESS: Claim = Claim {
     id: "D14",
     sentence: "When a client receives a message or a success, even for a repeated request, enough \
                replicas have already written or fsynced the record.",
-    source: "docs/guarantees.md; RocketMQ #3015, #5663: an acknowledgement counts a wrong replica",
+    source: "docs/start/guarantees.md; RocketMQ #3015, #5663: an acknowledgement counts a wrong \
+             replica",
     limits: "Covers sends, reads, transaction decisions, topics, groups and the auditor's commits. \
              A buffer pool cannot be observed, so D15 covers it.",
 };
@@ -102,7 +103,7 @@ const IN_TIME: Claim = Claim {
     id: "D15",
     sentence: "A record leaves the buffer pool within the commit window, and is fsynced within the \
                flush window.",
-    source: "the windows C and H of docs/guarantees.md",
+    source: "the windows C and H of docs/reference/durability.md",
     limits: "Covers windows in which the broker has no fault.",
 };
 

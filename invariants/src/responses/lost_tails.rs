@@ -12,7 +12,7 @@ const TRUE_ENDS: Claim = Claim {
     id: "C11",
     sentence: "A leader records a lost tail only after an event that can lose visible messages, and \
                with the ends that its queues had when its role began.",
-    source: "docs/guarantees.md, After a lost tail",
+    source: "docs/internals/lost-tails.md, After a lost tail",
     limits: "C3 checks that no necessary record is missing.",
 };
 

@@ -20,7 +20,7 @@ const ACKNOWLEDGED: Claim = Claim {
     id: "D1",
     sentence: "Every message that a broker reported as stored is in its log, unless a truncation \
                that is legal for the response removed it.",
-    source: "docs/guarantees.md; Jepsen's lost write",
+    source: "docs/start/guarantees.md; Jepsen's lost write",
     limits: "E1 checks the deletions of retention, and D15 limits what a crash can truncate.",
 };
 
@@ -66,7 +66,7 @@ fn read_is_kept(model: &Model<'_>, found: &mut Found) {
 const FINAL_READ: Claim = Claim {
     id: "D13",
     sentence: "The final read returns every message in the log that retention has not deleted.",
-    source: "docs/guarantees.md; Raft's leader completeness",
+    source: "docs/start/guarantees.md; Raft's leader completeness",
     limits: "Covers the messages that were written a second before the groups had drained.",
 };
 

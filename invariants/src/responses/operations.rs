@@ -122,7 +122,7 @@ const APPLY: Claim = Claim {
     id: "K7",
     sentence: "After a successful apply, every broker name has stored each change, even if earlier \
         runs were interrupted.",
-    source: "docs/apply.md: an interrupted run can be repeated",
+    source: "docs/operate/apply.md: an interrupted run can be repeated",
     limits: "Accounts are not checked. A plan depends on reads, so a log is checked only until its \
         first legal loss of visible records. A delayed request may overwrite a change.",
 };

@@ -17,7 +17,7 @@ const CLAIM: Claim = Claim {
     id: "RS4",
     sentence: "No lock is granted to a second client within half \
                a lease of a grant or renewal to the first.",
-    source: "docs/guarantees.md; RocketMQ's clients trust a lock for 30 s",
+    source: "docs/reference/durability.md; RocketMQ's clients trust a lock for 30 s",
     limits: "A legal truncation can remove a change. \
              Skips a client once the outcome of one of its unlock \
              requests is unknown, and grants while a master-slave set may have had two masters.",

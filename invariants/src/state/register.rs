@@ -25,28 +25,28 @@ const LIMITS: &str = "A legal truncation can remove a change. A request without 
 const TOPIC: Claim = Claim {
     id: "RS1",
     sentence: "Every later read at the leader reflects an acknowledged topic creation or deletion.",
-    source: "docs/guarantees.md; RocketMQ #1094, #9804",
+    source: "docs/start/guarantees.md; RocketMQ #1094, #9804",
     limits: LIMITS,
 };
 
 const OFFSET: Claim = Claim {
     id: "RS2",
     sentence: "The leader returns the offset of the last acknowledged synchronous commit.",
-    source: "docs/guarantees.md; RocketMQ #7790",
+    source: "docs/start/guarantees.md; RocketMQ #7790",
     limits: LIMITS,
 };
 
 const POP_ACK: Claim = Claim {
     id: "RS3",
     sentence: "The leader never redelivers a popped message whose acknowledgement succeeded.",
-    source: "docs/guarantees.md; RocketMQ 5's ACK_MESSAGE",
+    source: "docs/start/guarantees.md; RocketMQ 5's ACK_MESSAGE",
     limits: LIMITS,
 };
 
 const OTHER: Claim = Claim {
     id: "RS5",
     sentence: "The leader returns the last acknowledged value of every other replicated state.",
-    source: "docs/guarantees.md",
+    source: "docs/start/guarantees.md",
     limits: LIMITS,
 };
 

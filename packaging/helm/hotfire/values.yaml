@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains these values.
+# docs/deploy/kubernetes.md explains these values.
 
 image:
   # The image that packaging/Containerfile builds, in a registry that the cluster can reach.
@@ -139,7 +139,7 @@ tls:
 tier:
   # s3://BUCKET/PREFIX. Setting this value enables the tier.
   url: ""
-  # docs/tiered-storage.md lists the next three values for each provider.
+  # docs/operate/backup.md lists the next three values for each provider.
   endpoint: ""
   region: us-east-1
   virtualHost: false

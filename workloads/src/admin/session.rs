@@ -21,7 +21,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
 pub(super) const POP_RETRIES_MAX: usize = 12;
 
 /// The time after which a follower reports a forwarded change without having applied it; see
-/// "Exceptions" in guarantees.md. The documented wait is 1 s, and the margin allows for clock drift.
+/// "Exceptions" in durability.md. The documented wait is 1 s, and the margin allows for clock drift.
 const FOLLOWER_WAIT: Duration = Duration::from_millis(800);
 
 /// The responses of a broker that is temporarily unable to serve, or to confirm, a valid request.

@@ -28,14 +28,14 @@ impl Exclusion {
 
 /// The excluded combinations, each with the documented limit that it exceeds.
 pub(super) const EXCLUSIONS: &[Exclusion] = &[
-    // guarantees.md, With replication: the loss of two disks exceeds what a pair or a group of three
+    // durability.md, With replication: the loss of two disks exceeds what a pair or a group of three
     // tolerates. The scenario for `accept-loss` covers the recovery of a group.
     Exclusion(&[
         &[AsyncPair, SyncPair, Raft3],
         &[Fault(Kind::WipeDisk)],
         &[Fault(Kind::ReplaceMachine)],
     ]),
-    // replication.md: a group continues if a minority has lost its disks. After a member of a group of
+    // durability.md: a group continues if a minority has lost its disks. After a member of a group of
     // five is removed, two of the four voters are not a minority.
     Exclusion(&[
         &[Fault(Kind::RemoveMember)],

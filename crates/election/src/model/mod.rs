@@ -2,7 +2,7 @@
 //! replication and faults within small bounds.
 //!
 //! The model contains no decision rule. It drives `Election::step`, and replaces only the I/O around
-//! it. `docs/replication-protocol.md` lists the bounds and the abstractions.
+//! it. `docs/internals/replication-protocol.md` lists the bounds and the abstractions.
 //!
 //! | File | Contents |
 //! |---|---|

@@ -185,7 +185,7 @@ fn check_verified(report: &TierReport) -> Result<(), Failure> {
     match report.missing_count {
         Some(count @ 1..) => {
             Err(Failure::new(format!("the bucket lacks {count} of {broker}'s objects"))
-                .remedy("see \"Failures\" in docs/tiered-storage.md"))
+                .remedy("see \"Failures\" in docs/operate/backup.md"))
         }
         _ if report.url.is_some() && report.backed_up_to.is_none() => {
             Err(Failure::new(format!("the leader of {broker} has no complete backup to verify")))

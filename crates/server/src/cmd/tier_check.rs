@@ -50,7 +50,7 @@ pub(crate) async fn run(args: &TierCheckArgs) -> Result<(), Failure> {
     output::write(text.as_bytes())?;
     if !is_ok {
         return Err(Failure::new(format!("the check of {} at {} failed", tier.url, tier.endpoint))
-            .remedy("see \"Providers\" in docs/tiered-storage.md"));
+            .remedy("see \"Providers\" in docs/operate/backup.md"));
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Performs the daily tasks of each role in `docs/policies.md`, with the commands and the console.
+//! Performs the daily tasks of each role in `docs/secure/accounts.md`, with the commands and the
+//! console.
 //!
 //! A task is a command line, or a path of the console's API with an optional JSON body. The API and
 //! the pages share each query and action.
@@ -12,7 +13,7 @@ use hotfire_client::{Client, ClientConfig, Credentials, DecommissionOptions, Sca
 
 use super::{Standalone, error_of, hotfire};
 
-const MANUAL: &str = include_str!("../../../../docs/policies.md");
+const MANUAL: &str = include_str!("../../../../docs/secure/accounts.md");
 const SECRET: &str = "the-roles-secret";
 const ADMIN: &str = "the-root";
 const ROLES: [&str; 4] = ["team-app", "team-lead", "monitor", "auditor"];

@@ -337,7 +337,7 @@ fn check_queue_offset(
     }
     let cause = format!(
         "the record has offset {offset} in queue {queue_id} of {topic}, but that queue continues \
-         at {next} on this replica; see \"Conflicting queue offsets\" in docs/replication.md"
+         at {next} on this replica; see \"Conflicting queue offsets\" in docs/operate/upgrading.md"
     );
     Err(misfit(view.physical_offset.0, cause))
 }

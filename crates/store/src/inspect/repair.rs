@@ -72,7 +72,7 @@ impl Plan {
         plan.rebuild_index(survey, report, log_errors);
         if report.findings.has(Severity::Error, Kind::PlaceTwice) {
             let text = "two records have the same queue offset: see \"Conflicting queue offsets\" \
-                in docs/replication.md";
+                in docs/operate/upgrading.md";
             plan.left.push(text.into());
         }
         if log_errors {

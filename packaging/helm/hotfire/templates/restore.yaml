@@ -13,7 +13,7 @@ enabled, and would fence the running group when that volume is replaced later.
 {{- range until (int $.Values.broker.replicas) }}
 {{- $claim := printf "data-%s-%d" $name . }}
 {{- if and (not $hasStarted) (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim) }}
-{{- fail (printf "tier.restore requires a group without volumes, but %s exists; see docs/kubernetes.md" $claim) }}
+{{- fail (printf "tier.restore requires a group without volumes, but %s exists; see docs/deploy/kubernetes.md" $claim) }}
 {{- end }}
 {{- end }}
 {{- $broker := dict "root" $ "component" "broker" "group" .group "name" $name }}

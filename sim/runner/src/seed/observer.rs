@@ -403,7 +403,7 @@ enum DiskEvent {
 fn fault_of(incident: Incident) -> Option<Fault> {
     let Incident { kind, path, range, .. } = incident;
     Some(match kind {
-        // The broker retries only the CommitLog's fsync; see "Copy-on-write" in runbooks.md.
+        // The broker retries only the CommitLog's fsync; see "Copy-on-write" in durability.md.
         IncidentKind::SyncNoSpace if path.contains("/commitlog/") => Fault::NoSpace,
         IncidentKind::Sync | IncidentKind::SyncNoSpace => Fault::SyncError { path },
         IncidentKind::Read | IncidentKind::Write | IncidentKind::Remove => {

@@ -1,4 +1,4 @@
-//! The procedures that verify the parts of docs/grpc.md that have no remoting equivalent.
+//! Verifies the parts of docs/reference/grpc.md that have no remoting equivalent.
 
 pub(super) mod endpoint;
 pub(super) mod health;

@@ -1,4 +1,4 @@
-//! The procedures that verify docs/pop.md, over remoting and over gRPC.
+//! Verifies the POP rules of docs/reference/delivery.md, over remoting and over gRPC.
 
 pub(super) mod consumer;
 pub(super) mod large;

@@ -1,4 +1,5 @@
-//! The rules of docs/pop.md for one group in one queue. This module performs no I/O.
+//! The POP rules of docs/reference/delivery.md for one group in one queue.
+//! This module performs no I/O.
 //!
 //! The model accepts a response with fewer messages than requested, because byte limits apply. A
 //! deadline is a range of true time, because a request takes effect between its start and its end.

@@ -1,6 +1,6 @@
 //! The limits that have no setting. The simulator lowers them, so that small workloads reach them.
 
-/// Internal size limits. The defaults are the values in docs/limits.md.
+/// Internal size limits. The defaults are the values in docs/reference/limits.md.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Limits {

@@ -11,7 +11,7 @@ import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import java.util.zip.CRC32;
 
-/** Parses the files of a stopped store independently of both brokers (docs/rocketmq/internals.md §1). */
+/** Parses the files of a stopped store independently of both brokers (docs/internals/rocketmq/internals.md §1). */
 final class Files49 {
     private static final int MAGIC = 0xDAA320A7;
     private static final int BLANK = 0xCBD43194;
