@@ -5,7 +5,7 @@
 use std::fs;
 use std::io::Write;
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -35,24 +35,12 @@ const MEMBERS: [&str; 3] = ["n0", "n1", "n2"];
 /// Bounds every wait, so that missing data fails a test instead of hanging it.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-fn fixture(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../ci/old-stores").join(path)
-}
-
-/// Copies a fixture directory, because a broker modifies its store.
-fn copy_fixture(path: &str) -> tempfile::TempDir {
-    fn copy(from: &Path, to: &Path) {
-        fs::create_dir_all(to).unwrap();
-        for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-            let target = to.join(entry.file_name());
-            match entry.path().is_dir() {
-                true => copy(&entry.path(), &target),
-                false => drop(fs::copy(entry.path(), target).unwrap()),
-            }
-        }
-    }
+/// Unpacks the archive of a fixture into a new directory.
+fn unpack_fixture(name: &str) -> tempfile::TempDir {
+    let archive = format!("{}/../../ci/old-stores/{name}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     let dir = tempfile::tempdir().unwrap();
-    copy(&fixture(path), dir.path());
+    let status = Command::new("tar").args(["-xzmf", &archive]).current_dir(&dir).status();
+    assert!(status.expect("tar is installed").success(), "failed to unpack {archive}");
     dir
 }
 
@@ -310,12 +298,14 @@ impl Messages {
     }
 }
 
-/// Verifies that every topic of the fixture store `old` is unchanged in the store `new`.
-fn verify_topic_configs(old: &str, new: &Path) {
-    let topics =
-        |store: &Path| read_json(&store.join("config/topics.json"))["topicConfigTable"].take();
-    let current = topics(new);
-    for (name, topic) in topics(&fixture(old)).as_object().unwrap() {
+/// Verifies that every topic of the `store` of a fixture is unchanged in the fixture's copy `dir`.
+fn verify_topic_configs(fixture: &str, store: &str, dir: &Path) {
+    let topics = |root: &Path| {
+        read_json(&root.join(store).join("config/topics.json"))["topicConfigTable"].take()
+    };
+    let current = topics(dir);
+    let original = topics(unpack_fixture(fixture).path());
+    for (name, topic) in original.as_object().unwrap() {
         assert_eq!(&current[name], topic, "topic {name}");
     }
 }
@@ -344,7 +334,7 @@ fn verify_fcc0939(dir: &Path) {
     messages.verify_index(&cluster);
     messages.verify_resume(&cluster, &[32, 38, 40, 40], 250);
     cluster.stop();
-    verify_topic_configs("fcc0939/store", &dir.join("store"));
+    verify_topic_configs("fcc0939", "store", dir);
 }
 
 /// Verifies a fixture against its manifest, and then completes some of its pending work.
@@ -390,41 +380,41 @@ fn verify_56f54c8_single(dir: &Path) {
     let cluster = Cluster::single(dir);
     verify_manifest(&cluster, dir);
     cluster.stop();
-    verify_topic_configs("56f54c8/single/store", &dir.join("store"));
+    verify_topic_configs("56f54c8-single", "store", dir);
 }
 
 #[test]
 fn fcc0939_store_is_intact() {
-    verify_fcc0939(copy_fixture("fcc0939").path());
+    verify_fcc0939(unpack_fixture("fcc0939").path());
 }
 
 #[test]
 fn fcc0939_store_is_intact_after_crash_recovery() {
-    let dir = copy_fixture("fcc0939");
+    let dir = unpack_fixture("fcc0939");
     mark_as_crashed(&dir.path().join("store"));
     verify_fcc0939(dir.path());
 }
 
 #[test]
 fn store_of_56f54c8_is_intact() {
-    verify_56f54c8_single(copy_fixture("56f54c8/single").path());
+    verify_56f54c8_single(unpack_fixture("56f54c8-single").path());
 }
 
 #[test]
 fn store_of_56f54c8_is_intact_after_crash_recovery() {
-    let dir = copy_fixture("56f54c8/single");
+    let dir = unpack_fixture("56f54c8-single");
     mark_as_crashed(&dir.path().join("store"));
     verify_56f54c8_single(dir.path());
 }
 
 #[test]
 fn replica_group_of_56f54c8_elects_a_leader_and_is_intact() {
-    let dir = copy_fixture("56f54c8/group");
+    let dir = unpack_fixture("56f54c8-group");
     let cluster = Cluster::group(dir.path());
     verify_manifest(&cluster, dir.path());
     cluster.stop();
     for id in MEMBERS {
-        verify_topic_configs(&format!("56f54c8/group/{id}"), &dir.path().join(id));
+        verify_topic_configs("56f54c8-group", id, dir.path());
     }
 }
 
@@ -446,36 +436,36 @@ fn verify_575dd3ab(cluster: Cluster, dir: &Path) {
 #[test]
 fn store_of_575dd3ab_is_intact_with_and_without_crash_recovery() {
     for has_crashed in [false, true] {
-        let dir = copy_fixture("575dd3ab/single");
+        let dir = unpack_fixture("575dd3ab-single");
         if has_crashed {
             mark_as_crashed(&dir.path().join("store"));
         }
         verify_575dd3ab(Cluster::single(dir.path()), dir.path());
-        verify_topic_configs("575dd3ab/single/store", &dir.path().join("store"));
+        verify_topic_configs("575dd3ab-single", "store", dir.path());
     }
 }
 
 #[test]
 fn replica_group_of_575dd3ab_elects_a_leader_and_is_intact() {
-    let dir = copy_fixture("575dd3ab/group");
+    let dir = unpack_fixture("575dd3ab-group");
     verify_575dd3ab(Cluster::group(dir.path()), dir.path());
 }
 
 #[test]
 fn store_of_ed714d92_is_intact_with_and_without_crash_recovery() {
     for has_crashed in [false, true] {
-        let dir = copy_fixture("ed714d92/single");
+        let dir = unpack_fixture("ed714d92-single");
         if has_crashed {
             mark_as_crashed(&dir.path().join("store"));
         }
         verify_575dd3ab(Cluster::single(dir.path()), dir.path());
-        verify_topic_configs("ed714d92/single/store", &dir.path().join("store"));
+        verify_topic_configs("ed714d92-single", "store", dir.path());
     }
 }
 
 #[test]
 fn replica_group_of_ed714d92_elects_a_leader_and_is_intact() {
-    let dir = copy_fixture("ed714d92/group");
+    let dir = unpack_fixture("ed714d92-group");
     verify_575dd3ab(Cluster::group(dir.path()), dir.path());
 }
 
@@ -499,19 +489,19 @@ fn verify_tiered(cluster: Cluster, dir: &Path) {
 
 #[test]
 fn tiered_store_of_ed714d92_reads_its_bucket() {
-    let dir = copy_fixture("ed714d92/tiered");
+    let dir = unpack_fixture("ed714d92-tiered");
     verify_tiered(Cluster::tiered(dir.path()), dir.path());
 }
 
 #[test]
 fn bucket_of_ed714d92_is_restored() {
-    let dir = copy_fixture("ed714d92/tiered");
+    let dir = unpack_fixture("ed714d92-tiered");
     verify_tiered(Cluster::restored(dir.path()), dir.path());
 }
 
-/// Verifies the filters, the skip, the dead letters and the quota of a fixture of 0.3.0 or later.
+/// Verifies the filters, the skip, the dead letters and the quota of a fixture of 132718b3 or later.
 /// Call this first, because a filter without consumers expires two minutes after startup.
-fn verify_0_3_0_state(cluster: &Cluster) {
+fn verify_132718b3_state(cluster: &Cluster) {
     let groups = cluster.json("group show mixed");
     let diagnosis = &groups[0]["diagnosis"];
     let filters = json!([{ "expression": "A" }, { "expression": "B" }]);
@@ -527,39 +517,39 @@ fn verify_0_3_0_state(cluster: &Cluster) {
 }
 
 #[test]
-fn store_of_0_3_0_is_intact_with_and_without_crash_recovery() {
+fn store_of_132718b3_is_intact_with_and_without_crash_recovery() {
     for has_crashed in [false, true] {
-        let dir = copy_fixture("0.3.0/single");
+        let dir = unpack_fixture("132718b3-single");
         if has_crashed {
             mark_as_crashed(&dir.path().join("store"));
         }
         let cluster = Cluster::single(dir.path());
-        verify_0_3_0_state(&cluster);
+        verify_132718b3_state(&cluster);
         verify_575dd3ab(cluster, dir.path());
-        verify_topic_configs("0.3.0/single/store", &dir.path().join("store"));
+        verify_topic_configs("132718b3-single", "store", dir.path());
     }
 }
 
 #[test]
-fn replica_group_of_0_3_0_elects_a_leader_and_is_intact() {
-    let dir = copy_fixture("0.3.0/group");
+fn replica_group_of_132718b3_elects_a_leader_and_is_intact() {
+    let dir = unpack_fixture("132718b3-group");
     let cluster = Cluster::group(dir.path());
-    verify_0_3_0_state(&cluster);
+    verify_132718b3_state(&cluster);
     verify_575dd3ab(cluster, dir.path());
 }
 
 #[test]
-fn tiered_store_of_0_3_0_reads_its_bucket() {
-    let dir = copy_fixture("0.3.0/tiered");
+fn tiered_store_of_132718b3_reads_its_bucket() {
+    let dir = unpack_fixture("132718b3-tiered");
     let cluster = Cluster::tiered(dir.path());
-    verify_0_3_0_state(&cluster);
+    verify_132718b3_state(&cluster);
     verify_tiered(cluster, dir.path());
 }
 
 #[test]
-fn bucket_of_0_3_0_is_restored() {
-    let dir = copy_fixture("0.3.0/tiered");
+fn bucket_of_132718b3_is_restored() {
+    let dir = unpack_fixture("132718b3-tiered");
     let cluster = Cluster::restored(dir.path());
-    verify_0_3_0_state(&cluster);
+    verify_132718b3_state(&cluster);
     verify_tiered(cluster, dir.path());
 }
