@@ -16,7 +16,7 @@ use crate::config::address;
 use crate::failure::Failure;
 use crate::node::control::Control;
 use crate::node::tls;
-use crate::term::output::announce;
+use crate::term::output::announce_server;
 
 /// The value of `--console` that disables the console.
 const OFF: &str = "off";
@@ -57,7 +57,7 @@ pub(crate) async fn run(args: ConsoleArgs, control: &Control) -> Result<(), Fail
     if !console.local_addr().ip().is_loopback() {
         lines.push("  read-only unless the brokers have ACLs enabled (aclEnable)".to_owned());
     }
-    announce(&lines);
+    announce_server(&lines);
     let signal = control.stop_requested().await;
     tracing::info!(signal, "stopping");
     console.shutdown().await;

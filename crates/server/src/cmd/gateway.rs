@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::node::control::Control;
 use crate::node::gateway::PreparedGateway;
 use crate::node::startup::load_settings;
-use crate::term::output::announce;
+use crate::term::output::announce_server;
 
 /// Arguments of `gateway`.
 #[derive(Debug, Args)]
@@ -47,7 +47,7 @@ pub(crate) async fn run(args: GatewayArgs, control: &Control) -> Result<(), Fail
         lines.push("Next, in another terminal:".to_owned());
         lines.push(next_command(&address::reachable(&local.to_string())));
     }
-    announce(&lines);
+    announce_server(&lines);
     let signal = control.stop_requested().await;
     tracing::info!(signal, "stopping");
     gateway.shutdown().await;

@@ -17,7 +17,7 @@ use crate::failure::Failure;
 use crate::node::control::Control;
 use crate::node::startup::{check_free, load_settings, open_runtime, start_namesrv};
 use crate::node::{proxy_protocol, tls};
-use crate::term::output::announce;
+use crate::term::output::announce_server;
 
 /// The default data directory of a name server.
 const NAMESRV_DATA_DEFAULT: &str = "./hotfire-namesrv";
@@ -89,7 +89,7 @@ pub(crate) async fn start(args: NamesrvArgs) -> Result<(Namesrv, Option<String>)
 pub(crate) async fn run(args: NamesrvArgs, control: &Control) -> Result<(), Failure> {
     let (namesrv, metrics) = start(args).await?;
     let address = namesrv.local_addr().to_string();
-    announce(&[
+    announce_server(&[
         format!("name server  {address}"),
         format!("  metrics    {}", metrics.as_deref().unwrap_or("none")),
         "Next, in another terminal:".to_owned(),

@@ -19,7 +19,7 @@ use crate::node::broker::RunningBroker;
 use crate::node::control::Control;
 use crate::node::startup::check_free;
 use crate::node::tls::require_certificate_for;
-use crate::term::output::announce;
+use crate::term::output::announce_server;
 
 /// The file in a store that names its member and its cluster.
 const OWNER_FILE: &str = "node.id";
@@ -101,7 +101,7 @@ pub(crate) async fn run(args: NodeArgs, control: &Control) -> Result<(), Failure
         console::start_on_node(&runtime, &console_listen, host, config.namesrv.clone()).await;
     let result = match RunningBroker::start(runtime, config, control).await {
         Ok(Some(running)) => {
-            announce(&[
+            announce_server(&[
                 format!("name server  {}", namesrv.local_addr()),
                 format!("broker       {}", running.broker().local_addr()),
                 format!("  gRPC       {}", grpc_address(running.broker())),

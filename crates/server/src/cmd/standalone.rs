@@ -16,7 +16,7 @@ use crate::node::gateway::PreparedGateway;
 use crate::node::standalone::{self, Options};
 use crate::node::startup::{check_free, load_settings};
 use crate::node::topology::Topology;
-use crate::term::output::announce;
+use crate::term::output::announce_server;
 
 /// Arguments of `standalone`.
 #[derive(Debug, Args)]
@@ -121,7 +121,7 @@ pub(crate) async fn run(args: StandaloneArgs, control: &Control) -> Result<(), F
         "Next, in another terminal:".to_owned(),
         next_command(&reachable),
     ]);
-    announce(&lines);
+    announce_server(&lines);
     let result = servers.run_brokers(control).await;
     if let Some(gateway) = gateway {
         gateway.shutdown().await;

@@ -51,7 +51,24 @@ pub(crate) fn note_limit(shown: usize, max: u32) {
     }
 }
 
-/// Prints a server's startup banner to standard output in a single write.
+/// Returns the notice for users of a development build, which is the only build with probes.
+pub(crate) fn unoptimised_notice() -> Option<&'static str> {
+    runtime::probe::ENABLED.then_some(
+        "This build is unoptimised. For production and benchmarks, use `cargo run --release`.",
+    )
+}
+
+/// Prints a server's startup banner. In a development build, a notice precedes the next steps.
+pub(crate) fn announce_server(lines: &[String]) {
+    let mut lines = lines.to_vec();
+    if let Some(notice) = unoptimised_notice() {
+        let next_steps = lines.iter().position(|line| line.starts_with("Next"));
+        lines.insert(next_steps.unwrap_or(lines.len()), notice.to_owned());
+    }
+    announce(&lines);
+}
+
+/// Prints `lines` to standard output in a single write.
 pub(crate) fn announce(lines: &[String]) {
     let text = lines.join("\n") + "\n";
     let mut out = std::io::stdout().lock();

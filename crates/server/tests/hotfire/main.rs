@@ -440,6 +440,17 @@ fn benchmarks_report_their_results() {
 }
 
 #[test]
+fn banner_and_benchmarks_report_an_unoptimised_build() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    let benchmark = server.command("bench produce --count 1 --connections 1", "");
+    let expected = usize::from(runtime::probe::ENABLED);
+    for printed in [&server.printed, &error_of(&benchmark)] {
+        assert_eq!(printed.matches("This build is unoptimised").count(), expected, "{printed}");
+    }
+}
+
+#[test]
 fn floor_serves_the_send_and_catch_up_benchmarks() {
     let mut floor = hotfire();
     floor.args(["bench", "floor", "--listen", "127.0.0.1:0"]).stderr(Stdio::piped());

@@ -20,6 +20,7 @@ mod transactions;
 use clap::Subcommand;
 
 use crate::failure::Failure;
+use crate::term::output;
 use consume::BenchConsumeArgs;
 use delay::BenchDelayArgs;
 use produce::BenchProduceArgs;
@@ -48,6 +49,12 @@ pub(crate) enum BenchCommand {
 
 /// Runs a `bench` subcommand.
 pub(crate) async fn run(command: BenchCommand) -> Result<(), Failure> {
+    // Scripts read the floor's address from its first line, and the floor reports no measurement.
+    if let Some(notice) = output::unoptimised_notice()
+        && !matches!(command, BenchCommand::Floor(_))
+    {
+        output::status(notice);
+    }
     match command {
         BenchCommand::Produce(args) => produce::run(args).await,
         BenchCommand::Consume(args) => consume::run(args).await,

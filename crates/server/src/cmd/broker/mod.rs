@@ -25,7 +25,7 @@ use crate::node::broker::RunningBroker;
 use crate::node::control::Control;
 use crate::node::startup::{check_free, load_settings, open_broker_runtime, warn_about_open_ports};
 use crate::node::{proxy_protocol, tier, tls};
-use crate::term::output::announce;
+use crate::term::output::announce_server;
 use config::BrokerSettingsArgs;
 
 /// Arguments of `broker`.
@@ -125,7 +125,7 @@ pub(crate) async fn run(args: BrokerArgs, control: &Control) -> Result<(), Failu
         return Ok(());
     };
     let broker = running.broker();
-    announce(&[
+    announce_server(&[
         format!("broker        {}", broker.local_addr()),
         format!("  advertised  {}", broker.advertised_addr()),
         format!("  registers   {}", namesrv.join(";")),
