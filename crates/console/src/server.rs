@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hotfire_client::ClientConfig;
 use runtime::sync::{Stop, race};
-use runtime::{Runtime, Task};
+use runtime::{Listener, Runtime, Task};
 use web::Limits;
 
 use crate::app::App;
@@ -47,6 +47,12 @@ impl Console {
     /// Returns an error if the listen address cannot be bound.
     pub async fn start(runtime: &Runtime, config: ConsoleConfig) -> io::Result<Self> {
         let listener = runtime.net.listen(&config.listen).await?;
+        Ok(Self::spawn(runtime, config, listener))
+    }
+
+    /// Starts the console's tasks. Inside an `async fn`, they would be compiled again in each
+    /// calling crate, with every page.
+    fn spawn(runtime: &Runtime, config: ConsoleConfig, listener: Listener) -> Self {
         let address = listener.local_addr();
         let hosts = AllowedHosts { local: address, configured: config.names };
         let app = Arc::new(App::new(runtime, hosts, config.client));
@@ -61,7 +67,7 @@ impl Console {
         let serving =
             web::serve(runtime_of, listener, "console.connection", LIMITS, until, handler);
         let serving = runtime.tasks.spawn("console.serve", serving);
-        Ok(Self { address, stop, app, serving })
+        Self { address, stop, app, serving }
     }
 
     /// Returns the address on which the console listens.

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use runtime::{Disk, Runtime};
+use runtime::{Boxed, Disk, Runtime};
 use state::{Change, change};
 use store::{
     AppendError, Busy, ExpiredOffsets, FlushMode, Part, ReplicateError, ReplicationMode, Store,
@@ -82,6 +82,25 @@ pub async fn restore(
     options: RestoreOptions,
     mut progress: impl FnMut(u64, u64) + Send,
 ) -> Result<Restored, RestoreError> {
+    restore_boxed(runtime, config, options, &mut progress).await
+}
+
+/// Boxes the future, so that a calling crate does not compile it again.
+fn restore_boxed<'a>(
+    runtime: &'a Runtime,
+    config: &'a BrokerConfig,
+    options: RestoreOptions,
+    progress: &'a mut (dyn FnMut(u64, u64) + Send),
+) -> Boxed<'a, Result<Restored, RestoreError>> {
+    Box::pin(restore_store(runtime, config, options, progress))
+}
+
+async fn restore_store(
+    runtime: &Runtime,
+    config: &BrokerConfig,
+    options: RestoreOptions,
+    progress: &mut (dyn FnMut(u64, u64) + Send),
+) -> Result<Restored, RestoreError> {
     let refuse =
         |setting, value: String, cause: String| StartError::Config { setting, value, cause };
     let unset = || refuse("tierUrl", String::new(), "a restore needs the backup's URL".into());
@@ -116,7 +135,7 @@ pub async fn restore(
     }
     let store = open(runtime, config, ReplicationMode::Followed).await?;
     let mut replay = Replay::new(manifest, head.log_start, key.position, options.until_ms);
-    let copied = copy_log(runtime, &source, &backup, &store, &mut replay, &mut progress).await;
+    let copied = copy_log(runtime, &source, &backup, &store, &mut replay, progress).await;
     let log_end = close(&store, copied).await?;
     let missing = source.missing(replay.needed_objects()).await?;
     for url in missing.iter().take(MISSING_LOGGED_MAX).map(|key| source.bucket.url(key)) {
@@ -215,7 +234,7 @@ async fn copy_log(
     Backup { head, chunks, end, .. }: &Backup,
     store: &Store,
     replay: &mut Replay,
-    progress: &mut (impl FnMut(u64, u64) + Send),
+    progress: &mut (dyn FnMut(u64, u64) + Send),
 ) -> Result<u64, RestoreError> {
     let offsets = ExpiredOffsets::new(head.log_start, head.queue_offsets.clone());
     store.adopt_expired_offsets(&offsets).await.map_err(failed)?;
