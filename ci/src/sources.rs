@@ -54,6 +54,16 @@ pub fn all(workspace: &Workspace) -> Vec<Source> {
     sources
 }
 
+/// Reads the Rust files of one package of the workspace at `root`.
+///
+/// # Panics
+/// Panics if a file cannot be read or parsed.
+pub fn of_package(root: &Path, name: &str) -> Vec<Source> {
+    let mut workspace = Workspace::read(root);
+    workspace.packages.retain(|package| package.name == name);
+    all(&workspace)
+}
+
 /// Returns true if `item` is marked `#[cfg(test)]`.
 pub fn is_test(item: &syn::Item) -> bool {
     let attributes = match item {

@@ -1,9 +1,10 @@
 //! Checks that the simulator's operator misuses every method of `Admin` that changes a cluster.
 
+#![expect(clippy::disallowed_methods, reason = "the test reads the source tree from disk")]
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use ci::manifests::Workspace;
 use ci::sources;
 
 const GENERATOR: &str = "sim/runner/src/seed/mistakes/commands.rs";
@@ -47,12 +48,11 @@ fn admin_methods(item: &syn::Item) -> Vec<String> {
 #[test]
 fn every_admin_method_is_generated_or_listed_with_a_reason() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("ci/ has a parent");
-    let all = sources::all(&Workspace::read(root));
-    let generator =
-        &all.iter().find(|source| source.path == GENERATOR).expect("the file exists").text;
-    let client = all.iter().filter(|source| source.package == "hotfire-client");
-    let mut methods =
-        BTreeSet::from_iter(client.flat_map(|source| &source.syntax.items).flat_map(admin_methods));
+    let generator = std::fs::read_to_string(root.join(GENERATOR)).expect("the file exists");
+    let client = sources::of_package(root, "hotfire-client");
+    let mut methods = BTreeSet::from_iter(
+        client.iter().flat_map(|source| &source.syntax.items).flat_map(admin_methods),
+    );
     for name in NOT_GENERATED.iter().flat_map(|(names, _)| names.split_whitespace()) {
         assert!(methods.remove(name), "`Admin::{name}` does not exist");
     }

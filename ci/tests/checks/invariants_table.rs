@@ -4,7 +4,6 @@
 
 use std::path::{Path, PathBuf};
 
-use ci::manifests::Workspace;
 use ci::sources;
 
 fn root() -> PathBuf {
@@ -43,8 +42,7 @@ fn rank(id: &str) -> (String, u32) {
 #[test]
 fn invariants_table_matches_the_sources() {
     let mut rows: Vec<(String, String)> = Vec::new();
-    let all = sources::all(&Workspace::read(&root()));
-    for source in all.iter().filter(|source| source.package == "invariants") {
+    for source in sources::of_package(&root(), "invariants") {
         let Some((_, path)) = source.path.split_once("src/") else { continue };
         for (id, sentence) in claims(&source.syntax) {
             let row = format!("| {id} | {} | `src/{path}` |", sentence.replace('|', "/"));

@@ -88,6 +88,7 @@ fn sources_pass_the_checks_of_imports_folders_selects_and_files() {
         selects::violations(&sources),
         files::violations(&sources),
         object_deletions::violations(&sources),
+        ci::log_removal::violations(&sources),
     ];
     assert_none(violations.concat());
 }
@@ -192,8 +193,7 @@ fn missing_module_docs_and_disabled_tests_are_detected() {
 }
 
 #[test]
-fn only_one_module_removes_log_records() {
-    assert_none(ci::log_removal::violations(&sources::all(&Workspace::read(&root()))));
+fn second_module_that_removes_log_records_is_detected() {
     let planted = file("clean", "async fn tidy() { disk.remove_file(segment).await; }");
     let found = ci::log_removal::violations(&[Source { package: "store".into(), ..planted }]);
     assert_eq!(found.len(), 1, "{found:?}");
