@@ -69,6 +69,7 @@ mod sdk;
 mod send;
 mod send_paths;
 mod snapshot;
+mod startup_verdict;
 mod tables;
 mod takeover;
 mod tiered;
