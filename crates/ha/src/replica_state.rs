@@ -9,7 +9,7 @@ use election::LogPosition;
 use election::epochs::Epochs;
 use runtime::Disk;
 use serde::{Deserialize, Serialize};
-use store::checked_file::{self, Checked};
+use store::checked_file::{self, Checked, Identified};
 
 /// The maximum number of saved peer addresses. A replica that moves leaves an unused address.
 const PEERS_MAX: usize = 16;
@@ -65,8 +65,8 @@ pub struct ReplicaState {
 pub(crate) const UNKNOWN_END: u64 = u64::MAX;
 
 /// The state with the [identity](Disk::identity) of its file, which a copy of the file does not keep.
-#[derive(Serialize, Deserialize)]
-struct Identified {
+#[derive(Serialize)]
+struct WithIdentity {
     #[serde(flatten)]
     state: ReplicaState,
     identity: Option<String>,
@@ -103,7 +103,7 @@ impl ReplicaState {
     /// # Errors
     /// Returns an error if the file cannot be read or parsed.
     pub async fn load(disk: &Disk, path: &str) -> Result<Option<Self>, ReplicaStateError> {
-        Ok(Self::read(disk, path).await?.map(|file| file.state))
+        require_valid(path, checked_file::read(disk, path).await)
     }
 
     /// Like [`ReplicaState::load`] for a master or slave. If the file was copied from a backup, the
@@ -112,28 +112,14 @@ impl ReplicaState {
     /// # Errors
     /// Returns an error if the file cannot be read or parsed.
     pub async fn load_paired(disk: &Disk, path: &str) -> Result<Option<Self>, ReplicaStateError> {
-        let Some(Identified { mut state, identity }) = Self::read(disk, path).await? else {
-            return Ok(None);
-        };
-        let failed = |source| ReplicaStateError::Disk { path: path.into(), source };
-        let identities = identity.zip(disk.identity(path).await.map_err(failed)?);
-        let is_copy = identities.is_some_and(|(recorded, actual)| recorded != actual);
+        let file = require_valid(path, checked_file::read_identified::<Self>(disk, path).await)?;
+        let Some(Identified { contents: mut state, is_copy, .. }) = file else { return Ok(None) };
         // Without epochs, no hotfire master has relied on this store.
         if is_copy && !state.epochs.is_empty() {
             runtime::sometimes!("ha: a slave recognised its copied store");
             state.catch_up_to = Some(UNKNOWN_END);
         }
         Ok(Some(state))
-    }
-
-    async fn read(disk: &Disk, path: &str) -> Result<Option<Identified>, ReplicaStateError> {
-        match checked_file::read(disk, path).await {
-            Ok(file) => Checked::into_result(file).map_err(|cause| ReplicaStateError::Damaged {
-                path: path.into(),
-                cause: cause.to_string(),
-            }),
-            Err(source) => Err(ReplicaStateError::Disk { path: path.into(), source }),
-        }
     }
 
     /// Replaces the file at `path`. The state is durable on return.
@@ -150,7 +136,8 @@ impl ReplicaState {
     /// # Errors
     /// Returns an error if the file cannot be written.
     pub async fn save_paired(&self, disk: &Disk, path: &str) -> Result<(), ReplicaStateError> {
-        let encode = |identity| checked_file::encode(&Identified { state: self.clone(), identity });
+        let encode =
+            |identity| checked_file::encode(&WithIdentity { state: self.clone(), identity });
         let saved = disk.replace_with_identity(path, encode).await;
         saved.map_err(|source| ReplicaStateError::Disk { path: path.into(), source })
     }
@@ -187,6 +174,16 @@ impl ReplicaState {
         }
         self.peers.truncate(PEERS_MAX);
     }
+}
+
+/// Returns the contents of the file at `path`, or `None` if the file is missing.
+fn require_valid<T>(
+    path: &str,
+    file: io::Result<Checked<T>>,
+) -> Result<Option<T>, ReplicaStateError> {
+    let file = file.map_err(|source| ReplicaStateError::Disk { path: path.into(), source })?;
+    file.into_result()
+        .map_err(|cause| ReplicaStateError::Damaged { path: path.into(), cause: cause.to_string() })
 }
 
 #[cfg(test)]

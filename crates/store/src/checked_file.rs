@@ -32,6 +32,16 @@ pub enum Checked<T> {
     Corrupt(CheckError),
 }
 
+/// The result of [`read_identified`] for a valid file.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Identified<T> {
+    /// The contents of the file.
+    pub contents: T,
+    /// True if the contents were written to another file, as after a restore or a move.
+    pub is_copy: bool,
+}
+
 /// The reason why a file is corrupt.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -80,6 +90,32 @@ impl<T> Checked<T> {
 pub async fn read<T: DeserializeOwned>(disk: &Disk, path: &str) -> io::Result<Checked<T>> {
     let Some(text) = if_exists(disk.read(path).await)? else { return Ok(Checked::Missing) };
     Ok(decode(&text).map_or_else(Checked::Corrupt, Checked::Valid))
+}
+
+/// Like [`read`], and compares the field `identity` with the [identity](Disk::identity) of the file.
+/// A copy is recognised only if both are known.
+///
+/// # Errors
+/// Returns an error if the file exists but cannot be read.
+pub async fn read_identified<T: DeserializeOwned>(
+    disk: &Disk,
+    path: &str,
+) -> io::Result<Checked<Identified<T>>> {
+    #[derive(serde::Deserialize)]
+    struct Recorded {
+        identity: Option<String>,
+    }
+
+    let Some(text) = if_exists(disk.read(path).await)? else { return Ok(Checked::Missing) };
+    // `serde(flatten)` would save the second pass, but it rejects maps with integer keys.
+    match (decode(&text), decode(&text)) {
+        (Ok(contents), Ok(Recorded { identity })) => {
+            let identities = identity.zip(disk.identity(path).await?);
+            let is_copy = identities.is_some_and(|(recorded, actual)| recorded != actual);
+            Ok(Checked::Valid(Identified { contents, is_copy }))
+        }
+        (Err(cause), _) | (_, Err(cause)) => Ok(Checked::Corrupt(cause)),
+    }
 }
 
 /// Replaces a file atomically and durably.

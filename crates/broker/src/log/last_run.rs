@@ -87,10 +87,9 @@ impl LastRun {
 }
 
 async fn shows_loss(disk: &Disk, path: &str) -> io::Result<bool> {
-    let saved: Contents =
-        checked_file::decode(&disk.read(path).await?).map_err(io::Error::other)?;
-    let identities = saved.identity.zip(disk.identity(path).await?);
-    let is_copy = identities.is_some_and(|(recorded, actual)| recorded != actual);
+    let file = checked_file::read_identified::<Contents>(disk, path).await?;
+    let file = file.into_result().map_err(io::Error::other)?.ok_or(ErrorKind::NotFound)?;
+    let checked_file::Identified { contents: saved, is_copy, .. } = file;
     let has_rebooted = saved.unflushed_in_boot.is_some_and(|boot| Some(boot) != disk.boot_id());
     Ok(saved.may_lack_tail || is_copy || has_rebooted)
 }

@@ -208,11 +208,12 @@ impl Driver {
 
 /// Reads the election file, and recognises a file that was copied from a backup.
 async fn load(disk: &Disk, path: &str) -> io::Result<Option<PersistentState>> {
-    let file = store::checked_file::read::<PersistentState>(disk, path).await?;
+    let file = store::checked_file::read_identified::<PersistentState>(disk, path).await?;
     let consequence = "this member votes again once it has caught up";
-    let Some(mut state) = file.or_rebuild(path, consequence) else { return Ok(None) };
-    let identities = state.identity.take().zip(disk.identity(path).await?);
-    if identities.is_some_and(|(recorded, actual)| recorded != actual) {
+    let Some(file) = file.or_rebuild(path, consequence) else { return Ok(None) };
+    let mut state = file.contents;
+    state.identity = None;
+    if file.is_copy {
         tracing::warn!(
             path,
             "the store was restored or moved; this member votes again once it has caught up"
