@@ -38,6 +38,7 @@ mod raft_storage;
 mod receive;
 mod recovery;
 mod restore;
+pub mod startup;
 mod step;
 mod waiting;
 mod wholeness;

@@ -6,6 +6,18 @@
 use crate::counters::Counters;
 use crate::decision::{Decision, Report};
 use crate::raft_storage::PersistentState;
+use crate::startup::ElectionRecord;
+
+impl PersistentState {
+    /// Returns the fields that show whether the last run may have lost acknowledged messages.
+    pub fn evidence(&self) -> ElectionRecord {
+        ElectionRecord {
+            is_complete: self.is_complete,
+            is_closed: self.is_closed,
+            boot_id: self.boot_id.clone(),
+        }
+    }
+}
 
 /// Updates the state at startup. The member becomes incomplete if it may have lost acknowledged
 /// messages, and never leads a term that an earlier process knew.

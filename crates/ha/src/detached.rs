@@ -7,6 +7,7 @@
 use election::LogPosition;
 use election::epochs::Epochs;
 use election::identity::{StoreIdentity, StoreMode};
+use election::startup::{Evidence, assess};
 use runtime::Disk;
 use store::Store;
 
@@ -101,6 +102,13 @@ impl Ha {
             });
             saved.await?;
         }
+        let mut evidence = Evidence::default();
+        evidence.is_detached = self.detached_at().is_some();
+        let verdict = assess(&evidence, StoreMode::Group);
+        runtime::sim_assert!(
+            self.detached_at().is_some() == verdict.may_lack_acknowledged.is_some(),
+            "the detachment disagrees with the verdict on {evidence:?}"
+        );
         if let Some(election) = self.election()
             && self.detached_at().is_some()
             && election.is_complete()

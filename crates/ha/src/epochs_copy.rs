@@ -4,6 +4,7 @@
 //! *Invariant:* a member that uses the copy is incomplete, because an older version or a failed
 //! write can leave the copy outdated.
 
+use election::startup::{Evidence, FileState, StoreMode, assess};
 use runtime::Disk;
 
 use crate::consensus::Election;
@@ -27,7 +28,20 @@ impl ReplicaState {
         election: &Election,
     ) -> Result<Option<Self>, ReplicaStateError> {
         let copy_path = copy_path(path);
-        match (Self::load(disk, path).await, Self::load(disk, &copy_path).await) {
+        let file = Self::load(disk, path).await;
+        let copy = Self::load(disk, &copy_path).await;
+        let mut evidence = Evidence::default();
+        evidence.replication = condition_of(&file);
+        evidence.epochs_copy = condition_of(&copy);
+        let verdict = assess(&evidence, StoreMode::Group);
+        runtime::sim_assert!(
+            matches!(
+                (&file, &copy),
+                (Ok(None) | Err(ReplicaStateError::Damaged { .. }), Ok(Some(_)))
+            ) == verdict.may_lack_acknowledged.is_some(),
+            "the member disagrees with the verdict on {evidence:?}"
+        );
+        match (file, copy) {
             (Ok(Some(state)), copy) => {
                 if copy.ok().flatten().as_ref() != Some(&state)
                     && let Err(error) = state.save(disk, &copy_path).await
@@ -50,5 +64,14 @@ impl ReplicaState {
             (Ok(None), copy) => copy,
             (Err(error), _) => Err(error),
         }
+    }
+}
+
+fn condition_of(file: &Result<Option<ReplicaState>, ReplicaStateError>) -> FileState<bool> {
+    match file {
+        Ok(Some(state)) => FileState::Valid(!state.epochs.is_empty()),
+        Ok(None) => FileState::Missing,
+        Err(ReplicaStateError::Damaged { .. }) => FileState::Corrupt,
+        Err(ReplicaStateError::Disk { .. }) => FileState::Unread,
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use election::epochs::Epochs;
 use election::identity::Provenance;
+use election::startup::{Evidence, StoreMode, assess};
 use election::{BrokerStatus, LogPosition, Voter};
 use runtime::{Boxed, Stream};
 
@@ -88,6 +89,13 @@ impl Ha {
 
     /// Makes this member incomplete if the store's recovery has truncated a corrupt log tail.
     pub(crate) async fn record_lost_tail(&self) -> Result<(), ReplicaStateError> {
+        let mut evidence = Evidence::default();
+        evidence.has_lost_tail = self.0.store.has_lost_tail();
+        let verdict = assess(&evidence, StoreMode::Group);
+        runtime::sim_assert!(
+            self.0.store.has_lost_tail() == verdict.may_lack_acknowledged.is_some(),
+            "the recovery disagrees with the verdict on {evidence:?}"
+        );
         if let Some(election) = self.election()
             && self.0.store.has_lost_tail()
             && election.mark_incomplete().await?

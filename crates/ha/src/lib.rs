@@ -51,7 +51,7 @@ pub use config::{Foreign, HaConfig, SnapshotChunks, Table, Tables};
 pub use consensus::{Election, ElectionError};
 pub use detached::lead_unreplicated;
 pub use election::epochs::{Epoch, Epochs, PROMOTION};
-pub use election::{Change, ElectionConfig, Voter};
+pub use election::{Change, ElectionConfig, Voter, startup};
 pub use handles::Handles;
 pub use identity_file::load_identity;
 pub use node::Ha;

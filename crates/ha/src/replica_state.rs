@@ -7,6 +7,7 @@ use std::io;
 
 use election::LogPosition;
 use election::epochs::Epochs;
+use election::startup::{Evidence, FileState, StoreMode, assess};
 use runtime::Disk;
 use serde::{Deserialize, Serialize};
 use store::checked_file::{self, Checked, Identified};
@@ -114,6 +115,13 @@ impl ReplicaState {
     pub async fn load_paired(disk: &Disk, path: &str) -> Result<Option<Self>, ReplicaStateError> {
         let file = require_valid(path, checked_file::read_identified::<Self>(disk, path).await)?;
         let Some(Identified { contents: mut state, is_copy, .. }) = file else { return Ok(None) };
+        let mut evidence = Evidence::default();
+        evidence.replication = FileState::intact(!state.epochs.is_empty(), is_copy);
+        let verdict = assess(&evidence, StoreMode::Pair);
+        runtime::sim_assert!(
+            (is_copy && !state.epochs.is_empty()) == verdict.may_lack_acknowledged.is_some(),
+            "the pair disagrees with the verdict on {evidence:?}"
+        );
         // Without epochs, no hotfire master has relied on this store.
         if is_copy && !state.epochs.is_empty() {
             runtime::sometimes!("ha: a slave recognised its copied store");

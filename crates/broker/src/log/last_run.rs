@@ -1,54 +1,48 @@
 //! `config/lastRun.json`, which shows whether the log may have lost visible messages while the broker
 //! was down.
 
-use std::io::{self, ErrorKind};
+use std::io;
 
+use ha::startup::{Evidence, FileState, RunRecord, StoreMode, assess};
 use runtime::Disk;
-use serde::{Deserialize, Serialize};
-use store::{FlushMode, checked_file};
+use store::FlushMode;
+use store::checked_file::{self, Checked};
 
 use crate::base::BrokerConfig;
 
 const FILE: &str = "lastRun.json";
 
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Contents {
-    /// The [identity](Disk::identity) of the file, which a restored copy does not keep.
-    identity: Option<String>,
-    /// The ID of the boot whose page cache may contain visible but unflushed messages.
-    unflushed_in_boot: Option<String>,
-    /// True from the detection of a possible loss until the log has a record of that loss.
-    may_lack_tail: bool,
-}
-
 /// The file of a running broker.
 pub(crate) struct LastRun {
     disk: Disk,
     path: String,
-    contents: tokio::sync::Mutex<Contents>,
+    contents: tokio::sync::Mutex<RunRecord>,
 }
 
 impl LastRun {
     /// Reads the file, and changes nothing. `is_truncated` is true if the snapshot is ahead of the log.
     pub(crate) async fn load(disk: &Disk, config: &BrokerConfig, is_truncated: bool) -> Self {
         let path = config.table_path(FILE);
-        // Earlier releases write no such file. An unreadable file rules out no loss.
-        let may_lack_tail = shows_loss(disk, &path).await;
-        let may_lack_tail =
-            may_lack_tail.unwrap_or_else(|error| error.kind() != ErrorKind::NotFound);
+        let mut evidence = Evidence::default();
+        evidence.last_run = read(disk, &path).await;
+        evidence.boot_id = disk.boot_id();
+        evidence.is_snapshot_ahead = is_truncated;
+        let verdict = assess(&evidence, mode_of(config));
         let is_async = config.store.flush == FlushMode::Async;
-        let contents = Contents {
-            identity: None,
-            unflushed_in_boot: is_async.then(|| disk.boot_id().unwrap_or_default()),
-            may_lack_tail: may_lack_tail || is_truncated,
-        };
+        let mut contents = RunRecord::default();
+        contents.unflushed_in_boot = is_async.then(|| disk.boot_id().unwrap_or_default());
+        contents.may_lack_tail = shows_loss(disk, evidence.last_run.clone()) || is_truncated;
+        runtime::sim_assert!(
+            contents.may_lack_tail == verdict.may_lack_visible.is_some(),
+            "the last run disagrees with the verdict on {evidence:?}"
+        );
         Self { disk: disk.clone(), path, contents: contents.into() }
     }
 
     /// Marks a store that was restored from a bucket.
     pub(crate) async fn mark_restored(disk: &Disk, config: &BrokerConfig) -> io::Result<()> {
-        let contents = Contents { may_lack_tail: true, ..Contents::default() };
+        let mut contents = RunRecord::default();
+        contents.may_lack_tail = true;
         write(disk, &config.table_path(FILE), contents).await
     }
 
@@ -78,7 +72,7 @@ impl LastRun {
         }
     }
 
-    async fn save(&self, contents: &Contents) {
+    async fn save(&self, contents: &RunRecord) {
         // A full disk must not keep consumers from reading.
         if let Err(error) = write(&self.disk, &self.path, contents.clone()).await {
             tracing::warn!(%error, "failed to write {FILE}; the next startup may misjudge a power loss");
@@ -86,15 +80,33 @@ impl LastRun {
     }
 }
 
-async fn shows_loss(disk: &Disk, path: &str) -> io::Result<bool> {
-    let file = checked_file::read_identified::<Contents>(disk, path).await?;
-    let file = file.into_result().map_err(io::Error::other)?.ok_or(ErrorKind::NotFound)?;
-    let checked_file::Identified { contents: saved, is_copy, .. } = file;
+fn shows_loss(disk: &Disk, file: FileState<RunRecord>) -> bool {
+    // Earlier releases write no such file. A copied or unreadable file rules out no loss.
+    let FileState::Valid(saved) = file else { return file != FileState::Missing };
     let has_rebooted = saved.unflushed_in_boot.is_some_and(|boot| Some(boot) != disk.boot_id());
-    Ok(saved.may_lack_tail || is_copy || has_rebooted)
+    saved.may_lack_tail || has_rebooted
 }
 
-async fn write(disk: &Disk, path: &str, contents: Contents) -> io::Result<()> {
-    let encode = |identity| checked_file::encode(&Contents { identity, ..contents });
+fn mode_of(config: &BrokerConfig) -> StoreMode {
+    match (&config.peers, &config.ha_listen) {
+        (Some(_), _) => StoreMode::Group,
+        (None, Some(_)) => StoreMode::Pair,
+        (None, None) => StoreMode::Single,
+    }
+}
+
+async fn read(disk: &Disk, path: &str) -> FileState<RunRecord> {
+    match checked_file::read_identified(disk, path).await {
+        Ok(Checked::Valid(file)) => FileState::intact(file.contents, file.is_copy),
+        Ok(Checked::Missing) => FileState::Missing,
+        _ => FileState::Corrupt,
+    }
+}
+
+async fn write(disk: &Disk, path: &str, mut contents: RunRecord) -> io::Result<()> {
+    let encode = |identity| {
+        contents.identity = identity;
+        checked_file::encode(&contents)
+    };
     disk.replace_with_identity(path, encode).await
 }

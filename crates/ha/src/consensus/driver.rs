@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
+use election::startup::{ElectionRecord, Evidence, FileState, StoreMode, assess};
 use election::{Input, Now, Output, PeerMessage, PersistentState, Probe};
 use runtime::sync::race;
 use runtime::{Disk, Monotonic};
+use store::checked_file::Checked;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::handle::{Election, Event, Shared};
@@ -30,12 +32,21 @@ pub(super) struct Driver {
 impl Driver {
     pub(super) async fn open(handle: Election, boot_id: Option<String>) -> io::Result<Self> {
         let Shared { config, handles, .. } = &*handle.0;
-        let file = load(&handles.disk, &config.path).await?;
+        let (file, condition) = load(&handles.disk, &config.path).await?;
+        let mut evidence = Evidence::default();
+        evidence.election = condition;
+        evidence.boot_id.clone_from(&boot_id);
+        evidence.is_synced = config.is_synced;
+        let verdict = assess(&evidence, StoreMode::Group);
         let rng = handles.rng.stream("ha/election");
         let jitter = move || rng.below(1_000) as u32;
         let process = handles.rng.stream("ha/process").next_u64().max(1);
         let core = election::Election::new(config.clone(), file, boot_id, process, jitter)
             .map_err(io::Error::other)?;
+        runtime::sim_assert!(
+            core.is_complete() == verdict.may_lack_acknowledged.is_none(),
+            "the election disagrees with the verdict on {evidence:?}"
+        );
         let mut driver = Self { handle, core, links: BTreeMap::new(), timer: Duration::ZERO };
         driver.step(Input::Start).await?;
         Ok(driver)
@@ -207,10 +218,18 @@ impl Driver {
 }
 
 /// Reads the election file, and recognises a file that was copied from a backup.
-async fn load(disk: &Disk, path: &str) -> io::Result<Option<PersistentState>> {
+async fn load(
+    disk: &Disk,
+    path: &str,
+) -> io::Result<(Option<PersistentState>, FileState<ElectionRecord>)> {
     let file = store::checked_file::read_identified::<PersistentState>(disk, path).await?;
+    let condition = match &file {
+        Checked::Valid(file) => FileState::intact(file.contents.evidence(), file.is_copy),
+        Checked::Missing => FileState::Missing,
+        _ => FileState::Corrupt,
+    };
     let consequence = "this member votes again once it has caught up";
-    let Some(file) = file.or_rebuild(path, consequence) else { return Ok(None) };
+    let Some(file) = file.or_rebuild(path, consequence) else { return Ok((None, condition)) };
     let mut state = file.contents;
     state.identity = None;
     if file.is_copy {
@@ -221,5 +240,5 @@ async fn load(disk: &Disk, path: &str) -> io::Result<Option<PersistentState>> {
         runtime::sometimes!("ha: a member recognised its copied store");
         state = state.into_restored();
     }
-    Ok(Some(state))
+    Ok((Some(state), condition))
 }
