@@ -11,6 +11,7 @@ pub mod folders;
 pub mod io_crates;
 pub mod layers;
 pub mod links;
+pub mod local_files;
 pub mod log_removal;
 pub mod manifests;
 pub mod object_deletions;

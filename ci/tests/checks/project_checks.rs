@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use ci::manifests::Workspace;
 use ci::sources::{self, Source};
 use ci::{
-    cycles, files, folders, io_crates, layers, links, object_deletions, pure_crates, selects,
+    cycles, files, folders, io_crates, layers, links, local_files, object_deletions, pure_crates,
+    selects,
 };
 
 fn root() -> PathBuf {
@@ -89,6 +90,7 @@ fn sources_pass_the_checks_of_imports_folders_selects_and_files() {
         files::violations(&sources),
         object_deletions::violations(&sources),
         ci::log_removal::violations(&sources),
+        local_files::violations(&sources),
     ];
     assert_none(violations.concat());
 }
@@ -235,4 +237,17 @@ fn deletion_of_an_object_outside_its_module_is_detected() {
         object_deletions::violations(&[Source::parse("broker", &path, None, text)]).len()
     };
     assert_eq!(["collector", "deletion"].map(count), [1, 0]);
+}
+
+#[test]
+fn path_of_a_local_file_outside_its_module_is_detected() {
+    let count = |name: &str, string: &str| {
+        let path = format!("crates/ha/src/{name}.rs");
+        let text = format!("const TEXT: &str = {string:?};");
+        local_files::violations(&[Source::parse("ha", &path, Some(vec![name.into()]), text)]).len()
+    };
+    assert_eq!(count("pair", "epochs.json"), 1);
+    assert_eq!(count("pair", "{root}/config/lastRun.json"), 1);
+    assert_eq!(count("pair", "failed to read epochs.json"), 0);
+    assert_eq!(count("local_files", "epochs.json"), 0);
 }

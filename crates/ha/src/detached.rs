@@ -8,13 +8,12 @@ use election::LogPosition;
 use election::epochs::Epochs;
 use election::identity::{StoreIdentity, StoreMode};
 use election::startup::{Evidence, assess};
-use runtime::Disk;
 use store::Store;
 
-use crate::epochs_copy::copy_path;
 use crate::frame::Hello;
 use crate::handles::Handles;
-use crate::identity_file::{self, load_identity, new_log_id};
+use crate::identity::new_log_id;
+use crate::local_files::LocalFiles;
 use crate::node::{Fork, Ha};
 use crate::replica_state::{ReplicaState, ReplicaStateError};
 
@@ -44,11 +43,11 @@ impl ReplicaState {
         }
     }
 
-    async fn save_with_copy(&self, disk: &Disk, path: &str) -> Result<(), ReplicaStateError> {
+    async fn save_with_copy(&self, files: &LocalFiles) -> Result<(), ReplicaStateError> {
         if self.was_in_group() {
-            self.save(disk, &copy_path(path)).await?;
+            files.save_state_copy(self).await?;
         }
-        self.save_paired(disk, path).await
+        files.save_paired(self).await
     }
 }
 
@@ -63,8 +62,8 @@ pub async fn lead_unreplicated(
     (cluster, name): (&str, &str),
     store: &Store,
 ) -> Result<String, ReplicaStateError> {
-    let disk = &handles.disk;
-    let mut state = ReplicaState::load_paired(disk, path).await?.unwrap_or_default();
+    let files = LocalFiles::with_state_path(&handles.disk, path);
+    let mut state = files.load_paired().await?.unwrap_or_default();
     let end = store.replicated_to();
     let was_replica = state.was_in_group() || !state.peers.is_empty() && !state.epochs.is_empty();
     let has_own_epoch = state.is_unreplicated && state.epochs.reached(end) == state.epochs.last();
@@ -73,16 +72,16 @@ pub async fn lead_unreplicated(
         state.is_unreplicated = true;
         let writer = handles.rng.stream("ha/writer").next_u64();
         state.epochs.begin(writer, (store.min_offset().0, end), false);
-        state.save_with_copy(disk, path).await?;
+        state.save_with_copy(&files).await?;
     }
-    let known = load_identity(disk, path).await;
+    let known = files.load_identity().await;
     let log_id = match &known {
         Some(identity) => identity.log_id.clone(),
         None => new_log_id(handles, &state.epochs),
     };
     let identity = StoreIdentity::new(log_id, cluster, name, StoreMode::Single);
     if known.as_ref() != Some(&identity) {
-        identity_file::save(disk, path, &identity).await;
+        files.save_identity(&identity).await;
     }
     Ok(identity.log_id)
 }

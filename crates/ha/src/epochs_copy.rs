@@ -8,13 +8,8 @@ use election::startup::{Evidence, FileState, StoreMode, assess};
 use runtime::Disk;
 
 use crate::consensus::Election;
-use crate::identity_file::beside;
+use crate::local_files::LocalFiles;
 use crate::replica_state::{ReplicaState, ReplicaStateError};
-
-/// Returns the path of the copy of the file at `path`.
-pub(crate) fn copy_path(path: &str) -> String {
-    beside(path, "epochs.json")
-}
 
 impl ReplicaState {
     /// Like [`ReplicaState::load`] for a member of a replica group. Restores a lost or corrupt file
@@ -27,9 +22,9 @@ impl ReplicaState {
         path: &str,
         election: &Election,
     ) -> Result<Option<Self>, ReplicaStateError> {
-        let copy_path = copy_path(path);
-        let file = Self::load(disk, path).await;
-        let copy = Self::load(disk, &copy_path).await;
+        let files = LocalFiles::with_state_path(disk, path);
+        let file = files.load_state().await;
+        let copy = files.load_state_copy().await;
         let mut evidence = Evidence::default();
         evidence.replication = condition_of(&file);
         evidence.epochs_copy = condition_of(&copy);
@@ -44,7 +39,7 @@ impl ReplicaState {
         match (file, copy) {
             (Ok(Some(state)), copy) => {
                 if copy.ok().flatten().as_ref() != Some(&state)
-                    && let Err(error) = state.save(disk, &copy_path).await
+                    && let Err(error) = files.save_state_copy(&state).await
                 {
                     tracing::warn!(%error, "failed to copy the epochs; retrying in the next term");
                 }
@@ -57,7 +52,7 @@ impl ReplicaState {
                      once it has caught up"
                 );
                 if election.mark_incomplete().await? {
-                    copy.save(disk, path).await?;
+                    files.save_state(&copy).await?;
                 }
                 Ok(Some(copy))
             }

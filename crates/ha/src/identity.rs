@@ -1,15 +1,16 @@
 //! Gives a replica the identity of its log, and keeps the stores of different logs apart.
 
+use election::epochs::Epochs;
 use election::identity::{Provenance, StoreIdentity, StoreMode};
 
 use crate::frame::{Hello, Refused};
-use crate::identity_file::{self, load_identity, new_log_id};
+use crate::handles::Handles;
 use crate::node::Ha;
 
 impl Ha {
     /// Loads the store's identity. Call it before [`Ha::listen`].
     pub async fn load_identity(&self) {
-        let identity = load_identity(&self.0.handles.disk, &self.0.config.path).await;
+        let identity = self.files().load_identity().await;
         *self.0.identity.lock() = identity;
     }
 
@@ -48,7 +49,7 @@ impl Ha {
             return;
         }
         let _in_order = self.0.saving.lock().await;
-        identity_file::save(&self.0.handles.disk, &config.path, &identity).await;
+        self.files().save_identity(&identity).await;
         *self.0.identity.lock() = Some(identity);
     }
 
@@ -91,6 +92,13 @@ impl Ha {
             election.wait_for_decision(count).await;
         }
     }
+}
+
+/// Creates the id of a log. The replicas of an existing log derive the same id from the random
+/// writer id of its oldest epoch.
+pub(crate) fn new_log_id(handles: &Handles, epochs: &Epochs) -> String {
+    let random = || handles.rng.stream("ha/log").next_u64();
+    format!("{:016x}", epochs.iter().next().map_or_else(random, |epoch| epoch.writer))
 }
 
 fn describe_foreign_group(own: &Provenance, theirs: &Provenance) -> String {

@@ -13,9 +13,9 @@ use store::Store;
 use crate::auth::Authenticator;
 use crate::config::{HaConfig, Tables};
 use crate::consensus::Election;
-use crate::epochs_copy::copy_path;
 use crate::frame::{Hello, NodeInfo, VERSION};
 use crate::handles::Handles;
+use crate::local_files::LocalFiles;
 use crate::mode::Mode;
 use crate::outage_log::{OutageLog, Stage};
 use crate::replica_state::{ReplicaState, ReplicaStateError};
@@ -190,6 +190,10 @@ impl Ha {
         &self.0.config.ha_address
     }
 
+    pub(crate) fn files(&self) -> LocalFiles {
+        LocalFiles::with_state_path(&self.0.handles.disk, &self.0.config.path)
+    }
+
     pub(crate) fn state(&self) -> MutexGuard<'_, ReplicaState> {
         self.0.state.lock()
     }
@@ -226,10 +230,10 @@ impl Ha {
             return Ok(());
         }
         if self.election().is_some() {
-            next.save(&self.0.handles.disk, &self.0.config.path).await?;
-            next.save(&self.0.handles.disk, &copy_path(&self.0.config.path)).await?;
+            self.files().save_state(&next).await?;
+            self.files().save_state_copy(&next).await?;
         } else {
-            next.save_paired(&self.0.handles.disk, &self.0.config.path).await?;
+            self.files().save_paired(&next).await?;
         }
         *self.state() = next;
         Ok(())

@@ -7,10 +7,7 @@ use std::io;
 
 use election::LogPosition;
 use election::epochs::Epochs;
-use election::startup::{Evidence, FileState, StoreMode, assess};
-use runtime::Disk;
 use serde::{Deserialize, Serialize};
-use store::checked_file::{self, Checked, Identified};
 
 /// The maximum number of saved peer addresses. A replica that moves leaves an unused address.
 const PEERS_MAX: usize = 16;
@@ -65,14 +62,6 @@ pub struct ReplicaState {
 /// The value of [`ReplicaState::catch_up_to`] before the slave has reached its master.
 pub(crate) const UNKNOWN_END: u64 = u64::MAX;
 
-/// The state with the [identity](Disk::identity) of its file, which a copy of the file does not keep.
-#[derive(Serialize)]
-struct WithIdentity {
-    #[serde(flatten)]
-    state: ReplicaState,
-    identity: Option<String>,
-}
-
 /// A failure to load or save the [`ReplicaState`].
 #[derive(Debug, thiserror::Error)]
 pub enum ReplicaStateError {
@@ -99,57 +88,6 @@ pub enum ReplicaStateError {
 }
 
 impl ReplicaState {
-    /// Loads the state from `path`. Returns `None` if the file does not exist.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be read or parsed.
-    pub async fn load(disk: &Disk, path: &str) -> Result<Option<Self>, ReplicaStateError> {
-        require_valid(path, checked_file::read(disk, path).await)
-    }
-
-    /// Like [`ReplicaState::load`] for a master or slave. If the file was copied from a backup, the
-    /// broker must catch up before it can be promoted.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be read or parsed.
-    pub async fn load_paired(disk: &Disk, path: &str) -> Result<Option<Self>, ReplicaStateError> {
-        let file = require_valid(path, checked_file::read_identified::<Self>(disk, path).await)?;
-        let Some(Identified { contents: mut state, is_copy, .. }) = file else { return Ok(None) };
-        let mut evidence = Evidence::default();
-        evidence.replication = FileState::intact(!state.epochs.is_empty(), is_copy);
-        let verdict = assess(&evidence, StoreMode::Pair);
-        runtime::sim_assert!(
-            (is_copy && !state.epochs.is_empty()) == verdict.may_lack_acknowledged.is_some(),
-            "the pair disagrees with the verdict on {evidence:?}"
-        );
-        // Without epochs, no hotfire master has relied on this store.
-        if is_copy && !state.epochs.is_empty() {
-            runtime::sometimes!("ha: a slave recognised its copied store");
-            state.catch_up_to = Some(UNKNOWN_END);
-        }
-        Ok(Some(state))
-    }
-
-    /// Replaces the file at `path`. The state is durable on return.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be written.
-    pub async fn save(&self, disk: &Disk, path: &str) -> Result<(), ReplicaStateError> {
-        let saved = checked_file::write(disk, path, self).await;
-        saved.map_err(|source| ReplicaStateError::Disk { path: path.into(), source })
-    }
-
-    /// Like [`ReplicaState::save`], and lets [`ReplicaState::load_paired`] recognise a copy of the file.
-    ///
-    /// # Errors
-    /// Returns an error if the file cannot be written.
-    pub async fn save_paired(&self, disk: &Disk, path: &str) -> Result<(), ReplicaStateError> {
-        let encode =
-            |identity| checked_file::encode(&WithIdentity { state: self.clone(), identity });
-        let saved = disk.replace_with_identity(path, encode).await;
-        saved.map_err(|source| ReplicaStateError::Disk { path: path.into(), source })
-    }
-
     /// Returns the epochs from which the number of a promotion's epoch is derived.
     pub(crate) fn epochs_for_promotion(&self) -> Epochs {
         let mut epochs = self.epochs.clone();
@@ -182,16 +120,6 @@ impl ReplicaState {
         }
         self.peers.truncate(PEERS_MAX);
     }
-}
-
-/// Returns the contents of the file at `path`, or `None` if the file is missing.
-fn require_valid<T>(
-    path: &str,
-    file: io::Result<Checked<T>>,
-) -> Result<Option<T>, ReplicaStateError> {
-    let file = file.map_err(|source| ReplicaStateError::Disk { path: path.into(), source })?;
-    file.into_result()
-        .map_err(|cause| ReplicaStateError::Damaged { path: path.into(), cause: cause.to_string() })
 }
 
 #[cfg(test)]

@@ -3,28 +3,25 @@
 
 use std::io;
 
+use ha::LocalFiles;
 use ha::startup::{Evidence, FileState, RunRecord, StoreMode, assess};
 use runtime::Disk;
 use store::FlushMode;
-use store::checked_file::{self, Checked};
 
 use crate::base::BrokerConfig;
 
-const FILE: &str = "lastRun.json";
-
 /// The file of a running broker.
 pub(crate) struct LastRun {
-    disk: Disk,
-    path: String,
+    files: LocalFiles,
     contents: tokio::sync::Mutex<RunRecord>,
 }
 
 impl LastRun {
     /// Reads the file, and changes nothing. `is_truncated` is true if the snapshot is ahead of the log.
     pub(crate) async fn load(disk: &Disk, config: &BrokerConfig, is_truncated: bool) -> Self {
-        let path = config.table_path(FILE);
+        let files = config.local_files(disk);
         let mut evidence = Evidence::default();
-        evidence.last_run = read(disk, &path).await;
+        evidence.last_run = files.load_last_run().await;
         evidence.boot_id = disk.boot_id();
         evidence.is_snapshot_ahead = is_truncated;
         let verdict = assess(&evidence, mode_of(config));
@@ -36,14 +33,14 @@ impl LastRun {
             contents.may_lack_tail == verdict.may_lack_visible.is_some(),
             "the last run disagrees with the verdict on {evidence:?}"
         );
-        Self { disk: disk.clone(), path, contents: contents.into() }
+        Self { files, contents: contents.into() }
     }
 
     /// Marks a store that was restored from a bucket.
     pub(crate) async fn mark_restored(disk: &Disk, config: &BrokerConfig) -> io::Result<()> {
         let mut contents = RunRecord::default();
         contents.may_lack_tail = true;
-        write(disk, &config.table_path(FILE), contents).await
+        config.local_files(disk).save_last_run(contents).await
     }
 
     /// Returns true if the log may have lost a tail, and has no record of that loss yet.
@@ -74,8 +71,8 @@ impl LastRun {
 
     async fn save(&self, contents: &RunRecord) {
         // A full disk must not keep consumers from reading.
-        if let Err(error) = write(&self.disk, &self.path, contents.clone()).await {
-            tracing::warn!(%error, "failed to write {FILE}; the next startup may misjudge a power loss");
+        if let Err(error) = self.files.save_last_run(contents.clone()).await {
+            tracing::warn!(%error, "failed to write lastRun.json; the next startup may misjudge a power loss");
         }
     }
 }
@@ -93,20 +90,4 @@ fn mode_of(config: &BrokerConfig) -> StoreMode {
         (None, Some(_)) => StoreMode::Pair,
         (None, None) => StoreMode::Single,
     }
-}
-
-async fn read(disk: &Disk, path: &str) -> FileState<RunRecord> {
-    match checked_file::read_identified(disk, path).await {
-        Ok(Checked::Valid(file)) => FileState::intact(file.contents, file.is_copy),
-        Ok(Checked::Missing) => FileState::Missing,
-        _ => FileState::Corrupt,
-    }
-}
-
-async fn write(disk: &Disk, path: &str, mut contents: RunRecord) -> io::Result<()> {
-    let encode = |identity| {
-        contents.identity = identity;
-        checked_file::encode(&contents)
-    };
-    disk.replace_with_identity(path, encode).await
 }

@@ -14,8 +14,6 @@ use crate::base::{BrokerConfig, StartError};
 
 /// The file that exists in the store's root while `store restore` has not finished.
 pub(crate) const RESTORE_MARKER: &str = "restore-incomplete";
-/// The file in the store's root that contains the epochs.
-pub(crate) const REPLICA_STATE_FILE: &str = "replication.json";
 
 /// The handles of the tier, which all roles share.
 pub(crate) struct Tier {

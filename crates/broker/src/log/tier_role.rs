@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use ha::{Epochs, ReplicaState};
+use ha::Epochs;
 use runtime::sync::Stop;
 use tier::{EpochStart, History, StoreId, WriterId};
 
 use crate::base::{Refusal, StartError};
 use crate::log::replica::Replica;
-use crate::log::tier::{REPLICA_STATE_FILE, SendGate, Tier, TierStatus};
+use crate::log::tier::{SendGate, Tier, TierStatus};
 
 /// How long the first send to a new store waits for the bucket's listing.
 const LISTING_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -29,8 +29,8 @@ impl Replica {
             _ if !self.is_leader() => {}
             Some(ha) => status.epochs = history(&ha.leader_epochs().await?),
             None => {
-                let path = self.config().root_path(REPLICA_STATE_FILE);
-                let mut state = ReplicaState::load(&self.disk, &path).await?.unwrap_or_default();
+                let files = self.config().local_files(&self.disk);
+                let mut state = files.load_state().await?.unwrap_or_default();
                 let log = (self.store.min_offset().0, self.store.replicated_to());
                 state.epochs.begin(self.rng.stream("tier/writer").next_u64(), log, false);
                 // The uploader saves the file, because a full disk must not prevent startup.
@@ -44,8 +44,8 @@ impl Replica {
     /// Makes the epoch of an unreplicated broker durable, so that the next epoch has a higher number.
     pub(crate) async fn save_tier_epoch(&self, tier: &Tier) -> Result<(), String> {
         let Some(state) = tier.status.lock().unsaved.clone() else { return Ok(()) };
-        let path = self.config().root_path(REPLICA_STATE_FILE);
-        state.save(&self.disk, &path).await.map_err(|error| error.to_string())?;
+        let files = self.config().local_files(&self.disk);
+        files.save_state(&state).await.map_err(|error| error.to_string())?;
         tier.status.lock().unsaved = None;
         Ok(())
     }

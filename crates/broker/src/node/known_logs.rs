@@ -5,13 +5,12 @@
 
 use std::time::Duration;
 
-use ha::{ReplicaState, load_identity};
+use ha::ReplicaState;
 use protocol::known_brokers::KnownLog;
 use remoting::{Client, ClientConfig};
 use runtime::Runtime;
 
 use crate::base::{BrokerConfig, StartError};
-use crate::log::tier::REPLICA_STATE_FILE;
 use crate::services::cluster::registered_logs::{self, QUERY_TIMEOUT};
 
 /// How long a store with other names waits for a name server, as in a restart of the whole cluster.
@@ -23,7 +22,7 @@ pub(super) async fn refuse_foreign_store(
     runtime: &Runtime,
     config: &BrokerConfig,
 ) -> Result<(), StartError> {
-    let identity = load_identity(&runtime.disk, &config.root_path(REPLICA_STATE_FILE)).await;
+    let identity = config.local_files(&runtime.disk).load_identity().await;
     let name = &config.name;
     let Some(identity) = identity.filter(|own| !own.has_names(&config.cluster, name)) else {
         return Ok(());
@@ -64,7 +63,7 @@ pub(super) async fn highest_epoch(
     if state.peers.is_empty() {
         return None;
     }
-    let identity = load_identity(&runtime.disk, &config.root_path(REPLICA_STATE_FILE)).await?;
+    let identity = config.local_files(&runtime.disk).load_identity().await?;
     let logs = query(runtime, config).await?.into_iter();
     logs.filter(|log| log.id == identity.log_id).max_by_key(|log| log.epoch)
 }

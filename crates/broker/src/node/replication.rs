@@ -24,7 +24,6 @@ use crate::log::lineage::Gap;
 use crate::log::local_offsets::PendingCommits;
 use crate::log::replica::ResolvedRole;
 use crate::log::retention::reports;
-use crate::log::tier::REPLICA_STATE_FILE;
 use crate::node::known_logs;
 use crate::services::cluster::addresses;
 use crate::services::takeover::{expired, master};
@@ -84,10 +83,12 @@ pub(crate) async fn resolve_role(
     if config.ha_listen.is_none() {
         return Ok(None);
     }
-    let path = config.root_path(REPLICA_STATE_FILE);
+    let files = config.local_files(&runtime.disk);
     let known = match election {
-        Some(election) => ReplicaState::load_member(&runtime.disk, &path, election).await?,
-        None => ReplicaState::load_paired(&runtime.disk, &path).await?,
+        Some(election) => {
+            ReplicaState::load_member(&runtime.disk, files.state_path(), election).await?
+        }
+        None => files.load_paired().await?,
     };
     let mut replica_state = known.unwrap_or_default();
     if let (Some(election), Some(peers)) = (election, &config.peers) {
@@ -119,7 +120,7 @@ pub(crate) async fn resolve_role(
             tracing::warn!("another broker has become the master; starting as its slave");
             (replica_state.seat, replica_state.promoting) = (Some(assigned), false);
             create_root(runtime, config).await?;
-            replica_state.save_paired(&runtime.disk, &path).await?;
+            files.save_paired(&replica_state).await?;
         } else if let Some(slave) = registered.follower_with_log {
             let cause = format!(
                 "this store has never been replicated, but the slave {slave} has the log of an \
@@ -166,7 +167,7 @@ async fn respect_promotions(
         state.registered_epoch = state.registered_epoch.max(Some(known.epoch));
     } else if known.epoch / ha::PROMOTION > own / ha::PROMOTION {
         state.yield_to(known.epoch, if config.id > 0 { config.id } else { known.free_id.max(1) });
-        state.save_paired(&runtime.disk, &config.root_path(REPLICA_STATE_FILE)).await?;
+        config.local_files(&runtime.disk).save_paired(state).await?;
     }
     Ok(())
 }
@@ -176,9 +177,9 @@ pub(crate) async fn start_unreplicated(
     runtime: &Runtime,
     replica: &Replica,
 ) -> Result<String, StartError> {
-    let path = replica.config().root_path(REPLICA_STATE_FILE);
+    let files = replica.config().local_files(&runtime.disk);
     let names = (replica.cluster.as_str(), replica.name.as_str());
-    Ok(ha::lead_unreplicated(&handles(runtime), &path, names, &replica.store).await?)
+    Ok(ha::lead_unreplicated(&handles(runtime), files.state_path(), names, &replica.store).await?)
 }
 
 /// Creates the store's directory, for files that are written before the store opens.
@@ -265,7 +266,7 @@ pub(crate) async fn start(
         ha_address,
         master: role.leader_address.clone(),
         segment_size: config.store.segment_size,
-        path: config.root_path(REPLICA_STATE_FILE),
+        path: config.local_files(&runtime.disk).state_path().to_owned(),
         behind_max: config.slave_behind_bytes_max,
         catch_up_rate: config.slave_catch_up_rate.filter(|_| replica.is_leader()),
         heartbeat,

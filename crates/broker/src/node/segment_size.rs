@@ -3,11 +3,9 @@
 //! A follower and a restore recreate the segments with one size. They cannot copy a log in which even
 //! one segment has another size.
 
-use ha::ReplicaState;
 use runtime::Disk;
 
 use crate::base::BrokerConfig;
-use crate::log::tier::REPLICA_STATE_FILE;
 
 const SETTING: &str = "mappedFileSizeCommitLog";
 
@@ -17,7 +15,7 @@ pub(super) async fn keep(disk: &Disk, mut config: BrokerConfig) -> BrokerConfig 
     let recorded = current_size(disk, &config).await;
     let Some(size) = recorded.filter(|size| *size != configured) else { return config };
     // A log has epochs once it has been replicated or backed up.
-    let state = ReplicaState::load(disk, &config.root_path(REPLICA_STATE_FILE)).await;
+    let state = config.local_files(disk).load_state().await;
     if state.is_ok_and(|state| state.is_none_or(|state| state.epochs.is_empty())) {
         return config;
     }

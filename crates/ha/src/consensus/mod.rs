@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use cluster_auth::ClusterSecret;
 use election::ElectionConfig;
-use election::identity::Provenance;
 use runtime::sync::{Mutex, Stop, Watermark};
 use tokio::sync::mpsc;
 
@@ -25,8 +24,7 @@ use handle::Shared;
 
 use crate::auth::Authenticator;
 use crate::handles::Handles;
-use crate::identity_file::{beside, load_identity};
-use crate::replica_state::ReplicaState;
+use crate::local_files::LocalFiles;
 
 /// The reason why an election failed to start.
 #[derive(Debug, thiserror::Error)]
@@ -89,7 +87,8 @@ impl Election {
             tasks: Mutex::default(),
         }));
         let Shared { handles, config, .. } = &*election.0;
-        let mut provenance = read_provenance(handles, &config.path).await;
+        let mut provenance =
+            LocalFiles::beside(&handles.disk, &config.path).load_provenance().await;
         // The election knows only the name of its group, which can differ from the broker name.
         provenance.is_renamed =
             provenance.identity.as_ref().is_some_and(|own| own.cluster != config.cluster);
@@ -99,21 +98,4 @@ impl Election {
         election.spawn("ha.election.listen", election.clone().accept_links(listener));
         Ok(election)
     }
-}
-
-/// Reads the origin of a store that is not open yet. A store without epochs counts as empty, because
-/// its log ranks below every replicated log.
-async fn read_provenance(handles: &Handles, sibling: &str) -> Provenance {
-    // The broker reports a corrupt file when it starts.
-    let state = match ReplicaState::load(&handles.disk, &beside(sibling, "replication.json")).await
-    {
-        Ok(Some(state)) => state,
-        _ => ReplicaState::load(&handles.disk, &beside(sibling, "epochs.json"))
-            .await
-            .ok()
-            .flatten()
-            .unwrap_or_default(),
-    };
-    let is_empty = state.epochs.is_empty();
-    Provenance::new(load_identity(&handles.disk, sibling).await, state.epochs, is_empty)
 }

@@ -406,6 +406,11 @@ impl BrokerConfig {
         if root.is_empty() { name.to_owned() } else { format!("{root}/{name}") }
     }
 
+    /// Returns the files that record the store's identity and history.
+    pub(crate) fn local_files(&self, disk: &runtime::Disk) -> ha::LocalFiles {
+        ha::LocalFiles::new(disk, &self.store.root)
+    }
+
     /// Returns the interval of replication heartbeats, and the silence that disconnects a replica.
     pub(crate) fn ha_intervals(&self) -> [Duration; 2] {
         let of_group = self.peers.as_ref().map(|peers| [peers.tick_ms, 20 * peers.tick_ms]);
