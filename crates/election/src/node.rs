@@ -162,8 +162,21 @@ impl Election {
         process: u64,
         jitter: impl Fn() -> u32 + Send + Sync + 'static,
     ) -> raft::Result<Self> {
+        let was_synced = config.is_synced;
+        Self::open(config, file, was_synced, boot_id, process, jitter)
+    }
+
+    /// Like [`Election::new`], for a member whose last run may have had another flush mode.
+    pub fn open(
+        config: ElectionConfig,
+        file: Option<PersistentState>,
+        was_synced: bool,
+        boot_id: Option<String>,
+        process: u64,
+        jitter: impl Fn() -> u32 + Send + Sync + 'static,
+    ) -> raft::Result<Self> {
         let mut state = PersistentState::load(file, Members::configured(&config.members));
-        record_startup(&mut state, config.is_synced, boot_id);
+        record_startup(&mut state, was_synced, boot_id);
         Ok(Self {
             process: Process::new(config.id, process, &state),
             is_new: state.is_new,

@@ -137,7 +137,7 @@ fn assess_election(evidence: &Evidence) -> Option<Cause> {
         FileState::Copied(_) => Some(Cause::CopiedFile),
         FileState::Valid(record) if !record.is_complete => Some(Cause::Unresolved),
         FileState::Valid(record) => {
-            let is_flushed = record.is_closed || evidence.is_synced;
+            let is_flushed = record.is_closed || evidence.is_synced && !was_async(evidence);
             let is_cached = is_current_boot(evidence, record.boot_id.as_deref());
             (!is_flushed && !is_cached).then_some(Cause::UnflushedWrites)
         }
@@ -176,6 +176,14 @@ fn assess_last_run(evidence: &Evidence) -> Option<Cause> {
             let has_rebooted = boot_id.is_some() && !is_current_boot(evidence, boot_id);
             has_rebooted.then_some(Cause::UnflushedWrites)
         }
+    }
+}
+
+/// Returns true if the last run is known to have used ASYNC_FLUSH, and ended without a final flush.
+fn was_async(evidence: &Evidence) -> bool {
+    match &evidence.last_run {
+        FileState::Valid(run) | FileState::Copied(run) => run.unflushed_in_boot.is_some(),
+        _ => false,
     }
 }
 

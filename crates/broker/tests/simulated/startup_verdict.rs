@@ -28,10 +28,10 @@ const TABLE: &str = "
     sync   async  reboot  -                            -      -      A
     async  sync   stop    -                            -      -      -
     async  sync   kill    -                            -      -      -
-    async  sync   reboot  -                            V      V      V
+    async  sync   reboot  -                            V      V      AV
     async  pool   kill    -                            -      -      A
     pool   async  kill    -                            -      -      A
-    pool   sync   kill    -                            -      -      -
+    pool   sync   kill    -                            -      -      A
     sync   sync   stop    copy:                        V      AV     AV
     async  async  kill    copy:                        V      AV     AV
     sync   sync   stop    copy:election.json           -      -      A

@@ -12,6 +12,7 @@ use store::checked_file::Checked;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::handle::{Election, Event, Shared};
+use crate::local_files::LocalFiles;
 
 /// The backoff before a failed write of the election file is retried.
 const BACKOFF_AFTER_FAILURE: Duration = Duration::from_secs(1);
@@ -35,14 +36,21 @@ impl Driver {
         let (file, condition) = load(&handles.disk, &config.path).await?;
         let mut evidence = Evidence::default();
         evidence.election = condition;
+        evidence.last_run = LocalFiles::beside(&handles.disk, &config.path).load_last_run().await;
         evidence.boot_id.clone_from(&boot_id);
         evidence.is_synced = config.is_synced;
         let verdict = assess(&evidence, StoreMode::Group);
+        let was_synced = config.is_synced
+            && match &evidence.last_run {
+                FileState::Valid(run) | FileState::Copied(run) => run.unflushed_in_boot.is_none(),
+                _ => true,
+            };
         let rng = handles.rng.stream("ha/election");
         let jitter = move || rng.below(1_000) as u32;
         let process = handles.rng.stream("ha/process").next_u64().max(1);
-        let core = election::Election::new(config.clone(), file, boot_id, process, jitter)
-            .map_err(io::Error::other)?;
+        let core =
+            election::Election::open(config.clone(), file, was_synced, boot_id, process, jitter)
+                .map_err(io::Error::other)?;
         runtime::sim_assert!(
             core.is_complete() == verdict.may_lack_acknowledged.is_none(),
             "the election disagrees with the verdict on {evidence:?}"
