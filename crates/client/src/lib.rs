@@ -53,6 +53,7 @@ mod inspector;
 mod lag;
 mod leadership;
 mod locate;
+mod lost_tail;
 mod members;
 mod owned_topics;
 mod paging;

@@ -100,6 +100,7 @@ impl Ha {
         let saved = self.update_state(|state| {
             state.epochs.replace_with(&welcome.epochs, hello.first);
             state.sync = welcome.sync;
+            state.master_stopped_at = None;
             state.attach(term.is_some());
             let is_new = term.is_none() && hello.first == hello.end;
             let target = state.catch_up_to.or(is_new.then_some(UNKNOWN_END));
@@ -301,6 +302,11 @@ impl Ha {
                     return Ok(());
                 }
                 Frame::Heartbeat { commit_point, .. } => commit_point,
+                Frame::Stopped => {
+                    let end = Some(store.replicated_to());
+                    let saved = self.update_state(|state| state.master_stopped_at = end);
+                    return Ok(saved.await.map_err(io::Error::other)?);
+                }
                 Frame::Table { .. } if recovers_tail => continue,
                 Frame::Table { table, text } => {
                     let applied = apply_table(&*shared.tables, table, text, &mut has_offsets);

@@ -233,6 +233,9 @@ pub(crate) enum Frame {
     Snapshot(Bytes),
     /// The queue offsets at the start of a slave's log, which precede its first acknowledgement.
     Expired(ExpiredOffsets),
+    /// The last frame of a master that has stopped serving clients and has sent its whole log. Older
+    /// versions close the connection.
+    Stopped,
 }
 
 impl Frame {
@@ -262,6 +265,7 @@ impl Frame {
             Self::Identify => (14, Vec::new(), none),
             Self::Snapshot(bytes) => (15, crc(bytes), bytes.clone()),
             Self::Expired(it) => (16, serde_json::to_vec(it)?, none),
+            Self::Stopped => (17, Vec::new(), none),
         })
     }
 
@@ -293,6 +297,7 @@ impl Frame {
             14 => Self::Identify,
             15 => Self::Snapshot(verify_checksum(payload)?),
             16 => Self::Expired(serde_json::from_slice(&payload)?),
+            17 => Self::Stopped,
             _ => return Err(invalid_data("not a replication protocol frame")),
         })
     }
@@ -324,7 +329,7 @@ pub(crate) async fn read_at_most(
     let kind = from.read_u8().await?;
     let len = from.read_u32().await?;
     // Validate the header before using the length, to reject other protocols early.
-    if !(1..=16).contains(&kind) || len > len_max {
+    if !(1..=17).contains(&kind) || len > len_max {
         return Err(invalid_data("not a replication protocol frame"));
     }
     // Beyond `RESERVED_MAX`, the buffer grows with the bytes received, not with the declared
@@ -389,6 +394,7 @@ mod tests {
             Frame::Commits(bytes.clone()),
             Frame::Auth(bytes.clone()),
             Frame::Identify,
+            Frame::Stopped,
             Frame::Election(bytes),
         ]
     }

@@ -414,6 +414,12 @@ impl Ha {
                 (sent_commit_point, heartbeat_at) =
                     (Some(commit_point), now + shared.config.heartbeat);
             }
+            let is_sealed = shared.sealed.is_stopped();
+            if is_sealed && at >= store.appended().reached() {
+                frame::write(to, &Frame::Stopped).await?;
+                // The slave closes the connection once it has saved the end of its log.
+                return std::future::pending().await;
+            }
             let committed = async {
                 let _ = store.visible().wait(commit_point + 1).await;
                 clock.sleep(COMMIT_POINT_DELAY).await;
@@ -422,6 +428,7 @@ impl Ha {
                 biased;
                 more = store.readable().wait(readable + 1) => more.map_err(io::Error::other)?,
                 () = committed => {}
+                () = shared.sealed.stopped(), if !is_sealed => {}
                 () = clock.sleep(IDLE_INTERVAL) => {}
             }
         }

@@ -56,6 +56,8 @@ pub(crate) struct Shared {
     /// Signaled when the broker must restart, because its role or its log has changed.
     pub(crate) changed: Stop,
     pub(crate) ended: Stop,
+    /// Signaled when a stopping master has appended its last record.
+    pub(crate) sealed: Stop,
     /// The log offsets at which the detached replicas that returned during this role had diverged.
     pub(crate) forks: Mutex<Vec<Fork>>,
     pub(crate) fork_added: tokio::sync::Notify,
@@ -135,6 +137,7 @@ impl Ha {
             started: Stop::new(),
             changed: Stop::new(),
             ended: Stop::new(),
+            sealed: Stop::new(),
             forks: Mutex::default(),
             fork_added: tokio::sync::Notify::new(),
             tasks: Mutex::default(),
@@ -252,6 +255,7 @@ impl Ha {
                 state.epochs = state.epochs_for_promotion();
             }
             state.registered_epoch = None;
+            state.master_stopped_at = None;
             let epoch = state.epochs.begin(writer, log, promoted);
             tracing::info!(number = epoch.number, start = epoch.start, "started a new log epoch");
         })

@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use cluster_auth::ClusterSecret;
+use election::epochs::PROMOTION;
 use election::identity::Provenance;
 use runtime::sync::{Either, race};
 use runtime::{Listener, Monotonic};
@@ -24,6 +25,10 @@ const TAIL_RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 const BACKOFF_AFTER_FAILURE: Duration = Duration::from_secs(1);
 /// The interval at which clients refresh their routes.
 const ROUTE_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a stopping master waits for its slaves, and a promoted slave for each of its peers.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval at which a stopping master checks whether its slaves have disconnected.
+const HANDOVER_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Ha {
     /// Prepares a master to accept messages; see [`Ha::take_the_lead`].
@@ -39,11 +44,58 @@ impl Ha {
             if has_grown || self.0.changed.is_stopped() {
                 return Ok(false);
             }
+            let is_handover = is_promoted && self.has_final_log().await;
             self.begin_epoch().await?;
+            if is_handover {
+                let epoch = Some(self.epoch());
+                self.update_state(|state| state.handover_epoch = epoch).await?;
+            }
             self.update_state(|state| state.attach(false)).await?;
         }
         self.establish_identity().await;
         Ok(true)
+    }
+
+    /// Sends the rest of the log to the slaves of a pair, and notifies them that it is complete. The
+    /// master must have stopped serving clients.
+    pub async fn hand_over(&self) {
+        let Shared { handles, replicas, sealed, changed, .. } = &*self.0;
+        if !self.has_had_slaves() || changed.is_stopped() {
+            return;
+        }
+        sealed.stop();
+        let deadline = handles.clock.monotonic() + HANDOVER_TIMEOUT;
+        while !replicas.connections().is_empty() && handles.clock.monotonic() < deadline {
+            handles.clock.sleep(HANDOVER_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns true if the last promotion gave this broker every record of the previous master.
+    pub fn has_complete_handover(&self) -> bool {
+        let epoch = self.state().handover_epoch;
+        epoch.is_some_and(|epoch| epoch / PROMOTION == self.promotions())
+    }
+
+    /// Returns true if the master has stopped at the end of this slave's log, and has not run since.
+    async fn has_final_log(&self) -> bool {
+        let state = self.state().clone();
+        // Every startup of a master registers a new epoch.
+        let is_last_epoch = state.registered_epoch.is_some_and(|epoch| epoch <= self.epoch());
+        if !is_last_epoch || state.master_stopped_at != Some(self.0.store.replicated_to()) {
+            return false;
+        }
+        for peer in &state.peers {
+            let probing = probe(&self.0.auth, peer, self.node_info());
+            // An unreachable master may have restarted in a network partition.
+            let may_lead = match self.0.handles.within(HANDOVER_TIMEOUT, probing).await {
+                Ok(info) => info.is_leader,
+                Err(error) => error.kind() != io::ErrorKind::ConnectionRefused,
+            };
+            if may_lead {
+                return false;
+            }
+        }
+        true
     }
 
     /// Makes this master a slave, because a name server reports that the log has the later `epoch`.

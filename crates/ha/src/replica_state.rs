@@ -57,6 +57,12 @@ pub struct ReplicaState {
     /// The highest epoch of this log that a name server has reported. A promotion must exceed it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub registered_epoch: Option<u64>,
+    /// The end of this slave's log when its master reported a graceful shutdown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub master_stopped_at: Option<u64>,
+    /// The first epoch after the last promotion in which this broker had its master's whole log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub handover_epoch: Option<u64>,
 }
 
 /// The value of [`ReplicaState::catch_up_to`] before the slave has reached its master.

@@ -17,6 +17,15 @@ pub const MASTERS: &str = "HOTFIRE_MASTERS";
 /// The field of `REGISTER_BROKER` with a master's [`KnownLog`]. A rejection has the later epoch's.
 pub const LOG_FIELD: &str = "hotfireLog";
 
+/// The field of `REGISTER_BROKER` that is present until the master's log has a visible record.
+pub const UNUSED_LOG_FIELD: &str = "hotfireLogUnused";
+
+/// The field of a response to `REGISTER_BROKER` that is present if the previous master had another log.
+pub const REPLACED_LOG_FIELD: &str = "hotfireLogReplaced";
+
+/// The value of [`REPLACED_LOG_FIELD`] if the master's log was also in use before that other log.
+pub const RETURNED_LOG: &str = "returned";
+
 /// The maximum length of a log id.
 const LOG_ID_LEN_MAX: usize = 32;
 

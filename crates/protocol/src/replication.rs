@@ -7,6 +7,10 @@ use serde::{Deserialize, Serialize};
 /// The field of a PROMOTE_BROKER request that, if `true`, promotes a slave despite its defect.
 pub const ACCEPT_LOSS_FIELD: &str = "acceptLoss";
 
+/// The field of an END_LOST_TAIL response with the number of committed offsets that were lowered. It is
+/// absent if the broker had no lost tail.
+pub const LOWERED_OFFSETS_FIELD: &str = "loweredOffsets";
+
 /// The prefix of [`Status::trouble`] on an elected leader that has no quorum.
 pub const NO_QUORUM: &str = "no quorum";
 

@@ -190,6 +190,7 @@ request_codes! {
     PURGE_TOPIC = 330_009, "Admin to broker (hotfire only): deletes the messages of a topic.";
     PROMOTE_BROKER = 330_010, "Admin to slave (hotfire only): promotes the slave to master.";
     CHANGE_MEMBERS = 330_011, "Admin to broker (hotfire only): changes replica group membership.";
+    END_LOST_TAIL = 330_015, "Admin to broker (hotfire only): stops moving consumers back.";
     CLUSTER_AUTH_CHALLENGE = 330_020, "Broker to server (hotfire only): exchanges nonces.";
     CLUSTER_AUTH_PROOF = 330_021, "Broker to server (hotfire only): proves the secret.";
     FORWARD_SENDS = 330_022, "Follower to leader (hotfire only): carries a client's sends.";

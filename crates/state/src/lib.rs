@@ -45,7 +45,7 @@ pub use hash::Hashed;
 pub use lease::{Holder, Lease, Phase};
 pub use lease_table::LeaseTable;
 pub use locks::LockOwners;
-pub use lost_tails::{LostTails, Progress, TailChange};
+pub use lost_tails::{LostTails, Progress, TailChange, TailNote};
 pub use offsets::Offsets;
 pub use overrides::{Latest, Override, Overrides, Stamp};
 pub use packed::Packed;

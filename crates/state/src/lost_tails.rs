@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::hash::{self, Hashed};
-use crate::table::{QueueKey, QueueTable, Table, queue_key};
+use crate::table::{QueueKey, QueueTable, Table, queue_key, split};
 
 /// The maximum number of losses. At the limit, the two oldest are merged.
 const LOSSES_MAX: usize = 4;
@@ -28,6 +28,40 @@ pub enum TailChange {
     },
     /// Forgets all losses.
     Clear,
+}
+
+/// A fact about a loss, with the time at which a leader recorded that fact.
+///
+/// A note is stored as the [`Progress`] of a key that no consumer can have. Version 0.3.0 therefore
+/// replicates it, saves it and computes the same digest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TailNote<'a> {
+    /// The leader has recorded the loss.
+    Recorded,
+    /// Another log has served the consumers, so even an offset before a queue's end can be stale.
+    ForeignOffsets,
+    /// This topic was created after the loss.
+    LaterTopic(&'a str),
+    /// This group was created after the loss.
+    LaterGroup(&'a str),
+}
+
+impl TailNote<'_> {
+    /// Returns the change that stores this note. It has no effect unless `loss` is the latest loss.
+    pub fn change(self, loss: u64, now_ms: u64) -> TailChange {
+        TailChange::Resume { consumers: vec![(self.key(), Progress::new(loss, now_ms as i64))] }
+    }
+
+    fn key(self) -> QueueKey {
+        let name = match self {
+            Self::Recorded => "recorded".to_owned(),
+            Self::ForeignOffsets => "foreign offsets".to_owned(),
+            Self::LaterTopic(topic) => format!("topic {topic}"),
+            Self::LaterGroup(group) => format!("group {group}"),
+        };
+        (name, -1)
+    }
 }
 
 /// The verified progress of a group or a broadcast host in one queue.
@@ -97,6 +131,31 @@ impl LostTails {
         self.losses.last().map(|(loss, _)| *loss)
     }
 
+    /// Returns the time of the latest loss in ms, unless only version 0.3.0 has led since.
+    pub fn recorded_ms(&self) -> Option<u64> {
+        self.progress(&TailNote::Recorded.key()).map(|note| note.end as u64)
+    }
+
+    /// Returns true if a loss has left no message in any queue, as on an empty volume.
+    pub fn has_total_loss(&self) -> bool {
+        self.losses.values().any(|ends| ends.is_empty())
+    }
+
+    /// Returns the latest loss, unless the topic or the group was created after that loss.
+    pub fn latest_for(&self, topic: &str, group: &str) -> Option<u64> {
+        self.latest().filter(|loss| *loss > self.created_after(topic, group))
+    }
+
+    /// Returns the last loss that precedes the topic or the group, or 0.
+    fn created_after(&self, topic: &str, group: &str) -> u64 {
+        let of_topic = self.loss_of(TailNote::LaterTopic(topic));
+        of_topic.max(self.loss_of(TailNote::LaterGroup(group))).unwrap_or(0)
+    }
+
+    fn loss_of(&self, note: TailNote<'_>) -> Option<u64> {
+        self.progress.get_in(&note.key()).map(|note| note.loss)
+    }
+
     /// Returns the progress of `consumer` since the latest loss.
     pub fn progress(&self, consumer: &QueueKey) -> Option<Progress> {
         let progress = self.progress.get_in(consumer)?;
@@ -110,11 +169,16 @@ impl LostTails {
             let end = |ends: &QueueTable| ends.get(topic)?.get(&consumer.1).copied();
             self.losses.range(loss + 1..).map(|(_, ends)| end(ends).unwrap_or(0)).min()
         };
-        let never_lost = lowest_end_after(0)?;
-        let verified = self.progress.get_in(consumer).map_or(0, |progress| {
-            progress.end.min(lowest_end_after(progress.loss).unwrap_or(Progress::UNLIMITED))
-        });
-        (verified != Progress::UNLIMITED).then_some(never_lost.max(verified))
+        self.latest()?;
+        // The key of a broadcast host continues with its address.
+        let group = split(&consumer.0).and_then(|(_, rest)| rest.split(' ').next());
+        let never_lost = lowest_end_after(self.created_after(topic, group.unwrap_or_default()))?;
+        let Some(progress) = self.progress.get_in(consumer) else { return Some(never_lost) };
+        let verified =
+            progress.end.min(lowest_end_after(progress.loss).unwrap_or(Progress::UNLIMITED));
+        let has_foreign_offsets = self.loss_of(TailNote::ForeignOffsets).is_some();
+        let end = if has_foreign_offsets { verified } else { never_lost.max(verified) };
+        (verified != Progress::UNLIMITED).then_some(end)
     }
 
     pub(crate) fn apply(&mut self, change: &TailChange) {
@@ -201,6 +265,22 @@ mod tests {
         assert_eq!(tails.trusted_end("U", &queue_key("U", "g6", 0)), Some(0));
         assert_eq!(end("slow"), Some(15));
         assert_eq!(tails.losses.size(), LOSSES_MAX);
+    }
+
+    #[test]
+    fn later_group_is_checked_only_against_the_losses_after_its_creation() {
+        let mut tails = LostTails::default();
+        let ends = |tails: &LostTails| {
+            ["old", "new", "new 10.0.0.1"]
+                .map(|name| tails.trusted_end("T", &queue_key("T", name, 0)))
+        };
+        tails.apply(&stage(1));
+        tails.apply(&TailChange::Add { loss: 1, takeover: 0 });
+        tails.apply(&TailNote::LaterGroup("new").change(1, 7));
+        assert_eq!(ends(&tails), [Some(10), None, None]);
+        tails.apply(&stage(2));
+        tails.apply(&TailChange::Add { loss: 2, takeover: 0 });
+        assert_eq!(ends(&tails), [Some(10), Some(20), Some(20)]);
     }
 
     #[test]

@@ -189,6 +189,10 @@ pub(super) fn may_have_lost_visible(broker: &Broker, ledger: &Ledger, at_ms: u64
         };
         let is_restore =
             |(node, from_ms): &(String, u64)| *node == replica.node && *from_ms <= at_ms;
-        ledger.of(&replica.node).any(is_cause) || ledger.restores.iter().any(is_restore)
+        // The store then gets a new log id, like a replaced volume.
+        let identity = (replica.node.clone(), "store/identity.json".to_owned());
+        ledger.of(&replica.node).any(is_cause)
+            || ledger.restores.iter().any(is_restore)
+            || ledger.lost_files.contains(&identity)
     })
 }

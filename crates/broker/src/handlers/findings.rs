@@ -2,6 +2,7 @@
 
 use crate::base::finding::Finding;
 use crate::handlers::context::Context;
+use crate::services::consume::lost_tail_lifetime;
 use crate::services::{health, holds};
 
 const DAY_MS: u64 = 86_400_000;
@@ -13,6 +14,7 @@ pub(crate) async fn collect(cx: &Context) -> Vec<Finding> {
     findings.extend(cx.store.set_aside().into_iter().map(set_aside));
     findings.extend(crate::services::backup::findings::collect(cx));
     findings.extend(holds::findings::collect(cx));
+    findings.extend(lost_tail_lifetime::finding(cx));
     findings.extend(health::findings::collect(&cx.shared.health, cx));
     let expiry_ms = cx.config().certificate_expiry.as_ref().and_then(|expiry| expiry.at_ms());
     findings.extend(expiry_ms.and_then(|at_ms| expiring_certificate(at_ms, cx.clock.now_ms())));

@@ -1,16 +1,17 @@
-//! Replication administration: GET_BROKER_HA_STATUS (907), PROMOTE_BROKER (330010) and
-//! CHANGE_MEMBERS (330011).
+//! Replication administration: GET_BROKER_HA_STATUS (907), PROMOTE_BROKER (330010),
+//! CHANGE_MEMBERS (330011) and END_LOST_TAIL (330015).
 
 use ha::{Change, Ha};
 use protocol::RemotingCommand;
 use protocol::header::ChangeMembersRequestHeader;
-use protocol::replication::{ACCEPT_LOSS_FIELD, FullStatus};
+use protocol::replication::{ACCEPT_LOSS_FIELD, FullStatus, LOWERED_OFFSETS_FIELD};
 use serde_json::json;
 
 use crate::base::config::settings;
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
 use crate::services::cluster::registered_logs;
+use crate::services::consume::lost_tail_lifetime;
 
 /// Returns the replication status in RocketMQ 5's format, with the full status under the key
 /// `hotfire`.
@@ -47,6 +48,16 @@ pub(crate) fn status(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     });
     body["hotfire"] = serde_json::to_value(&status).map_err(Refusal::system)?;
     Ok(success(request).with_body(body.to_string()).into())
+}
+
+/// Stops moving consumers back after a lost tail.
+pub(crate) async fn end_lost_tail(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let lowered = lost_tail_lifetime::end(&cx.pulls.rewinds, &cx.leader()?.log).await?;
+    let mut response = success(request);
+    if let Some(count) = lowered {
+        response.ext_fields.insert(LOWERED_OFFSETS_FIELD, count.to_string());
+    }
+    Ok(response.into())
 }
 
 /// Promotes this slave to master. The promotion requires a restart, so the response is sent before

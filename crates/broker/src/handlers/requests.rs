@@ -239,6 +239,7 @@ request_table! {
     // Replication
     GET_BROKER_HA_STATUS => Any, Unaudited, Other, ha_admin::status(cx, request);
     PROMOTE_BROKER => Any, Audited, Other, ha_admin::promote(cx, request).await;
+    END_LOST_TAIL => Leader, Audited, Other, ha_admin::end_lost_tail(cx, request).await;
     CHANGE_MEMBERS => Any, Audited, Other, ha_admin::change_members(cx.ha.as_ref(), request).await;
 
     // Adding and retiring brokers

@@ -343,6 +343,10 @@ impl Broker {
         self.server.shutdown().await;
         if let Some(leader) = cx.as_leader().filter(|_| first && cx.store.poisoned().is_none()) {
             jobs::commit_final_changes(leader).await;
+            // A successor must record the loss that this leader has not recorded.
+            if let Some(ha) = cx.ha.as_ref().filter(|_| !cx.pulls.rewinds.has_unrecorded_loss()) {
+                ha.hand_over().await;
+            }
         }
         self.role.stop().await;
         self.client.shutdown().await;

@@ -11,7 +11,7 @@ use crate::base::counters::statistics::SAMPLE_INTERVAL;
 use crate::handlers::context::{Context, Leader};
 use crate::log::digest_writer;
 use crate::services::cluster::registration;
-use crate::services::consume::lost_tail;
+use crate::services::consume::lost_tail_lifetime;
 use crate::services::retention::Retention;
 use crate::services::{expiry, holds, transactions};
 use crate::snapshot::gaps;
@@ -58,7 +58,9 @@ pub(crate) async fn record_lost_tail(cx: Arc<Context>) {
     if race(cx.draining.stopped(), recorded).await == Either::Right(true) {
         cx.shared.last_run.clear_loss().await;
         if let Some(leader) = cx.as_leader() {
-            race(cx.draining.stopped(), lost_tail::maintain(&leader.log)).await;
+            let reports = &cx.registrar.log_reports;
+            let maintaining = lost_tail_lifetime::maintain(&cx.pulls.rewinds, &leader.log, reports);
+            race(cx.draining.stopped(), maintaining).await;
         }
     }
 }

@@ -26,6 +26,7 @@ use crate::node::replication::{self, ReplicatedTables};
 use crate::node::{drain, jobs};
 use crate::services::cluster::discovery;
 use crate::services::cluster::forward::Upstream;
+use crate::services::cluster::log_reports::LogReports;
 use crate::services::cluster::name_servers::NameServers;
 use crate::services::cluster::registration::Registrar;
 use crate::services::consume::Pulls;
@@ -34,6 +35,7 @@ use crate::services::consume::queue_locks::QueueLocks;
 use crate::services::consume::rewinds::Rewinds;
 use crate::services::decommission::Decommission;
 use crate::services::foreign::direct::DirectDeliveries;
+use crate::services::later_names::LaterNames;
 use crate::services::metadata::Tables;
 use crate::services::overrides::reconcile::Reconciler;
 use crate::services::overrides::update::{self, Settings};
@@ -274,6 +276,7 @@ async fn new_context(
         replica: replica.clone(),
         log: replica.is_leader().then(|| Arc::new(StateLog::new(replica.clone()))),
         are_new: std::mem::take(&mut *shared.is_new.lock()),
+        later_names: LaterNames::new(replica.clone(), shared.clients.clone()),
         case_check: runtime.disk.ignores_case().then(Default::default),
     });
     let throttle = Arc::new(Throttle::new(replica.clone()));
@@ -289,7 +292,8 @@ async fn new_context(
         })),
     };
     let servers = NameServers::new(runtime.rng.clone());
-    let registrar = Arc::new(Registrar { tables: tables.clone(), servers });
+    let log_reports = LogReports::new(&replica);
+    let registrar = Arc::new(Registrar { tables: tables.clone(), servers, log_reports });
     let settings = Settings { registrar: registrar.clone(), changed: changed_settings.into() };
     let (access, written) = (shared.access.clone(), shared.written_overrides.clone());
     let (clients, new_groups) = (shared.clients.clone(), shared.new_groups.clone());

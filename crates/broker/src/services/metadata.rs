@@ -13,6 +13,7 @@ use state::{Change, QueueEnds, Topics, groups, topics};
 
 use crate::base::Refusal;
 use crate::log::{Replica, StateLog, Ticket, deref_to_replica};
+use crate::services::later_names::LaterNames;
 
 /// The topic table and the subscription group table.
 pub(crate) struct Tables {
@@ -21,6 +22,7 @@ pub(crate) struct Tables {
     pub(crate) log: Option<Arc<StateLog>>,
     /// True if the topic file did not exist at startup.
     pub(crate) are_new: bool,
+    pub(crate) later_names: LaterNames,
     /// Present if the disk [ignores case](runtime::Disk::ignores_case). It is held from the check
     /// of a new topic's name until the topic exists.
     pub(crate) case_check: Option<tokio::sync::Mutex<()>>,
@@ -67,6 +69,7 @@ impl Tables {
 
     /// Submits changes that may create topics.
     async fn submit(&self, log: &StateLog, changes: Vec<Change>) -> Result<Ticket, Refusal> {
+        let changes = self.later_names.annotate(changes);
         let Some(lock) = &self.case_check else { return log.submit(changes).await };
         let _checking = lock.lock().await;
         self.check_case(changes.iter().filter_map(|change| match change {
@@ -146,7 +149,7 @@ impl Tables {
             check_group(&config.group_name)?;
         }
         let put = |config| Change::PutGroup { config, if_absent: false };
-        log.submit(configs.into_iter().map(put).collect()).await
+        log.submit(self.later_names.annotate(configs.into_iter().map(put).collect())).await
     }
 
     /// Has the effect of [`Tables::group_or_default`] and [`Tables::retry_topic`] for each consumer
@@ -199,7 +202,7 @@ impl Tables {
         check_group(name)?;
         if let Some(log) = &self.log {
             // Without the box, this rare step would enlarge the future of every pull.
-            Box::pin(log.submit(vec![create_group(name)])).await?;
+            Box::pin(log.submit(self.later_names.annotate(vec![create_group(name)]))).await?;
         }
         Ok(Some(self.group(name).unwrap_or_else(|| Arc::new(groups::plain(name)))))
     }

@@ -12,6 +12,7 @@ pub(crate) mod expiry;
 pub(crate) mod foreign;
 pub(crate) mod health;
 pub(crate) mod holds;
+pub(crate) mod later_names;
 pub(crate) mod metadata;
 pub(crate) mod overrides;
 pub(crate) mod pop;

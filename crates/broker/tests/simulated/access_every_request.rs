@@ -56,6 +56,7 @@ const OPEN: [Code; 34] = [
 /// The samples that fail even for an administrator, because the broker is not in a replica group,
 /// has no expired transaction, or has no message at the queue offset.
 const INAPPLICABLE: [Code; 10] = [
+    Code::END_LOST_TAIL,
     Code::START_TIER_HISTORY,
     Code::DELETE_TIER_HISTORY,
     Code::DEAD_LETTER_POPPED,
@@ -201,6 +202,7 @@ pub(crate) fn samples(fields: &Value) -> Vec<RemotingCommand> {
         post(Code::PREPARE_QUEUES, json!({ "offsets": [["CG", "New", 0]] })),
         post(Code::GET_DECOMMISSION_STATUS, json!({ "broker": "broker-a" })),
         post(Code::GET_BACKUP_END, json!({})),
+        plain(Code::END_LOST_TAIL),
         post(Code::START_TIER_HISTORY, json!({})),
         post(Code::DELETE_TIER_HISTORY, json!({ "storeId": "0000000000000001" })),
         post(Code::GET_TIER_STATUS, json!({ "verify": true })),

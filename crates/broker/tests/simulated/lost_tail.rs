@@ -1,16 +1,20 @@
 //! A consumer that is ahead of a lost tail skips none of the messages that reuse its offsets.
 
-use broker::{BrokerConfig, Role};
+use broker::{Broker, BrokerConfig, Role};
+use hotfire_client::health::Kind;
 use protocol::header::{
     ChangeMembersRequestHeader, CloneGroupOffsetRequestHeader, GetMaxOffsetRequestHeader,
-    PopMessageRequestHeader, PullMessageRequestHeader,
+    PopMessageRequestHeader, PullMessageRequestHeader, SendMessageRequestHeader,
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use serde_json::json;
 use store::FlushMode;
 
 use crate::failover::{self, Cluster};
 use crate::members::heartbeat;
-use crate::scene::{Pulled, SECOND, Scene, TOPIC, commit_header, config, pull_header, run};
+use crate::scene::{
+    Pulled, SECOND, Scene, TOPIC, commit_header, config, pull_header, run, send_header,
+};
 
 const NEW: [&str; 4] = ["new 1", "new 2", "new 3", "new 4"];
 
@@ -338,4 +342,176 @@ fn consumer_that_is_ahead_of_a_restored_group_skips_nothing() {
         cluster.lead(1).await;
         assert_nothing_is_skipped(&cluster).await;
     });
+}
+
+async fn create(scene: &Scene, code: RequestCode, body: serde_json::Value) {
+    let request = RemotingCommand::request_without_header(code).with_body(body.to_string());
+    assert_eq!(scene.ask(request).await.response_code(), ResponseCode::SUCCESS);
+}
+
+#[test]
+fn later_topics_and_groups_start_at_any_offset() {
+    run(14, config(FlushMode::Async), async |scene| {
+        send_all(&scene, &["old"]).await;
+        scene.pull(0).await;
+        let _broker = scene.power_cycle().await;
+        send_all(&scene, &NEW).await;
+        scene.commit("lost", 3).await;
+        for group in ["CG", "lost", "later"] {
+            let body = json!({ "groupName": group });
+            create(&scene, RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP, body).await;
+        }
+        let body = json!({ "topicConfigList": [{ "topicName": "Later" }, { "topicName": TOPIC }] });
+        create(&scene, RequestCode::UPDATE_AND_CREATE_TOPIC_LIST, body).await;
+        let send = SendMessageRequestHeader { topic: "Later".into(), ..send_header("") };
+        for body in NEW {
+            scene.send_as(&send, body).await;
+        }
+        let _broker = scene.restart().await;
+        let seek = PullMessageRequestHeader { topic: "Later".into(), ..pull_header(3) };
+        assert_eq!(scene.pull_as(seek).await.bodies(), ["new 4"]);
+        assert_eq!(scene.pull_as(header("later", 4)).await.bodies(), ["new 4"]);
+        for group in ["CG", "lost", "reconnecting"] {
+            assert_eq!(moved_to(scene.pull_as(header(group, 4)).await), Some(1), "{group}");
+        }
+        scene.control.sleep(601 * SECOND).await;
+        assert_eq!(
+            scene.another_client().pull_as(header("automatic", 4)).await.bodies(),
+            ["new 4"]
+        );
+    });
+}
+
+#[test]
+fn lost_tail_ends_72_hours_after_its_record_despite_restarts_and_stale_commits() {
+    run(15, config(FlushMode::Async), async |scene| {
+        send_all(&scene, &["old"]).await;
+        let _broker = scene.power_cycle().await;
+        send_all(&scene, &NEW).await;
+        scene.commit("stopped", 3).await;
+        for (hours, expected) in [(71, Some(1)), (1, None)] {
+            sim::fault::clock::jump(&scene.control, &scene.broker, hours * 3_600_000);
+            let _broker = scene.restart().await;
+            scene.control.sleep(SECOND).await;
+            assert_eq!(moved_to(scene.another_client().pull(3).await), Some(1));
+            scene.control.sleep(601 * SECOND).await;
+            assert_eq!(moved_to(scene.another_client().pull(3).await), expected);
+        }
+        assert_eq!(scene.another_client().committed("stopped").await, Ok(1));
+    });
+}
+
+/// Runs the master until it has stored `body`, and shuts it down gracefully.
+async fn run_master_once(cluster: &Cluster, body: &str) {
+    let node = cluster.node(0);
+    let runtime = cluster.control.runtime(&node);
+    let config = BrokerConfig { role: Role::AsyncMaster, ..cluster.replica(0) };
+    let started = cluster.control.on(&node, async move { Broker::start(&runtime, config).await });
+    let broker = started.await.expect("the node is running").expect("the broker starts");
+    cluster.control.sleep(10 * SECOND).await;
+    cluster.send(0, body).await;
+    let stopped = cluster.control.on(&node, async move { broker.shutdown().await });
+    stopped.await.expect("the node is running").expect("the broker stops");
+}
+
+#[test]
+fn promotion_after_a_graceful_shutdown_moves_no_consumer() {
+    failover::run(16, async |cluster| {
+        cluster.start(1, cluster.replica(1));
+        run_master_once(&cluster, "old").await;
+        cluster.promote(1).await;
+        cluster.reconfigure(1, cluster.replica(1));
+        cluster.control.sleep(10 * SECOND).await;
+        for body in NEW {
+            cluster.send(1, body).await;
+        }
+        assert_eq!(pull(&cluster, 1, "CG", 3).await.bodies(), NEW[2..]);
+        assert!(!cluster.reports(Kind::LostTail).await);
+    });
+}
+
+#[test]
+fn master_that_ran_again_after_its_handover_leaves_a_lost_tail_until_the_operator_ends_it() {
+    failover::run(17, async |cluster| {
+        cluster.start(1, cluster.replica(1));
+        run_master_once(&cluster, "old").await;
+        cluster.control.kill(&cluster.node(1));
+        run_master_once(&cluster, "lost").await;
+        cluster.restart(1);
+        cluster.control.sleep(10 * SECOND).await;
+        cluster.promote(1).await;
+        assert_nothing_is_skipped(&cluster).await;
+        assert!(cluster.reports(Kind::LostTail).await);
+
+        let end = RemotingCommand::request_without_header(RequestCode::END_LOST_TAIL);
+        assert_eq!(cluster.code(1, end).await, Some(ResponseCode::SUCCESS));
+        cluster.reconfigure(1, cluster.replica(1));
+        cluster.control.sleep(10 * SECOND).await;
+        assert_eq!(pull(&cluster, 1, "far-ahead", 3).await.bodies(), NEW[2..]);
+        assert!(!cluster.reports(Kind::LostTail).await);
+    });
+}
+
+/// Restarts broker 0 without replication on the store in `root`.
+async fn mount(cluster: &Cluster, root: &str) {
+    let mut config =
+        BrokerConfig { role: Role::AsyncMaster, ha_listen: None, ..cluster.replica(0) };
+    config.store.root = root.into();
+    cluster.reconfigure(0, config);
+    cluster.control.sleep(5 * SECOND).await;
+}
+
+#[test]
+fn replaced_log_is_a_loss_in_both_directions_unless_it_was_unused() {
+    failover::run(18, async |cluster| {
+        mount(&cluster, "original").await;
+        for body in ["consumed", "pending 1", "pending 2"] {
+            cluster.send(0, body).await;
+        }
+        let commit =
+            RemotingCommand::request(RequestCode::UPDATE_CONSUMER_OFFSET, &commit_header("CG", 1));
+        assert_eq!(cluster.code(0, commit).await, Some(ResponseCode::SUCCESS));
+        cluster.control.sleep(SECOND).await;
+        mount(&cluster, "unused").await;
+        mount(&cluster, "original").await;
+        assert!(!cluster.reports(Kind::LostTail).await);
+
+        mount(&cluster, "empty").await;
+        for body in NEW {
+            cluster.send(0, body).await;
+        }
+        let create = RemotingCommand::request_without_header(
+            RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP,
+        );
+        let created = cluster.code(0, create.with_body(r#"{"groupName":"CG"}"#)).await;
+        assert_eq!(created, Some(ResponseCode::SUCCESS));
+        assert_eq!(moved_to(pull(&cluster, 0, "CG", 1).await), Some(0));
+        assert!(cluster.reports(Kind::LostTail).await);
+
+        mount(&cluster, "original").await;
+        cluster.send(0, "after the return").await;
+        assert_eq!(moved_to(pull(&cluster, 0, "CG", 2).await), Some(1));
+        assert_eq!(moved_to(pull(&cluster, 0, "without-commits", 4).await), Some(3));
+    });
+}
+
+#[test]
+fn election_after_a_killed_leader_moves_no_consumer() {
+    for flush in [FlushMode::Sync, FlushMode::Async] {
+        failover::run(19, async |cluster| {
+            for at in 0..3 {
+                cluster
+                    .start(at, BrokerConfig { store: config(flush).store, ..cluster.member(at) });
+            }
+            cluster.lead(0).await;
+            cluster.send(0, "old").await;
+            cluster.control.kill(&cluster.node(0));
+            cluster.lead(1).await;
+            for body in NEW {
+                cluster.send(1, body).await;
+            }
+            assert_eq!(pull(&cluster, 1, "CG", 3).await.bodies(), NEW[2..]);
+            assert!(!cluster.reports(Kind::LostTail).await);
+        });
+    }
 }

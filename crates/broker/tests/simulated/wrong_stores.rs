@@ -48,7 +48,7 @@ impl Cluster {
         })
     }
 
-    async fn reports(&self, kind: Kind) -> bool {
+    pub(crate) async fn reports(&self, kind: Kind) -> bool {
         let node = self.control.node("client");
         let runtime = self.control.runtime(&node);
         let checking = async move {

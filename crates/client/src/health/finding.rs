@@ -94,6 +94,8 @@ pub enum Kind {
     MessagesSkipped,
     /// A replica's TLS certificate expires within 30 days, or has expired.
     CertificateExpiring,
+    /// A log may have lost its newest messages, so its leader moves consumers back.
+    LostTail,
 }
 
 impl Kind {
@@ -135,6 +137,7 @@ impl Kind {
         Self::MessagesDropped,
         Self::MessagesSkipped,
         Self::CertificateExpiring,
+        Self::LostTail,
     ];
 
     /// Returns the stable name, such as `broker-missing`.
@@ -176,6 +179,7 @@ impl Kind {
             Self::MessagesDropped => "messages-dropped",
             Self::MessagesSkipped => "messages-skipped",
             Self::CertificateExpiring => "certificate-expiring",
+            Self::LostTail => "lost-tail",
         }
     }
 

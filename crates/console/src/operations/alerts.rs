@@ -128,6 +128,7 @@ fn finding_alert(finding: &health::Finding) -> Alert {
         Kind::ReplicaOutOfSync
         | Kind::SeveralMasters
         | Kind::DataSetAside
+        | Kind::LostTail
         | Kind::PeerUnreachable
         | Kind::MessagesWithheld => "replication",
         Kind::DiskFull | Kind::DiskStalled | Kind::DiskSlow | Kind::DataQuarantined => "disk",

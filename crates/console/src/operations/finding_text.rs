@@ -79,6 +79,10 @@ pub(super) fn title(kind: Kind, broker: &str, name: &str) -> Text {
             "A certificate of {broker} ({name}) needs renewal.",
             "{broker}（{name}）的证书需要续期。"
         ),
+        Kind::LostTail => t!(
+            "{broker} may have lost its newest messages, and moves consumers back.",
+            "{broker} 可能丢失了最新的消息，正在回退超前的消费者。"
+        ),
         Kind::DataQuarantined => t!(
             "{broker} ({name}) has quarantined corrupt data.",
             "{broker}（{name}）已隔离损坏的数据。"
@@ -154,6 +158,12 @@ pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<Chi
         Kind::CertificateExpiring => advice(
             "TLS 证书将在 30 天内过期或已经过期。过期后，校验证书的连接会失败。",
             "请运行 `hotfire cluster renew`，或替换证书文件。无需重启。",
+        ),
+        Kind::LostTail => advice(
+            "新消息会复用丢失消息的位点。为避免漏消费，超前的消费者会被回退，72 小时后自动结束。",
+            &format!(
+                "如果没有丢失消息，或所有消费者都已恢复消费，可运行 `hotfire broker end-lost-tail {broker}` 提前结束。"
+            ),
         ),
         Kind::DataQuarantined => advice(
             "日志中有一段数据损坏，修复前无法从该副本读取其中的消息。",

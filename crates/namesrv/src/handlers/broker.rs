@@ -70,10 +70,15 @@ pub(crate) fn register(
         return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
     }
     let mut replaced_log = None;
+    let mut is_known_log = false;
     if let Some(log) = log {
-        let latest = state.known.logs(&state.kv, &header.broker_name).into_iter().next();
-        replaced_log = latest.filter(|latest| latest.id != log.id);
-        state.known.record_log(&state.kv, &header.broker_name, log, write_names.is_some());
+        let logs = state.known.logs(&state.kv, &header.broker_name);
+        is_known_log = logs.iter().any(|known| known.id == log.id);
+        replaced_log = logs.into_iter().next().filter(|latest| latest.id != log.id);
+        // No consumer has an offset from an unused log, so the next log replaces nothing.
+        if log.epoch > 0 || request.ext_fields.get(known_brokers::UNUSED_LOG_FIELD).is_none() {
+            state.known.record_log(&state.kv, &header.broker_name, log, write_names.is_some());
+        }
     }
     if write_names.is_some() {
         state.table().mark_member(&address);
@@ -102,7 +107,7 @@ pub(crate) fn register(
     }
     state.registrations.raise_to(state.registrations.reached() + 1);
     let mut response = RemotingCommand::response_to(request, ResponseCode::SUCCESS);
-    if let Some(KnownLog { id, .. }) = replaced_log {
+    if let Some(KnownLog { id, .. }) = &replaced_log {
         let remark = format!(
             "{claimed} had the log {id}, but {address} has another log; unless you have replaced or \
              restored its store, stop the broker and mount the correct volume"
@@ -123,6 +128,10 @@ pub(crate) fn register(
         ha_server_addr: registered.ha_server_addr,
         master_addr: registered.master_addr,
     });
+    if replaced_log.is_some() {
+        let kind = if is_known_log { known_brokers::RETURNED_LOG } else { "new" };
+        response.ext_fields.insert(known_brokers::REPLACED_LOG_FIELD, kind);
+    }
     // Allows a hotfire broker to register only its changed topics. RocketMQ ignores the field.
     response.ext_fields.insert("mergesTopics", "true".to_owned());
     Ok(match state.kv.current().namespace(ORDER_TOPIC_CONFIG) {

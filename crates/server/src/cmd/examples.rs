@@ -78,6 +78,7 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("cluster renew", "Renew all certificates", "hotfire cluster renew prod"),
     ("node", "Run the name server, the broker and the console of this host", "hotfire node prod/mq1.example"),
     ("cluster check", "Check the cluster before restarting the next replica", "hotfire cluster check"),
+    ("broker end-lost-tail", "Accept every consumer offset after moving a store", "hotfire broker end-lost-tail broker-a"),
     ("broker forget", "Stop reporting a retired broker as missing", "hotfire broker forget broker-c"),
     ("top", "Refresh every 5 seconds", "hotfire top --every 5s"),
     ("clients", "List the consumers of a group", "hotfire clients --group billing"),

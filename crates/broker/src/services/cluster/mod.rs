@@ -5,6 +5,7 @@ pub(crate) mod envelope;
 pub(crate) mod forward;
 pub(crate) mod forward_auth;
 pub(crate) mod forwarder;
+pub(crate) mod log_reports;
 pub(crate) mod name_servers;
 pub(crate) mod namesrv_auth;
 mod probe;

@@ -18,7 +18,9 @@ use protocol::header::{
     QueryDataVersionRequestHeader, QueryDataVersionResponseHeader, RegisterBrokerRequestHeader,
     RegisterBrokerResponseHeader, UnregisterBrokerRequestHeader,
 };
-use protocol::known_brokers::{KnownLog, LOG_FIELD, MEMBERS_FIELD, SERVES_ALONE_FIELD};
+use protocol::known_brokers::{
+    KnownLog, LOG_FIELD, MEMBERS_FIELD, SERVES_ALONE_FIELD, UNUSED_LOG_FIELD,
+};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, Connection, RemotingError};
 use runtime::Monotonic;
@@ -26,6 +28,7 @@ use runtime::sync::{Either, race};
 
 use crate::base::BrokerConfig;
 use crate::log::deref_to_replica;
+use crate::services::cluster::log_reports::LogReports;
 use crate::services::cluster::name_servers::{NameServer, NameServers};
 use crate::services::cluster::{addresses, namesrv_auth};
 use crate::services::metadata::Tables;
@@ -50,6 +53,7 @@ const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Registrar {
     pub(crate) tables: Arc<Tables>,
     pub(crate) servers: NameServers,
+    pub(crate) log_reports: LogReports,
 }
 
 deref_to_replica!(Registrar.tables);
@@ -411,6 +415,9 @@ async fn send_parts(
                 service.config().configured_id,
             );
             request.ext_fields.insert(LOG_FIELD, log.to_string());
+            if service.role_start == 0 && service.store.visible().reached() == 0 {
+                request.ext_fields.insert(UNUSED_LOG_FIELD, "true");
+            }
         }
         let reply =
             client.request(address, request.with_body(body), timeout(&service.config())).await?;
@@ -420,6 +427,7 @@ async fn send_parts(
             ha.yield_to_epoch(later.epoch, later.free_id).await;
         }
         let reply = require_success(reply)?;
+        service.log_reports.record(&reply, service.clock.monotonic());
         if let Some(remark) = reply.remark.as_ref().filter(|remark| !remark.is_empty()) {
             tracing::warn!(namesrv = %address, "registered with a warning: {remark}");
         }

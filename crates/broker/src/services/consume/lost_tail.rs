@@ -5,17 +5,14 @@ use std::time::Duration;
 
 use ha::{Election, Epochs, Ha, PROMOTION};
 use message::group;
-use runtime::sync::{Either, race};
-use state::{Change, GroupOffset, QueueTable, State, TailChange, queue_key};
+use state::{Change, Progress, QueueTable, State, TailChange, TailNote, queue_key};
 use store::FlushMode;
 
 use crate::base::Refusal;
 use crate::log::{Replica, StateLog};
 
-/// The time for which one leader keeps the losses.
-const KEPT_FOR: Duration = Duration::from_secs(72 * 3_600);
 /// The backoff after a record was rejected.
-const BACKOFF: Duration = Duration::from_secs(1);
+pub(super) const BACKOFF: Duration = Duration::from_secs(1);
 /// The maximum number of queues in one change, which must fit into the smallest record.
 const STAGED_MAX: usize = 16;
 
@@ -46,6 +43,8 @@ pub(crate) struct LostTail {
     takeover: u64,
     /// The ends of the non-empty queues, by topic and queue ID.
     pub(super) ends: QueueTable,
+    /// The last valid commits, if consumers may have offsets from another log.
+    pub(super) commits: QueueTable,
 }
 
 /// Returns a number that changes with every promotion and `accept-loss`, because both make the epoch
@@ -61,7 +60,9 @@ impl LostTail {
     pub(crate) fn detect(replica: &Replica, may_lack_tail: bool) -> Option<Self> {
         let recorded = &replica.state().lost_tails;
         let takeover = replica.ha.as_ref().map_or(0, takeover_of);
-        let has_taken_over = takeover != 0 && takeover != recorded.takeover();
+        let has_taken_over = takeover != 0
+            && takeover != recorded.takeover()
+            && !replica.ha.as_ref().is_some_and(Ha::has_complete_handover);
         // After a power loss on the other members, an intact but lagging member can be elected.
         let may_lack_tail = may_lack_tail
             || replica.config().store.flush == FlushMode::Async
@@ -81,11 +82,11 @@ impl LostTail {
             "the log may have lost its tail; consumers that are ahead will be moved back"
         );
         let loss = replica.role_start.max(recorded.latest().unwrap_or(0)) + 1;
-        Some(Self { loss, takeover, ends })
+        Some(Self { loss, takeover, ends, commits: QueueTable::default() })
     }
 
-    /// Returns the loss of the messages that a detached replica has stored from log offset `fork` on.
-    async fn of_fork(replica: &Replica, fork: u64) -> std::io::Result<Self> {
+    /// Returns the loss of the messages that another store has received from log offset `fork` on.
+    pub(super) async fn of_fork(replica: &Replica, fork: u64) -> std::io::Result<Self> {
         replica.store.dispatched().wait(fork).await.map_err(std::io::Error::other)?;
         let mut ends = QueueTable::default();
         for queue in replica.store.queues() {
@@ -96,7 +97,17 @@ impl LostTail {
         }
         let recorded = &replica.state().lost_tails;
         let loss = fork.max(recorded.latest().unwrap_or(0)) + 1;
-        Ok(Self { loss, takeover: recorded.takeover(), ends })
+        Ok(Self { loss, takeover: recorded.takeover(), ends, commits: QueueTable::default() })
+    }
+
+    /// Trusts each group only up to its offset in `committed`.
+    pub(super) fn limit_to(&mut self, committed: &QueueTable, state: &State) {
+        for (consumer, offset) in committed.entries() {
+            let Some((topic, _)) = consumer.0.split_once('@') else { continue };
+            let end = self.ends.get_in(&(topic.to_owned(), consumer.1)).copied().unwrap_or(0);
+            let trusted = state.lost_tails.trusted_end(topic, &consumer).unwrap_or(end);
+            self.commits.insert_in(&consumer, end.min(trusted).min(*offset));
+        }
     }
 
     /// Appends the loss, and retries until it is committed and fsynced. Cancel safe.
@@ -126,52 +137,15 @@ impl LostTail {
             }));
         }
         changes.push(add);
-        log.submit(changes).await.map(drop)
-    }
-}
-
-/// Records a loss whenever a detached replica returns, because consumers may have its offsets. Also
-/// forgets old losses. Cancel safe.
-pub(crate) async fn maintain(log: &StateLog) {
-    let Some(ha) = &log.ha else { return forget_later(log).await };
-    let mut index = 0;
-    loop {
-        let fork = match race(ha.wait_for_fork(index), forget_later(log)).await {
-            Either::Left(fork) => fork,
-            Either::Right(()) => ha.wait_for_fork(index).await,
-        };
-        match LostTail::of_fork(log, fork).await {
-            Ok(tail) => {
-                tracing::warn!(
-                    fork,
-                    "a replica has run alone; consumers will be moved back to where it diverged"
-                );
-                tail.record(log).await;
-                index += 1;
-            }
-            Err(error) => {
-                tracing::warn!(fork, %error, "failed to read the queue ends; retrying");
-                log.clock.sleep(BACKOFF).await;
-            }
+        changes.push(Change::LostTail(TailNote::Recorded.change(loss, log.clock.now_ms())));
+        log.submit(changes).await?;
+        if self.commits.is_empty() {
+            return Ok(());
         }
-    }
-}
-
-/// Forgets the recorded losses once consumers have had enough time to return. Cancel safe.
-async fn forget_later(log: &StateLog) {
-    while log.state().lost_tails.latest().is_some() {
-        log.clock.sleep(KEPT_FOR).await;
-        if has_stale_commit(&log.state()) {
-            continue;
+        for (consumer, offset) in self.commits.entries() {
+            log.queue_progress(consumer, Progress::new(loss, *offset));
         }
-        if let Err(refusal) = log.submit(vec![Change::LostTail(TailChange::Clear)]).await {
-            tracing::debug!(cause = refusal.remark, "failed to clear the queue ends; retrying");
-        }
+        let note = TailNote::ForeignOffsets.change(loss, log.clock.now_ms());
+        log.submit(vec![Change::LostTail(note)]).await.map(drop)
     }
-}
-
-fn has_stale_commit(state: &State) -> bool {
-    state.offsets.all().any(|GroupOffset { topic, group, queue, offset }| {
-        consumed_offset(state, &topic, &group, queue) < Some(offset)
-    })
 }

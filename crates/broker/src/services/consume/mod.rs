@@ -4,6 +4,7 @@ pub(crate) mod active_filters;
 pub(crate) mod commit;
 pub(crate) mod filtered_read;
 pub(crate) mod lost_tail;
+pub(crate) mod lost_tail_lifetime;
 pub(crate) mod mixed;
 pub(crate) mod new_groups;
 pub(crate) mod poppers;

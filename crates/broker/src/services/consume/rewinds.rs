@@ -109,6 +109,25 @@ impl Rewinds {
         }
     }
 
+    /// Starts to check pulls against a loss that was found during this role.
+    pub(super) fn add_loss(&self, tail: LostTail) {
+        // An ended loss may have had the same number.
+        self.resumed.lock().clear();
+        self.unrecorded.store(Some(Arc::new(tail)));
+    }
+
+    /// Returns true if this leader has a loss that is not in the state yet.
+    pub(crate) fn has_unrecorded_loss(&self) -> bool {
+        self.unrecorded.load().is_some()
+    }
+
+    /// Returns the latest loss, if a group can have seen its messages in a topic.
+    fn loss_for(&self, topic: &str, group: &str) -> Option<u64> {
+        let unrecorded = self.unrecorded.load().as_ref().map(|tail| tail.loss);
+        let loss = unrecorded.or_else(|| self.replica.state().lost_tails.latest_for(topic, group));
+        loss.filter(|_| !is_exempt(group))
+    }
+
     fn latest_loss(&self) -> Option<u64> {
         let unrecorded = self.unrecorded.load().as_ref().map(|tail| tail.loss);
         unrecorded.or_else(|| self.replica.state().lost_tails.latest())
@@ -121,11 +140,8 @@ impl Rewinds {
         pull: &PullMessageRequestHeader,
         queue: &QueueHandle,
     ) -> Option<i64> {
-        let loss = self.latest_loss()?;
         let name = pull.consumer_group.as_str();
-        if is_exempt(name) {
-            return None;
-        }
+        let loss = self.loss_for(&pull.topic, name)?;
         let group = queue_key(&pull.topic, name, pull.queue_id);
         let consumer = self.consumer_key(connection, name, &group);
         let client = self.client_hash(name, connection);
@@ -135,7 +151,8 @@ impl Rewinds {
         let mut trusted_end = self.trusted_end(&pull.topic, &consumer, loss).max(first);
         if follows_pulls && pull.queue_offset < trusted_end && trusted_end != Progress::UNLIMITED {
             // This pull does not continue the verified pulls, so it may be from another reader.
-            let without_progress = (String::new(), pull.queue_id);
+            // The key names the group, but no host.
+            let without_progress = (format!("{} ", group.0), pull.queue_id);
             trusted_end = self.recorded_end(&pull.topic, &without_progress).max(first);
         }
         let is_valid = pull.queue_offset <= trusted_end
@@ -184,7 +201,7 @@ impl Rewinds {
         (topic, group, queue_id): (&str, &str, i32),
         offset: i64,
     ) {
-        let Some(loss) = self.latest_loss().filter(|_| !is_exempt(group)) else { return };
+        let Some(loss) = self.loss_for(topic, group) else { return };
         let key = queue_key(topic, group, queue_id);
         let client = self.client_hash(group, connection);
         // POP consumers never commit, so this is a tool that moves their group.
@@ -202,7 +219,7 @@ impl Rewinds {
     /// Returns the highest offset that an offset query may return. The new owner of a queue may
     /// already be verified, so its pull would not be moved back.
     pub(crate) fn highest_start(&self, (topic, group, queue_id): (&str, &str, i32)) -> i64 {
-        let Some(loss) = self.latest_loss() else { return Progress::UNLIMITED };
+        let Some(loss) = self.loss_for(topic, group) else { return Progress::UNLIMITED };
         let key = queue_key(topic, group, queue_id);
         let has_verified = self.read(&key, loss, |entry| !entry.connections.is_empty())
             == Some(true)
@@ -271,7 +288,12 @@ impl Rewinds {
 
     /// Returns the trusted end without the progress that only this role knows.
     fn recorded_end(&self, topic: &str, consumer: &QueueKey) -> i64 {
-        let end_in = |tail: &LostTail| tail.ends.get(topic)?.get(&consumer.1).copied();
+        let end_in = |tail: &LostTail| {
+            tail.commits
+                .get_in(consumer)
+                .or_else(|| tail.ends.get(topic)?.get(&consumer.1))
+                .copied()
+        };
         let unrecorded = self.unrecorded.load().as_deref().map(|tail| end_in(tail).unwrap_or(0));
         let recorded = self.replica.state().lost_tails.trusted_end(topic, consumer);
         unrecorded.into_iter().chain(recorded).min().unwrap_or(Progress::UNLIMITED)

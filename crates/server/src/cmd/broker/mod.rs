@@ -4,6 +4,7 @@ mod config;
 mod config_preview;
 mod config_view;
 mod decommission;
+mod end_lost_tail;
 mod forget;
 mod join;
 mod scaling_failure;
@@ -60,6 +61,8 @@ pub(crate) enum BrokerCommand {
     Decommission(decommission::DecommissionArgs),
     /// Remove a retired broker from the name servers, so that it is no longer reported as missing
     Forget(forget::BrokerForgetArgs),
+    /// Stop moving consumers back after a restore, a promotion or a power loss
+    EndLostTail(end_lost_tail::EndLostTailArgs),
 }
 
 /// Runs a `broker` subcommand.
@@ -69,6 +72,7 @@ pub(crate) async fn administer(command: BrokerCommand) -> Result<(), Failure> {
         BrokerCommand::Join(args) => join::run(args).await,
         BrokerCommand::Decommission(args) => decommission::run(args).await,
         BrokerCommand::Forget(args) => forget::run(args).await,
+        BrokerCommand::EndLostTail(args) => end_lost_tail::run(args).await,
     }
 }
 

@@ -50,6 +50,7 @@ const METHODS: &[&str] = &[
     "join",
     "decommission",
     "cancel_decommission",
+    "end_lost_tail",
     "start_tier_history",
     "delete_tier_history",
 ];
@@ -202,6 +203,7 @@ async fn execute(client: Client, method: &str, name: String, topic: String) -> A
             admin.decommission(&name, &options, |_| {}).await?;
         }
         "cancel_decommission" => admin.cancel_decommission(&name).await?,
+        "end_lost_tail" => _ = admin.end_lost_tail(address).await?,
         "start_tier_history" => _ = admin.start_tier_history(address).await?,
         "delete_tier_history" => {
             let report = admin.tier_status(address, false).await?;
