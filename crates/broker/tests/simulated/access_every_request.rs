@@ -56,7 +56,6 @@ const OPEN: [Code; 34] = [
 /// The samples that fail even for an administrator, because the broker is not in a replica group,
 /// has no expired transaction, or has no message at the queue offset.
 const INAPPLICABLE: [Code; 10] = [
-    Code::END_LOST_TAIL,
     Code::START_TIER_HISTORY,
     Code::DELETE_TIER_HISTORY,
     Code::DEAD_LETTER_POPPED,
