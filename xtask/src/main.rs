@@ -10,6 +10,7 @@ mod election;
 mod failover;
 mod harness;
 mod kill9;
+mod lifecycle;
 mod load;
 mod reference;
 mod release;
@@ -34,6 +35,9 @@ The reference cluster (three secured nodes, a gateway, a bucket and two teams):
   reference [--set KEY=VALUE]... -- COMMAND...
                         Run a command as the operator of an idle cluster. HOTFIRE_REFERENCE names a
                         JSON file with the addresses and accounts
+  lifecycle [PROCEDURE...]
+                        Perform the manual's procedures under Java applications [all, shuffled]
+                          SEED     selects the order, the hosts and the teams [random]
 
 Tests with real processes:
   kill9 [ROUNDS]        Kill a broker under load and verify every acknowledged message [10 rounds]
@@ -96,6 +100,7 @@ fn main() -> ExitCode {
 fn run(arguments: &[&str]) -> Result<()> {
     match *arguments {
         ["reference", ref arguments @ ..] => reference::run(arguments),
+        ["lifecycle", ref procedures @ ..] => lifecycle::run(procedures),
         ["kill9"] => kill9::run(10),
         ["kill9", rounds] => kill9::run(positive(rounds)?),
         ["failover"] => failover::run(10),

@@ -5,6 +5,7 @@
 //! children and deletes the directory, however the task exits.
 
 pub(crate) mod hotfire;
+pub(crate) mod http;
 pub(crate) mod ports;
 pub(crate) mod process;
 pub(crate) mod reaper;

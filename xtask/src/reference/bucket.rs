@@ -2,17 +2,18 @@
 
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
+use super::cli::capture;
 use crate::harness::process::Process;
-use crate::harness::{Harness, wait, workspace};
+use crate::harness::{Harness, http, wait, workspace};
 
 /// The name of the credentials file in each node's directory.
 pub(super) const CREDENTIALS_FILE: &str = "s3.properties";
 pub(super) const CREDENTIALS: &str = "accessKey=reference\nsecretKey=not-verified\n";
 
 /// A running object store. Dropping it discards its objects.
-pub(super) struct Bucket<'a> {
+pub(crate) struct Bucket<'a> {
     endpoint: String,
     _process: Process<'a>,
 }
@@ -24,6 +25,23 @@ impl<'a> Bucket<'a> {
         let mut process = harness.spawn_piped("bucket", &mut command)?;
         let endpoint = process.take_lines().recv_timeout(wait::TIMEOUT);
         Ok(Self { endpoint: endpoint.context("failed to start the bucket")?, _process: process })
+    }
+
+    /// Starts another object store with a copy of all objects.
+    pub(crate) fn copy(&self, harness: &'a Harness) -> Result<Self> {
+        let copy = Self::start(harness)?;
+        let listing = capture(&mut self.request("?prefix=reference"))?;
+        ensure!(!listing.contains("NextContinuationToken"), "the bucket has too many objects");
+        let file = harness.scratch().join("object");
+        for (key, _) in listing.split("<Key>").filter_map(|rest| rest.split_once("</Key>")) {
+            capture(self.request(key).arg("--output").arg(&file))?;
+            capture(copy.request(key).arg("--upload-file").arg(&file))?;
+        }
+        Ok(copy)
+    }
+
+    fn request(&self, path: &str) -> Command {
+        http::curl(&format!("{}/hotfire/{path}", self.endpoint))
     }
 
     /// Returns the broker settings that select this bucket.

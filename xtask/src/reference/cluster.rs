@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::TcpListener;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
@@ -32,7 +33,7 @@ pub(crate) struct Reference<'a> {
     pub(crate) nodes: Vec<Host<'a>>,
     pub(crate) gateway: Host<'a>,
     pub(crate) subnet: Subnet,
-    _bucket: Bucket<'a>,
+    pub(crate) bucket: Bucket<'a>,
 }
 
 impl<'a> Reference<'a> {
@@ -40,7 +41,6 @@ impl<'a> Reference<'a> {
     pub(crate) fn start(harness: &'a Harness, settings: &[&str]) -> Result<Self> {
         let cli = Cli::new(harness)?;
         let bucket = Bucket::start(harness)?;
-        let bucket_settings = bucket.settings();
         let mut subnet = Subnet::reserve()?;
         let gateway_ip = subnet.next_ip();
         let ips = [(); 3].map(|()| subnet.next_ip());
@@ -52,15 +52,11 @@ impl<'a> Reference<'a> {
 
         let source = cli.setup_path(&format!("gateway-{gateway_ip}"));
         let gateway = Host::install(harness, &gateway_ip, &source)?;
-        let mut cluster =
-            Self { harness, cli, nodes: Vec::new(), gateway, subnet, _bucket: bucket };
+        let mut cluster = Self { harness, cli, nodes: Vec::new(), gateway, subnet, bucket };
         for ip in &ips {
-            let file = cluster.cli.setup_path(ip).join("broker.conf");
-            let defaults = SETTINGS.into_iter().chain(bucket_settings.iter().map(String::as_str));
-            for setting in defaults.chain(settings.iter().copied()) {
-                host::configure(&file, setting)?;
-            }
-            cluster.nodes.push(cluster.start_node(ip)?);
+            let source = cluster.cli.setup_path(ip);
+            add_settings(&source, &cluster.bucket, settings)?;
+            cluster.nodes.push(cluster.start_node(ip, &source)?);
         }
         cluster.await_healthy()?;
         cluster.gateway.start(&cluster.cli)?;
@@ -70,8 +66,8 @@ impl<'a> Reference<'a> {
     }
 
     /// Copies the directory that the operator has prepared for `ip`, and starts its node.
-    pub(crate) fn start_node(&self, ip: &str) -> Result<Host<'a>> {
-        let mut node = Host::install(self.harness, ip, &self.cli.setup_path(ip))?;
+    pub(crate) fn start_node(&self, ip: &str, source: &Path) -> Result<Host<'a>> {
+        let mut node = Host::install(self.harness, ip, source)?;
         host::write_private(&node.directory.join(bucket::CREDENTIALS_FILE), bucket::CREDENTIALS)?;
         node.start(&self.cli)?;
         Ok(node)
@@ -105,6 +101,15 @@ impl<'a> Reference<'a> {
         })
     }
 
+    /// Returns the index of the node that `hotfire cluster` shows as the leader.
+    pub(crate) fn leader(&self) -> Result<usize> {
+        let brokers = self.cli.query(&["cluster"])?;
+        let leader = brokers.iter().find(|broker| broker["role"] == "leader");
+        let address = &leader.context("the cluster has no leader")?["address"];
+        let index = self.nodes.iter().position(|node| *address == node.broker_address());
+        index.with_context(|| format!("the leader {address} is not a node of this cluster"))
+    }
+
     pub(crate) fn namesrv(&self) -> String {
         Vec::from_iter(self.nodes.iter().map(Host::namesrv_address)).join(";")
     }
@@ -116,6 +121,15 @@ impl<'a> Reference<'a> {
     pub(crate) fn gateway_address(&self) -> String {
         format!("{}:{GATEWAY_PORT}", self.gateway.ip)
     }
+}
+
+/// Adds the reference cluster's settings and `extra` to a directory that `cluster init` wrote.
+pub(crate) fn add_settings(directory: &Path, bucket: &Bucket<'_>, extra: &[&str]) -> Result<()> {
+    let file = directory.join("broker.conf");
+    for setting in bucket.settings() {
+        host::configure(&file, &setting)?;
+    }
+    SETTINGS.iter().chain(extra).try_for_each(|setting| host::configure(&file, setting))
 }
 
 /// Returns a secret for a test cluster. The generator is not cryptographic.

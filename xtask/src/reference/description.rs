@@ -53,7 +53,7 @@ fn describe_team(cli: &Cli, team: Team) -> Result<Value> {
         "application": describe_account(cli, Account::Application(team))?,
         "topics": {
             "plain": team.plain_topic(),
-            "ordered": format!("{name}_orders"),
+            "ordered": team.ordered_topic(),
             "delayed": format!("{name}_reminders"),
             "transactional": format!("{name}_payments"),
         },

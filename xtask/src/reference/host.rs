@@ -20,6 +20,8 @@ const CONSOLE_PORT: u16 = 8082;
 pub(crate) struct Host<'a> {
     pub(crate) ip: String,
     pub(crate) directory: PathBuf,
+    /// The original of `directory` on the operator's machine.
+    pub(crate) source: PathBuf,
     harness: &'a Harness,
     process: Option<Process<'a>>,
 }
@@ -29,7 +31,7 @@ impl<'a> Host<'a> {
     pub(crate) fn install(harness: &'a Harness, ip: &str, source: &Path) -> Result<Self> {
         let directory = harness.scratch().join(ip);
         capture(Command::new("cp").arg("-aT").arg(source).arg(&directory))?;
-        Ok(Self { ip: ip.to_owned(), directory, harness, process: None })
+        Ok(Self { ip: ip.to_owned(), directory, source: source.to_owned(), harness, process: None })
     }
 
     /// Starts `hotfire node`, and waits until it has opened its console's or gateway's port.
@@ -40,6 +42,31 @@ impl<'a> Host<'a> {
         let is_gateway = self.directory.join("gateway.conf").exists();
         let port = if is_gateway { GATEWAY_PORT } else { CONSOLE_PORT };
         process.await_ready(|| Ok(TcpStream::connect((self.ip.as_str(), port)).is_ok()))
+    }
+
+    pub(crate) fn stop(&mut self) -> Result<()> {
+        self.process.take().context("the host is not running")?.stop()
+    }
+
+    pub(crate) fn kill(&mut self) -> Result<()> {
+        self.process.take().context("the host is not running")?.kill()
+    }
+
+    pub(crate) fn restart(&mut self, cli: &Cli) -> Result<()> {
+        self.stop()?;
+        self.start(cli)
+    }
+
+    /// Returns true if the host was started, and neither stopped nor killed.
+    pub(crate) fn is_running(&self) -> bool {
+        self.process.is_some()
+    }
+
+    /// Atomically replaces one file with its current version from the operator's machine.
+    pub(crate) fn copy_again(&self, name: &str) -> Result<()> {
+        let partial = self.directory.join("partial");
+        fs::copy(self.source.join(name), &partial)?;
+        Ok(fs::rename(partial, self.directory.join(name))?)
     }
 
     pub(super) fn pid(&self) -> Result<u32> {

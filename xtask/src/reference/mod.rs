@@ -4,7 +4,7 @@
 //! creation is off, and two teams share the cluster. Features that pass their own tests can still
 //! fail together, so the guides, the browser tour and the life-cycle test all use this cluster.
 
-mod bucket;
+pub(crate) mod bucket;
 pub(crate) mod cli;
 pub(crate) mod cluster;
 mod description;

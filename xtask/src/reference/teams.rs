@@ -18,6 +18,10 @@ impl Team {
         format!("{}_events", self.name)
     }
 
+    pub(crate) fn ordered_topic(self) -> String {
+        format!("{}_orders", self.name)
+    }
+
     pub(crate) fn concurrent_group(self) -> String {
         format!("{}_workers", self.name)
     }

@@ -1,0 +1,104 @@
+//! The reference cluster with its applications, and the checks that follow each procedure.
+
+use anyhow::{Context, Result, ensure};
+
+use super::application::{Application, Protocol};
+use super::history::History;
+use super::logs::{Disruption, Logs};
+use super::views;
+use crate::harness::{Harness, wait, workspace};
+use crate::reference::cluster::Reference;
+use crate::reference::teams::{SHOP, TRAVEL};
+
+/// Shorter waits. The checks of a transaction still span the default 15 minutes.
+const SETTINGS: [&str; 4] = [
+    "shutdownDrainTime=2000",
+    "transactionTimeOut=3000",
+    "transactionCheckInterval=3000",
+    "transactionCheckMax=300",
+];
+
+pub(super) struct Deployment<'a> {
+    pub(super) applications: [Application<'a>; 2],
+    pub(super) cluster: Reference<'a>,
+    /// Selects the hosts and teams that the procedures affect.
+    pub(super) rng: fastrand::Rng,
+    logs: Logs,
+    /// The applications' histories at the end of the last disruption.
+    recovered: Vec<History>,
+}
+
+impl<'a> Deployment<'a> {
+    pub(super) fn start(harness: &'a Harness, rng: fastrand::Rng) -> Result<Self> {
+        let build = workspace::build("ci/interop/build", &["lifecycle"])?;
+        let cluster = Reference::start(harness, &SETTINGS)?;
+        let applications = [
+            Application::start(&cluster, &build, SHOP, Protocol::Remoting)?,
+            Application::start(&cluster, &build, TRAVEL, Protocol::Grpc)?,
+        ];
+        let mut deployment =
+            Self { applications, cluster, rng, logs: Logs::default(), recovered: Vec::new() };
+        // The first node has started without its peers.
+        deployment.recover_from(Disruption::Outage)?;
+        Ok(deployment)
+    }
+
+    /// Waits until a disruption has ended. No later send may fail, and no later warning is permitted.
+    pub(super) fn recover_from(&mut self, disruption: Disruption) -> Result<()> {
+        self.await_healthy_views()?;
+        self.await_traffic()?;
+        self.recovered = self.histories()?;
+        self.logs.check(&self.cluster, disruption)
+    }
+
+    /// Checks that the cluster is healthy, and has worked since the last disruption.
+    pub(super) fn verify(&mut self) -> Result<()> {
+        self.await_traffic()?;
+        self.await_healthy_views()?;
+        self.logs.check(&self.cluster, Disruption::None)?;
+        for (history, recovered) in self.histories()?.iter().zip(&self.recovered) {
+            let failures = &history.failures[recovered.failures.len()..];
+            ensure!(failures.is_empty(), "sends failed on a healthy cluster: {failures:#?}");
+        }
+        Ok(())
+    }
+
+    /// Waits until new messages of every kind are acknowledged, and all messages up to those arrive.
+    pub(super) fn await_traffic(&self) -> Result<()> {
+        for check in [History::check_progress, History::check_delivery] {
+            for (application, earlier) in self.applications.iter().zip(self.histories()?) {
+                let what = format!("the messages of {}", application.team.name);
+                wait::until_ok(&what, || check(&application.history()?, &earlier))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until all views agree on a finding of this kind, and returns its fix.
+    pub(super) fn await_finding(&self, kind: &str) -> Result<String> {
+        wait::until_ok(&format!("the finding {kind}"), || {
+            let findings = views::agreed_findings(&self.cluster)?;
+            let finding = findings.iter().find(|finding| finding["kind"] == kind);
+            let fix = finding.and_then(|finding| finding["fix"].as_str());
+            fix.map(str::to_owned).with_context(|| format!("the findings are {findings:?}"))
+        })
+    }
+
+    pub(super) fn histories(&self) -> Result<Vec<History>> {
+        self.applications.iter().map(Application::history).collect()
+    }
+
+    fn await_healthy_views(&self) -> Result<()> {
+        self.cluster.await_healthy()?;
+        for application in &self.applications {
+            wait::until_ok("the views to show the application", || {
+                views::check_application(&self.cluster, application)
+            })?;
+        }
+        wait::until_ok("the views to agree", || {
+            let findings = views::agreed_findings(&self.cluster)?;
+            ensure!(findings.is_empty(), "the findings are {findings:?}");
+            Ok(())
+        })
+    }
+}
