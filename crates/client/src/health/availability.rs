@@ -11,6 +11,9 @@ use super::survey::{Replica, Survey};
 /// The time without election messages after which the link between two running members is blocked.
 const PEER_SILENCE_MAX_MS: u64 = 5_000;
 
+/// A replica group refuses a removal that would leave fewer voters.
+const VOTERS_MIN: usize = 3;
+
 impl Survey {
     /// Returns the problems of availability and placement, with the errors first.
     pub fn findings(&self) -> Vec<Finding> {
@@ -19,8 +22,7 @@ impl Survey {
             let replicas = self.replicas_of(&broker.name);
             let leader = replicas.iter().copied().find(|it| it.is_leader());
             findings.extend(missing(broker, leader));
-            findings
-                .extend(replicas.iter().filter_map(|it| out_of_sync(it, leader, replicas.len())));
+            findings.extend(replicas.iter().filter_map(|it| out_of_sync(it, leader, &replicas)));
             findings.extend(blocked_peers(&replicas));
             findings.extend(quorum_in_one_zone(&broker.name, &replicas));
         }
@@ -56,19 +58,18 @@ fn missing(broker: &KnownBroker, leader: Option<&Replica>) -> Option<Finding> {
     }
 }
 
-/// Reports the problem of one of a broker's `count` replicas, unless [`missing`] reports it.
-fn out_of_sync(replica: &Replica, leader: Option<&Replica>, count: usize) -> Option<Finding> {
+/// Reports the problem of one of a broker's `replicas`, unless [`missing`] reports it.
+fn out_of_sync(
+    replica: &Replica,
+    leader: Option<&Replica>,
+    replicas: &[&Replica],
+) -> Option<Finding> {
     let broker = &replica.broker;
     let finding =
         |detail: &str| Finding::new(Kind::ReplicaOutOfSync, broker, replica.label(), detail);
     if replica.id.is_none() {
-        let removal = match &replica.member {
-            Some(member) => format!("replica remove {broker} {member}"),
-            None => format!("broker forget {broker} --slaves"),
-        };
-        let fix = format!("start the replica, or run `hotfire {removal}` if it is retired");
         return Some(Finding {
-            fix,
+            fix: unregistered_fix(replica, replicas),
             ..finding("the replica is not registered, so it is down or draining")
         });
     }
@@ -93,7 +94,7 @@ fn out_of_sync(replica: &Replica, leader: Option<&Replica>, count: usize) -> Opt
         return Some(finding(cause));
     }
     if replica.is_leader() {
-        let lacks_slave = status.sync && replica.member.is_none() && count == 1;
+        let lacks_slave = status.sync && replica.member.is_none() && replicas.len() == 1;
         return lacks_slave.then(|| finding("the synchronous master has no slave"));
     }
     let leader = leader?.status.as_ref().filter(|it| it.leads && !it.is_in_sync(status.id))?;
@@ -101,6 +102,26 @@ fn out_of_sync(replica: &Replica, leader: Option<&Replica>, count: usize) -> Opt
         Some(it) => finding(&format!("the replica lags by {} bytes", it.behind_bytes)),
         None => finding("the replica is not connected to its leader"),
     })
+}
+
+/// Returns the fix for a replica that is down, with commands that its group accepts.
+fn unregistered_fix(replica: &Replica, replicas: &[&Replica]) -> String {
+    let broker = &replica.broker;
+    let is_voter = |replica: &Replica| matches!(replica.standing, None | Some(Standing::Member));
+    let voters = replicas.iter().filter(|other| is_voter(other)).count();
+    let removal = match &replica.member {
+        Some(member) if is_voter(replica) && voters <= VOTERS_MIN => {
+            let (host, port) = replica.address.rsplit_once(':').unwrap_or(("OLD_HOST", "PORT"));
+            let host = host.trim_matches(['[', ']']);
+            return format!(
+                "start the replica, or replace it with `hotfire cluster replace-host DIR {host} \
+                 NEW_HOST` (manual setup: `hotfire replica add {broker} {member}-NEW_HOST:{port}`)"
+            );
+        }
+        Some(member) => format!("replica remove {broker} {member}"),
+        None => format!("broker forget {broker} --slaves"),
+    };
+    format!("start the replica, or run `hotfire {removal}` if it is retired")
 }
 
 /// Reports the members that receive nothing from another running member. Such a group works until its
