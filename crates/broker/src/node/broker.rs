@@ -247,6 +247,11 @@ impl Broker {
         self.grpc.as_ref().map(grpc::Server::local_addr)
     }
 
+    /// Returns the entries of `namesrvAddr`, including a change that was made at runtime.
+    pub fn name_servers(&self) -> Vec<String> {
+        self.role.cx.config().namesrv.clone()
+    }
+
     /// Returns the message store, for tools that inspect it.
     pub fn store(&self) -> &Store {
         &self.role.cx.store

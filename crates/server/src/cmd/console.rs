@@ -9,6 +9,7 @@ use hotfire_client::{ClientConfig, Credentials};
 use hotfire_console::{Console, ConsoleConfig};
 use runtime::Runtime;
 use runtime_tokio::TokioRuntime;
+use tokio::sync::watch;
 
 use super::common::args::NameServers;
 use super::common::tool::{credentials, name_servers};
@@ -91,19 +92,57 @@ pub(crate) async fn start_standalone(
     }
 }
 
-/// Starts the console of `hotfire node` like [`start_standalone`], but without an account of its own.
-pub(crate) async fn start_on_node(
-    runtime: &Runtime,
-    listen: &str,
+/// The console of `hotfire node`, which has no account of its own.
+pub(crate) struct NodeConsole {
+    runtime: Runtime,
+    listen: String,
     host: String,
     namesrv: Vec<String>,
-) -> (Option<Console>, String) {
-    if listen == OFF {
-        return (None, "none".to_owned());
+    running: Option<Console>,
+}
+
+impl NodeConsole {
+    pub(crate) fn new(runtime: &Runtime, listen: String, host: String) -> Self {
+        Self { runtime: runtime.clone(), listen, host, namesrv: Vec::new(), running: None }
     }
-    match Console::start(runtime, config(listen.to_owned(), vec![host], namesrv, None)).await {
-        Ok(console) => (Some(console), format!("https://{listen}/")),
-        Err(error) => (None, format!("none: {error}; pass another address with --console")),
+
+    /// Starts the console. Returns its URL, or the reason why it does not run.
+    pub(crate) async fn start(&mut self, namesrv: Vec<String>) -> String {
+        if self.listen == OFF {
+            return "none".to_owned();
+        }
+        match self.restart(namesrv).await {
+            Ok(()) => format!("https://{}/", self.listen),
+            Err(error) => format!("none: {error}; pass another address with --console"),
+        }
+    }
+
+    /// Restarts the console whenever the broker's name servers change, until the broker stops.
+    pub(crate) async fn follow(&mut self, mut published: watch::Receiver<Vec<String>>) {
+        while self.running.is_some() && published.changed().await.is_ok() {
+            let namesrv = published.borrow_and_update().clone();
+            if namesrv == self.namesrv {
+                continue;
+            }
+            tracing::info!("the name servers have changed; restarting the console");
+            if let Err(error) = self.restart(namesrv).await {
+                tracing::warn!(%error, "failed to restart the console; restart the node");
+            }
+        }
+    }
+
+    pub(crate) async fn shutdown(&mut self) {
+        if let Some(console) = self.running.take() {
+            console.shutdown().await;
+        }
+    }
+
+    async fn restart(&mut self, namesrv: Vec<String>) -> std::io::Result<()> {
+        self.shutdown().await;
+        self.namesrv.clone_from(&namesrv);
+        let config = config(self.listen.clone(), vec![self.host.clone()], namesrv, None);
+        self.running = Some(Console::start(&self.runtime, config).await?);
+        Ok(())
     }
 }
 

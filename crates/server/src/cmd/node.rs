@@ -97,8 +97,9 @@ pub(crate) async fn run(args: NodeArgs, control: &Control) -> Result<(), Failure
     .await?;
     let PreparedBroker { runtime, config, data } = prepared;
     let host = settings.text("brokerIP1");
-    let (console, console_url) =
-        console::start_on_node(&runtime, &console_listen, host, config.namesrv.clone()).await;
+    let mut console = console::NodeConsole::new(&runtime, console_listen, host);
+    let console_url = console.start(config.namesrv.clone()).await;
+    let (publisher, name_servers) = tokio::sync::watch::channel(config.namesrv.clone());
     let result = match RunningBroker::start(runtime, config, control).await {
         Ok(Some(running)) => {
             announce_server(&[
@@ -110,13 +111,12 @@ pub(crate) async fn run(args: NodeArgs, control: &Control) -> Result<(), Failure
                 format!("console      {console_url}"),
                 "Next, start the other nodes, and run `hotfire cluster check`.".to_owned(),
             ]);
-            running.run(control).await
+            let serving = running.run_publishing(control, Some(publisher));
+            tokio::join!(serving, console.follow(name_servers)).0
         }
         aborted => aborted.map(drop),
     };
-    if let Some(console) = console {
-        console.shutdown().await;
-    }
+    console.shutdown().await;
     namesrv.shutdown().await;
     result
 }

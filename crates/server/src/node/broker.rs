@@ -6,6 +6,7 @@ use broker::{Broker, BrokerConfig, RunError, StartAttempt, StartError, Superviso
 use runtime::Runtime;
 use runtime::sync::{Either, race};
 use runtime_tokio::raise_open_files;
+use tokio::sync::watch;
 
 use super::control::Control;
 use super::open_files;
@@ -15,6 +16,9 @@ use crate::term::recovery_bar::RecoveryBar;
 /// How long startup may continue after a stop request, so that it can end in a graceful shutdown.
 /// A recovery that takes longer is abandoned and runs again at the next startup.
 const INTERRUPTED_START_MAX: Duration = Duration::from_secs(3);
+
+/// How often a running broker's `namesrvAddr` is published.
+const NAMESRV_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A started broker, with the runtime and configuration needed to restart it.
 pub(crate) struct RunningBroker {
@@ -30,7 +34,7 @@ impl RunningBroker {
         config: BrokerConfig,
         control: &Control,
     ) -> Result<Option<Self>, Failure> {
-        let supervisor = ServerSupervisor { runtime: &runtime, control };
+        let supervisor = ServerSupervisor { runtime: &runtime, control, namesrv: None };
         let started = supervisor.start(StartAttempt::first(&runtime, config.clone())).await;
         let broker = started.map_err(|error| to_failure(error.into()))?;
         Ok(broker.map(|broker| Self { runtime, config, broker }))
@@ -44,8 +48,17 @@ impl RunningBroker {
     /// Runs the broker until it fails or a stop is requested, then shuts it down. The broker is
     /// restarted whenever its replication role changes.
     pub(crate) async fn run(self, control: &Control) -> Result<(), Failure> {
+        self.run_publishing(control, None).await
+    }
+
+    /// Runs the broker like [`Self::run`], and publishes its current name servers until it stops.
+    pub(crate) async fn run_publishing(
+        self,
+        control: &Control,
+        namesrv: Option<watch::Sender<Vec<String>>>,
+    ) -> Result<(), Failure> {
         let Self { runtime, config, broker } = self;
-        let supervisor = ServerSupervisor { runtime: &runtime, control };
+        let supervisor = ServerSupervisor { runtime: &runtime, control, namesrv };
         broker.supervise(&runtime, &config, &supervisor).await.map_err(to_failure)
     }
 
@@ -59,6 +72,8 @@ impl RunningBroker {
 pub(super) struct ServerSupervisor<'a> {
     pub(super) runtime: &'a Runtime,
     pub(super) control: &'a Control,
+    /// Receives the broker's current name servers.
+    pub(super) namesrv: Option<watch::Sender<Vec<String>>>,
 }
 
 impl Supervisor for ServerSupervisor<'_> {
@@ -91,6 +106,14 @@ impl Supervisor for ServerSupervisor<'_> {
             tracing::warn!("recovery was interrupted; it will run again at the next startup");
         }
         started.transpose()
+    }
+
+    async fn serving(&self, broker: &Broker) {
+        let Some(namesrv) = &self.namesrv else { return };
+        loop {
+            namesrv.send_replace(broker.name_servers());
+            self.runtime.clock.sleep(NAMESRV_INTERVAL).await;
+        }
     }
 
     async fn failed(&self, reason: &str) {

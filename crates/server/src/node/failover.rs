@@ -61,7 +61,7 @@ impl Failover {
         loop {
             let RunningBroker { runtime, config, broker } = replica;
             let supervisor = ReplicaSupervisor {
-                server: ServerSupervisor { runtime: &runtime, control },
+                server: ServerSupervisor { runtime: &runtime, control, namesrv: None },
                 failover: self,
                 injected: Stop::new(),
             };
