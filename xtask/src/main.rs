@@ -35,6 +35,7 @@ The reference cluster (three secured nodes, a gateway, a bucket and two teams):
   reference [--set KEY=VALUE]... -- COMMAND...
                         Run a command as the operator of an idle cluster. HOTFIRE_REFERENCE names a
                         JSON file with the addresses and accounts
+  guide FILE            Run the `sh` code blocks of a Markdown page, starting as the operator
   lifecycle [PROCEDURE...]
                         Perform the manual's procedures under Java applications [all, shuffled]
                           SEED     selects the order, the hosts and the teams [random]
@@ -100,6 +101,7 @@ fn main() -> ExitCode {
 fn run(arguments: &[&str]) -> Result<()> {
     match *arguments {
         ["reference", ref arguments @ ..] => reference::run(arguments),
+        ["guide", page] => tutorial::run_guide(Path::new(page)),
         ["lifecycle", ref procedures @ ..] => lifecycle::run(procedures),
         ["kill9"] => kill9::run(10),
         ["kill9", rounds] => kill9::run(positive(rounds)?),

@@ -1,4 +1,4 @@
-//! `cargo xtask tutorial`: runs the commands of Markdown pages, to prove that they work.
+//! `cargo xtask tutorial` and `guide`: run the commands of Markdown pages, to prove that they work.
 //!
 //! The fenced blocks of a page whose info string is exactly `sh` form one Bash script. The script
 //! runs in an empty directory, which is also its `HOME`, with `hotfire` on its `PATH`. Servers that
@@ -11,7 +11,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::harness::process::Process;
 use crate::harness::{Harness, hotfire, ports, wait};
+use crate::reference;
+use crate::reference::cluster::Reference;
+use crate::reference::teams::Account;
 
 /// The ports of `hotfire standalone` with its default settings and up to three brokers: the name
 /// server, the console, the metrics endpoints, and each broker's VIP, client and replication port.
@@ -42,17 +46,42 @@ fn run_page(page: &Path, binary: &Path) -> Result<()> {
         let home = harness.scratch().join("home");
         fs::create_dir(&home)?;
         let path = hotfire::install(binary, harness.scratch())?;
-        let mut bash = Command::new("bash");
-        // Line 1 of a page is never inside a block, so the trap can take that line.
-        bash.args(["-euo", "pipefail", "-c", &format!("{ERROR_TRAP}{script}")]).arg(page);
+        let mut bash = bash_command(&script, page);
         bash.current_dir(&home).env("HOME", &home).env("PATH", path).env_remove("NAMESRV_ADDR");
         // A page must neither use nor change the contexts of the developer.
         bash.env_remove("XDG_CONFIG_HOME").env_remove("HOTFIRE_CONTEXT");
-        harness.spawn_unlogged("the script", bash.stdin(Stdio::null()))?.await_success(PAGE_TIMEOUT)
+        harness.spawn_unlogged("the script", &mut bash)?.await_success(PAGE_TIMEOUT)
     })?;
     wait::until("the page's servers to release the default ports", wait::TIMEOUT, || {
         Ok(taken_ports().is_empty())
     })
+}
+
+/// Runs a guide on the reference cluster, with traffic. The guide starts as the operator, in a
+/// directory that contains only `ca.pem`, and its host `mq1.example` is the first node.
+pub(crate) fn run_guide(page: &Path) -> Result<()> {
+    let script = extract_script(&fs::read_to_string(page)?)?;
+    Harness::run(|harness| {
+        let cluster = Reference::start(harness, &[])?;
+        let mut traffic = reference::start_traffic(&cluster)?;
+        let home = harness.scratch().join("home");
+        fs::create_dir(&home)?;
+        fs::copy(cluster.cli.ca_file(), home.join("ca.pem"))?;
+        let mut bash = bash_command(&script.replace("mq1.example", &cluster.nodes[0].ip), page);
+        cluster.cli.set_environment(bash.current_dir(&home).env("HOME", &home), Account::Operator);
+        harness.spawn_unlogged("the script", &mut bash)?.await_success(PAGE_TIMEOUT)?;
+        traffic.iter_mut().try_for_each(Process::ensure_running)
+    })?;
+    println!("guide: {} passed", page.display());
+    Ok(())
+}
+
+fn bash_command(script: &str, page: &Path) -> Command {
+    let mut bash = Command::new("bash");
+    // Line 1 of a page is never inside a block, so the trap can take that line.
+    bash.args(["-euo", "pipefail", "-c", &format!("{ERROR_TRAP}{script}")]).arg(page);
+    bash.stdin(Stdio::null());
+    bash
 }
 
 fn taken_ports() -> Vec<u16> {
