@@ -104,7 +104,10 @@ pub(crate) fn configure(file: &Path, setting: &str) -> Result<()> {
         setting.split_once('=').with_context(|| format!("{setting:?} is not KEY=VALUE"))?;
     let text = fs::read_to_string(file)?;
     let others = text.lines().filter(|line| line.split('=').next() != Some(key));
-    Ok(fs::write(file, Vec::from_iter(others.chain([setting, ""])).join("\n"))?)
+    // A running node reloads its TLS settings, so it must not see a partial file.
+    let partial = file.with_extension("partial");
+    write_private(&partial, &Vec::from_iter(others.chain([setting, ""])).join("\n"))?;
+    Ok(fs::rename(partial, file)?)
 }
 
 /// Writes a file that only its owner can read.

@@ -11,7 +11,7 @@ import java.util.List;
  */
 public abstract class Application {
     static final int KEYS = 3;
-    static final long SEND_INTERVAL_MS = 1_000;
+    static final long SEND_INTERVAL_MS = 2_000;
     static final long DELAY_MS = 1_500;
     /** Long enough for a busy machine. */
     static final Duration TIMEOUT = Duration.ofSeconds(20);
