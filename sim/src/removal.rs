@@ -25,6 +25,8 @@ pub struct Removal {
     pub used: u64,
     /// The disk's capacity in bytes.
     pub capacity: u64,
+    /// True if the file was moved to another directory instead of being deleted.
+    pub is_moved: bool,
 }
 
 /// The removals that have not been collected yet. Clones share the list.

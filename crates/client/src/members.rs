@@ -98,6 +98,20 @@ impl Client {
         self.0.transport.request(address, command).await.map(drop)
     }
 
+    /// Lets the leader at `address` release the oldest segments that are missing from its disk, so
+    /// that all replicas and the backup give up their messages. Returns false if none is missing.
+    ///
+    /// # Errors
+    /// Returns an error if the broker is not the leader or does not respond.
+    pub async fn release_missing_segments(&self, address: &str) -> Result<bool, ClientError> {
+        let code = RequestCode::DELETE_EXPIRED_COMMITLOG;
+        let mut command = RemotingCommand::request_without_header(code);
+        command.ext_fields.insert(ACCEPT_LOSS_FIELD, "true");
+        let response = self.0.transport.request(address, command).await?;
+        // Older versions omit the field, and have released such segments at startup.
+        Ok(response.ext_fields.get(ACCEPT_LOSS_FIELD) == Some("true"))
+    }
+
     /// Requests a membership change in a replica group. `broker` is the address of any replica in
     /// the group.
     ///

@@ -58,10 +58,15 @@ impl Ha {
             return Some(cause);
         }
         if let Some(Range { start, end }) = self.trimmed_range() {
+            let remedy = if self.0.config.leads {
+                "see `hotfire cluster check` for the ways to recover it"
+            } else {
+                "wait until that range expires, or free disk space and restart the replica with an \
+                 empty store, but only while the others have a leader"
+            };
             return Some(format!(
-                "this replica has deleted the log from offset {start} to {end}, which the leader \
-                 has not released; wait until that range expires, or free disk space and restart \
-                 the replica with an empty store, but only while the others have a leader"
+                "this replica lacks the log from offset {start} to {end}, which the leader has not \
+                 released; {remedy}"
             ));
         }
         if self.detached_at().is_some() && !self.0.config.leads {

@@ -167,6 +167,16 @@ impl ExpiredTable {
         Ok((file.at(log_start).offsets, is_rebuilt))
     }
 
+    /// Replaces the file of a store that is not open yet.
+    pub(crate) async fn replace(
+        disk: &Disk,
+        path: &str,
+        offsets: &ExpiredOffsets,
+        is_rebuilt: bool,
+    ) -> io::Result<()> {
+        checked_file::write(disk, path, &File { rebuilt: is_rebuilt, ..File::of(offsets)? }).await
+    }
+
     /// Continues the empty queues at the result of [`ExpiredTable::read`]. Recovery must have scanned
     /// the log.
     pub(crate) fn open(

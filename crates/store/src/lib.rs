@@ -46,6 +46,7 @@ mod hours;
 mod index;
 pub mod inspect;
 mod layout;
+mod log_start;
 mod log_volume;
 mod quarantine;
 mod queue_boundary;

@@ -25,6 +25,10 @@ pub enum SetAsideReason {
     Resynchronisation,
     /// Recovery ended the log at an invalid record that an incomplete write does not explain.
     CorruptTail,
+    /// The leader released segments that had not expired, and this replica has space for them.
+    EarlyRelease,
+    /// A gap separates the segments from the log, which had already started after them.
+    BeforeLogStart,
 }
 
 impl std::fmt::Display for SetAsideReason {
@@ -33,6 +37,8 @@ impl std::fmt::Display for SetAsideReason {
             Self::CommittedTail => "the leader lacks messages that may have been acknowledged",
             Self::Resynchronisation => "the replica had to replicate the whole log again, and could not verify that these messages had expired",
             Self::CorruptTail => "recovery ended the log at a corrupt record",
+            Self::EarlyRelease => "the leader released these messages before they expired, as it does on a full disk",
+            Self::BeforeLogStart => "these segments reappeared before the start of the log, and do not connect to it",
         })
     }
 }

@@ -212,8 +212,9 @@ impl DiskBackend for SimDisk {
     fn rename<'a>(&'a self, from: &'a str, to: &'a str) -> Boxed<'a, io::Result<()>> {
         Box::pin(async move {
             let (from, to) = (clean(from)?, clean(to)?);
+            let usage = (parent(&from) != parent(&to)).then(|| self.disk.usage());
             self.operate("rename", &to, |state| {
-                state.file(&from)?;
+                let file = state.file(&from)?;
                 if state.tree.is_directory(&to) {
                     return Err(error::is_a_directory(&to));
                 }
@@ -222,6 +223,9 @@ impl DiskBackend for SimDisk {
                 }
                 if from != to {
                     state.tree.rename(&from, &to);
+                }
+                if let Some(usage) = usage {
+                    self.disk.note_removal(state, &from, &file, usage, true);
                 }
                 Ok(())
             })
@@ -240,7 +244,7 @@ impl DiskBackend for SimDisk {
                     return Err(self.disk.shared().injected(IncidentKind::Remove, &path));
                 }
                 state.tree.unlink(&path);
-                self.disk.note_removal(state, &path, &file, usage);
+                self.disk.note_removal(state, &path, &file, usage, false);
                 Ok(())
             })
             .await

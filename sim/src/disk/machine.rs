@@ -241,6 +241,7 @@ impl NodeDisk {
         path: &str,
         file: &Inode,
         (used, capacity): (u64, u64),
+        is_moved: bool,
     ) {
         let left = state.tree.below(parent(path)).filter_map(|(name, target)| match target {
             Target::File(file) => Some((name.to_owned(), !file.content().cache().is_zero())),
@@ -255,6 +256,7 @@ impl NodeDisk {
             left: left.collect(),
             used,
             capacity,
+            is_moved,
         });
     }
 

@@ -1,9 +1,9 @@
 //! Manual cleanup of old data: DELETE_EXPIRED_COMMITLOG (329), CLEAN_EXPIRED_CONSUMEQUEUE (306) and
-//! CLEAN_UNUSED_TOPIC (316). These requests and their responses have no header or body.
+//! CLEAN_UNUSED_TOPIC (316). These requests and their responses have no body.
 
 use message::topic;
 use protocol::RemotingCommand;
-use remoting::Reply;
+use protocol::replication::ACCEPT_LOSS_FIELD;
 use state::{Change, QueueEnds};
 use store::Store;
 
@@ -12,9 +12,18 @@ use crate::handlers::context::{Context, Leader};
 
 /// Triggers the deletion of expired segments regardless of the time of day. As in RocketMQ, the
 /// response is sent before anything is deleted.
-pub(crate) fn delete_expired(store: &Store, request: &RemotingCommand) -> Reply {
-    store.delete_expired();
-    success(request).into()
+///
+/// With [`ACCEPT_LOSS_FIELD`], the leader instead releases the segments that it lacks.
+pub(crate) fn delete_expired(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let mut response = success(request);
+    if request.ext_fields.get(ACCEPT_LOSS_FIELD) == Some("true") {
+        cx.leader()?;
+        response.ext_fields.insert(ACCEPT_LOSS_FIELD, cx.store.is_trimmed().to_string());
+        cx.store.accept_missing_segments();
+    } else {
+        cx.store.delete_expired();
+    }
+    Ok(response.into())
 }
 
 /// Removes the queue entries that point below the start of the log.

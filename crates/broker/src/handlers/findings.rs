@@ -3,7 +3,7 @@
 use crate::base::finding::Finding;
 use crate::handlers::context::Context;
 use crate::services::consume::lost_tail_lifetime;
-use crate::services::{health, holds};
+use crate::services::{health, holds, retention};
 
 const DAY_MS: u64 = 86_400_000;
 /// How long before its expiry a certificate is reported.
@@ -13,6 +13,7 @@ pub(crate) async fn collect(cx: &Context) -> Vec<Finding> {
     let mut findings = Vec::new();
     findings.extend(cx.store.set_aside().into_iter().map(set_aside));
     findings.extend(crate::services::backup::findings::collect(cx));
+    findings.extend(retention::missing_segments(cx));
     findings.extend(holds::findings::collect(cx));
     findings.extend(lost_tail_lifetime::finding(cx));
     findings.extend(health::findings::collect(&cx.shared.health, cx));

@@ -78,6 +78,9 @@ pub(crate) async fn promote(cx: &Context, request: &RemotingCommand) -> HandlerR
         };
         return Err(Refusal::system(format!("this replica cannot lead: {defect}{remedy}")));
     }
+    if accepts_loss {
+        cx.store.accept_missing_segments();
+    }
     let promoted = ha.promote().await;
     promoted.map_err(Refusal::system)?;
     Ok(success(request).into())
@@ -133,8 +136,8 @@ fn lost_history(cx: &Context, ha: &Ha) -> Option<String> {
 
 /// Adds or removes a replica of an elected group, or accepts the loss of replicas. The response is
 /// sent before the change is committed; GET_BROKER_HA_STATUS reports the resulting membership.
-pub(crate) async fn change_members(ha: Option<&Ha>, request: &RemotingCommand) -> HandlerResult {
-    let election = ha.and_then(|ha| ha.election());
+pub(crate) async fn change_members(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    let election = cx.ha.as_ref().and_then(|ha| ha.election());
     let election = election.ok_or_else(|| {
         Refusal::system("this broker is not in an elected replica group; see enableDLegerCommitLog")
     })?;
@@ -143,6 +146,7 @@ pub(crate) async fn change_members(ha: Option<&Ha>, request: &RemotingCommand) -
     let change = match (header.change.as_str(), header.address) {
         ("acceptLoss", _) => {
             election.accept_loss().await.map_err(Refusal::system)?;
+            cx.store.accept_missing_segments();
             return Ok(success(request).into());
         }
         (change @ ("add" | "learn"), Some(address)) if id > 0 && address.contains(':') => {

@@ -213,7 +213,7 @@ request_table! {
     PURGE_TOPIC => Leader, Audited, Other, topics::purge(cx, cx.leader()?, request).await;
     DELETE_SUBSCRIPTIONGROUP => Leader, Audited, Other,
         groups::delete(cx, cx.leader()?, request).await;
-    DELETE_EXPIRED_COMMITLOG => Any, Audited, Other, Ok(clean::delete_expired(&cx.store, request));
+    DELETE_EXPIRED_COMMITLOG => Any, Audited, Other, clean::delete_expired(cx, request);
     CLEAN_EXPIRED_CONSUMEQUEUE => Any, Audited, Other,
         clean::clean_queues(&cx.store, request).await;
     CLEAN_UNUSED_TOPIC => Leader, Audited, Other,
@@ -240,7 +240,7 @@ request_table! {
     GET_BROKER_HA_STATUS => Any, Unaudited, Other, ha_admin::status(cx, request);
     PROMOTE_BROKER => Any, Audited, Other, ha_admin::promote(cx, request).await;
     END_LOST_TAIL => Leader, Audited, Other, ha_admin::end_lost_tail(cx, request).await;
-    CHANGE_MEMBERS => Any, Audited, Other, ha_admin::change_members(cx.ha.as_ref(), request).await;
+    CHANGE_MEMBERS => Any, Audited, Other, ha_admin::change_members(cx, request).await;
 
     // Adding and retiring brokers
     PREPARE_QUEUES => Leader, Audited, Other, scaling::prepare_queues(cx.leader()?, request).await;

@@ -10,7 +10,7 @@ use state::{Change, HoldEnd};
 
 use crate::base::Refusal;
 use crate::base::config::settings;
-use crate::log::retention::rules::RECORD_VERSION;
+use crate::log::retention::rules::{RECORD_VERSION, UNEVALUATED};
 use crate::log::{Replica, StateLog};
 use crate::services::holds::change::{Consent, Proposal, undo_value};
 use crate::services::holds::plan::lock_with_plan;
@@ -100,6 +100,7 @@ pub(crate) async fn add_preview(
     let fields = &mut response.ext_fields;
     fields.insert(MESSAGES, count.map_or("unknown".to_owned(), |count| count.to_string()));
     if let Some(hold) = replica.state().retention.holds.get(proposal.key())
+        && hold.end != UNEVALUATED
         && let HoldEnd::Time(end_ms) = hold.end
     {
         fields.insert(APPLIES_AT, end_ms.to_string());

@@ -78,7 +78,8 @@ pub(crate) fn first_offset(replica: &Replica, queue: &QueueHandle) -> Result<u64
     replica.history().check_manifest(queue)?;
     let first = replica.history().first_offset(queue);
     if first > 0 && replica.store.is_trimmed() {
-        let remark = "this replica has deleted messages that other replicas still have; try again";
+        let remark =
+            "this replica lacks unreleased segments; try again, or see `hotfire cluster check`";
         return Err(Refusal::new(ResponseCode::SYSTEM_BUSY, remark));
     }
     Ok(first)
@@ -90,7 +91,7 @@ pub(crate) fn explain_failed_read(store: &Store, mut refusal: Refusal) -> Refusa
         refusal.remark +=
             ": a corrupt range awaits a repair; start or remove the unreachable voters";
     } else if store.is_trimmed() {
-        refusal.remark += ": this replica has deleted segments that other replicas still have";
+        refusal.remark += ": this replica lacks unreleased segments; see `hotfire cluster check`";
     }
     refusal
 }

@@ -1,5 +1,8 @@
 //! The broker's part in retention: the leader decides the log start, and a leader whose disk is
 //! nearly full prefers a handover to deleting messages on all replicas.
+//!
+//! *Invariant:* only retention, a full disk or a confirmed command advances a recorded log start. A
+//! leader that lacks segments for any other reason reports them, and the other replicas keep them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +14,7 @@ use state::Change;
 use store::RetentionLeader;
 
 use crate::base::Refusal;
+use crate::base::finding::Finding;
 use crate::log::history::is_tiered_topic;
 use crate::log::{Replica, StateLog, deref_to_replica};
 use crate::services::tier::{Packer, keep_collecting};
@@ -108,7 +112,13 @@ impl RetentionLeader for Retention {
     }
 
     fn unreleased_start(&self) -> Option<u64> {
-        let start = self.store.min_offset().0;
+        let first = self.store.min_offset().0;
+        let start = match self.state().log_start {
+            // RocketMQ, older versions and single brokers delete segments without a record.
+            None => first,
+            // The store's start is ahead of the state after a lost record, or after running alone.
+            Some(_) => first.min(self.store.accepted_loss().max(self.store.log_start()?)),
+        };
         let is_unreleased = self.is_replicated()
             && self.state().log_start < Some(start)
             && self.store.appended().reached() >= self.config().store.segment_size;
@@ -126,10 +136,13 @@ impl RetentionLeader for Retention {
             return (end, end);
         }
         let Some(election) = self.ha.as_ref().and_then(Ha::election) else { return (0, 0) };
-        let mut starts: Vec<u64> = reachable_voters(self).filter_map(|it| it.log_start).collect();
+        let by_any = reachable_voters(self).filter_map(|voter| voter.log_start).max();
+        // A voter with spare space can replicate the segments again.
+        let full_voters = reachable_voters(self).filter(|voter| !voter.has_spare_space);
+        let mut starts: Vec<u64> = full_voters.filter_map(|voter| voter.log_start).collect();
         starts.sort_unstable();
-        let deleted_by = |count: usize| starts.iter().nth_back(count - 1).copied().unwrap_or(0);
-        (deleted_by(election.majority()), deleted_by(1))
+        let by_quorum = starts.into_iter().nth_back(election.majority() - 1);
+        (by_quorum.unwrap_or(0), by_any.unwrap_or(0))
     }
 
     fn is_handing_over(&self) -> bool {
@@ -153,6 +166,22 @@ impl RetentionLeader for Retention {
         };
         groups.filter_map(with_offset).collect()
     }
+}
+
+/// Describes the unreleased segments that a leader lacks.
+pub(crate) fn missing_segments(replica: &Replica) -> Option<Finding> {
+    let end = replica.store.min_offset().0;
+    let start = replica.store.log_start().filter(|start| *start < end && replica.is_leader())?;
+    let detail = format!(
+        "the leader lacks the segments from offset {start} to {end}, so their consumers wait"
+    );
+    let backup = if replica.tier.is_some() { " or a `hotfire store restore`" } else { "" };
+    let fix = format!(
+        "let a whole replica lead, or stop this broker and copy the files into commitlog/ from a \
+         replica{backup}; to give the messages up, run `hotfire replica release-missing {}`",
+        replica.name
+    );
+    Some(Finding { kind: "replica-out-of-sync", name: String::new(), detail, fix })
 }
 
 /// Returns true if this replica lacks disk space and a whole voter does not. The threshold is lower

@@ -1,15 +1,49 @@
 //! The leader decides the log start, so one full disk costs no messages.
 
-use sim::fault::full_disk;
+use broker::BrokerConfig;
+use protocol::replication::ACCEPT_LOSS_FIELD;
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use sim::fault::{full_disk, lost_files};
 use store::FlushMode;
 
 use crate::aged::short_lived;
 use crate::failover::{Cluster, run};
-use crate::scene::{self, SECOND};
+use crate::scene::{self, SECOND, pull_header};
+
+const FIRST_SEGMENT: &str = "store/commitlog/00000000000000000000";
+
+impl Cluster {
+    /// Restarts a broker without its first segment.
+    pub(crate) fn lose_first_segment(&self, at: usize, config: BrokerConfig) {
+        self.control.kill(&self.node(at));
+        lost_files::remove(&self.control, &self.node(at), |path| path == FIRST_SEGMENT);
+        self.control.restart(&self.node(at));
+        self.start(at, config);
+    }
+
+    /// Returns true if a broker's findings contain `text`.
+    pub(crate) async fn has_finding(&self, at: usize, text: &str) -> bool {
+        let request = RemotingCommand::request_without_header(RequestCode::GET_BROKER_RUNTIME_INFO);
+        let response = self.request(at, request).await.expect("a response");
+        String::from_utf8_lossy(&response.body).contains(text)
+    }
+
+    pub(crate) async fn release_missing(&self) {
+        let code = RequestCode::DELETE_EXPIRED_COMMITLOG;
+        let mut request = RemotingCommand::request_without_header(code);
+        request.ext_fields.insert(ACCEPT_LOSS_FIELD, "true");
+        assert_eq!(self.code(0, request).await, Some(ResponseCode::SUCCESS));
+        self.control.sleep(60 * SECOND).await;
+    }
+}
 
 /// Starts a group and fills two segments. The first segment has the only message of queue 0.
 async fn start_with_backlog(cluster: &Cluster) {
     (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+    send_backlog(cluster).await;
+}
+
+async fn send_backlog(cluster: &Cluster) {
     cluster.lead(0).await;
     cluster.send(0, "oldest").await;
     for _ in 0..8 {
@@ -25,7 +59,26 @@ fn fill_disk(cluster: &Cluster, at: usize, percent: u64) {
 }
 
 fn have_first_segment(cluster: &Cluster) -> [bool; 3] {
-    [0, 1, 2].map(|at| cluster.files(at).contains_key("store/commitlog/00000000000000000000"))
+    [0, 1, 2].map(|at| cluster.files(at).contains_key(FIRST_SEGMENT))
+}
+
+fn count_set_aside(cluster: &Cluster) -> [usize; 3] {
+    let is_segment = |path: &&String| path.contains("/set-aside/") && path.contains("/commitlog/");
+    [0, 1, 2].map(|at| cluster.files(at).keys().filter(is_segment).count())
+}
+
+async fn pull_oldest(cluster: &Cluster, at: usize) -> ResponseCode {
+    let pull = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(0));
+    cluster.code(at, pull).await.expect("a response")
+}
+
+/// Starts a pair whose master then loses its first segment.
+async fn start_incomplete_master(cluster: &Cluster) {
+    (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+    send_backlog(cluster).await;
+    cluster.control.sleep(30 * SECOND).await;
+    cluster.lose_first_segment(0, cluster.replica(0));
+    cluster.control.sleep(60 * SECOND).await;
 }
 
 #[test]
@@ -46,6 +99,7 @@ fn followers_delete_what_the_leader_releases() {
         cluster.lead(0).await;
         cluster.age().await;
         assert_eq!(have_first_segment(&cluster), [false; 3]);
+        assert_eq!(count_set_aside(&cluster), [0; 3]);
         cluster.lead(1).await;
     });
 }
@@ -103,5 +157,120 @@ fn single_broker_counts_the_unconsumed_messages_that_it_deletes() {
         scene.control.sleep(100 * SECOND).await;
         assert_eq!(scene.pull(0).await.header.min_offset, 6);
         assert_eq!(broker.store().unconsumed_deleted(), 4);
+    });
+}
+
+#[test]
+fn master_reports_missing_segments_and_serves_them_when_they_return() {
+    run(6, async |cluster| {
+        start_incomplete_master(&cluster).await;
+        assert_eq!(have_first_segment(&cluster), [false, true, false]);
+        assert!(cluster.has_finding(0, "release-missing").await);
+        assert_ne!(pull_oldest(&cluster, 0).await, ResponseCode::PULL_OFFSET_MOVED);
+        cluster.send(0, "newest").await;
+        cluster.control.kill(&cluster.node(0));
+        let segment = &cluster.files(1)[FIRST_SEGMENT];
+        cluster.control.lay_file(&cluster.node(0), FIRST_SEGMENT, segment).expect("a path");
+        for _ in 0..2 {
+            cluster.restart(0);
+            cluster.control.sleep(30 * SECOND).await;
+            assert_eq!(cluster.read(0, 0).await, ["oldest", "newest"]);
+            assert!(!cluster.has_finding(0, "release-missing").await);
+            cluster.control.kill(&cluster.node(0));
+        }
+    });
+}
+
+#[test]
+fn confirmed_command_releases_missing_segments() {
+    run(7, async |cluster| {
+        start_incomplete_master(&cluster).await;
+        cluster.release_missing().await;
+        assert!(!cluster.has_finding(0, "release-missing").await);
+        assert_eq!(pull_oldest(&cluster, 0).await, ResponseCode::PULL_OFFSET_MOVED);
+        assert_eq!(have_first_segment(&cluster), [false; 3]);
+    });
+}
+
+#[test]
+fn segments_that_are_missing_on_a_quorum_stay_on_the_last_member() {
+    run(8, async |cluster| {
+        start_with_backlog(&cluster).await;
+        for at in 0..2 {
+            cluster.control.sleep(30 * SECOND).await;
+            cluster.lose_first_segment(at, cluster.member(at));
+        }
+        cluster.control.sleep(60 * SECOND).await;
+        assert!(cluster.status(2).await.leads);
+        assert_eq!(cluster.read(2, 0).await, ["oldest"]);
+    });
+}
+
+#[test]
+fn slave_with_space_sets_a_forced_release_aside() {
+    run(9, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.replica(at)));
+        send_backlog(&cluster).await;
+        fill_disk(&cluster, 2, 80);
+        fill_disk(&cluster, 0, 86);
+        cluster.control.sleep(60 * SECOND).await;
+        assert_eq!(have_first_segment(&cluster), [false; 3]);
+        assert_eq!(count_set_aside(&cluster), [0, 2, 0]);
+        assert!(cluster.has_finding(1, "before they expired").await);
+        let files = cluster.files(1);
+        assert_eq!(files.keys().filter(|path| path.ends_with("set-aside.json")).count(), 1);
+    });
+}
+
+#[test]
+fn deletions_of_full_disks_are_released_after_a_restart() {
+    run(10, async |cluster| {
+        start_with_backlog(&cluster).await;
+        cluster.control.sleep(30 * SECOND).await;
+        cluster.control.kill(&cluster.node(0));
+        // Each member runs alone with its full disk, so no leader can release the segments.
+        cluster.control.kill(&cluster.node(2));
+        for at in 1..3 {
+            fill_disk(&cluster, at, 93);
+            cluster.control.restart(&cluster.node(at));
+            cluster.start(at, cluster.member(at));
+            cluster.control.sleep(60 * SECOND).await;
+            cluster.control.kill(&cluster.node(at));
+            lost_files::remove(&cluster.control, &cluster.node(at), |path| path == "ballast");
+        }
+        assert_eq!(have_first_segment(&cluster), [true, false, false]);
+        for at in 1..3 {
+            cluster.control.restart(&cluster.node(at));
+            cluster.start(at, cluster.member(at));
+        }
+        cluster.control.sleep(60 * SECOND).await;
+        let leader = if cluster.status(1).await.leads { 1 } else { 2 };
+        assert_eq!(pull_oldest(&cluster, leader).await, ResponseCode::PULL_OFFSET_MOVED);
+    });
+}
+
+#[test]
+fn single_broker_starts_without_its_oldest_segment_and_ignores_it_before_a_gap() {
+    run(11, async |cluster| {
+        let listen = format!("{}:10911", cluster.node(0).ip());
+        let config = BrokerConfig { listen, ..scene::config(FlushMode::Sync) };
+        cluster.start(0, config.clone());
+        cluster.control.sleep(5 * SECOND).await;
+        for _ in 0..8 {
+            cluster.send(0, &"x".repeat(20_000)).await;
+        }
+        cluster.control.sleep(30 * SECOND).await;
+        let mut files = cluster.files(0);
+        let segment = files.remove(FIRST_SEGMENT).expect("a segment");
+        for set_aside in 0..2 {
+            cluster.restore(0, &files, "commitlog/00000000000000065536", config.clone());
+            cluster.control.sleep(30 * SECOND).await;
+            assert_eq!(pull_oldest(&cluster, 0).await, ResponseCode::PULL_OFFSET_MOVED);
+            assert!(!cluster.has_finding(0, "release-missing").await);
+            assert_eq!(count_set_aside(&cluster)[0], set_aside);
+            files = cluster.files(0);
+            files.insert(FIRST_SEGMENT.to_owned(), segment.clone());
+        }
+        assert_eq!(cluster.try_send(0, 0, "next").await.queue_offset(), 8);
     });
 }

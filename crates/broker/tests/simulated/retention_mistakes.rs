@@ -349,3 +349,41 @@ fn slave_overrules_the_wrong_clock_of_its_master() {
         assert_eq!(first_offset_after(&cluster, 20).await, CLOSED);
     });
 }
+
+#[test]
+fn imported_topic_table_waits_only_if_it_shortens_a_retention() {
+    // `None` removes the topic, which a send then creates with the default retention.
+    let edits = [(Some("-1"), true), (Some("7s"), true), (None, true), (Some("300d"), false)];
+    for (retention, waits) in edits {
+        run(13, async |cluster| {
+            let config = tiered(&cluster, 20);
+            restart(&cluster, 0, config.clone()).await;
+            set_retention(&cluster, "365d", None).await;
+            fill(&cluster).await;
+            cluster.control.sleep(40 * SECOND).await;
+            let request =
+                RemotingCommand::request_without_header(RequestCode::GET_ALL_TOPIC_CONFIG);
+            let body = succeed(&cluster, request).await.body;
+            let mut file: serde_json::Value = serde_json::from_slice(&body).expect("a table");
+            let table = file["topicConfigTable"].as_object_mut().expect("a table");
+            match retention {
+                Some(time) => {
+                    table[TOPIC]["attributes"] = serde_json::json!({"reserve.time": time})
+                }
+                None => _ = table.remove(TOPIC),
+            }
+            let node = cluster.node(0);
+            let path = "store/config/topics.json";
+            cluster.control.kill(&node);
+            cluster.control.lay_file(&node, path, file.to_string().as_bytes()).expect("a path");
+            for _ in 0..2 {
+                restart(&cluster, 0, config.clone()).await;
+                cluster.send(0, "new").await;
+                assert_eq!(first_offset_after(&cluster, 30).await, 0, "{retention:?}");
+                assert_eq!(reports(&cluster, "--retention 365d").await, waits, "{retention:?}");
+            }
+            set_retention(&cluster, "7s", Some(true)).await;
+            assert_eq!(first_offset_after(&cluster, 10).await, SENT + 2);
+        });
+    }
+}

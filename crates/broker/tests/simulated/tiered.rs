@@ -1,5 +1,6 @@
 //! Messages move to the bucket, and are read from there as if they were local.
 
+mod copies;
 mod replay;
 
 use std::ops::Range;

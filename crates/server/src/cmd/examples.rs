@@ -111,6 +111,7 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("replica add", "Replace n1 with a new machine", "hotfire replica add broker-a n1-10.0.0.5:40911"),
     ("replica remove", "Remove n1", "hotfire replica remove broker-a n1"),
     ("replica accept-loss", "Continue after two of three disks are lost", "hotfire replica accept-loss broker-a"),
+    ("replica release-missing", "Continue without segments that were deleted by hand", "hotfire replica release-missing broker-a"),
     ("promote", "Replace a master that is down", "hotfire promote broker-a"),
     ("tier check", "Test the bucket before starting a broker", "hotfire tier check -c broker.conf"),
     ("tier status", "Show how much of each log is backed up", "hotfire tier status"),

@@ -42,6 +42,8 @@ pub(crate) enum ReplicaCommand {
     /// Recover a replica group that has permanently lost its quorum. Acknowledged messages may be
     /// lost
     AcceptLoss(ReplicaAcceptLossArgs),
+    /// Give up the oldest segments that are missing on a leader, so that their consumers continue
+    ReleaseMissing(ReplicaReleaseMissingArgs),
 }
 
 /// Arguments of `replica transfer`.
@@ -115,6 +117,22 @@ pub(crate) struct ReplicaAcceptLossArgs {
     pub(crate) json: bool,
 }
 
+/// Arguments of `replica release-missing`.
+#[derive(Debug, Args)]
+pub(crate) struct ReplicaReleaseMissingArgs {
+    #[command(flatten)]
+    servers: NameServers,
+    /// Broker name whose leader lacks the segments
+    #[arg(value_name = "BROKER")]
+    name: String,
+    /// Skip the confirmation prompt
+    #[arg(long)]
+    yes: bool,
+    /// Print the result as a JSON object
+    #[arg(long)]
+    json: bool,
+}
+
 /// Runs a `replica` subcommand.
 pub(crate) async fn run(command: ReplicaCommand) -> Result<(), Failure> {
     let servers = match &command {
@@ -123,6 +141,7 @@ pub(crate) async fn run(command: ReplicaCommand) -> Result<(), Failure> {
         ReplicaCommand::Add(args) => &args.servers,
         ReplicaCommand::Remove(args) => &args.servers,
         ReplicaCommand::AcceptLoss(args) => &args.servers,
+        ReplicaCommand::ReleaseMissing(args) => &args.servers,
     };
     let tool = Tool::start(servers.namesrv.clone())?;
     let result = match &command {
@@ -131,6 +150,7 @@ pub(crate) async fn run(command: ReplicaCommand) -> Result<(), Failure> {
         ReplicaCommand::Add(args) => add(&tool, args).await,
         ReplicaCommand::Remove(args) => remove(&tool, args).await,
         ReplicaCommand::AcceptLoss(args) => accept_loss(&tool, args).await,
+        ReplicaCommand::ReleaseMissing(args) => release_missing(&tool, args).await,
     };
     tool.client.shutdown().await;
     output::write(result?.as_bytes()).map(drop)
@@ -374,6 +394,31 @@ async fn remove(tool: &Tool, args: &ReplicaRemoveArgs) -> Result<String, Failure
     change(tool, &args.name, MemberChange::Remove { number: args.member }, is_removed).await?;
     let text = format!("removed {} from {}; stop that broker now", name(args.member), args.name);
     Ok(output::result_line(args.json, &changed(&args.name, args.member, "removed"), &text))
+}
+
+/// After confirmation, lets a leader release the segments that it lacks.
+async fn release_missing(tool: &Tool, args: &ReplicaReleaseMissingArgs) -> Result<String, Failure> {
+    let broker = &args.name;
+    let masters = tool.client.admin().all_masters().await;
+    let masters = masters.map_err(|error| tool.failed("failed to list the brokers", &error))?;
+    let leader = masters.iter().find(|master| master.name == *broker).ok_or_else(|| {
+        Failure::new(format!("{broker} has no registered leader"))
+            .remedy("see `hotfire replica status`")
+    })?;
+    let what = format!(
+        "remove the segments that the leader of {broker} lacks from all replicas and from the \
+         backup. Consumers will not receive their messages"
+    );
+    confirm(&what, args.yes)?;
+    let response = tool.client.release_missing_segments(&leader.address).await;
+    let is_accepted =
+        response.map_err(|error| tool.failed("failed to release the segments", &error))?;
+    let text = if is_accepted {
+        format!("{broker} is releasing its missing segments; verify with `hotfire cluster check`")
+    } else {
+        format!("the leader of {broker} lacks no segment; nothing was released")
+    };
+    Ok(output::result_line(args.json, &json!({"broker": broker, "releasing": is_accepted}), &text))
 }
 
 /// A plan for recovering a replica group that has permanently lost its quorum.

@@ -10,10 +10,10 @@ pub trait RetentionLeader: Send + Sync {
     /// Commits `to` as the log start of all replicas.
     fn release(&self, to: u64) -> Boxed<'_, Result<(), String>>;
 
-    /// Returns the start of this log if the replicated log start must advance to it.
+    /// Returns a log start that is decided, but that no record contains yet.
     fn unreleased_start(&self) -> Option<u64>;
 
-    /// Returns the offsets up to which a quorum of voters, and any voter, have deleted the log.
+    /// Returns the offsets up to which a quorum of nearly full voters, and any voter, lack the log.
     fn deleted_by_voters(&self) -> (u64, u64);
 
     /// Returns true if forced deletion must wait, because a voter with more space may take over.

@@ -50,7 +50,7 @@ pub(super) enum Reason {
     Forced,
     /// The replicated log start has passed the segment.
     Released,
-    /// A quorum of voters has deleted the segment.
+    /// A quorum of nearly full voters has deleted the segment.
     DeletedByQuorum,
 }
 

@@ -2,7 +2,8 @@
 //! the segment, and followers delete the released segments.
 //!
 //! *Invariant:* a replica deletes an unreleased segment only as a last resort on a full disk, or if
-//! its leader is too old to release segments. With a tier, it never does.
+//! its leader is too old to release segments. With a tier, it never does. A segment that is merely
+//! missing from the directory is never a reason for a release.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -13,7 +14,7 @@ use runtime::DiskSpace;
 use super::leader::RetentionLeader;
 use super::policy::{Conditions, Reason, is_above, is_due, select_segments};
 use super::task::Cleaner;
-use crate::checked_file;
+use crate::log_start::SavedStart;
 
 /// How long a full replica waits for a release, in addition to the interval between two passes.
 const RELEASE_WAIT: Duration = Duration::from_secs(5);
@@ -45,12 +46,22 @@ impl Cleaner {
         }
     }
 
+    /// See [`crate::Store::accepted_loss`].
+    pub(crate) fn accepted_loss(&self) -> u64 {
+        self.state.accepted_loss.load(Ordering::Relaxed)
+    }
+
+    /// Records that a full disk or an operator has given up the log before `offset`.
+    pub(crate) fn accept_loss(&self, offset: u64) {
+        self.state.accepted_loss.fetch_max(offset, Ordering::Relaxed);
+    }
+
     /// Reads the saved log start. It only explains earlier deletions, so a corrupt file causes none.
     pub(crate) async fn load_log_start(&self) {
-        let text = self.disk.read(&self.layout.log_start()).await.unwrap_or_default();
-        if let Ok(saved) = checked_file::decode_value::<u64>(&text) {
-            self.raise_log_start(saved.min(self.log.min_offset()));
-            *self.state.saved_log_start.lock() = self.log_start();
+        if let Some(saved) = SavedStart::read(&self.disk, &self.layout).await {
+            self.raise_log_start(saved.released().min(self.log.min_offset()));
+            self.accept_loss(saved.accepted_loss().min(self.log.min_offset()));
+            *self.state.saved_log_start.lock() = Some(saved);
         }
     }
 
@@ -58,13 +69,9 @@ impl Cleaner {
     /// and the election must not mistake released segments for missing ones.
     pub(super) async fn save_log_start(&self) -> io::Result<()> {
         let saved = *self.state.saved_log_start.lock();
-        if let Some(start) = self.log_start().filter(|start| Some(*start) != saved) {
-            self.disk
-                .replace(
-                    &self.layout.log_start(),
-                    &checked_file::encode_lines(&format!("{start}\n")),
-                )
-                .await?;
+        let current = self.log_start().map(|start| SavedStart::new(start, self.accepted_loss()));
+        if let Some(start) = current.filter(|start| Some(*start) != saved) {
+            start.write(&self.disk, &self.layout).await?;
             *self.state.saved_log_start.lock() = Some(start);
         }
         Ok(())

@@ -8,4 +8,9 @@ pub trait RetentionRules: Send + Sync {
     /// Returns the current time in ms, or `None` if the clock cannot be trusted yet to expire data
     /// with a retention of `reserved_ms`.
     fn trusted_now_ms(&self, reserved_ms: u64) -> Option<u64>;
+
+    /// Returns the retention of segments on which the replicas agree, in ms, if the log has one.
+    fn recorded_ms(&self) -> Option<u64> {
+        None
+    }
 }

@@ -1,6 +1,7 @@
 //! Deletes set-aside directories after seven days, or earlier if the disk needs their space.
 
 use std::io;
+use std::ops::Range;
 use std::time::Duration;
 
 use runtime::sync::Mutex;
@@ -8,24 +9,43 @@ use runtime::{Clock, Disk, Monotonic};
 
 use crate::layout::{Layout, join};
 use crate::removal::{delete_set_aside, empty_set_aside};
-use crate::set_aside::{SetAside, list};
+use crate::set_aside::{SetAside, SetAsideReason, list};
 
 /// How long a directory is kept, in ms.
 const KEPT_MS: u64 = 7 * 86_400_000;
 /// How long a directory must appear expired, so that a jump of the wall clock deletes nothing.
 const CONFIRMATION_TIME: Duration = Duration::from_secs(6 * 3_600);
+/// How long consecutive released segments share a directory, in ms.
+const SHARED_MS: u64 = 3_600_000;
 
-/// The set-aside directories of an open store. Only recovery creates them.
+/// The set-aside directories of an open store.
 #[derive(Default)]
 pub(crate) struct SetAsideDirectories {
     known: Mutex<Vec<(String, SetAside)>>,
     /// The time in the oldest note, and when that directory first appeared expired.
     expired_since: Mutex<Option<(u64, Monotonic)>>,
+    /// The note and the end of the last released segment that was set aside.
+    last_release: Mutex<Option<(SetAside, u64)>>,
 }
 
 impl SetAsideDirectories {
     pub(crate) fn all(&self) -> Vec<(String, SetAside)> {
         self.known.lock().clone()
+    }
+
+    /// Returns the note of the directory that receives a released segment.
+    pub(super) fn note_for_release(&self, segment: Range<u64>, now_ms: u64) -> SetAside {
+        let known = self.all();
+        let mut last = self.last_release.lock();
+        let shared = last.filter(|(note, end)| {
+            segment.start <= *end
+                && now_ms.abs_diff(note.at_ms) < SHARED_MS
+                && known.iter().any(|(_, listed)| listed == note)
+        });
+        let new = SetAside::new(SetAsideReason::EarlyRelease, segment.start, now_ms);
+        let note = shared.map_or(new, |(note, _)| note);
+        *last = Some((note, segment.end));
+        note
     }
 
     /// Lists the directories again, because an operator may have removed them.
@@ -43,7 +63,7 @@ impl SetAsideDirectories {
         layout: &Layout,
         needs_space: bool,
     ) -> io::Result<bool> {
-        if self.known.lock().is_empty() {
+        if self.known.lock().is_empty() && self.last_release.lock().is_none() {
             return Ok(false);
         }
         self.refresh(disk, layout).await?;

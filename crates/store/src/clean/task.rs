@@ -24,6 +24,7 @@ use crate::expired::ExpiredTable;
 use crate::hours::Hours;
 use crate::index::Index;
 use crate::layout::Layout;
+use crate::log_start::SavedStart;
 use crate::removal::Removal;
 use crate::retention::Retention;
 use crate::segment_set::{FileError, Segment};
@@ -38,6 +39,8 @@ const SPARE_PERCENT: u64 = 10;
 /// How often disk usage is checked while appends are rejected. This bounds the delay until they are
 /// accepted again.
 const POLL_WHILE_FULL: Duration = Duration::from_secs(1);
+/// A released segment counts as expired if it expires within this time, because clocks differ.
+const EXPIRY_TOLERANCE_MS: u64 = 60_000;
 
 /// Enforces retention for one open store.
 pub(crate) struct Cleaner {
@@ -83,7 +86,9 @@ pub(crate) struct CleanerState {
     followed: tokio::sync::Mutex<u64>,
     /// The log start that the leader has decided, if it has.
     pub(super) log_start: Mutex<Option<u64>>,
-    pub(super) saved_log_start: Mutex<Option<u64>>,
+    pub(super) saved_log_start: Mutex<Option<SavedStart>>,
+    /// See [`crate::Store::accepted_loss`].
+    pub(super) accepted_loss: AtomicU64,
     /// Whether only a leader may select segments for deletion.
     pub(crate) awaits_releases: AtomicBool,
     /// Set if unexpired messages move to a bucket. Contains the time for which segments stay on the
@@ -284,10 +289,7 @@ impl Cleaner {
                         .has_expired_segment(conditions.now_ms.saturating_sub(policy.reserved_ms)),
                 "retention deleted a segment before it had expired"
             );
-            tracing::info!(base = first.base, ?reason, "deleting a CommitLog segment");
-            let removal =
-                if *reason == Reason::Forced { Removal::Forced } else { Removal::Released };
-            if let Err(error) = self.log.remove_first(removal).await {
+            if let Err(error) = self.remove(&first, *reason).await {
                 self.failed("a CommitLog segment", error)?;
                 break;
             }
@@ -308,6 +310,38 @@ impl Cleaner {
             self.is_last_resort(space);
         }
         Ok(())
+    }
+
+    /// Deletes the oldest segment, or sets it aside if only another replica needed its release.
+    async fn remove(&self, first: &Segment, reason: Reason) -> Result<(), FileError> {
+        let is_foreign_decision = matches!(reason, Reason::Released | Reason::DeletedByQuorum);
+        if !is_foreign_decision || !self.is_worth_keeping(first) {
+            tracing::info!(base = first.base, ?reason, "deleting a CommitLog segment");
+            let removal =
+                if reason == Reason::Forced { Removal::Forced } else { Removal::Released };
+            return self.log.remove_first(removal).await;
+        }
+        let directories = &self.state.set_aside;
+        let note = directories.note_for_release(first.base..first.end(), self.clock.now_ms());
+        let moved = self.log.remove_first(Removal::Doubtful(note, &self.layout)).await;
+        if let Err(error) = directories.refresh(&self.disk, &self.layout).await {
+            tracing::warn!(%error, "failed to list set-aside/; retrying in the next pass");
+        }
+        moved
+    }
+
+    /// Returns true if a released segment has not expired, is not in a bucket, and fits on this disk.
+    fn is_worth_keeping(&self, segment: &Segment) -> bool {
+        if self.is_tiered() || !self.state.has_spare_space.load(Ordering::Relaxed) {
+            return false;
+        }
+        let Some(rules) = self.state.rules.get() else { return false };
+        // A longer time in this replica's own file does not make the leader's releases early.
+        let reserved_ms = rules.recorded_ms().unwrap_or_else(|| self.policy().reserved_ms);
+        let now_ms = self.clock.now_ms() + EXPIRY_TOLERANCE_MS;
+        let later = self.log.segments.within(segment.end()..u64::MAX);
+        closing_time(segment, &later, now_ms)
+            .is_none_or(|closed_ms| closed_ms.saturating_add(reserved_ms) >= now_ms)
     }
 
     /// Deletes the set-aside directories that have expired, or whose space the log needs: before a
@@ -367,12 +401,15 @@ impl Cleaner {
         }
         self.copy_pending_delayed(segment.base..segment.end()).await?;
         match self.release(range.end, leader).await {
-            Err(cause) if is_last_resort && !self.is_tiered() => tracing::error!(
-                base = segment.base,
-                cause,
-                "the disk is full, so an unreleased segment is deleted; this replica is not whole \
+            Err(cause) if is_last_resort && !self.is_tiered() => {
+                self.accept_loss(range.end);
+                tracing::error!(
+                    base = segment.base,
+                    cause,
+                    "the disk is full, so an unreleased segment is deleted; this replica is not whole \
                  until the log start passes that segment"
-            ),
+                );
+            }
             released => released?,
         }
         match self.save_log_start().await {

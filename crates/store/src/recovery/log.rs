@@ -219,7 +219,7 @@ fn check_chain(
 }
 
 /// Scans the records in `range`. A failed read is an error, not the end of the log.
-fn walk(
+pub(super) fn walk(
     segments: &SegmentSet,
     durability: &Durability,
     quarantine: &Quarantine,

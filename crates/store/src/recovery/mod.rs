@@ -9,6 +9,7 @@ mod missing;
 mod plan;
 mod progress;
 mod queues;
+mod reappeared;
 mod short;
 mod torn;
 
@@ -74,7 +75,8 @@ pub(crate) struct Recovered {
 /// The steps are:
 ///
 /// 1. Detect an unclean shutdown. Only then can the kernel have clean pages that are not on disk.
-/// 2. Read the checkpoint, which gives the durable part of the log and the queues.
+/// 2. Read the checkpoint, which gives the durable part of the log and the queues. Resolve any
+///    segments that have reappeared before the start of the log.
 /// 3. Restore the queues' offsets from the `queues` file after a graceful shutdown. Otherwise
 ///    truncate the queues to the checkpoint. Exclude the messages of deleted topics.
 /// 4. Scan the log from the checkpoint to find its end. Each record advances its queue's next
@@ -90,10 +92,15 @@ pub(crate) struct Recovered {
 pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, OpenError> {
     let RecoveryContext { disk, clock, layout, config } = context;
     let shutdown = detect_shutdown(disk, layout).await?;
-    let (start, files) = open_log(context, shutdown).await?;
+    let (start, files, expired) = loop {
+        let (start, files) = open_log(context, shutdown).await?;
+        let expired = ExpiredTable::read(disk, &layout.expired(), start.first).await;
+        let expired = expired.map_err(|error| OpenError::disk(&layout.expired(), error))?;
+        if !Box::pin(reappeared::resolve(context, &files, &expired)).await? {
+            break (start, files, expired);
+        }
+    };
     let Start { checkpoint, times, is_truncated, first, checkpointed, .. } = start;
-    let expired = ExpiredTable::read(disk, &layout.expired(), first).await;
-    let expired = expired.map_err(|error| OpenError::disk(&layout.expired(), error))?;
     let restored = restore_queues(context, &start, &files, &expired.0).await?;
     let end = scan_log(context, shutdown, &files, &restored).await?;
     let expired = Arc::new(ExpiredTable::open(disk, layout.expired(), &restored.queues, expired));

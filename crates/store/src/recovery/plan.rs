@@ -83,7 +83,7 @@ impl Plan {
 
 /// Durably removes every file that describes the log which [`begin_at`] discards.
 pub(super) async fn remove_derived(disk: &Disk, layout: &Layout) -> Result<(), OpenError> {
-    let mut paths = vec![
+    let paths = vec![
         layout.checkpoint(),
         layout.default_checkpoint(),
         layout.queue_ends(),
@@ -93,6 +93,15 @@ pub(super) async fn remove_derived(disk: &Disk, layout: &Layout) -> Result<(), O
         layout.expired(),
         layout.clock_steps(),
     ];
+    remove_indexes(disk, layout, paths).await
+}
+
+/// Durably removes `paths`, and then the queues, the key index and the delay index.
+pub(super) async fn remove_indexes(
+    disk: &Disk,
+    layout: &Layout,
+    mut paths: Vec<String>,
+) -> Result<(), OpenError> {
     for directory in [layout.queues(), layout.index(), layout.delays()] {
         let entries = disk.walk(&directory).await;
         let entries = entries.map_err(|error| OpenError::disk(&directory, error))?;

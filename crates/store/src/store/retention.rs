@@ -50,6 +50,20 @@ impl Store {
         self.0.cleaner.is_trimmed()
     }
 
+    /// Returns the offset up to which a full disk or an operator has given up this replica's log. As
+    /// the leader, this replica may release the log up to there.
+    pub fn accepted_loss(&self) -> u64 {
+        self.0.cleaner.accepted_loss()
+    }
+
+    /// Records an operator's confirmation that the segments before this log are lost.
+    pub fn accept_missing_segments(&self) {
+        if self.is_trimmed() {
+            self.0.cleaner.accept_loss(self.min_offset().0);
+            self.0.cleaner.wake();
+        }
+    }
+
     /// Logs and counts the unconsumed messages before this log, once their deletion is final.
     pub async fn report_trimmed_messages(&self, leader: &dyn crate::RetentionLeader) {
         let cleaner = &self.0.cleaner;

@@ -229,7 +229,8 @@ impl Observer {
         let deletions = removals.filter_map(|removal| {
             let at_ms = at_ms(removal.at);
             let deletion = deletion::of(&removal, at_ms, &self.policy)?;
-            Some((at_ms, removal.node, DiskEvent::Deletion(deletion)))
+            let event = if removal.is_moved { DiskEvent::SetAside } else { DiskEvent::Deletion };
+            Some((at_ms, removal.node, event(deletion)))
         });
         let mut disk_events: Vec<_> = incidents.chain(deletions).collect();
         disk_events.sort_by_key(|(at_ms, ..)| *at_ms);
@@ -255,6 +256,12 @@ impl Observer {
                 fault_of(incident)
             }
             DiskEvent::Deletion(deletion) => Some(Fault::Deleted(deletion)),
+            // A released segment leaves the log in the same way, whether or not its file is kept.
+            DiskEvent::SetAside(deletion) => {
+                let is_released =
+                    deletion.end <= self.watch.world().released_to(node.name(), at_ms);
+                (is_released && !deletion.was_last).then_some(Fault::Deleted(deletion))
+            }
         };
         if let Some(fault) = fault {
             self.note_fault(at_ms, node.name(), fault);
@@ -396,6 +403,7 @@ fn has_trimmed(world: &World<'_>, node: &str, at_ms: u64) -> bool {
 enum DiskEvent {
     Incident(Incident),
     Deletion(Deletion),
+    SetAside(Deletion),
 }
 
 /// Returns the fault log entry for a disk incident. Returns `None` for the effects of a power

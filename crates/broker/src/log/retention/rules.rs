@@ -8,7 +8,7 @@ use std::time::Duration;
 use message::topic;
 use protocol::retention::SETTING;
 use runtime::Clock;
-use state::{Hold, HoldEnd, Override, State};
+use state::{Hold, HoldEnd, Override, State, Topics};
 
 use super::file_history;
 use crate::base::retention_inputs::SKEW_MS_MAX;
@@ -24,6 +24,34 @@ pub(crate) const CHECKS_PER_RETENTION: u32 = 100;
 /// that JSON formatters do not round it.
 pub(crate) const FOREVER_MS: u64 = 1_000_000_000_000_000;
 pub(crate) const HOUR_MS: u64 = 3_600_000;
+/// The end of a hold that no leader has evaluated yet. Version 0.3.0 renews it for 24 hours.
+pub(crate) const UNEVALUATED: HoldEnd = HoldEnd::Time(0);
+
+/// Keeps the current retention of each topic that the `imported` table changes. The leader later
+/// evaluates these holds like any unconfirmed change.
+pub(crate) fn hold_for_import(state: &mut State, imported: &Topics, store: &store::Store) {
+    let is_tiered = state.tier.store_id.is_some();
+    let current = state.topics.clone();
+    let added = imported.names().filter(|name| current.get(name).is_none());
+    for name in current.names().chain(added) {
+        let before = current.get(name).map(|config| config.retention());
+        let after = imported.get(name).map(|config| config.retention());
+        // Without a tier, only a topic's own retention expires single messages.
+        let expires = is_tiered || after.flatten().is_some();
+        if before == after || !expires || store.next_offsets(name).is_empty() {
+            continue;
+        }
+        let kept_ms = match before {
+            Some(Some(own)) => own.as_millis() as u64,
+            Some(None) if is_tiered && state.retention.default.is_some() => {
+                default_ms(state, 0).max(state.retention.held_ms(&Hold::BROKER_KEYS))
+            }
+            _ => FOREVER_MS,
+        };
+        let hold = Hold::new(kept_ms.max(state.retention.held_ms(&[name])), UNEVALUATED, None);
+        state.retention.holds.insert(name.to_owned(), hold);
+    }
+}
 
 /// Enables retention in a store whose snapshot has been loaded.
 pub(crate) async fn enable(replica: &Replica) {
@@ -156,6 +184,10 @@ impl store::RetentionRules for SegmentRules {
         let keys = [Hold::DEFAULT, Hold::LOST_TABLES];
         let held_ms = if self.is_tiered { 0 } else { state.retention.held_ms(&keys) };
         default_ms(&state, configured_ms).max(held_ms)
+    }
+
+    fn recorded_ms(&self) -> Option<u64> {
+        self.machine.state().retention.default.map(|_| self.reserved_ms(0))
     }
 
     fn trusted_now_ms(&self, reserved_ms: u64) -> Option<u64> {

@@ -223,6 +223,10 @@ impl<'a> Uploader<'a> {
     async fn next_head(&self) -> Result<Option<EncodedHead>, String> {
         let (snapshots, store, log_start) =
             (self.snapshots, &self.snapshots.store, self.log_start());
+        if store.is_trimmed() {
+            // A head with this log's start would let the cleanup delete the missing segments' chunks.
+            return Err("unreleased segments are missing; see `hotfire cluster check`".into());
+        }
         if let Some(EncodedHead { key, log_start: previous, .. }) = &self.head {
             let is_outdated = *previous < log_start || key.position < self.corrupt_to;
             // Another head at the same position would have the same key.

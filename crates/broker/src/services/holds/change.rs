@@ -1,4 +1,5 @@
-//! Determines the holds that a change of retention adds or removes.
+//! Determines the holds that a change of retention adds or removes. Requests, edited files, imported
+//! tables and restores all become a [`Proposal`], which alone decides whether a change waits.
 
 use std::time::Duration;
 
@@ -52,6 +53,11 @@ impl<'a> Proposal<'a> {
         let default_ms = replica.default_retention().as_millis() as u64;
         let current_ms = default_ms.max(replica.state().retention.held_ms(&[Hold::DEFAULT]));
         Self { topic: None, current_ms, next_ms, is_changed: next_ms != default_ms }
+    }
+
+    /// Describes a change that is already stored, and before which messages were kept for `kept_ms`.
+    pub(super) fn replacing(self, kept_ms: u64) -> Self {
+        Self { current_ms: kept_ms, is_changed: true, ..self }
     }
 
     /// Returns the key of the hold that postpones this change.

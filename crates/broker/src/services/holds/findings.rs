@@ -7,7 +7,7 @@ use super::change::undo_value;
 use crate::base::finding::Finding;
 use crate::log::Replica;
 use crate::log::history::is_tiered_topic;
-use crate::log::retention::rules::HOUR_MS;
+use crate::log::retention::rules::{HOUR_MS, UNEVALUATED};
 
 /// Returns the findings of a leader.
 pub(crate) fn collect(replica: &Replica) -> Vec<Finding> {
@@ -33,6 +33,9 @@ fn default_hours(replica: &Replica) -> u64 {
 }
 
 fn describe_hold(replica: &Replica, key: &str, hold: &Hold) -> Option<Finding> {
+    if hold.end == UNEVALUATED {
+        return None;
+    }
     let (name, command, value) = match key {
         // This hold continues the previous behaviour, and needs no action.
         Hold::NEW_TIER => return None,

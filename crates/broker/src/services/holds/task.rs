@@ -9,13 +9,15 @@ use super::impact;
 use super::plan::lock_with_plan;
 use crate::base::Refusal;
 use crate::log::retention::reports;
-use crate::log::retention::rules::{FOREVER_MS, RECORD_VERSION, runtime_default_ms};
+use crate::log::retention::rules::{FOREVER_MS, RECORD_VERSION, UNEVALUATED, runtime_default_ms};
 use crate::log::{Replica, StateLog};
 
 /// The longest interval between two checks while a log with a backup has no recorded retention.
 const UNRECORDED_INTERVAL: Duration = Duration::from_millis(200);
 /// The difference between two clocks that is logged, in ms.
 const LOGGED_LAG_MS: u64 = 60_000;
+/// The number of imported topics whose messages are counted in one update.
+const IMPORTS_PER_ROUND: usize = 100;
 
 /// Runs on a leader that has applied its log. Never returns. Cancel safe.
 pub(crate) async fn keep_updating(log: &StateLog) {
@@ -45,7 +47,9 @@ pub(crate) async fn keep_updating(log: &StateLog) {
 }
 
 async fn update(log: &StateLog) -> Result<(), Refusal> {
-    let is_current = next_default(log).is_none() && advance_holds(log).is_empty();
+    let is_current = next_default(log).is_none()
+        && advance_holds(log).is_empty()
+        && imported_holds(log).is_empty();
     if is_current || !log.supports_version(RECORD_VERSION) {
         return Ok(());
     }
@@ -62,8 +66,24 @@ async fn plan_update(log: &StateLog) -> Vec<Change> {
     if let Some(next) = next_default(log) {
         changes.extend(holds_for(log, next.ms).await);
         changes.push(Change::SetRetention(next));
+        // The imported topics must be compared with the new default, so they wait for the next round.
+        return changes;
+    }
+    for (topic, kept_ms) in imported_holds(log) {
+        let proposal = Proposal::for_topic(log, &topic, log.own_retention(&topic));
+        changes.extend(proposal.replacing(kept_ms).hold_changes(log, Consent::Unconfirmed).await);
     }
     changes
+}
+
+/// Returns the next topics whose retention an import has changed, each with its previous retention
+/// in ms. A topic that the import has removed waits until it is created again.
+fn imported_holds(replica: &Replica) -> Vec<(String, u64)> {
+    let state = replica.state();
+    let holds = state.retention.holds.iter();
+    let due =
+        holds.filter(|(topic, hold)| hold.end == UNEVALUATED && !replica.lacks_settings(topic));
+    due.take(IMPORTS_PER_ROUND).map(|(topic, hold)| (topic.clone(), hold.keeps_ms)).collect()
 }
 
 /// Returns the default retention that the log must record, if it differs from the recorded value.
@@ -114,11 +134,8 @@ async fn holds_for(replica: &Replica, next_ms: u64) -> Vec<Change> {
         return changes;
     }
     if replica.is_restored_without_retention() {
-        let messages = impact::count(replica, None, next_ms).await.map(|impact| impact.protected);
-        if messages != Some(0) {
-            let end = HoldEnd::Time(impact::latest_clock_ms(replica) + WAIT_MS);
-            changes.push(set_hold(Hold::DEFAULT, Some(Hold::new(FOREVER_MS, end, messages))));
-        }
+        let proposal = Proposal::for_default(replica, next_ms).replacing(FOREVER_MS);
+        changes.extend(proposal.hold_changes(replica, Consent::Unconfirmed).await);
     } else if state.retention.holds.get(Hold::DEFAULT).is_some_and(|hold| hold.keeps_ms <= next_ms)
     {
         changes.push(set_hold(Hold::DEFAULT, None));
@@ -132,6 +149,7 @@ async fn holds_for(replica: &Replica, next_ms: u64) -> Vec<Change> {
 /// Returns the changes that remove the expired holds, and that give a hold its deadline.
 fn advance_holds(replica: &Replica) -> Vec<Change> {
     let advance = |(key, hold): (&String, &Hold)| match hold.end {
+        UNEVALUATED => None,
         HoldEnd::Time(end_ms) if key == Hold::NEW_TIER => {
             let now_ms = replica.trusted_now_ms(replica.default_retention())?;
             (now_ms >= end_ms).then(|| set_hold(key, None))

@@ -86,6 +86,10 @@ impl Packer {
         if to <= self.store.min_offset().0 {
             return Ok(());
         }
+        if self.store.is_trimmed() {
+            // The release would pass messages that may be neither expired nor packed.
+            return Err("earlier segments are missing; see `hotfire cluster check`".into());
+        }
         if let Some(fence) = &self.tier.status.lock().fence {
             return Err(format!("this leader is fenced: {}", fence.cause));
         }

@@ -20,6 +20,7 @@ use crate::base::{BrokerConfig, StartError};
 use crate::log::applier::ApplyError;
 use crate::log::lineage::{Gap, Lineage};
 use crate::log::machine::Snapshot;
+use crate::log::retention::rules::hold_for_import;
 use crate::snapshot::adopt::lower_delays;
 use crate::snapshot::generations::Loaded;
 
@@ -121,6 +122,7 @@ impl<'a> Importer<'a> {
             tracing::warn!(?removed, "imported config/{name}, because it has no key \"hotfire\"");
             match table {
                 Edited::Topics(topics) => {
+                    hold_for_import(&mut state, &topics, self.store);
                     state.topics = topics.with_deletions(state.topics.deletions().clone())
                 }
                 Edited::Groups(groups) => state.groups = groups,

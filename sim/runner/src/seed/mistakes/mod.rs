@@ -10,6 +10,7 @@ mod job;
 mod operator;
 mod restore;
 mod rule;
+mod segments;
 mod settings;
 mod site;
 mod staging;
@@ -77,6 +78,9 @@ pub(super) async fn make_all(site: &mut Site, director: &mut Director) -> Step {
         }
         operator.await_recovery().await?;
         rule::collect_set_aside(&mut operator).await?;
+        if mistake == Mistake::Stores && operator.rng.chance(0.5) {
+            segments::remove_oldest(&mut operator, &node).await?;
+        }
         operator.finish();
     }
     Ok(())
