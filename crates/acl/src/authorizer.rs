@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use protocol::access::is_delegated;
 use protocol::{RemotingCommand, RequestCode};
 
 use crate::action::{Action, Actions, Target};
@@ -73,7 +74,8 @@ impl Authorizer {
         peer: IpAddr,
     ) -> Result<Principal<'_>, Denial> {
         let code = Some(request.request_code());
-        self.admit(claimed_access_key(request), |key| is_signed(request, key), peer, code)
+        let verify = |key: &str| is_signed(request, key);
+        self.admit(claimed_access_key(request), verify, peer, code, is_delegated(request))
     }
 
     /// Verifies the signature of a gRPC call, and returns its sender.
@@ -87,7 +89,7 @@ impl Authorizer {
         peer: IpAddr,
     ) -> Result<Principal<'_>, Denial> {
         let verify = |key: &str| authorization.is_valid(key, date_time);
-        self.admit(authorization.access_key, verify, peer, None)
+        self.admit(authorization.access_key, verify, peer, None, false)
     }
 
     /// Returns the current permissions of a client that was authenticated earlier. `code` is the
@@ -101,7 +103,7 @@ impl Authorizer {
         code: Option<RequestCode>,
     ) -> Result<Principal<'_>, Denial> {
         let verify = |key: &str| login.secret_key.as_deref() == Some(key);
-        self.admit(login.access_key(), verify, login.peer, code)
+        self.admit(login.access_key(), verify, login.peer, code, login.is_delegated)
     }
 
     /// Returns the sender that claims `access_key`. `verify` checks its proof against a secret key.
@@ -111,6 +113,7 @@ impl Authorizer {
         verify: impl FnOnce(&str) -> bool,
         peer: IpAddr,
         code: Option<RequestCode>,
+        is_delegated: bool,
     ) -> Result<Principal<'_>, Denial> {
         let Self { enforcement, cluster, .. } = self;
         let is_listed = |list: &BTreeSet<RequestCode>| code.is_some_and(|it| list.contains(&it));
@@ -123,9 +126,10 @@ impl Authorizer {
         // Compute a signature even for an unknown account, so that timing does not reveal which
         // accounts exist.
         let is_signed = access_key.is_some() && verify(found.map_or("", |it| &it.1.secret_key));
-        let has_trusted_address = found.is_some_and(|(_, subject)| subject.trusted.contain(peer));
+        let is_on = |white_list: &Addresses| !is_delegated && white_list.contain(peer);
+        let has_trusted_address = found.is_some_and(|(_, subject)| is_on(&subject.trusted));
         let account = found.filter(|_| is_signed || has_trusted_address || needs_no_proof);
-        let is_trusted = has_trusted_address || self.trusted.contain(peer);
+        let is_trusted = has_trusted_address || is_on(&self.trusted);
         let needs_no_account = is_trusted || needs_no_proof && needs_no_rule;
         if account.is_none() && !needs_no_account {
             return Err(access_key.map_or(Denial::Anonymous, |it| Denial::WrongKey(it.to_owned())));
@@ -133,7 +137,7 @@ impl Authorizer {
         let subject = account.map(|it| it.1);
         let is_administrator = is_trusted || subject.is_some_and(|it| it.is_admin);
         let subject = subject.filter(|_| !is_trusted && !needs_no_rule);
-        Ok(Principal { account, is_signed, subject, is_administrator, peer, cluster })
+        Ok(Principal { account, is_signed, subject, is_administrator, peer, is_delegated, cluster })
     }
 
     /// Returns true if the account exists and is an administrator.

@@ -199,9 +199,7 @@ impl Caller<'_> {
 /// Returns the topic to which a delayed or half message will be delivered. Returns the topic of the
 /// record for all other messages.
 pub(crate) fn destination<'a>(message: &View<'a>) -> &'a str {
-    let is_pending =
-        [topic::SCHEDULE, topic::TIMER, topic::TRANS_HALF, topic::TRANS_CHECK_MAX_TIME]
-            .contains(&message.topic);
+    let is_pending = topic::STAGING.contains(&message.topic);
     text(message, property::REAL_TOPIC).filter(|_| is_pending).unwrap_or(message.topic)
 }
 

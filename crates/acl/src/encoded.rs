@@ -9,6 +9,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::BytesMut;
 use hmac::{Hmac, Mac};
+use protocol::access::is_delegated;
 use protocol::fast::{LastSigned, SignedView, insert_fields};
 use protocol::frame::next_frame;
 use protocol::{Frame, RemotingCommand, RequestCode, SerializeType};
@@ -107,7 +108,9 @@ impl Accounts for Authorizer {
 
     fn allowed_sender(&self, request: &RemotingCommand, peer: IpAddr) -> Option<Credentials> {
         let verify = |key: &str| is_signed(request, key);
-        let sender = self.admit(claimed_access_key(request), verify, peer, None).ok()?;
+        let sender = self
+            .admit(claimed_access_key(request), verify, peer, None, is_delegated(request))
+            .ok()?;
         sender.check(request).ok().and(sender.credentials())
     }
 }

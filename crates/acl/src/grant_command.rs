@@ -19,9 +19,7 @@ pub(crate) fn grant_command(
         name if is_shell_safe(name, "_-.%|") => name,
         _ => return None,
     };
-    // Update on the cluster lets an account grant itself every other permission.
-    let is_unlimited = target.kind == Kind::Cluster && action == Action::Update;
-    if is_unlimited || !is_shell_safe(access_key, "_-.@") {
+    if exposes_other_topics(target, action) || !is_shell_safe(access_key, "_-.@") {
         return None;
     }
     let mut allowed = Actions::from(action);
@@ -46,6 +44,16 @@ pub(crate) fn grant_command(
     } else {
         format!("{command} --deny '{resource}={denied}'")
     })
+}
+
+/// Returns true if the permission also gives access to the data of unrelated applications.
+fn exposes_other_topics(target: &Target, action: Action) -> bool {
+    match target.kind {
+        // Get lists the pending messages of all topics, and Update can grant every other permission.
+        Kind::Cluster => true,
+        Kind::Topic if target.name.ends_with(message::topic::REPLY_SUFFIX) => action != Action::Pub,
+        Kind::Topic | Kind::Group => target.is_shared(),
+    }
 }
 
 /// Returns true if `name` can be neither shell syntax nor a wildcard. The denied client chooses the

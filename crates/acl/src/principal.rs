@@ -62,6 +62,27 @@ impl Denial {
         matches!(self, Self::Anonymous | Self::WrongKey(_))
     }
 
+    /// Returns true if the denial of `request` belongs to the console's normal operation, and so
+    /// needs no audit record. The console discovers from denials whether visitors must log in, and
+    /// which statistics and traces it can show to an account.
+    pub fn is_routine(&self, request: &RemotingCommand) -> bool {
+        if !protocol::access::is_delegated(request) {
+            return false;
+        }
+        let code = request.request_code();
+        match self {
+            Self::Anonymous => matches!(
+                code,
+                RequestCode::GET_BROKER_RUNTIME_INFO | RequestCode::GET_BROKER_HA_STATUS
+            ),
+            Self::NoPermission { target, .. } if code == RequestCode::QUERY_MESSAGE => {
+                *target == Target::topic(topic::TRACE)
+            }
+            Self::NoPermission { action, .. } => matches!(action, Action::Get | Action::List),
+            Self::WrongKey(_) | Self::NotAdministrator(_) => false,
+        }
+    }
+
     /// Returns the error message for the client, which ends with the granting command.
     pub fn remark(&self) -> String {
         match self {
@@ -81,6 +102,7 @@ pub struct Login {
     /// The key with which the client signed, or `None` if it needed no signature.
     pub(crate) secret_key: Option<Arc<str>>,
     pub(crate) peer: IpAddr,
+    pub(crate) is_delegated: bool,
 }
 
 impl Login {
@@ -106,6 +128,8 @@ pub struct Principal<'a> {
     pub(crate) subject: Option<&'a Subject>,
     pub(crate) is_administrator: bool,
     pub(crate) peer: IpAddr,
+    /// See [`protocol::access::DELEGATED`].
+    pub(crate) is_delegated: bool,
     pub(crate) cluster: &'a str,
 }
 
@@ -113,7 +137,12 @@ impl Principal<'_> {
     /// Returns the client's login, for later checks.
     pub fn login(&self) -> Login {
         let secret_key = self.account.filter(|_| self.is_signed).map(|it| it.1.secret_key.clone());
-        Login { access_key: self.account.map(|it| it.0.clone()), secret_key, peer: self.peer }
+        Login {
+            access_key: self.account.map(|it| it.0.clone()),
+            secret_key,
+            peer: self.peer,
+            is_delegated: self.is_delegated,
+        }
     }
 
     /// Returns the credentials with which a server signs requests on the client's behalf.

@@ -85,6 +85,10 @@ pub(crate) fn describe_topic(topic: &str) -> Requirement {
 /// Returns the requirements of a request to a server of `cluster`. A missing field is checked as an
 /// empty name, which only a wildcard matches.
 pub(crate) fn requirements(request: &RemotingCommand, cluster: &str) -> Vec<Requirement> {
+    if protocol::access::is_query_by_destination(request) {
+        // The broker checks each record that it finds.
+        return Vec::new();
+    }
     if let Some(requirement) = tool_requirement(request) {
         return vec![requirement];
     }

@@ -93,6 +93,31 @@ impl Client {
     /// Creates a client on the given [`Runtime`]. Its route refresh and heartbeat tasks run until
     /// [`Client::shutdown`] is called.
     pub fn start(runtime: &Runtime, config: ClientConfig) -> Self {
+        let sign = |credentials: Credentials| {
+            BeforeSend(Arc::new(move |request| credentials.sign(request)))
+        };
+        let before_send = config.credentials.clone().map(sign);
+        Self::start_with(runtime, config, before_send)
+    }
+
+    /// Creates a client like [`Client::start`], for a server that acts on behalf of its users.
+    /// hotfire's servers apply no address white list to this client's requests.
+    pub fn start_delegated(runtime: &Runtime, config: ClientConfig) -> Self {
+        let credentials = config.credentials.clone();
+        let before_send = BeforeSend(Arc::new(move |request| {
+            request.ext_fields.insert(protocol::access::DELEGATED, "true");
+            if let Some(credentials) = &credentials {
+                credentials.sign(request);
+            }
+        }));
+        Self::start_with(runtime, config, Some(before_send))
+    }
+
+    fn start_with(
+        runtime: &Runtime,
+        config: ClientConfig,
+        before_send: Option<BeforeSend>,
+    ) -> Self {
         let rng = runtime.rng.stream("client");
         let (registry, heartbeat) = (Arc::new(Registry::default()), Arc::new(Notify::new()));
         let replies = Arc::new(Replies::default());
@@ -102,13 +127,7 @@ impl Client {
             heartbeat: heartbeat.clone(),
             credentials: config.credentials.clone(),
         };
-        let sign = |credentials: Credentials| {
-            BeforeSend(Arc::new(move |request| credentials.sign(request)))
-        };
-        let limits = RemotingConfig {
-            before_send: config.credentials.clone().map(sign),
-            ..Default::default()
-        };
+        let limits = RemotingConfig { before_send, ..Default::default() };
         let remoting = remoting::Client::new(runtime.into(), Some(Arc::new(inbound)), limits);
         let first = rng.next_u64();
         let process = rng.next_u64();

@@ -7,8 +7,9 @@ use protocol::body::{
 };
 use protocol::header::{
     GetConsumerRunningInfoRequestHeader, GetPopHistoryRequestHeader, GetPopLagRequestHeader,
-    PullMessageRequestHeader, PullMessageResponseHeader, QueryConsumeQueueRequestHeader,
-    SearchOffsetRequestHeader, SearchOffsetResponseHeader, ViewMessageRequestHeader,
+    GetSubscriptionGroupConfigRequestHeader, PullMessageRequestHeader, PullMessageResponseHeader,
+    QueryConsumeQueueRequestHeader, SearchOffsetRequestHeader, SearchOffsetResponseHeader,
+    ViewMessageRequestHeader,
 };
 use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode};
 
@@ -67,10 +68,9 @@ impl Inspector {
             broker_name: Some(queue.broker_name.clone()),
             ..PullMessageRequestHeader::default()
         };
-        let command = RemotingCommand::request(RequestCode::PULL_MESSAGE, &header);
         let timeout = std::time::Duration::from_secs(10);
         let transport = &self.client.0.transport;
-        let response = transport.request_unchecked(&self.address, command, timeout).await?;
+        let response = transport.pull(&self.address, header, timeout).await?;
         let code = response.response_code();
         let has_offsets = [
             ResponseCode::SUCCESS,
@@ -153,7 +153,26 @@ impl Inspector {
     /// # Errors
     /// See [`Inspector::read`].
     pub async fn find(&self, query: &KeyQuery) -> Result<Vec<MessageExt>, ClientError> {
-        let response = self.client.request_key_pages(&self.address, query).await?;
+        self.find_records(query, false).await
+    }
+
+    /// Searches a [staging topic](message::topic::STAGING) like [`Inspector::find`], and omits the
+    /// records whose destination the account may not read.
+    ///
+    /// # Errors
+    /// See [`Inspector::read`]. RocketMQ and hotfire 0.3 deny the query unless the account may read
+    /// the whole staging topic.
+    pub async fn find_staged(&self, query: &KeyQuery) -> Result<Vec<MessageExt>, ClientError> {
+        self.find_records(query, true).await
+    }
+
+    async fn find_records(
+        &self,
+        query: &KeyQuery,
+        is_by_destination: bool,
+    ) -> Result<Vec<MessageExt>, ClientError> {
+        let response =
+            self.client.request_key_pages(&self.address, query, is_by_destination).await?;
         let mut found = response.map_or(Ok(Vec::new()), |response| self.messages(response))?;
         // A RocketMQ broker also returns messages whose key has the same hash.
         found.retain(|MessageExt { message, .. }| {
@@ -179,6 +198,20 @@ impl Inspector {
                 Ok(None)
             }
             response => Ok(self.messages(response?)?.pop()),
+        }
+    }
+
+    /// Returns true if the broker has the consumer group. A consumer's permissions are sufficient.
+    ///
+    /// # Errors
+    /// See [`Inspector::read`].
+    pub async fn has_group(&self, group: &str) -> Result<bool, ClientError> {
+        let header = GetSubscriptionGroupConfigRequestHeader { group: group.to_owned() };
+        match self.request(RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG, &header).await {
+            Err(ClientError::Refused {
+                code: ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, ..
+            }) => Ok(false),
+            response => response.map(|_| true),
         }
     }
 

@@ -84,7 +84,7 @@ impl Client {
             broker_name: broker_name.to_owned(),
             topic: query.topic.clone(),
         })?;
-        let Some(response) = self.request_key_pages(address, query).await? else {
+        let Some(response) = self.request_key_pages(address, query, false).await? else {
             return Ok(KeyAnswer::default());
         };
         let header: QueryMessageResponseHeader =
@@ -108,11 +108,15 @@ impl Client {
         &self,
         address: &str,
         query: &KeyQuery,
+        is_by_destination: bool,
     ) -> Result<Option<RemotingCommand>, ClientError> {
         let (mut header, mut before) = (header(query), None::<u64>);
         let mut found: Option<RemotingCommand> = None;
         loop {
             let mut command = RemotingCommand::request(RequestCode::QUERY_MESSAGE, &header);
+            if is_by_destination {
+                command.ext_fields.insert(protocol::access::BY_DESTINATION, "true");
+            }
             if let Some(before) = before {
                 command.ext_fields.insert(BEFORE, before.to_string());
             }

@@ -4,12 +4,15 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use protocol::header::PullMessageResponseHeader;
+use protocol::header::{PullMessageRequestHeader, PullMessageResponseHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::RemotingError;
 use runtime::Net;
 
 use crate::error::ClientError;
+
+/// The group that every broker predefines for tools.
+const PREDEFINED_GROUP: &str = "TOOLS_CONSUMER";
 
 /// The client's transport to brokers and name servers.
 pub(crate) struct Transport {
@@ -62,6 +65,26 @@ impl Transport {
         timeout: Duration,
     ) -> Result<RemotingCommand, ClientError> {
         Ok(self.remoting.request(address, command, timeout).await?)
+    }
+
+    /// Sends a pull like [`Transport::request_unchecked`]. A tool's pull falls back to a predefined
+    /// group, because RocketMQ and hotfire 0.3 may refuse to create the tool's group.
+    pub(crate) async fn pull(
+        &self,
+        address: &str,
+        mut header: PullMessageRequestHeader,
+        timeout: Duration,
+    ) -> Result<RemotingCommand, ClientError> {
+        loop {
+            let command = RemotingCommand::request(RequestCode::PULL_MESSAGE, &header);
+            let response = self.request_unchecked(address, command, timeout).await?;
+            if response.response_code() != ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST
+                || !message::group::BROWSING.contains(&header.consumer_group.as_str())
+            {
+                return Ok(response);
+            }
+            PREDEFINED_GROUP.clone_into(&mut header.consumer_group);
+        }
     }
 
     /// Sends a request to every name server, and returns the first error.

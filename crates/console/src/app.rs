@@ -44,6 +44,8 @@ pub(crate) struct App {
     forms: FormReader,
     /// True if the brokers required authentication when they last responded.
     requires_login: AtomicBool,
+    /// True if the brokers have ever served an anonymous request.
+    was_open: AtomicBool,
     /// The CSRF token for users who are not logged in.
     token: String,
     flash: Arc<FlashMessages>,
@@ -62,6 +64,7 @@ impl App {
             hosts,
             anonymous: Cluster::new(runtime, anonymous_config.clone()),
             requires_login: AtomicBool::new(configured.is_some()),
+            was_open: AtomicBool::new(false),
             configured,
             sessions: Sessions::new(runtime, anonymous_config),
             forms: FormReader::new(),
@@ -111,15 +114,15 @@ impl App {
     }
 
     /// Returns the cluster to sample, or `None` if no permitted account is available. Brokers log
-    /// every denial, so sampling sends no anonymous request once a broker has required a login.
+    /// denials, so sampling is anonymous only after a broker has served an anonymous request.
     async fn sampled_cluster(&self) -> Option<Arc<Cluster>> {
         if self.configured.is_some() {
             return self.configured.clone();
         }
         if self.requires_login.load(Ordering::Relaxed) || self.requires_login().await {
-            return self.sessions.newest().map(|session| session.cluster);
+            return Some(self.valid_session(&self.sessions.newest()?).await?.cluster);
         }
-        Some(self.anonymous.clone())
+        self.was_open.load(Ordering::Relaxed).then(|| self.anonymous.clone())
     }
 
     /// Runs `work` and returns the time for its next run, which is later if the work took longer.
@@ -137,6 +140,7 @@ impl App {
             self.requires_login.store(true, Ordering::Relaxed);
         } else if brokers.list.iter().any(|broker| broker.stats.is_ok()) {
             self.requires_login.store(false, Ordering::Relaxed);
+            self.was_open.store(true, Ordering::Relaxed);
         }
         self.requires_login.load(Ordering::Relaxed)
     }
@@ -279,16 +283,21 @@ impl App {
             }
             _ => cookie(headers, &self.cookie_name()).unwrap_or_default().to_owned(),
         };
-        let Some(session) = self.sessions.get(&key) else { return Ok(None) };
+        Ok(self.valid_session(&key).await)
+    }
+
+    /// Returns the session with this key, unless it has expired or the brokers reject its account.
+    async fn valid_session(&self, key: &str) -> Option<Session> {
+        let session = self.sessions.get(key)?;
         // End the session of a deleted account or a changed secret, because it has cached data.
         let brokers = session.cluster.brokers().await;
         if brokers.list.iter().any(Broker::is_denied)
             && brokers.list.iter().all(|it| it.stats.is_err())
         {
-            self.sessions.log_out(&key);
-            return Ok(None);
+            self.sessions.log_out(key);
+            return None;
         }
-        Ok(Some(session))
+        Some(session)
     }
 
     /// Reads the body of a POST request, and rejects a request that another website could have sent.

@@ -88,9 +88,9 @@ impl Sessions {
         self.all().iter().find(|(_, session)| is_match(session)).map(|(key, _)| key.clone())
     }
 
-    /// Returns the session of the user who logged in most recently.
-    pub(crate) fn newest(&self) -> Option<Session> {
-        self.all().values().max_by_key(|session| session.since).cloned()
+    /// Returns the key of the most recent session.
+    pub(crate) fn newest(&self) -> Option<String> {
+        self.all().iter().max_by_key(|(_, session)| session.since).map(|(key, _)| key.clone())
     }
 
     /// Verifies `credentials` with the brokers, creates a session and returns its cookie value.

@@ -29,7 +29,8 @@ pub const BUILT_IN: [&str; 7] = [
 ];
 
 /// The groups with which hotfire's commands and console read messages without committing offsets.
-pub const BROWSING: &[&str] = &["hotfire-console", "hotfire-consume", "hotfire-dlq"];
+pub const BROWSING: &[&str] =
+    &["hotfire-bench", "hotfire-console", "hotfire-consume", "hotfire-dlq"];
 
 /// The maximum length of a group name, in bytes. The group's retry topic, `%RETRY%` plus the name,
 /// is used as a directory name, and file systems limit those to 255 bytes.

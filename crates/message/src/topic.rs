@@ -48,6 +48,9 @@ pub const SYSTEM: [&str; 9] = [
     TRACE,
 ];
 
+/// The topics that store delayed and half messages until they reach their destination.
+pub const STAGING: [&str; 4] = [SCHEDULE, TIMER, TRANS_HALF, TRANS_CHECK_MAX_TIME];
+
 /// The reason why a topic name is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicError {

@@ -4,6 +4,7 @@
 //! tasks. For any input, every decoder returns a value or an error, never panics, and limits its
 //! allocations in proportion to the maximum frame size.
 
+pub mod access;
 pub mod body;
 pub mod build;
 mod cause;

@@ -2,6 +2,7 @@
 //! and dead letters, and to switch the request mode of its consumer group.
 
 use hotfire_client::Credentials;
+use protocol::access::{BY_DESTINATION, DELEGATED};
 use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
 use serde_json::json;
 
@@ -45,6 +46,7 @@ pub(super) async fn check_isolation(session: &Session) -> Step {
     ] {
         check_denied(&other, &account, request).await?;
     }
+    check_staged_query(session, &account, sent.field("transactionId")?).await?;
 
     // A permission on an unrelated topic allows the account to register in any producer group.
     let unrelated = json!({ "accessKey": name, "topicPerms": "Unrelated=PUB" });
@@ -58,8 +60,37 @@ pub(super) async fn check_isolation(session: &Session) -> Step {
     other.close().await;
     session.ok(roll_back).await?;
     check_dead_letter_access(session, &account).await?;
+    check_delegation(session, &account).await?;
     session.get(Code::DELETE_ACL_CONFIG, json!({ "accessKey": name })).await?;
     Ok(())
+}
+
+/// Checks that a query by destination omits the half message `id`, instead of being denied.
+async fn check_staged_query(session: &Session, account: &Credentials, id: &str) -> Step {
+    let fields = json!({
+        "topic": message::topic::TRANS_HALF, "key": id, "maxNum": 1, "beginTimestamp": 0,
+        "endTimestamp": i64::MAX, BY_DESTINATION: true,
+    });
+    let query = session.queue_request(Code::QUERY_MESSAGE, fields);
+    let response = session.call_as(Some(account), query).await?;
+    if response.code() == Status::SUCCESS {
+        return Err(
+            response.malformed("a query returned another account's half message".to_owned())
+        );
+    }
+    response.check(
+        "the denial of a query by destination",
+        response.code() == Status::NO_PERMISSION,
+        false,
+    )
+}
+
+/// Checks that the account's white list does not apply to a delegated request.
+async fn check_delegation(session: &Session, account: &Credentials) -> Step {
+    let trusted = json!({ "accessKey": account.access_key, "whiteRemoteAddress": "*" });
+    session.get(Code::UPDATE_AND_CREATE_ACL_CONFIG, trusted).await?;
+    let fields = json!({ "topic": message::topic::TRANS_HALF, DELEGATED: true });
+    check_denied(session, account, session.pull_request(fields)).await
 }
 
 /// Checks that a policy rule for a group covers the dead letters of only that group, and that plain

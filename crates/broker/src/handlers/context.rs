@@ -214,6 +214,9 @@ impl Context {
         request: &RemotingCommand,
         denied: &Denial,
     ) {
+        if denied.is_routine(request) {
+            return;
+        }
         let at = self.clock.monotonic();
         self.shared.audit.record_denial(at, peer, request, denied);
         let mut groups = consumer_groups(request);

@@ -1,7 +1,9 @@
 //! Lookups for operators: QUERY_CONSUME_QUEUE (321), QUERY_MESSAGE (12), which finds messages by
 //! unique key or by one of their KEYS, and VIEW_MESSAGE_BY_ID (33).
 
+use message::record::View;
 use message::{PhysicalOffset, QueueOffset};
+use protocol::access::is_query_by_destination;
 use protocol::body::{ConsumeQueueData, QueryConsumeQueueResponseBody};
 use protocol::header::{
     QueryConsumeQueueRequestHeader, QueryMessageRequestHeader, QueryMessageResponseHeader,
@@ -12,6 +14,7 @@ use remoting::Reply;
 use store::{QueryRequest, QueueEntry};
 
 use crate::base::{HandlerResult, Refusal, success};
+use crate::handlers::authorize::{Grant, sender};
 use crate::handlers::context::Context;
 use crate::services::queues::visible_message;
 
@@ -64,7 +67,11 @@ pub(crate) async fn queue_entries(cx: &Context, request: &RemotingCommand) -> Ha
 }
 
 /// Returns the newest matching records in log order, without copying them.
-pub(crate) async fn by_key(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+pub(crate) async fn by_key(
+    cx: &Context,
+    request: &RemotingCommand,
+    grant: Option<&Grant<'_>>,
+) -> HandlerResult {
     let header: QueryMessageRequestHeader = request.header()?;
 
     // A query by unique key ignores the client's limit.
@@ -93,6 +100,13 @@ pub(crate) async fn by_key(cx: &Context, request: &RemotingCommand) -> HandlerRe
         found = history.query(&unbounded, is_unique, before).await;
     }
     let (mut found, next) = found?;
+    if is_query_by_destination(request)
+        && let Some(caller) = sender(grant, request)?
+    {
+        let is_allowed =
+            |view: View<'_>| caller.check_message(request.request_code(), &view).is_ok();
+        found.messages.retain(|record| View::parse(record).is_ok_and(is_allowed));
+    }
     // Only hotfire's client accepts an empty page.
     if found.messages.is_empty() && (next.is_none() || !request.has_parts_flag()) {
         let remark = match found.cut_short && wanted > 0 {

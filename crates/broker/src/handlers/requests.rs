@@ -164,7 +164,7 @@ request_table! {
         transactions::resume(&cx.leader()?.transactions, request).await;
 
     // Message and queue lookups
-    QUERY_MESSAGE => Any, Unaudited, Other, query::by_key(cx, request).await;
+    QUERY_MESSAGE => Any, Unaudited, Other, query::by_key(cx, request, grant).await;
     VIEW_MESSAGE_BY_ID => Any, Unaudited, Other, query::by_offset(cx, request).await;
     QUERY_CONSUME_QUEUE => Any, Unaudited, Other, query::queue_entries(cx, request).await;
     SEARCH_OFFSET_BY_TIMESTAMP => Any, Unaudited, Other,

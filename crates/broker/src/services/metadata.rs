@@ -182,7 +182,8 @@ impl Tables {
     }
 
     fn may_create_group(&self, name: &str) -> bool {
-        (self.config().auto_create_group || group::is_system(name)) && !name.is_empty()
+        let is_reserved = group::is_system(name) || group::BROWSING.contains(&name);
+        (self.config().auto_create_group || is_reserved) && !name.is_empty()
     }
 
     /// Returns the group. If it does not exist and automatic creation is allowed, creates it with

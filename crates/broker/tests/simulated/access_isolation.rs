@@ -3,13 +3,14 @@
 use broker::BrokerConfig;
 use message::record::{Fields, View};
 use message::{PhysicalOffset, topic};
+use protocol::access::{BY_DESTINATION, DELEGATED};
 use protocol::header::{PullMessageRequestHeader, SendMessageRequestHeader};
 use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
 use serde_json::json;
 
 use crate::access_scene::{
     ACCOUNTS, FILE, PRIVATE, assert_denied, config_with_acl, connect, heartbeat, id_of, is_private,
-    offset_of, request, run_with_accounts, succeed,
+    offset_of, request, run_with_accounts, succeed, with_fields,
 };
 use crate::metrics::get;
 use crate::scene::{
@@ -334,5 +335,87 @@ fn follower_authorizes_the_requests_that_it_forwards() {
                 assert_eq!(response.response_code(), Status::NO_PERMISSION, "{code} on {host}");
             }
         }
+    });
+}
+
+#[test]
+fn staged_records_are_authorized_by_their_destination() {
+    run_with_accounts(731, async |scene| {
+        let [shop, guest, reader] =
+            ["the-shop", "the-guest", "no-rights"].map(|account| connect(&scene, account).0);
+        for (staging, delay) in
+            [(topic::SCHEDULE, "DELAY\u{1}18"), (topic::TIMER, "TIMER_DELAY_SEC\u{1}9000")]
+        {
+            let header = send_header(&format!("KEYS\u{1}k\u{2}{delay}"));
+            shop.send_as(&header, PRIVATE).await;
+            guest.send_as(&SendMessageRequestHeader { topic: "Own".into(), ..header }, "own").await;
+            scene.control.sleep(SECOND).await;
+            let [pull, pop, query] = reads(staging, "guests")
+                .map(|read| with_fields(read, &json!({ BY_DESTINATION: true })));
+            assert!(is_private(&succeed(&shop, query.clone()).await));
+            assert!(!is_private(&succeed(&guest, query.clone()).await));
+            assert_eq!(reader.ask(query.clone()).await.response_code(), Status::QUERY_NOT_FOUND);
+            for read in [pull, pop, with_fields(query, &json!({ "topic": TOPIC }))] {
+                assert_denied(&guest, read).await;
+            }
+        }
+    });
+}
+
+#[test]
+fn no_denial_recommends_a_grant_on_a_shared_resource() {
+    run_with_accounts(732, async |scene| {
+        let (guest, _) = connect(&scene, "the-guest");
+        let others =
+            [topic::TRACE, topic::TRANS_OP_HALF, topic::STATE, "DefaultCluster_REPLY_TOPIC"];
+        let shared =
+            topic::STAGING.into_iter().chain(others).flat_map(|name| reads(name, "guests"));
+        let group = pull("Own", message::group::TRANSACTION, 0);
+        for read in shared.chain([group, request(Code::LIST_TRANSACTIONS, &json!({}))]) {
+            let remark = guest.ask(read).await.remark.unwrap_or_default();
+            assert!(remark.starts_with("[ACL]") && !remark.contains("--allow"), "{remark}");
+        }
+    });
+}
+
+fn delegated(request: RemotingCommand) -> RemotingCommand {
+    with_fields(request, &json!({ DELEGATED: true }))
+}
+
+#[test]
+fn white_lists_do_not_apply_to_delegated_requests() {
+    let accounts = format!("globalWhiteRemoteAddresses: ['*']\n{ACCOUNTS}");
+    run_with_file(733, config_with_acl(), Some((FILE, &accounts)), async |scene| {
+        let [shop, guest] = ["the-shop", "the-guest"].map(|account| connect(&scene, account).0);
+        for request in [send_request(&send_header(""), "x"), pull(TOPIC, "CG", 0)] {
+            for client in [&scene, &guest] {
+                succeed(client, request.clone()).await;
+                assert_denied(client, delegated(request.clone())).await;
+            }
+            succeed(&shop, delegated(request)).await;
+        }
+    });
+}
+
+#[test]
+fn only_routine_denials_of_the_console_are_not_audited() {
+    run_with_accounts(734, async |scene| {
+        let [guest, unknown] = ["the-guest", "unknown"].map(|account| connect(&scene, account).0);
+        let status = request(Code::GET_BROKER_RUNTIME_INFO, &json!({}));
+        let [_, _, traces] = reads(topic::TRACE, "guests");
+        assert_denied(&scene, delegated(status.clone())).await;
+        assert_denied(&guest, delegated(traces)).await;
+        assert_denied(&guest, delegated(request(Code::GET_QUOTAS, &json!({})))).await;
+        assert_eq!(audit_counters(&scene).await, [0; 4]);
+
+        assert_denied(&scene, status.clone()).await;
+        assert_denied(&unknown, delegated(status)).await;
+        let sent = connect(&scene, "the-shop").0.send(PRIVATE).await;
+        for request in
+            reads(TOPIC, "guests").into_iter().chain([view(offset_of(&sent)), create_group("g")])
+        {
+            assert_denied(&guest, delegated(request)).await;
+        }
+        assert_eq!(audit_counters(&scene).await, [2, 5, 0, 0]);
     });
 }

@@ -294,6 +294,9 @@ fn built_in_groups_exist_without_auto_creation() {
             ..pull_header(0)
         };
         assert_eq!(scene.pull_as(of("TOOLS_CONSUMER")).await.bodies(), ["made"]);
+        for group in message::group::BROWSING {
+            assert_eq!(scene.pull_as(of(group)).await.bodies(), ["made"]);
+        }
         let request = RemotingCommand::request(RequestCode::PULL_MESSAGE, &of("mine"));
         let refused = scene.ask(request).await;
         assert_eq!(refused.response_code(), ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST);

@@ -238,9 +238,8 @@ impl Client {
         request: &PullRequest<'_>,
     ) -> Result<PullResponse, ClientError> {
         let address = self.reader_of(request.queue, request.broker_id).await?;
-        let command = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(request));
         let response =
-            self.0.transport.request_unchecked(&address, command, request.timeout).await?;
+            self.0.transport.pull(&address, pull_header(request), request.timeout).await?;
         let code = response.response_code();
         let offset = |value: i64| QueueOffset(value.max(0) as u64);
         match response.header::<PullMessageResponseHeader>() {

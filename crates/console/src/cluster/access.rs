@@ -84,12 +84,12 @@ impl Cluster {
             ClientConfig { request_timeout: LONG_TIMEOUT, decompress_bodies: false, ..config };
         let Runtime { clock, tasks, .. } = runtime;
         Arc::new(Self {
-            monitor: Client::start(
+            monitor: Client::start_delegated(
                 runtime,
                 ClientConfig { request_timeout: REQUEST_TIMEOUT, ..config.clone() },
             ),
             differences: Cache::new(clock, tasks),
-            client: Client::start(runtime, config),
+            client: Client::start_delegated(runtime, config),
             brokers: Cache::new(clock, tasks),
             topics: Cache::new(clock, tasks),
             groups: Cache::new(clock, tasks),

@@ -8,13 +8,10 @@ use hotfire_client::{Client, ClientError, Lag, Master};
 use message::topic;
 use protocol::body::TopicConfig;
 
-use super::access::{CONSOLE_GROUP, Cluster, LONG_TIMEOUT, named};
+use super::access::{Cluster, LONG_TIMEOUT, named};
 use super::inventory::{BrokerGroups, Brokers, Group, Groups, Topic, TopicKind, Topics};
 use crate::error::Error;
 use crate::locale::Text;
-
-/// The group with which the client reads dead letters.
-const DEAD_LETTER_GROUP: &str = "hotfire-dlq";
 
 /// Each master's part of a list, keyed by broker name.
 type Parts<P> = BTreeMap<String, Arc<P>>;
@@ -136,7 +133,7 @@ impl TopicKind {
 impl Group {
     /// Returns true if the brokers or the admin tools use the group `name`.
     pub(crate) fn is_system_name(name: &str) -> bool {
-        !is_user_group(name) || [CONSOLE_GROUP, DEAD_LETTER_GROUP].contains(&name)
+        !is_user_group(name) || message::group::BROWSING.contains(&name)
     }
 }
 
@@ -156,7 +153,7 @@ fn merge_groups(warnings: Vec<Text>, parts: Parts<BrokerGroups>) -> Groups {
     }
     let list = all.into_iter().map(|(name, group)| Group {
         name: name.to_owned(),
-        is_system: Group::is_system_name(name) || message::group::BROWSING.contains(&name),
+        is_system: Group::is_system_name(name),
         ..group
     });
     Groups { warnings, list: list.collect(), parts }

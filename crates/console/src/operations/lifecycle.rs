@@ -71,6 +71,17 @@ pub(crate) struct GroupStatus {
     pub(crate) is_pop: bool,
 }
 
+impl GroupStatus {
+    /// Replaces a success with "unknown". A group's offset also passes a failed message, which only
+    /// its scheduled retry distinguishes from a consumed message.
+    fn doubt_success(&mut self) {
+        if matches!(self.status, Status::Consumed | Status::Retried { .. }) {
+            let reason = t!("failed to read the scheduled retries", "读取待执行的重试失败");
+            self.status = Status::Unknown { reason };
+        }
+    }
+}
+
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Event {
@@ -167,7 +178,15 @@ pub(crate) async fn show(cx: &Context) -> Result<Lifecycle> {
     };
     let (traces, staged) = tokio::join!(builder.read_traces(), builder.read_staged());
     builder.add_send(traces.as_deref().unwrap_or_default());
-    let staged = staged.unwrap_or_else(|error| {
+    let has_staged = staged.is_ok();
+    let staged = staged.unwrap_or_else(|mut error| {
+        if error.is_denied() {
+            // The remark of hotfire 0.3 recommends a grant that exposes the messages of all topics.
+            error.message = t!(
+                "this broker's version requires an administrator",
+                "该版本的 Broker 需要管理员账号"
+            );
+        }
         let context = t!(
             "delays, transactions and scheduled retries are not shown",
             "未显示延时、事务和待执行的重试"
@@ -179,7 +198,10 @@ pub(crate) async fn show(cx: &Context) -> Result<Lifecycle> {
     builder.add_storage(&staged, delivered.as_ref());
     let traced = traces.as_ref().map(|traces| !traces.is_empty());
     builder.add_traces(traces.unwrap_or_default());
-    let groups = builder.add_groups(&staged, delivered.as_ref()).await;
+    let mut groups = builder.add_groups(&staged, delivered.as_ref()).await;
+    if !has_staged {
+        groups.iter_mut().for_each(GroupStatus::doubt_success);
+    }
     let Builder { warnings, mut events, .. } = builder;
     // The send stays first, even if the producer's clock is ahead of the broker's clock.
     events[1..].sort_by_key(|event| (event.at_ms, event.step.rank()));
@@ -388,8 +410,17 @@ impl Builder<'_> {
             let popped = result.as_ref().ok().and_then(|it| it.events.as_deref());
             self.add_pop_events(&name, popped.unwrap_or_default());
             let is_pop = popped.is_some();
-            let status =
-                result.map_or_else(|it| Status::Unknown { reason: it.message }, |it| it.status);
+            let status = match result {
+                Ok(consumption) => consumption.status,
+                // Other teams can consume the topic, so this denial needs no fix.
+                Err(error) if error.is_denied() => Status::Unknown {
+                    reason: t!(
+                        "your account cannot read this group's progress or retries",
+                        "你的账号无法读取该消费者组的进度或重试"
+                    ),
+                },
+                Err(error) => Status::Unknown { reason: error.message },
+            };
             groups.push(GroupStatus { group: name, status, is_pop });
         }
         groups

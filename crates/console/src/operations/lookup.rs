@@ -31,7 +31,11 @@ pub(super) async fn find_by_key(
         begin_ms: 0,
         end_ms: u64::MAX,
     };
-    broker.find(&query).await
+    if STAGING_TOPICS.contains(&query.topic.as_str()) {
+        broker.find_staged(&query).await
+    } else {
+        broker.find(&query).await
+    }
 }
 
 /// Returns the records in `topic` that have the unique ID `id`, oldest first.
@@ -74,7 +78,7 @@ async fn find_at(
     for staging in STAGING_TOPICS {
         match find_by_id(&broker, staging, &id).await {
             Ok(found) => staged.extend(found.into_iter().filter(|it| destination(it) == topic)),
-            // Reading these topics needs a separate permission, which the caller's hint explains.
+            // Older brokers require a separate permission, which the caller's hint explains.
             Err(error) if error.is_denied() => break,
             Err(error) => return Err(error),
         }
@@ -154,9 +158,9 @@ pub(super) async fn find(cx: &Context) -> Result<(Master, MessageExt)> {
     gathered.complete()?;
     Err(Error::not_found(t!("message {id} not found in topic {topic}", "主题 {topic} 中没有消息 {id}"))
         .hint(t!(
-            "Check the ID and the topic. The message may have expired. With ACL, finding a delayed \
-             or uncommitted message requires permission to read the system topics.",
-            "请检查消息 ID 和主题，消息也可能已过期。启用 ACL 时，查找延时或未提交的消息需要读取系统主题的权限。"
+            "Check the ID and the topic. The message may have expired. On RocketMQ or hotfire 0.3 \
+             with ACL, finding a delayed or uncommitted message may require an administrator.",
+            "请检查消息 ID 和主题，消息也可能已过期。在启用 ACL 的 RocketMQ 或 hotfire 0.3 上，查找延时或未提交的消息可能需要管理员账号。"
         )))
 }
 

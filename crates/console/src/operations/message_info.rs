@@ -11,8 +11,7 @@ const PREVIEW_LEN_MAX: usize = 120;
 /// The maximum number of body bytes in a page or a JSON response.
 pub(crate) const BODY_LEN_MAX: usize = 64 << 10;
 /// The system topics that store a message until it is due or committed.
-pub(super) const STAGING_TOPICS: [&str; 4] =
-    [topic::SCHEDULE, topic::TIMER, topic::TRANS_HALF, topic::TRANS_CHECK_MAX_TIME];
+pub(super) const STAGING_TOPICS: [&str; 4] = topic::STAGING;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use hotfire_client::{ClientError, Inspector, body_prefix};
 use message::{MessageExt, MessageQueue};
-use protocol::ResponseCode;
 use runtime::sync::yield_now;
 use serde::Serialize;
 
@@ -32,8 +31,6 @@ const BATCH_LEN_MAX: u64 = 32;
 const BATCH_BYTES_MAX: u64 = 4 << 20;
 /// The maximum number of concurrent pulls.
 pub(super) const CONCURRENT_READS_MAX: usize = 32;
-/// The group that every broker predefines. It is used if brokers do not create groups on demand.
-const FALLBACK_GROUP: &str = "TOOLS_CONSUMER";
 
 /// The reason why a search ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -281,19 +278,11 @@ async fn read(
     offsets: Range<u64>,
     criteria: Arc<Criteria>,
 ) -> Result<Vec<Examined>, ClientError> {
-    let (mut examined, mut from, mut group) = (Vec::new(), offsets.start, CONSOLE_GROUP);
+    let mut examined = Vec::new();
+    let mut from = offsets.start;
     while from < offsets.end {
         let (messages, next) =
-            match inspector.read(group, &queue, from, (offsets.end - from) as u32).await {
-                Err(ClientError::Refused {
-                    code: ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST,
-                    ..
-                }) if group == CONSOLE_GROUP => {
-                    group = FALLBACK_GROUP;
-                    continue;
-                }
-                result => result?,
-            };
+            inspector.read(CONSOLE_GROUP, &queue, from, (offsets.end - from) as u32).await?;
         for message in &messages {
             if offsets.contains(&message.queue_offset.0) {
                 examined.push(criteria.examine(&queue.broker_name, message));

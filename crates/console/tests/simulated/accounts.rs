@@ -201,3 +201,21 @@ fn accounts_are_created_changed_and_deleted() {
         );
     });
 }
+
+#[test]
+fn visitors_do_not_inherit_the_white_list_of_the_console() {
+    let global = format!("globalWhiteRemoteAddresses: ['*']\n{ACCOUNTS}");
+    let per_account = ACCOUNTS.replace("secretKey", "whiteRemoteAddress: '*', secretKey");
+    for accounts in [global, per_account] {
+        run(51, "127.0.0.1:8082", Some(&accounts), async |fixture| {
+            assert_eq!(fixture.get("/api/v1/topics").await.status, 401);
+            assert_eq!(log_in(&fixture, "the-root", "12345678").await, Err(403));
+            let root = basic("the-root", "87654321");
+            let shop = basic("the-shop", "12345678");
+            let message = json!({ "topic": "Secrets", "body": "classified" });
+            assert_eq!(fixture.try_action("/topic/send", message.clone(), &root).await.status, 200);
+            assert_eq!(fixture.try_action("/topic/send", message, &shop).await.status, 403);
+            assert_eq!(fixture.get_with("/api/v1/accounts", &shop).await.status, 403);
+        });
+    }
+}

@@ -50,6 +50,8 @@ pub(super) fn visit_signed_values<'a>(
         match name {
             b"AccessKey" => view.access_key = value.plain()?,
             b"Signature" => view.signature = value.plain()?,
+            // Only the full check can ignore the white lists.
+            other if other == crate::access::DELEGATED.as_bytes() => return None,
             b"topic" => view.topics[0] = value.plain()?,
             b"b" => view.topics[1] = value.plain()?,
             // Whether a signature covers this field depends on the client's version.
