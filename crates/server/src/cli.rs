@@ -78,11 +78,11 @@ pub(crate) struct Cli {
     #[arg(long, global = true, value_enum, default_value = "plain", value_name = "FORMAT",
           display_order = LAST)]
     pub(crate) log_format: LogFormat,
-    /// Connect to servers with TLS
+    /// Connect to servers with TLS, without verifying their certificates
     #[arg(long, global = true, display_order = LAST)]
     pub(crate) tls: bool,
-    /// Connect to servers with TLS, using the tls.client.* settings (trusted CAs, client
-    /// certificate) in this file
+    /// Connect to servers with TLS, and verify them with the CA certificates (PEM) or the
+    /// tls.client.* settings in this file
     #[arg(long, global = true, value_name = "FILE", display_order = LAST)]
     pub(crate) tls_config: Option<PathBuf>,
     #[command(subcommand)]
@@ -219,8 +219,9 @@ pub(crate) fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
         matches = command.ok_or_else(|| inapplicable("-n"))?.try_get_matches_from(arguments)?;
     }
     let command = names.iter().fold(&root, |it, name| it.find_subcommand(name).unwrap_or(it));
-    let is_client = examples::is_client(command, &path);
-    let cli = Cli { namesrv, is_client, ..Cli::from_arg_matches(&matches)? };
+    let is_client = examples::is_client(command, &path) || path == "bench grpc";
+    let mut cli = Cli { namesrv, is_client, ..Cli::from_arg_matches(&matches)? };
+    merge_settings(&mut cli.command);
     let exports_json = matches!(&cli.command, Command::Export(args) if args.is_json());
     if cli.json && !examples::has_json_output(command) && !exports_json {
         return Err(inapplicable("--json"));
@@ -229,6 +230,23 @@ pub(crate) fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
         return Err(inapplicable("--context"));
     }
     Ok(cli)
+}
+
+/// Converts the arguments in the style of RocketMQ's scripts into `--set` options.
+fn merge_settings(command: &mut Command) {
+    match command {
+        Command::Standalone(args) => args.settings.merge_into(&mut args.config.set),
+        Command::Namesrv(args) => args.settings.merge_into(&mut args.config.set),
+        Command::Gateway(args) => args.settings.merge_into(&mut args.config.set),
+        Command::Node(args) => args.settings.merge_into(&mut args.set),
+        Command::Broker(args) => {
+            args.settings.merge_into(&mut args.config.set);
+            if args.enable_proxy {
+                args.config.set.insert(0, "grpcEnable=true".to_owned());
+            }
+        }
+        _ => {}
+    }
 }
 
 /// Sets the default of `-n` in the subcommand at `path`. Returns `None` if it has no such option.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::cli::{self, Cli, Command};
 use crate::cmd;
+use crate::cmd::bench::BenchCommand;
 use crate::cmd::broker::BrokerArgs;
 use crate::cmd::common::contexts::ConnectionOptions;
 use crate::failure::Failure;
@@ -62,8 +63,12 @@ fn run(mut cli: Cli) -> Result<(), Failure> {
     });
     logging::start(cli.log_format, filter)?;
     if cli.is_client {
+        let endpoint = match &cli.command {
+            Command::Bench(BenchCommand::Grpc(args)) => args.endpoint.clone(),
+            _ => None,
+        };
         let Cli { namesrv, context, tls, tls_config, .. } = cli;
-        let selected = ConnectionOptions { namesrv, context, tls, tls_config }.apply()?;
+        let selected = ConnectionOptions { namesrv, endpoint, context, tls, tls_config }.apply()?;
         if let Some(name) = selected.filter(|_| std::io::stderr().is_terminal()) {
             output::status(&format!("using context {name}"));
         }

@@ -141,7 +141,7 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("doctor", "Check this machine against a broker's configuration", "hotfire doctor -c broker.conf"),
     ("config", "List all keys with their defaults", "hotfire config"),
     ("config check", "Validate a broker's configuration", "hotfire config check broker.conf"),
-    ("context add", "Save a cluster that requires TLS and an account", "hotfire context add prod -n ns:9876 --tls-config tls.conf --access-key operator --secret-file key"),
+    ("context add", "Save a cluster that requires TLS and an account", "hotfire context add prod -n ns:9876 --tls-config ca.pem --access-key operator --secret-file key"),
     ("context use", "Send later commands to that cluster", "hotfire context use prod"),
     ("context list", "List the contexts", "hotfire context list"),
     ("context delete", "Delete a context with its secret key", "hotfire context delete prod"),

@@ -5,7 +5,7 @@ use clap::Args;
 use super::common::banner::next_command;
 use crate::config::broker::metrics_listen;
 use crate::config::gateway::{GatewayOptions, gateway_config};
-use crate::config::{ConfigArgs, Role, address};
+use crate::config::{ConfigArgs, Role, SettingArgs, address};
 use crate::failure::Failure;
 use crate::node::control::Control;
 use crate::node::gateway::PreparedGateway;
@@ -18,7 +18,9 @@ pub(crate) struct GatewayArgs {
     #[command(flatten)]
     options: GatewayOptions,
     #[command(flatten)]
-    config: ConfigArgs,
+    pub(crate) config: ConfigArgs,
+    #[command(flatten)]
+    pub(crate) settings: SettingArgs,
 }
 
 /// Runs a gateway until the process is signalled to stop.

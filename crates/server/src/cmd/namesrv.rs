@@ -12,7 +12,7 @@ use super::common::banner::program;
 use crate::config::address::{self, Address};
 use crate::config::broker::metrics_listen;
 use crate::config::paths::kv_config_file;
-use crate::config::{ConfigArgs, Role, Settings, cluster, paths};
+use crate::config::{ConfigArgs, Role, SettingArgs, Settings, cluster, paths};
 use crate::failure::Failure;
 use crate::node::control::Control;
 use crate::node::startup::{check_free, load_settings, open_runtime, start_namesrv};
@@ -23,7 +23,7 @@ use crate::term::output::announce_server;
 const NAMESRV_DATA_DEFAULT: &str = "./hotfire-namesrv";
 
 /// Arguments of `namesrv`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct NamesrvArgs {
     /// Keep the name server's data in this directory [default: ./hotfire-namesrv]
     #[arg(long, value_name = "DIR")]
@@ -31,8 +31,13 @@ pub(crate) struct NamesrvArgs {
     /// Listen on this address [default: 0.0.0.0:9876]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen: Option<String>,
+    /// Ignore this address, as mqnamesrv does
+    #[arg(short = 'n', long = "namesrvAddr", value_name = "HOST:PORT")]
+    pub(crate) ignored_address: Option<String>,
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
+    #[command(flatten)]
+    pub(crate) settings: SettingArgs,
 }
 
 /// Starts a name server, and returns it with the URL of its metrics.
@@ -87,6 +92,9 @@ pub(crate) async fn start(args: NamesrvArgs) -> Result<(Namesrv, Option<String>)
 
 /// Runs a name server until the process is signalled to stop.
 pub(crate) async fn run(args: NamesrvArgs, control: &Control) -> Result<(), Failure> {
+    if args.ignored_address.is_some() {
+        tracing::warn!("-n has no effect on a name server; select its address with --listen");
+    }
     let (namesrv, metrics) = start(args).await?;
     let address = namesrv.local_addr().to_string();
     announce_server(&[

@@ -13,7 +13,7 @@ use super::console;
 use super::namesrv::{self, NamesrvArgs};
 use super::setup::files::{self, ACCOUNTS, BROKER_CONF, CLUSTER_ID, GATEWAY_CONF, NAMESRV_CONF};
 use crate::config::address::Address;
-use crate::config::{self, ConfigArgs, Role, Settings};
+use crate::config::{self, ConfigArgs, Role, SettingArgs, Settings};
 use crate::failure::Failure;
 use crate::node::broker::RunningBroker;
 use crate::node::control::Control;
@@ -38,7 +38,9 @@ pub(crate) struct NodeArgs {
     console: Option<String>,
     /// Set a configuration key of the broker or gateway, overriding its file. Can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
-    set: Vec<String>,
+    pub(crate) set: Vec<String>,
+    #[command(flatten)]
+    pub(crate) settings: SettingArgs,
 }
 
 /// Makes the host's directory the working directory. For a gateway's directory, returns the command
@@ -85,14 +87,13 @@ pub(crate) async fn run(args: NodeArgs, control: &Control) -> Result<(), Failure
     }
     let data =
         args.data.or_else(|| settings.text("storePathRootDir").is_empty().then(|| "data".into()));
-    let broker_args =
-        BrokerArgs { command: None, namesrv: None, data, listen: None, config: sources };
+    let broker_args = BrokerArgs { data, config: sources, ..BrokerArgs::default() };
     let prepared = broker::prepare(broker_args, Some(&console_listen)).await?;
     claim_store(&prepared.data, &settings.text("dLegerSelfId"))?;
     let (namesrv, _) = namesrv::start(NamesrvArgs {
         data: (!namesrv_settings.is_set("kvConfigPath")).then(|| prepared.data.join("namesrv")),
-        listen: None,
         config: ConfigArgs { file: Some(NAMESRV_CONF.into()), set: Vec::new() },
+        ..NamesrvArgs::default()
     })
     .await?;
     let PreparedBroker { runtime, config, data } = prepared;

@@ -9,7 +9,7 @@ use super::common::banner::{grpc_address, metrics_url, next_command};
 use super::console;
 use crate::config::gateway::standalone_gateway_config;
 use crate::config::paths::data_dir;
-use crate::config::{ConfigArgs, Role, address};
+use crate::config::{ConfigArgs, Role, SettingArgs, address};
 use crate::failure::Failure;
 use crate::node::control::Control;
 use crate::node::gateway::PreparedGateway;
@@ -52,6 +52,8 @@ pub(crate) struct StandaloneArgs {
     pub(crate) cluster: Option<u16>,
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
+    #[command(flatten)]
+    pub(crate) settings: SettingArgs,
 }
 
 /// Runs the servers until the process is signalled to stop.

@@ -8,8 +8,9 @@ pub(crate) mod gateway;
 pub(crate) mod machine;
 pub(crate) mod paths;
 pub(crate) mod tls;
+pub(crate) mod tool_tls;
 
-pub(crate) use args::ConfigArgs;
+pub(crate) use args::{ConfigArgs, SettingArgs};
 pub(crate) use server_config::{
     ConfigError, Effect, Key, Kind, Role, Settings, broker, cluster, decode, known, load, replicas,
     tier, unknown,

@@ -15,6 +15,11 @@ const MODES: [(&str, Mode); 3] = [
 
 const GRPC_CLIENT_AUTH: &str = "tls.grpc.need.client.auth";
 
+/// Returns true for the keys that take effect in a TLS file.
+fn is_tls_key(name: &str) -> bool {
+    name == "useTLS" || name.starts_with("tls.") && name != "tls.config.file"
+}
+
 /// A server's TLS settings, including the contents of the certificate and key files.
 #[derive(Debug, PartialEq)]
 pub(crate) struct TlsSettings {
@@ -34,6 +39,8 @@ pub(crate) struct TlsSources<'a> {
     overlay: Option<Settings>,
     /// The warnings about `tls.config.file`, except those about unknown keys.
     overlay_warnings: Vec<String>,
+    /// True for a client command, which need not keep the defaults of RocketMQ's servers.
+    is_tool: bool,
 }
 
 impl<'a> TlsSources<'a> {
@@ -43,7 +50,8 @@ impl<'a> TlsSources<'a> {
             return Self::with_overlay(main);
         }
         let path = PathBuf::from(main.text("tls.config.file"));
-        let without_overlay = |overlay_warnings| Self { main, overlay: None, overlay_warnings };
+        let without_overlay =
+            |overlay_warnings| Self { main, overlay: None, overlay_warnings, is_tool: false };
         match path.try_exists() {
             Ok(true) => Self::with_overlay(main),
             Ok(false) => Ok(without_overlay(Vec::new())),
@@ -57,8 +65,8 @@ impl<'a> TlsSources<'a> {
     /// Loads a client command's `tls.config.file`, if the key is set explicitly.
     pub(crate) fn for_tool(main: &'a Settings) -> Result<Self, ConfigError> {
         match main.is_set("tls.config.file") {
-            true => Self::with_overlay(main),
-            false => Ok(Self { main, overlay: None, overlay_warnings: Vec::new() }),
+            true => Ok(Self { is_tool: true, ..Self::with_overlay(main)? }),
+            false => Ok(Self { main, overlay: None, overlay_warnings: Vec::new(), is_tool: true }),
         }
     }
 
@@ -67,8 +75,7 @@ impl<'a> TlsSources<'a> {
         let overlay = super::load(main.role(), Some(&path), &[])?;
         let mut overlay_warnings = overlay.notes().to_vec();
         for (key, _, origin) in overlay.set() {
-            let is_tls = key.name.starts_with("tls.") || key.name == "useTLS";
-            if is_tls && key.name != "tls.config.file" || overlay.agrees_with(main, key.name) {
+            if is_tls_key(key.name) || overlay.agrees_with(main, key.name) {
                 continue;
             }
             let problem = "has no effect in the TLS file; move it to the main configuration file";
@@ -78,7 +85,13 @@ impl<'a> TlsSources<'a> {
             }
             overlay_warnings.push(format!("{origin}: {} {problem}", key.name));
         }
-        Ok(Self { main, overlay: Some(overlay), overlay_warnings })
+        Ok(Self { main, overlay: Some(overlay), overlay_warnings, is_tool: false })
+    }
+
+    /// Returns true if any TLS key is set.
+    pub(super) fn has_tls_key(&self) -> bool {
+        let mut keys = self.overlay.iter().chain([self.main]).flat_map(Settings::set);
+        keys.any(|(key, ..)| is_tls_key(key.name))
     }
 
     /// Returns the warnings about unknown keys in `tls.config.file`.
@@ -132,7 +145,19 @@ impl<'a> TlsSources<'a> {
                  set tls.server.need.client.auth=require"
                     .to_owned(),
             ),
+            (false, false) if !self.text("tls.server.trustCertPath").is_empty() => warnings.push(
+                "tls.server.trustCertPath has no effect; set tls.server.need.client.auth=require \
+                 and tls.server.authClient=true to verify client certificates"
+                    .to_owned(),
+            ),
             _ => {}
+        }
+        if self.text("tls.server.need.client.auth") == "require"
+            && self.chosen_mode() != Some(Mode::Enforcing)
+        {
+            warnings.push(
+                "plaintext clients need no certificate; set tls.server.mode=enforcing".to_owned(),
+            );
         }
         if !self.text("tls.client.trustCertPath").is_empty() && !self.flag("tls.client.authServer")
         {
@@ -141,17 +166,50 @@ impl<'a> TlsSources<'a> {
                  set tls.client.authServer=true"
                     .to_owned(),
             );
+        } else if self.connects() && !self.is_set("tls.client.authServer") {
+            warnings.push(
+                "outgoing connections accept any server certificate; set \
+                 tls.client.authServer=true and tls.client.trustCertPath"
+                    .to_owned(),
+            );
+        } else if !self.connects() && self.verifies_server() && self.main.role() != Role::Namesrv {
+            warnings.push(
+                "tls.client.authServer has no effect, because outgoing connections use plaintext; \
+                 set tls.enable=true"
+                    .to_owned(),
+            );
         }
         warnings
     }
 
-    /// Builds a server's TLS settings, and reads its certificate and key files.
-    pub(crate) fn read(&self) -> Result<TlsSettings, ConfigError> {
+    /// Returns `tls.server.mode`, if it is set.
+    fn chosen_mode(&self) -> Option<Mode> {
         // The strictest mode applies, so that one file cannot weaken the other.
         let is_chosen = |name: &str| {
             self.sources_of("tls.server.mode").any(|from| from.text("tls.server.mode") == name)
         };
-        let chosen = MODES.into_iter().rfind(|(name, _)| is_chosen(name)).map(|(_, mode)| mode);
+        MODES.into_iter().rfind(|(name, _)| is_chosen(name)).map(|(_, mode)| mode)
+    }
+
+    /// Returns true if a server's outgoing connections use TLS.
+    fn connects(&self) -> bool {
+        let values = ["tls.enable", "useTLS"]
+            .into_iter()
+            .flat_map(|key| self.sources_of(key).map(move |from| from.flag(key)));
+        values.max().unwrap_or(self.chosen_mode() == Some(Mode::Enforcing))
+    }
+
+    /// Returns `tls.client.authServer`. For a client command, a trusted CA enables it by default.
+    fn verifies_server(&self) -> bool {
+        if self.is_tool && !self.is_set("tls.client.authServer") {
+            return self.is_set("tls.client.trustCertPath");
+        }
+        self.flag("tls.client.authServer")
+    }
+
+    /// Builds a server's TLS settings, and reads its certificate and key files.
+    pub(crate) fn read(&self) -> Result<TlsSettings, ConfigError> {
+        let chosen = self.chosen_mode();
         let mode = chosen.unwrap_or(Mode::Permissive);
         // RocketMQ enables test mode by default and then ignores any configured certificate.
         // hotfire uses test mode only if it is enabled explicitly or no certificate is configured.
@@ -162,14 +220,11 @@ impl<'a> TlsSources<'a> {
             "optional" => ClientAuth::Optional,
             _ => ClientAuth::None,
         };
-        let trusted = self.trusted("tls.server.authClient", "tls.server.trustCertPath")?;
-        let enabled = ["tls.enable", "useTLS"]
-            .into_iter()
-            .flat_map(|key| self.sources_of(key).map(move |from| from.flag(key)));
-        let connects = enabled.max().unwrap_or(mode == Mode::Enforcing);
+        let load = || self.trusted("tls.server.authClient", "tls.server.trustCertPath");
+        let trusted = self.flag("tls.server.authClient").then(load).transpose()?;
         Ok(TlsSettings {
             server: ServerTls { mode, identity, client_auth, trusted },
-            client: connects.then(|| self.client()).transpose()?,
+            client: self.connects().then(|| self.client()).transpose()?,
             options: self.options()?,
             has_mode: chosen.is_some(),
         })
@@ -177,14 +232,15 @@ impl<'a> TlsSources<'a> {
 
     /// Builds the settings of outgoing connections, and reads their certificate and key files.
     pub(crate) fn client(&self) -> Result<ClientTls, ConfigError> {
-        let trusted = self.trusted("tls.client.authServer", "tls.client.trustCertPath")?;
+        let load = || self.trusted("tls.client.authServer", "tls.client.trustCertPath");
+        let trusted = self.verifies_server().then(load).transpose()?;
         Ok(ClientTls { identity: self.identity("tls.client")?, trusted })
     }
 
     /// Returns the additional checks of outgoing connections.
     pub(crate) fn options(&self) -> Result<TlsOptions, ConfigError> {
         let verifies = self.flag("tls.client.verifyHostname");
-        if verifies && !self.flag("tls.client.authServer") {
+        if verifies && !self.verifies_server() {
             let expected = "requires tls.client.authServer=true, because an unverified certificate \
                             can contain any name";
             return Err(self.refuse("tls.client.verifyHostname", expected));
@@ -214,7 +270,7 @@ impl<'a> TlsSources<'a> {
         self.sources_of(key).next().unwrap_or(self.main)
     }
 
-    fn is_set(&self, key: &str) -> bool {
+    pub(super) fn is_set(&self, key: &str) -> bool {
         self.of(key).is_set(key)
     }
 
@@ -244,16 +300,12 @@ impl<'a> TlsSources<'a> {
         }
     }
 
-    /// Loads the trusted CA certificates from the key `path`, if the key `checks` enables
-    /// verification.
-    fn trusted(&self, checks: &str, path: &str) -> Result<Option<String>, ConfigError> {
-        if !self.flag(checks) {
-            return Ok(None);
-        }
+    /// Loads the trusted CA certificates from the key `path`, which the key `checks` requires.
+    fn trusted(&self, checks: &str, path: &str) -> Result<String, ConfigError> {
         let found = self.file(path)?;
         let missing =
             || self.refuse(path, &format!("{checks}=true requires a CA certificate file"));
-        found.ok_or_else(missing).map(Some)
+        found.ok_or_else(missing)
     }
 
     fn file(&self, key: &str) -> Result<Option<String>, ConfigError> {
@@ -334,6 +386,10 @@ mod tests {
             ("tls.grpc.need.client.auth=require", "any client certificate"),
             ("tls.server.need.client.auth=require", "any client certificate"),
             ("tls.client.trustCertPath=ca.pem", "any server certificate"),
+            ("tls.server.mode=enforcing", "accept any server certificate"),
+            ("tls.client.authServer=true", "use plaintext"),
+            ("tls.server.trustCertPath=ca.pem", "trustCertPath has no effect"),
+            ("tls.server.need.client.auth=require", "plaintext clients"),
         ] {
             let (_, warnings) = read(&[], file).unwrap();
             assert!(warnings.contains(expected), "{file}: {warnings}");

@@ -10,8 +10,10 @@ use runtime::Runtime;
 use tls::{ClientTls, Mode, Tls, TlsOptions};
 
 use crate::config::tls::{TlsSettings, TlsSources};
+use crate::config::tool_tls::ToolTls;
 use crate::config::{self, ConfigArgs, Role, Settings};
 use crate::failure::Failure;
+use crate::term::output;
 
 /// The interval between checks for changed files.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
@@ -152,12 +154,13 @@ fn refused(error: tls::TlsError) -> Failure {
 /// The TLS settings of client commands, set by `--tls` or `--tls-config`.
 static TOOLS: OnceLock<(ClientTls, TlsOptions)> = OnceLock::new();
 
-/// Enables TLS for all client commands in this process, using the `tls.client.*` settings in
-/// `file`.
+/// Enables TLS for all client commands in this process, with the certificates or settings in `file`.
 pub(crate) fn use_for_tools(file: Option<&Path>) -> Result<(), Failure> {
-    let settings = config::load(Role::Namesrv, file, &[])?;
-    let sources = TlsSources::for_tool(&settings)?;
-    let _ = TOOLS.set((sources.client()?, sources.options()?));
+    let settings = file.map(ToolTls::read).transpose()?.unwrap_or_else(ToolTls::unverified);
+    if let Some(warning) = settings.warning {
+        output::warn(warning);
+    }
+    let _ = TOOLS.set((settings.client, settings.options));
     Ok(())
 }
 

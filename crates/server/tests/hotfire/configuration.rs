@@ -96,6 +96,14 @@ fn clients_verify_host_names_on_request() {
         let list = ["topic", "list", "-n", &server.namesrv, "--tls-config", &file];
         let listed = run(&list, "");
         assert_eq!(listed.status.success(), is_accepted, "{}", error_of(&listed));
+        let utf_16 = root.path().join("saved on Windows.crt");
+        let text = format!("\u{feff}{}", made.cert.pem().replace('\n', "\r\n"));
+        std::fs::write(&utf_16, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes)))
+            .unwrap();
+        for pem in [certificate.as_str(), utf_16.to_str().unwrap()] {
+            let listed = run(&["topic", "list", "-n", &server.namesrv, "--tls-config", pem], "");
+            assert_eq!(listed.status.success(), is_accepted, "{pem}: {}", error_of(&listed));
+        }
         assert!(!run(&list[..4], "").status.success(), "the TLS file enforces TLS");
         let sent = threads.block_on(async {
             let tls = ClientTls { identity: None, trusted: Some(made.cert.pem()) };
@@ -105,5 +113,47 @@ fn clients_verify_host_names_on_request() {
             producer.send(Message::new("Orders", "order")).await
         });
         assert_eq!(sent.is_ok(), is_accepted, "{sent:?}");
+    }
+}
+
+#[test]
+fn no_tls_option_silently_accepts_any_server() {
+    let root = tempfile::tempdir().unwrap();
+    let server = Standalone::start(&root.path().join("store"), &[]);
+    let unrelated = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let authority = write(root.path(), "ca.pem", &unrelated.cert.pem());
+    let list = |option: &str| run(&["topic", "list", "-n", &server.namesrv, option], "");
+    assert!(error_of(&list("--tls")).contains("is not verified"));
+    for (text, code, expected) in [
+        (unrelated.cert.pem(), 1, "this cluster's CA"),
+        (format!("tls.client.trustCertPath={authority}"), 1, "this cluster's CA"),
+        (unrelated.signing_key.serialize_pem(), 2, "contains no certificate"),
+        (String::new(), 2, "nor a TLS setting"),
+        ("listenPort=1".to_owned(), 2, "nor a TLS setting"),
+        ("tls.enable=true".to_owned(), 0, "is not verified"),
+    ] {
+        let output = list(&format!("--tls-config={}", write(root.path(), "given", &text)));
+        let error = error_of(&output);
+        assert!(output.status.code() == Some(code) && error.contains(expected), "{text}: {error}");
+    }
+}
+
+#[test]
+fn servers_accept_the_arguments_of_rocketmqs_tutorials() {
+    let root = tempfile::tempdir().unwrap();
+    let options = ["--set=brokerName=chosen", "brokerName=overridden", "brokerClusterName=Shop"];
+    let server = Standalone::start(root.path(), &options);
+    let brokers = text_of(&run(&["cluster", "--json", "-n", &server.namesrv], ""));
+    assert!(brokers.contains("chosen") && brokers.contains("Shop"), "{brokers}");
+    // An invalid value shows that the setting is applied, and starts no server.
+    for (line, expected) in [
+        ("broker --namesrvAddr 127.0.0.1:1 --enable-proxy listenPort=x", "listenPort"),
+        ("namesrv -n 127.0.0.1:1 listenPort=x", "listenPort"),
+        ("gateway tls.server.mode=x", "tls.server.mode"),
+        ("broker broker.conf", "with -c"),
+    ] {
+        let output = run(&Vec::from_iter(line.split(' ')), "");
+        assert_rejected(&output, expected);
+        assert!(!error_of(&output).contains("unexpected argument"), "{line}");
     }
 }

@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use hotfire_client::{Client, ClientConfig, Credentials, DecommissionOptions, ScalingError};
 
-use super::{Standalone, error_of, hotfire};
+use super::{Standalone, error_of, hotfire, text_of};
 
 const MANUAL: &str = include_str!("../../../../docs/secure/accounts.md");
 const SECRET: &str = "the-roles-secret";
@@ -82,6 +82,8 @@ impl Fixture {
         let options = [
             "--console=127.0.0.1:0",
             "--set=aclEnable=true",
+            "--set=autoCreateTopicEnable=false",
+            "--set=autoCreateSubscriptionGroup=false",
             "--set=transactionTimeOut=3600000",
             file.as_str(),
         ];
@@ -388,4 +390,73 @@ fn a_denied_send_is_attempted_once() {
 fn a_denied_read_suggests_granting_sub() {
     let error = Fixture::start().perform("team-app", "consume -t payroll --last 1").unwrap_err();
     assert!(error.contains("--allow 'Topic:payroll=Sub'"), "{error}");
+}
+
+#[test]
+fn a_lead_sees_its_messages_as_an_administrator_does() {
+    let fixture = Fixture::start();
+    let role = "team-lead";
+    fixture.succeed(role, "topic create team_mail --queues 1");
+    fixture.succeed(role, "group create team_sender --retry-policy 2h");
+    let json = |response: String| -> serde_json::Value {
+        serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
+    };
+    let consume = "consume -t team_mail -g team_sender --from first --max 1";
+    let reject = format!("{consume} --reject");
+    for (fields, tasks, expected) in [
+        ("", vec![consume], "consumed"),
+        ("", vec![&reject], "retrying"),
+        ("", vec!["group update team_sender --max-retries 0", &reject], "deadLettered"),
+        (r#","delay":"1h""#, vec![], "dueMs"),
+        (r#","properties":{"TRAN_MSG":true,"PGROUP":"offline"}"#, vec![], "uncommitted"),
+    ] {
+        let send = format!(r#"/topic/send {{"topic":"team_mail","body":"text"{fields}}}"#);
+        let sent = json(fixture.succeed(role, &send));
+        for task in tasks {
+            fixture.succeed(role, task);
+        }
+        let page = format!("/message?id={}", sent["id"].as_str().unwrap());
+        let [complete, own] =
+            [ADMIN, role].map(|account| json(fixture.wait_for(account, &page, expected)));
+        for part in ["warnings", "state", "groups", "events"] {
+            assert_eq!(own[part], complete[part], "{expected}");
+        }
+    }
+}
+
+#[test]
+fn a_lead_runs_benchmarks_with_its_context() {
+    let fixture = Fixture::start();
+    let home = tempfile::tempdir().unwrap();
+    let command = |line: &str| {
+        let mut command = hotfire();
+        command.env("XDG_CONFIG_HOME", home.path()).current_dir(&home);
+        command.args(line.split(' ')).output().unwrap()
+    };
+    std::fs::write(home.path().join("key"), SECRET).unwrap();
+    let namesrv = &fixture.server.namesrv;
+    text_of(&command(&format!(
+        "context add team -n {namesrv} --access-key team-lead --secret-file key"
+    )));
+    text_of(&command("context use team"));
+    let (_, rest) = fixture.server.printed.split_once("gRPC").unwrap();
+    let grpc = format!("grpc --endpoint {}", rest.split_whitespace().next().unwrap());
+    let other_host = grpc.replace("127.0.0.1", "localhost");
+    let explicit = format!("{other_host} --context team");
+    let bench =
+        |name: &str| command(&format!("bench {name} -t team_orders --connections 1 --count 2"));
+    for name in [
+        "produce",
+        "consume",
+        "pop -g team_billing",
+        "transactions",
+        "latency --rate 10",
+        "delay --delay 1s",
+        &grpc,
+        &explicit,
+    ] {
+        text_of(&bench(name));
+    }
+    assert!(!bench(&other_host).status.success(), "the account does not sign for another host");
+    assert!(error_of(&bench("pop -g team_missing")).contains("hotfire group create"));
 }

@@ -23,8 +23,9 @@ use text::duration;
 use super::progress::{Counter, Progress};
 use super::report::Report;
 use super::tally::Tally;
+use crate::cmd::common::contexts;
 use crate::cmd::common::tool::credentials;
-use crate::config::address;
+use crate::config::address::{self, Address};
 use crate::failure::Failure;
 use crate::node::tls;
 
@@ -37,9 +38,10 @@ const WAIT: Duration = Duration::from_secs(5);
 /// Arguments of `bench grpc`.
 #[derive(Debug, Args)]
 pub(crate) struct BenchGrpcArgs {
-    /// Connect to this gRPC endpoint
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8081")]
-    endpoint: String,
+    /// Connect to this gRPC endpoint. The current context applies only to the hosts of its name
+    /// servers [default: port 8081 of the context's first name server, then 127.0.0.1:8081]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) endpoint: Option<String>,
     /// Use this topic
     #[arg(short, long, default_value = "hotfire-bench")]
     topic: String,
@@ -100,10 +102,13 @@ pub(crate) async fn run(args: BenchGrpcArgs) -> Result<(), Failure> {
     let mut runtime = TokioRuntime::open(Path::new("."))
         .map_err(|error| Failure::from_error("failed to start the client", &error))?;
     tls::connect(&mut runtime)?;
-    let endpoint = address::parse_flag("--endpoint", &args.endpoint)?.to_string();
+    let given = address::parse_optional_flag("--endpoint", args.endpoint.clone())?;
+    let endpoint = given.unwrap_or_else(default_endpoint).to_string();
     let failed = |error: ClientError| {
-        Failure::from_error(format!("failed to connect to {endpoint}"), &error)
-            .remedy("pass --endpoint with the host and grpcServerPort of a running broker")
+        Failure::from_error(format!("failed to connect to {endpoint}"), &error).remedy(
+            "pass --endpoint with the host and grpcServerPort of a running broker, and \
+             --context or --tls-config if it requires TLS",
+        )
     };
     let (credentials, mut clients, mut streams) = (credentials()?, Vec::new(), Vec::new());
     let mut pipelines = Vec::new();
@@ -157,6 +162,11 @@ pub(crate) async fn run(args: BenchGrpcArgs) -> Result<(), Failure> {
     progress.finish().await;
     let elapsed = end.since(begin).max(Duration::from_micros(1));
     Report { setting, elapsed, tally }.write(load.args.json)
+}
+
+fn default_endpoint() -> Address {
+    let host = contexts::selected().and_then(|context| context.hosts().next());
+    Address::new(host.as_deref().unwrap_or("127.0.0.1"), "8081")
 }
 
 fn consumer_settings(group: &str, topic: &str) -> Command {

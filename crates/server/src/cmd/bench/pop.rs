@@ -14,6 +14,7 @@ use super::args::BenchArgs;
 use super::progress::{Counter, Progress};
 use super::report::Report;
 use super::tally::Tally;
+use crate::cmd::common::diagnosis::NO_GROUP;
 use crate::cmd::common::tool::Tool;
 use crate::failure::Failure;
 
@@ -106,6 +107,13 @@ impl Receiver {
                 Err(ClientError::Refused { code: ResponseCode::FLOW_CONTROL, .. }) => {
                     tally.refuse("FLOW_CONTROL".to_owned(), 1);
                     continue;
+                }
+                Err(ClientError::Refused {
+                    code: ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST,
+                    ..
+                }) => {
+                    tally.broken.push(format!("the group of --group does not exist; {NO_GROUP}"));
+                    return tally;
                 }
                 Err(error) => {
                     tally.broken.push(error.to_string());

@@ -20,7 +20,7 @@ use crate::config::auth;
 use crate::config::broker::{Endpoints, broker_config};
 use crate::config::machine::ThisMachine;
 use crate::config::paths::{data_dir, store_paths};
-use crate::config::{ConfigArgs, Role, address, replicas};
+use crate::config::{ConfigArgs, Role, SettingArgs, address, replicas};
 use crate::failure::Failure;
 use crate::node::broker::RunningBroker;
 use crate::node::control::Control;
@@ -30,14 +30,14 @@ use crate::term::output::announce_server;
 use config::BrokerSettingsArgs;
 
 /// Arguments of `broker`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct BrokerArgs {
     #[command(subcommand)]
     pub(crate) command: Option<BrokerCommand>,
     /// Register with these name servers, separated by semicolons [default: namesrvAddr, then
     /// $NAMESRV_ADDR]
-    #[arg(short, long, value_name = "HOST:PORT[;…]")]
+    #[arg(short, long, alias = "namesrvAddr", value_name = "HOST:PORT[;…]")]
     pub(crate) namesrv: Option<String>,
     /// Keep the store in this directory (RocketMQ's storePathRootDir) [default: ./hotfire-data, or
     /// with -c, RocketMQ's ~/store if only that store exists]
@@ -46,8 +46,13 @@ pub(crate) struct BrokerArgs {
     /// Listen on this address [default: 0.0.0.0:10911]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) listen: Option<String>,
+    /// Serve gRPC clients, as with mqbroker. This sets grpcEnable, which is true by default
+    #[arg(long)]
+    pub(crate) enable_proxy: bool,
     #[command(flatten)]
     pub(crate) config: ConfigArgs,
+    #[command(flatten)]
+    pub(crate) settings: SettingArgs,
 }
 
 /// Subcommands of `broker`, which administer running brokers.

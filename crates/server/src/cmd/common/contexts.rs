@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 use serde::{Deserialize, Serialize};
 
 use super::text_file;
+use crate::config::address::Address;
 use crate::failure::Failure;
 use crate::node::tls;
 
@@ -27,6 +28,17 @@ pub(crate) struct Context {
     pub(crate) tls_config: Option<PathBuf>,
     pub(crate) access_key: Option<String>,
     pub(crate) secret_key: Option<String>,
+}
+
+impl Context {
+    /// Returns the hosts of the name servers.
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = String> {
+        self.namesrv.split(';').filter_map(host_of)
+    }
+}
+
+fn host_of(address: &str) -> Option<String> {
+    Some(Address::parse(address.trim()).ok()?.host.to_ascii_lowercase())
 }
 
 /// The contents of the contexts file.
@@ -93,6 +105,8 @@ impl Contexts {
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct ConnectionOptions {
     pub(crate) namesrv: Option<String>,
+    /// The address of a command that connects to a broker without a name server.
+    pub(crate) endpoint: Option<String>,
     pub(crate) context: Option<String>,
     pub(crate) tls: bool,
     pub(crate) tls_config: Option<PathBuf>,
@@ -103,14 +117,21 @@ impl ConnectionOptions {
     /// the context, if any.
     pub(crate) fn apply(&self) -> Result<Option<String>, Failure> {
         // A context's account must not sign requests to another cluster unless the user requests it.
-        let name = match (&self.context, &self.namesrv, variable("HOTFIRE_CONTEXT")) {
+        let mut name = match (&self.context, &self.namesrv, variable("HOTFIRE_CONTEXT")) {
             (Some(name), ..) => Some(name.clone()),
             (None, None, Some(name)) => Some(name),
             (None, None, None) if variable("NAMESRV_ADDR").is_none() => Contexts::load()?.current,
             _ => None,
         };
-        if let Some(name) = &name {
-            let _ = SELECTED.set(Contexts::load()?.get(name)?.clone());
+        if let Some(candidate) = &name {
+            let context = Contexts::load()?.get(candidate)?.clone();
+            let is_member =
+                |endpoint: &str| context.hosts().any(|host| Some(host) == host_of(endpoint));
+            if self.context.is_some() || self.endpoint.as_deref().is_none_or(is_member) {
+                let _ = SELECTED.set(context);
+            } else {
+                name = None;
+            }
         }
         let file = self.tls_config.as_deref().or_else(|| selected()?.tls_config.as_deref());
         if self.tls || file.is_some() || selected().is_some_and(|context| context.tls) {

@@ -12,8 +12,13 @@ use crate::failure::Failure;
 pub(crate) const DENIED: &str = "set HOTFIRE_ACCESS_KEY and HOTFIRE_SECRET_KEY to an account that \
                                  has this permission, or pass its --context";
 /// The suggested fix when a server accepts a connection and closes it without a response.
-pub(crate) const CLOSED: &str = "if the server requires TLS, pass --tls, or --tls-config FILE for a \
-                                 client certificate; otherwise check the server's log";
+pub(crate) const CLOSED: &str = "if the server requires TLS, pass --tls-config with the certificate \
+                                 of its CA or a client's settings; otherwise check the server's log";
+/// The suggested fix when a server's certificate fails verification.
+pub(crate) const UNTRUSTED: &str = "pass --tls-config with this cluster's CA certificate, and check \
+                                    the host names and the expiry of the server's certificate";
+/// The suggested fix when a broker does not create consumer groups automatically.
+pub(crate) const NO_GROUP: &str = "create the group with `hotfire group create`";
 /// The suggested fix when a broker has no master.
 pub(crate) const NO_MASTER: &str = "start the master, or run `hotfire cluster check`";
 /// The suggested fix when a command has missed a broker.

@@ -1,6 +1,4 @@
 //! Distinguishes the topics and consumer groups that users create from those that brokers create.
 
 pub(crate) use hotfire_client::health::{is_user_group, is_user_topic};
-
-/// The groups with which hotfire's tools read messages.
-pub(crate) const TOOL_GROUPS: [&str; 3] = ["hotfire-console", "hotfire-consume", "hotfire-dlq"];
+pub(crate) use message::group::BROWSING as TOOL_GROUPS;

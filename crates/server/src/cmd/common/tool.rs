@@ -14,7 +14,7 @@ use runtime::Runtime;
 use runtime_tokio::TokioRuntime;
 
 use super::contexts;
-use super::diagnosis::{self, CLOSED, DENIED, INCOMPLETE, NO_MASTER};
+use super::diagnosis::{self, CLOSED, DENIED, INCOMPLETE, NO_GROUP, NO_MASTER, UNTRUSTED};
 use crate::config::address::namesrv_addresses;
 use crate::failure::Failure;
 use crate::node::tls;
@@ -81,11 +81,7 @@ impl Tool {
     /// Converts a failed request into a failure with a suggested fix.
     pub(crate) fn failed(&self, what: impl Into<String>, error: &ClientError) -> Failure {
         if let ClientError::TopicUnknown { topic } = error {
-            return self.topic_not_found(
-                what,
-                topic,
-                "the first send creates a topic automatically",
-            );
+            return self.topic_not_found(what, topic, "`hotfire topic create` creates a topic");
         }
         let failure = Failure::from_error(what, error);
         match error {
@@ -103,6 +99,12 @@ impl Tool {
             } if remark.contains("request type") => failure
                 .remedy("the server runs RocketMQ or an older hotfire; see `hotfire cluster`"),
             _ if error.is_denied() => failure.remedy(DENIED),
+            _ if failure.summary().contains("invalid peer certificate") => {
+                failure.remedy(UNTRUSTED)
+            }
+            ClientError::Refused { code: ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST, .. } => {
+                failure.remedy(NO_GROUP)
+            }
             ClientError::BrokerUnknown { broker_name, .. } if broker_name.is_empty() => {
                 failure.remedy(format!("start a broker: hotfire broker -n '{}'", self.namesrv))
             }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hotfire_client::route::MASTER_ID;
 use hotfire_client::{
     ConsumeFrom, ConsumeStatus, Delivery, MessageListener, PushConfig, PushConsumer,
 };
@@ -12,14 +13,18 @@ use text::Position;
 
 use super::args::ConsumeArgs;
 use super::sink::Sink;
+use crate::cmd::common::diagnosis::NO_GROUP;
 use crate::cmd::common::queue::label;
 use crate::cmd::common::tool::Tool;
 use crate::failure::Failure;
+use crate::term::output;
 
 /// The batch size of listener calls when `--max` is not set.
 const BATCH_MAX: usize = 32;
 /// How long the shutdown waits for the last rejected message to be sent back to the broker.
 const REJECT_DRAIN: Duration = Duration::from_secs(4);
+/// The time in which brokers with `autoCreateSubscriptionGroup` are expected to create a group.
+const GROUP_CREATION_WAIT: Duration = Duration::from_secs(3);
 
 /// Writes messages from the assigned queues to the sink until the sink is closed or a broker
 /// denies the consumer.
@@ -49,13 +54,29 @@ pub(crate) async fn run(
     let listener = Arc::new(Listener { sink: sink.clone(), status });
     let consumer = PushConsumer::start(&tool.client, config, vec![subscription], listener)
         .map_err(|error| tool.failed("failed to start the consumer", &error))?;
-    let ended = race(sink.ended(), consumer.denied()).await;
+    let denied = async {
+        race(consumer.denied(), warn_if_missing(tool, &args.selection.topic, group)).await;
+        consumer.denied().await
+    };
+    let ended = race(sink.ended(), denied).await;
     consumer.shutdown().await;
     match ended {
         Either::Left(()) => Ok(()),
         Either::Right(error) => {
             let topic = &args.selection.topic;
             Err(tool.failed(format!("failed to consume topic {topic} as group {group}"), &error))
+        }
+    }
+}
+
+/// Warns if the brokers have not created the group, in which case the consumer keeps waiting.
+async fn warn_if_missing(tool: &Tool, topic: &str, group: &str) {
+    tool.runtime.clock.sleep(GROUP_CREATION_WAIT).await;
+    let Ok(route) = tool.client.route_to_read(topic).await else { return };
+    for broker in route.broker_names() {
+        let Some(address) = route.reader(broker, MASTER_ID) else { continue };
+        if matches!(tool.client.inspect(address).has_group(group).await, Ok(false)) {
+            output::warn(&format!("consumer group {group} does not exist on {broker}; {NO_GROUP}"));
         }
     }
 }
