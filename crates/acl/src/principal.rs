@@ -66,15 +66,16 @@ impl Denial {
     /// needs no audit record. The console discovers from denials whether visitors must log in, and
     /// which statistics and traces it can show to an account.
     pub fn is_routine(&self, request: &RemotingCommand) -> bool {
+        let code = request.request_code();
+        // A gateway has no account either, and sends this query while name servers disagree.
+        if matches!(self, Self::Anonymous) && code == RequestCode::GET_BROKER_HA_STATUS {
+            return true;
+        }
         if !protocol::access::is_delegated(request) {
             return false;
         }
-        let code = request.request_code();
         match self {
-            Self::Anonymous => matches!(
-                code,
-                RequestCode::GET_BROKER_RUNTIME_INFO | RequestCode::GET_BROKER_HA_STATUS
-            ),
+            Self::Anonymous => code == RequestCode::GET_BROKER_RUNTIME_INFO,
             Self::NoPermission { target, .. } if code == RequestCode::QUERY_MESSAGE => {
                 *target == Target::topic(topic::TRACE)
             }
