@@ -201,6 +201,7 @@ impl App {
             token: self.token.clone(),
             account: None,
             can_change: false,
+            is_team_view: false,
             namesrv: self.namesrv.clone(),
         }
     }
@@ -265,6 +266,9 @@ impl App {
                 "Enable ACL on the brokers and log in, or use a console on localhost.",
                 "请在 Broker 上启用 ACL 后登录，或使用本机的控制台。"
             )));
+        }
+        if is_logged_in && !context.is_api {
+            context.is_team_view = context.cluster.is_team_account().await;
         }
         routes::dispatch(context).await
     }

@@ -39,6 +39,9 @@ pub(crate) struct Context {
     pub(crate) account: Option<String>,
     /// True if the user may make changes, subject to the brokers' ACL.
     pub(crate) can_change: bool,
+    /// True if a page is rendered for an account without Get on the cluster, such as a team's account.
+    /// The page then omits the parts that would only show a denial. Always false in the JSON API.
+    pub(crate) is_team_view: bool,
     /// The name server addresses.
     pub(crate) namesrv: String,
 }
@@ -46,6 +49,11 @@ pub(crate) struct Context {
 impl Context {
     pub(crate) fn now_ms(&self) -> u64 {
         self.cluster.clock.now_ms()
+    }
+
+    /// Returns true if pages offer the changes that affect the whole cluster.
+    pub(crate) fn offers_cluster_changes(&self) -> bool {
+        self.can_change && !self.is_team_view
     }
 
     /// Parses a field as a position in a topic: a time, `first` or `last`. A time without a zone is

@@ -20,6 +20,9 @@ const API = new URL('api/v1', document.currentScript.src);
   }
 }
 
+// Only the browser knows whether its own connection is encrypted.
+if (location.protocol === 'https:') document.getElementById('plaintext')?.remove();
+
 let afterG = false;
 document.addEventListener('keydown', (event) => {
   if (event.ctrlKey || event.metaKey || event.altKey || event.target.matches('input, select, textarea')) return;

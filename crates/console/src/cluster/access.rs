@@ -35,6 +35,7 @@ pub(crate) struct Cluster {
     tasks: Tasks,
     brokers: Arc<Cache<Brokers>>,
     differences: Arc<Cache<Report>>,
+    is_team_account: Arc<Cache<bool>>,
     pub(super) topics: Arc<Cache<Topics>>,
     pub(super) groups: Arc<Cache<Groups>>,
     pub(super) activity: Arc<Cache<Activity>>,
@@ -95,6 +96,7 @@ impl Cluster {
             groups: Cache::new(clock, tasks),
             activity: Cache::new(clock, tasks),
             backlog: Cache::new(clock, tasks),
+            is_team_account: Cache::new(clock, tasks),
             clock: clock.clone(),
             tasks: tasks.clone(),
         })
@@ -180,6 +182,22 @@ impl Cluster {
         let snapshot =
             self.differences.get(|_| async move { admin.compare(&brokers.survey).await });
         snapshot.await.map(|snapshot| snapshot.value)
+    }
+
+    /// Returns true if the brokers are known to deny this account Get on the cluster.
+    pub(crate) async fn is_team_account(self: &Arc<Self>) -> bool {
+        let cluster = self.clone();
+        let snapshot = self.is_team_account.get(|last| async move {
+            let settings = cluster.query_readers(|client, broker| async move {
+                client.admin().settings_at(&broker.address).await
+            });
+            match settings.await.permitted() {
+                Err(_) => true,
+                // If no broker responds, the last result remains valid.
+                Ok(settings) => settings.found.is_empty() && last.is_some_and(|last| *last),
+            }
+        });
+        snapshot.await.is_some_and(|snapshot| *snapshot.value)
     }
 
     /// Queries all masters concurrently while a page is waiting.

@@ -167,24 +167,26 @@ impl Cluster {
             Some((name.strip_prefix(topic::DLQ_PREFIX)?.to_owned(), activity))
         });
         let dead_letters = dead_letters.collect();
-        let consumers = self.count_consumers(&mut warnings).await;
+        let (consumers, foreign_groups) = self.count_consumers(&mut warnings).await;
         let oldest_transaction_ms = self.find_oldest_transaction(&mut warnings).await;
         Backlog {
             warnings,
             dead_letters,
             denied_groups,
             consumers,
+            foreign_groups,
             oldest_transaction_ms,
             abandoned_transactions,
             is_abandoned_count_denied: denied.contains(topic::TRANS_CHECK_MAX_TIME),
         }
     }
 
-    /// Counts the connected consumers of the groups with the highest lag.
+    /// Counts the connected consumers of the groups with the highest lag. Also returns the groups
+    /// for which the request was denied.
     async fn count_consumers(
         self: &Arc<Self>,
         warnings: &mut Vec<Text>,
-    ) -> BTreeMap<String, usize> {
+    ) -> (BTreeMap<String, usize>, BTreeSet<String>) {
         let (groups, brokers) = (self.groups().await, self.brokers().await);
         let mut counted: Vec<_> = groups.list.iter().filter(|group| !group.is_system).collect();
         counted.sort_by_cached_key(|group| std::cmp::Reverse(group.lag()));
@@ -194,17 +196,23 @@ impl Cluster {
             pairs.extend(counted.iter().map(|group| (master.name.clone(), group.name.clone())));
         }
         let swept = self.sweep(pairs, |client, address, group| async move {
-            client.admin().members_at(&address, &group).await
+            match client.admin().members_at(&address, &group).await {
+                Err(error) if error.is_denied() => Ok(None),
+                response => response.map(Some),
+            }
         });
         let (responses, failures) = swept.await;
         warnings.extend(failures);
+        let denied = responses.iter().filter(|(_, lists)| lists.iter().all(Option::is_none));
+        let denied = denied.map(|(group, _)| group.clone()).collect();
         let counts = responses.into_iter().filter_map(|(group, responses)| {
+            let responses: Vec<_> = responses.into_iter().flatten().collect();
             let connections = responses.iter().flatten().flat_map(|it| &it.connection_set);
             let count = connections.map(|it| &it.client_id).collect::<BTreeSet<_>>().len();
             (count > 0 || responses.len() == brokers.replica_sets().count())
                 .then_some((group, count))
         });
-        counts.collect()
+        (counts.collect(), denied)
     }
 
     /// Returns the store time of the oldest pending transaction. Only hotfire brokers report it.

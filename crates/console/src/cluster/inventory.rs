@@ -1,6 +1,6 @@
 //! The cached descriptions of brokers, topics and consumer groups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hotfire_client::health::{Finding, Survey};
@@ -223,6 +223,8 @@ pub(crate) struct Backlog {
     pub(crate) denied_groups: usize,
     /// The number of connected consumers, for the groups with the highest lag.
     pub(crate) consumers: BTreeMap<String, usize>,
+    /// The groups whose consumers the account may not list, so that their pages are denied.
+    pub(crate) foreign_groups: BTreeSet<String>,
     /// The store time of the oldest pending transaction.
     pub(crate) oldest_transaction_ms: Option<u64>,
     /// The activity of the topic for transactions that exceeded their check limit.

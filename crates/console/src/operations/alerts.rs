@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use super::finding_text::{ChineseAdvice, chinese_advice, title};
 use crate::cluster::{Broker, Brokers};
+use crate::context::Context;
 use crate::fields::link;
 use crate::locale::Text;
 
@@ -60,8 +61,12 @@ pub(crate) struct Finding {
 }
 
 /// Returns the alerts about the availability, storage and consumers of all brokers, or only of the
-/// broker called `name`, most severe first.
-pub(super) fn cluster_alerts(brokers: &Brokers, name: Option<&str>) -> Vec<Alert> {
+/// broker called `name`, most severe first. A team's page omits the groups of other teams.
+pub(super) async fn cluster_alerts(
+    cx: &Context,
+    brokers: &Brokers,
+    name: Option<&str>,
+) -> Vec<Alert> {
     let unavailable = |message| alert(Severity::Critical, "unavailable", message, "/brokers");
     let mut alerts: Vec<Alert> = brokers.warning.iter().cloned().map(unavailable).collect();
     if alerts.is_empty() && brokers.list.is_empty() {
@@ -75,8 +80,13 @@ pub(super) fn cluster_alerts(brokers: &Brokers, name: Option<&str>) -> Vec<Alert
     let findings = brokers.survey.findings();
     alerts.extend(findings.iter().filter(|it| is_selected(&it.broker)).map(finding_alert));
     alerts.extend(brokers.list.iter().filter(|it| is_selected(&it.name)).flat_map(broker_alerts));
-    let selected = brokers.group_findings.iter().filter(|finding| is_selected(&finding.broker));
-    alerts.extend(group_alerts(selected.collect()));
+    let mut selected: Vec<_> =
+        brokers.group_findings.iter().filter(|finding| is_selected(&finding.broker)).collect();
+    if cx.is_team_view {
+        let backlog = cx.cluster.backlog().await;
+        selected.retain(|finding| !backlog.foreign_groups.contains(&finding.name));
+    }
+    alerts.extend(group_alerts(selected));
     for error in &brokers.group_errors {
         let cause = &error.message;
         let message = t!(

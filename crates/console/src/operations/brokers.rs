@@ -131,7 +131,7 @@ pub(crate) async fn list(cx: &Context) -> Result<BrokerList> {
     let brokers = cx.cluster.brokers().await;
     Ok(BrokerList {
         warnings: brokers.warning.iter().cloned().collect(),
-        alerts: cluster_alerts(&brokers, None),
+        alerts: cluster_alerts(cx, &brokers, None).await,
         items: summaries(&brokers),
     })
 }
@@ -229,7 +229,9 @@ pub(crate) async fn show(cx: &Context) -> Result<BrokerDetails> {
     // Query only brokers that are registered with the name servers, never an address from the
     // request.
     let broker = registered(&brokers, name, summary.id);
+    let alerts = cluster_alerts(cx, &brokers, Some(name)).await;
     let settings = match &summary.error {
+        None if cx.is_team_view => Ok(BTreeMap::new()),
         None => cx.cluster.request(cx.cluster.client.admin().settings_at(&summary.address)).await,
         Some(cause) => Err(Error::bad_gateway(cause.clone())),
     };
@@ -241,7 +243,7 @@ pub(crate) async fn show(cx: &Context) -> Result<BrokerDetails> {
     Ok(BrokerDetails {
         warnings: settings.as_ref().err().map(|error| error.message.clone()).into_iter().collect(),
         summary,
-        alerts: cluster_alerts(&brokers, Some(name)),
+        alerts,
         members,
         started_ms: signed("bootTimestamp").and_then(timestamp),
         oldest_message_ms: signed("earliestMessageTimeStamp").and_then(timestamp),

@@ -165,11 +165,13 @@ pub(super) fn confirmed_name(cx: &Context) -> Result<&str> {
     if cx.fields.get("confirm") == Some(name) {
         return Ok(name);
     }
-    Err(Error::bad_request(t!(
+    let error = Error::bad_request(t!(
         "the confirmation does not match {name}; nothing was deleted",
         "确认内容与 {name} 不一致，未删除任何内容"
-    ))
-    .hint(t!("Repeat the name in the field \"confirm\".", "请在确认框中再次输入名称。")))
+    ));
+    // A form has its own instruction, and does not show the field's name.
+    let hint = t!("Repeat the name in the field \"confirm\".", "请在确认框中再次输入名称。");
+    Err(if cx.is_api { error.hint(hint) } else { error })
 }
 
 /// Adds the `candidates` that resemble `name` to a Not Found error, as links to `path`.

@@ -75,7 +75,7 @@ async fn list_groups(cx: &Context) -> Result<DeadLetters> {
         last_stored_ms: timestamp(queue.last_stored_ms),
     })?;
     let warnings = topics.warnings.iter().chain(&backlog.warnings).cloned();
-    let warnings = warnings.chain(backlog.denial_warning()).collect();
+    let warnings = warnings.chain(backlog.denial_warning().filter(|_| !cx.is_team_view)).collect();
     Ok(DeadLetters::Groups { warnings, list })
 }
 

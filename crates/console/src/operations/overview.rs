@@ -33,7 +33,8 @@ pub(crate) struct Overview {
     pub(crate) topics: usize,
     pub(crate) groups: usize,
     pub(crate) lag: i64,
-    /// `None` if the account may not count the dead letters of every group.
+    /// `None` if the account may not count the dead letters of every group. A team's page counts
+    /// only the team's groups.
     pub(crate) dead_letters: Option<i64>,
     pub(crate) brokers: Vec<BrokerSummary>,
     pub(crate) lagging_groups: Vec<GroupSummary>,
@@ -56,7 +57,7 @@ pub(crate) async fn show(cx: &Context) -> Result<Overview> {
     let mut lagging: Vec<&Group> = own_groups().filter(|it| it.lag() > Some(0)).collect();
     lagging.sort_by_cached_key(|group| Reverse(group.lag()));
 
-    let mut alerts = cluster_alerts(&brokers, None);
+    let mut alerts = cluster_alerts(cx, &brokers, None).await;
     let failures = match &differences {
         Some(report) => {
             alerts.extend(difference_alerts(&report.findings));
@@ -84,8 +85,9 @@ pub(crate) async fn show(cx: &Context) -> Result<Overview> {
     }
     alerts.extend(idle_group_alerts(&lagging, &backlog));
     alerts.extend(dead_letter_alerts(&backlog, range.to_ms));
-    if let Some(warning) = backlog.denial_warning() {
-        alerts.push(alert(Severity::Info, "incomplete", warning, "/dead-letters"));
+    // A team's page states its scope instead.
+    if !cx.is_team_view {
+        alerts.extend(denial_alerts(&backlog));
     }
     alerts.extend(transaction_alerts(&backlog, range.to_ms));
     alerts.sort_by_key(|alert| alert.severity);
@@ -98,7 +100,7 @@ pub(crate) async fn show(cx: &Context) -> Result<Overview> {
         topics: topics.list.iter().filter(|topic| topic.kind == TopicKind::Normal).count(),
         groups: own_groups().count(),
         lag: lagging.iter().filter_map(|group| group.lag()).sum(),
-        dead_letters: (backlog.denied_groups == 0)
+        dead_letters: (backlog.denied_groups == 0 || cx.is_team_view)
             .then(|| backlog.dead_letters.values().map(|queue| queue.messages).sum()),
         brokers: brokers::summaries(&brokers),
         lagging_groups: shown.map(|group| groups::summary(group, &backlog)).collect(),
@@ -153,12 +155,11 @@ fn dead_letter_alerts(backlog: &Backlog, now_ms: u64) -> Vec<Alert> {
     })
 }
 
-fn transaction_alerts(backlog: &Backlog, now_ms: u64) -> Vec<Alert> {
+/// Returns a note for each count that the account may not read.
+fn denial_alerts(backlog: &Backlog) -> Vec<Alert> {
     let mut alerts = Vec::new();
-    let age = backlog.oldest_transaction_ms.map(|stored_ms| now_ms.saturating_sub(stored_ms));
-    if let Some(age) = age.filter(|age| *age >= STUCK_TRANSACTION_MS).map(format::duration) {
-        let message = t!("A transaction has been pending for {age}.", "有事务已持续 {age}未决。");
-        alerts.push(alert(Severity::Warning, "stuckTransaction", message, "/transactions"));
+    if let Some(warning) = backlog.denial_warning() {
+        alerts.push(alert(Severity::Info, "incomplete", warning, "/dead-letters"));
     }
     if backlog.is_abandoned_count_denied {
         let message = t!(
@@ -166,6 +167,16 @@ fn transaction_alerts(backlog: &Backlog, now_ms: u64) -> Vec<Alert> {
             "当前账号权限不足，已停止回查的事务数未知。"
         );
         alerts.push(alert(Severity::Info, "incomplete", message, "/transactions"));
+    }
+    alerts
+}
+
+fn transaction_alerts(backlog: &Backlog, now_ms: u64) -> Vec<Alert> {
+    let mut alerts = Vec::new();
+    let age = backlog.oldest_transaction_ms.map(|stored_ms| now_ms.saturating_sub(stored_ms));
+    if let Some(age) = age.filter(|age| *age >= STUCK_TRANSACTION_MS).map(format::duration) {
+        let message = t!("A transaction has been pending for {age}.", "有事务已持续 {age}未决。");
+        alerts.push(alert(Severity::Warning, "stuckTransaction", message, "/transactions"));
     }
     let abandoned = backlog.abandoned_transactions;
     if abandoned.messages > 0 {
@@ -195,8 +206,8 @@ mod tests {
 
     #[test]
     fn denied_count_of_abandoned_transactions_is_reported() {
-        assert!(transaction_alerts(&Backlog::default(), 0).is_empty());
+        assert!(denial_alerts(&Backlog::default()).is_empty());
         let denied = Backlog { is_abandoned_count_denied: true, ..Backlog::default() };
-        assert_eq!(transaction_alerts(&denied, 0).len(), 1);
+        assert_eq!(denial_alerts(&denied).len(), 1);
     }
 }

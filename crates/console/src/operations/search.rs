@@ -159,7 +159,11 @@ async fn offered_topics(cx: &Context) -> Vec<String> {
     let mut written: Vec<_> = activity.topics.iter().filter(|(_, it)| it.messages > 0).collect();
     written.sort_by_key(|(_, it)| Reverse(it.last_stored_ms));
     let written = written.into_iter().filter_map(|(name, _)| topics.get(name));
-    let is_empty = |it: &&Topic| activity.topics.get(&it.name).is_none_or(|it| it.messages == 0);
+    // After the first sample, a team lacks only the counts of other teams' topics.
+    let offers_uncounted = !cx.is_team_view || activity.topics.is_empty();
+    let is_empty = |topic: &&Topic| {
+        activity.topics.get(&topic.name).map_or(offers_uncounted, |counts| counts.messages == 0)
+    };
     let own = written.chain(topics.list.iter().filter(is_empty));
     let own = own.filter(|topic| topic.kind == TopicKind::Normal);
     own.take(OFFERED_TOPICS_MAX).map(|topic| topic.name.clone()).collect()

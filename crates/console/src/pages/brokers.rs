@@ -97,7 +97,7 @@ fn transfer_form(cx: &Context, broker: &BrokerDetails) -> Markup {
     };
     let (name, followers) =
         (&broker.summary.name, Vec::from_iter(broker.members.iter().filter(can_lead)));
-    html! { @if !followers.is_empty() { (post(cx, "/broker/transfer", html! {
+    html! { @if cx.offers_cluster_changes() && !followers.is_empty() { (post(cx, "/broker/transfer", html! {
         (hidden("name", name))
         (confirm("transfer", t!("Transfer leadership…", "转移领导权…"),
             t!("Select the new leader of {name}.", "请选择 {name} 的新领导者。"),
@@ -150,7 +150,7 @@ pub(crate) fn show(cx: &Context, broker: &BrokerDetails) -> Page {
                 dt { (t!("Version", "版本")) } dd { (format::short(summary.version.as_deref())) }
                 dt { (t!("Commit", "提交")) } dd { code { (format::short(summary.commit.as_deref())) } }
                 dt { (t!("Started", "启动时间")) } dd { (time(broker.started_ms)) }
-                dt { (t!("Flush mode", "刷盘方式")) } dd { code { (flush_mode) } }
+                @if !cx.is_team_view { dt { (t!("Flush mode", "刷盘方式")) } dd { code { (flush_mode) } } }
             } }))
             (card(t!("Storage", "存储"), html! { dl {
                 dt { (t!("Disk usage", "磁盘使用率")) } dd { (disk(summary.disk_usage)) }
@@ -159,8 +159,10 @@ pub(crate) fn show(cx: &Context, broker: &BrokerDetails) -> Page {
                 dt { (t!("Not yet flushed", "待刷盘")) } dd { (size(broker.unflushed_bytes)) }
                 dt { (t!("Not yet dispatched", "待分发")) } dd { (size(broker.undispatched_bytes)) }
                 dt { (t!("Oldest message", "最早的消息")) } dd { (time(broker.oldest_message_ms)) }
-                dt { (t!("Retention", "保留时长")) }
-                dd { @match retention { Some(hours) => (t!("{hours} h", "{hours} 小时")), None => (NONE) } }
+                @if !cx.is_team_view {
+                    dt { (t!("Retention", "保留时长")) }
+                    dd { @match retention { Some(hours) => (t!("{hours} h", "{hours} 小时")), None => (NONE) } }
+                }
             } }))
         }
         @if let Some(status) = &broker.replication { (card(t!("Replication", "复制"), replication(status, &broker.members))) }
@@ -183,7 +185,7 @@ pub(crate) fn show(cx: &Context, broker: &BrokerDetails) -> Page {
 fn replication(status: &Replication, members: &[BrokerSummary]) -> Markup {
     let head = html! {
         th { (t!("Replica", "副本")) } th .number { (t!("Lag (bytes)", "落后字节数")) }
-        th .number { (t!("Lag (time)", "落后时长")) } th .number { (t!("Silent for", "距上次通信")) }
+        th .number { (t!("Lag (time)", "落后时长")) } th .number { (t!("Last seen", "距上次通信")) }
         th { (t!("In sync", "已同步")) }
     };
     html! {

@@ -45,6 +45,10 @@ fn groups(cx: &Context, problems: &[Text], list: &Paged<DeadLetterQueue>) -> Pag
                 } } }))
             }
             (pager(cx, list, problems.is_empty()))
+            @if cx.is_team_view { p .note { (t!(
+                "This list contains only the dead letters that your account can read.",
+                "该列表只包含你的账号可读取的死信。"
+            )) } }
         }
     };
     Page::new(t!("Dead letters", "死信"), body).with_auto_refresh()
@@ -105,7 +109,7 @@ fn letter_table(letters: &[MessageInfo], is_selectable: bool) -> Markup {
             }
             td { a href=(message_url(&it.topic, &it.offset_id)) { (time(Some(it.stored_ms))) } }
             td { @if it.original_topic == it.topic { (format::NONE) } @else { (topic_link(&it.original_topic)) } }
-            td { @match it.dead_letter_status {
+            td .nowrap { @match it.dead_letter_status {
                 Some("new") => { (t!("New", "未处理")) },
                 Some("retried") => { (t!("Retried", "已重试")) },
                 Some("resent") => { (t!("Resent", "已重发")) },

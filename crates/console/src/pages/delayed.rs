@@ -42,6 +42,7 @@ pub(crate) fn list(cx: &Context, list: &DelayedList) -> Page {
             }
             @if let Some(total) = list.total.filter(|_| list.warnings.is_empty()) { p .note {
                 (t!("Pending in all topics: {}.", "所有主题中共有 {}等待投递。", format::messages(total as i64)))
+                @if cx.is_team_view { " " (t!("Only your topics are listed.", "只列出你的主题。")) }
                 @if list.items.len() >= SHOWN_MAX { " " (t!(
                     "Showing the earliest {SHOWN_MAX}.",
                     "仅显示最早的 {SHOWN_MAX} 条。"

@@ -22,10 +22,11 @@ pub(crate) fn page(cx: &Context, failure: Option<&Error>) -> Page {
             }, None))
             (field(t!("Secret key", "密钥（SecretKey）"), html! {
                 input type="password" name="secret" required autocomplete="current-password";
-            }, Some(t!(
-                "Plain HTTP sends the secret key unencrypted. For remote access, use an SSH tunnel or a TLS proxy.",
-                "HTTP 会以明文发送密钥。远程访问请使用 SSH 隧道或 TLS 代理。"
-            ))))
+            }, None))
+            p #plaintext .note { (t!(
+                "Plain HTTP sends the secret key unencrypted. For remote access, use HTTPS or an SSH tunnel.",
+                "HTTP 会以明文发送密钥。远程访问请使用 HTTPS 或 SSH 隧道。"
+            )) }
             button .primary { (t!("Log in", "登录")) }
         }
     };

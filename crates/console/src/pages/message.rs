@@ -1,6 +1,7 @@
 //! The message page: state, body, status in each group, timeline and properties.
 
 use maud::{Markup, html};
+use message::topic::STAGING;
 
 use super::{delayed, timeline, transactions};
 use crate::context::Context;
@@ -64,6 +65,13 @@ fn state(cx: &Context, life: &Lifecycle) -> Markup {
             )) },
             transactions::resolve_button(cx, 0, &message.broker, &message.id),
         ),
+        State::Abandoned { .. } if cx.is_team_view => (
+            html! { (t!(
+                "The broker has stopped checking this transaction. An administrator can resume the checks.",
+                "Broker 已停止回查该事务。管理员可以恢复回查。"
+            )) },
+            html! {},
+        ),
         State::Abandoned { resume_id } => (
             html! { (t!("The broker has stopped checking this transaction.", "Broker 已停止回查该事务。")) },
             post(
@@ -92,9 +100,14 @@ fn state(cx: &Context, life: &Lifecycle) -> Markup {
 
 fn details(message: &MessageInfo) -> Markup {
     html! { dl {
-        dt { (t!("Topic", "主题")) } dd { (topic_link(&message.topic)) }
-        @if message.original_topic != message.topic {
-            dt { (t!("Original topic", "原主题")) } dd { (topic_link(&message.original_topic)) }
+        @if STAGING.contains(&message.topic.as_str()) {
+            dt { (t!("Topic", "主题")) } dd { (topic_link(&message.original_topic)) }
+            dt { (t!("Stored in", "暂存于")) } dd .name { (message.topic) }
+        } @else {
+            dt { (t!("Topic", "主题")) } dd { (topic_link(&message.topic)) }
+            @if message.original_topic != message.topic {
+                dt { (t!("Original topic", "原主题")) } dd { (topic_link(&message.original_topic)) }
+            }
         }
         dt { (t!("Queue", "队列")) } dd .name { (message.broker) ":" (message.queue) }
         dt { (t!("Offset", "位点")) } dd { (format::count(Some(message.offset))) }
@@ -134,7 +147,7 @@ fn groups(cx: &Context, life: &Lifecycle) -> Markup {
                 " " a href=(link("/dead-letters", &[("group", group)])) { (t!("View dead letters", "查看死信")) }
             }
         }
-        @if matches!(status, Status::Consumed) && life.message.topic == life.message.original_topic {
+        @if matches!(status, Status::Consumed | Status::Retried { .. }) && life.message.topic == life.message.original_topic {
             (redeliver_button(cx, index, &life.message, group))
         }
     } } } }
@@ -190,6 +203,15 @@ fn describe(status: &Status) -> (Tone, Text, Text) {
                     "已确认，但之前的顺序消息尚未确认。"
                 ),
             },
+        ),
+        // A manual redelivery also uses the retry topic.
+        Status::Retrying { failures: 0, .. } => {
+            (Tone::Neutral, t!("Pending", "待消费"), t!("Queued for redelivery.", "等待重新投递。"))
+        }
+        Status::Retried { failures: 0 } => (
+            Tone::Good,
+            t!("Consumed", "已消费"),
+            t!("Consumed after a redelivery.", "重新投递后已消费。"),
         ),
         Status::Retrying { failures, .. } => {
             (Tone::Warning, t!("Retrying", "重试中"), failed(failures))

@@ -25,7 +25,7 @@ pub(crate) fn search(cx: &Context, result: &SearchResult) -> Page {
         let notice =
             is_submitted.then(|| t!("Enter a topic or a message ID.", "请输入主题或消息 ID。"));
         return page(html! { (warnings(notice.as_slice())) @if !result.topics.is_empty() {
-            (card(t!("Recently written topics", "最近写入的主题"), html! { div .chips {
+            (card(t!("Select a topic", "选择主题"), html! { div .chips {
                 @for topic in &result.topics {
                     a .button .name href=(link("/messages", &[("topic", topic)])) { (topic) }
                 }

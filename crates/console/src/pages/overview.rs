@@ -23,7 +23,16 @@ pub(crate) fn show(cx: &Context, overview: &Overview) -> Page {
         format::count(overview.brokers.iter().all(|it| !it.is_stale).then_some(available));
     // The number of replicas is unknown for a broker that is missing entirely.
     let more = if overview.brokers.iter().any(|it| it.address.is_empty()) { "+" } else { "" };
+    let dead_letter_label = if cx.is_team_view {
+        t!("Your dead letters", "你的死信")
+    } else {
+        t!("Dead letters", "死信")
+    };
     let body = html! {
+        @if cx.is_team_view { p .intro { (t!(
+            "Alerts cover the brokers and the groups that your account can read. An administrator also sees abandoned transactions.",
+            "告警涵盖 Broker 和你的账号可读取的消费者组。管理员还能看到已停止回查的事务。"
+        )) } }
         @if overview.alerts.is_empty() {
             p .notice .good { (t!("Nothing needs attention.", "一切正常，没有需要关注的问题。")) }
         }
@@ -34,7 +43,7 @@ pub(crate) fn show(cx: &Context, overview: &Overview) -> Page {
             (tile(t!("Topics", "主题"), total(overview.topics as i64), Some("/topics")))
             (tile(t!("Consumer groups", "消费者组"), total(overview.groups as i64), Some("/groups")))
             (tile(t!("Total lag", "总堆积"), total(overview.lag), Some("/groups")))
-            (tile(t!("Dead letters", "死信"), dead_letters, Some("/dead-letters")))
+            (tile(dead_letter_label, dead_letters, Some("/dead-letters")))
         }
         div .columns {
             (chart(t!("Messages per second", "每秒消息数"), overview.range, &throughput))

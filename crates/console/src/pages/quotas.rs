@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use crate::context::Context;
 use crate::fields::link;
-use crate::format::{NONE, count, size};
+use crate::format::{count, size};
 use crate::locale::Text;
 use crate::operations::quotas::{QuotaInfo, QuotaList};
 use crate::view::components::{Tone, badge, empty, table, warnings};
@@ -36,7 +36,7 @@ fn controls(cx: &Context, row: usize, quota: &QuotaInfo) -> Markup {
         a .button href=(link("/quota/set", &[("kind", kind), ("name", name)])) { (t!("Edit", "编辑")) }
         (post(cx, "/quota/delete", html! {
             (hidden("kind", kind)) (hidden("name", name))
-            (confirm(&format!("delete-{row}"), t!("Delete", "删除"), question, delete))
+            (confirm(&format!("delete-{row}"), t!("Delete…", "删除…"), question, delete))
         }))
     } }
 }
@@ -56,11 +56,13 @@ pub(crate) fn list(cx: &Context, quotas: &QuotaList) -> Page {
                 "各 Broker 不一致"
             ))) }
         }
-        td .number { (count(it.send_messages)) }
-        @for bytes in [it.send_bytes, it.read_bytes] {
-            td .number { @if let Some(bytes) = bytes { (size(bytes)) } @else { (NONE) } }
+        @let limits = [it.send_messages.map(|limit| count(Some(limit))), it.send_bytes.map(size), it.read_bytes.map(size)];
+        @for (limit, label) in limits.into_iter().zip(limit_labels()) {
+            td .number data-label=(label) {
+                @if let Some(limit) = limit { (limit) } @else { small { (t!("Not set", "未设置")) } }
+            }
         }
-        td .controls { @if cx.can_change { (controls(cx, row, it)) } }
+        td .controls { @if cx.offers_cluster_changes() { (controls(cx, row, it)) } }
     } } };
     let body = html! {
         (warnings(&quotas.warnings))
@@ -71,7 +73,7 @@ pub(crate) fn list(cx: &Context, quotas: &QuotaList) -> Page {
         }
     };
     let actions = html! {
-        @if cx.can_change { a .button .primary href="/quota/set" { (t!("Set quota", "设置配额")) } }
+        @if cx.offers_cluster_changes() { a .button .primary href="/quota/set" { (t!("Set quota", "设置配额")) } }
     };
     Page::new(t!("Quotas", "配额"), body).with_actions(actions)
 }

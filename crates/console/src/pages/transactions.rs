@@ -42,6 +42,7 @@ pub(crate) fn list(cx: &Context, list: &TransactionList) -> Page {
             }
             @if let Some(total) = list.total.filter(|_| list.warnings.is_empty()) { p .note {
                 (t!("Pending in all groups: {}.", "所有生产者组共有 {} 个未决事务。", format::count(Some(total))))
+                @if cx.is_team_view { " " (t!("Only your topics are listed.", "只列出你的主题。")) }
                 @if list.items.len() >= SHOWN_MAX { " " (t!(
                     "Showing the oldest {SHOWN_MAX}.",
                     "仅显示最早的 {SHOWN_MAX} 个。"

@@ -44,7 +44,9 @@ pub(crate) fn delete_form(
             input name="confirm" required autofocus autocomplete="off" spellcheck="false";
         }
     };
-    page_form(cx, inside, html! { button .danger { (t!("Delete", "删除")) } }, cancel_url)
+    let label =
+        if cx.path == "/topic/purge" { t!("Purge", "清空") } else { t!("Delete", "删除") };
+    page_form(cx, inside, html! { button .danger { (label) } }, cancel_url)
 }
 
 pub(crate) fn hidden(name: &str, value: &str) -> Markup {

@@ -13,6 +13,9 @@ const FLAME: &str = "M13 2c1 4-2 5.5-3.5 8C8.5 9.5 8 8.5 8 7.5 6 9.5 4.5 12 4.5 
 /// The icon of the browser tab.
 const FAVICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 24 24'%3E%3Cpath fill='%23ea580c' fill-rule='evenodd' d='";
 
+/// The navigation entries that need Get on the cluster.
+const CLUSTER_PAGES: [&str; 2] = ["/producers", "/accounts"];
+
 /// The content of a page, without the shared layout.
 pub(crate) struct Page {
     title: String,
@@ -90,12 +93,15 @@ pub(crate) fn frame(cx: &Context, page: &Page, failure: Option<&Error>) -> Marku
         "The console is not responding. The data on this page may be out of date.",
         "控制台没有响应，页面上的数据可能已过时。"
     );
+    let entries = navigation()
+        .into_iter()
+        .filter(|(path, ..)| !cx.is_team_view || !CLUSTER_PAGES.contains(path));
     let content = html! {
         a .skip href="#main" { (t!("Skip to content", "跳到正文")) }
         header .sidebar {
             (logo())
             nav aria-label=(t!("Main navigation", "主导航")) {
-                @for (path, name, key, icon) in navigation() {
+                @for (path, name, key, icon) in entries {
                     a href=(path) data-key=(key) title=(t!("Shortcut: g {key}", "快捷键：g {key}"))
                         aria-current=[is_in_section(&cx.path, path).then_some("page")] {
                         svg viewBox="0 0 24 24" aria-hidden="true" { path d=(icon) {} }
@@ -104,6 +110,7 @@ pub(crate) fn frame(cx: &Context, page: &Page, failure: Option<&Error>) -> Marku
                 }
             }
             div .preferences {
+                @if let Some(account) = &cx.account { span .account .name title=(t!("Account", "账号")) { (account) } }
                 (language_link(cx))
                 a #zone href=(preference_url(cx, ("utc", if cx.prefers_utc { "false" } else { "true" }))) {
                     @if cx.prefers_utc { (t!("Local time", "本地时间")) } @else { "UTC" }
@@ -134,7 +141,6 @@ pub(crate) fn frame(cx: &Context, page: &Page, failure: Option<&Error>) -> Marku
                 span { (t!("Time zone", "时区")) " " code { (zone_name()) } }
                 span { (t!("Console version", "控制台版本")) " " code { (protocol::build::describe()) } }
                 a href="/api/v1/openapi.json" { "OpenAPI" }
-                @if let Some(account) = &cx.account { span { (t!("Account", "账号")) " " code { (account) } } }
                 @if !cx.can_change { span { (read_only_notice()) } }
             }
         }

@@ -196,3 +196,30 @@ fn policies_are_edited_and_explained() {
         assert!(page.contains(rules[0]) && page.contains("No rule matches."), "{page}");
     });
 }
+
+#[test]
+fn pages_offer_cluster_tasks_only_with_get_on_the_cluster() {
+    run(782, "127.0.0.1:8082", Some(ACCOUNTS), async |fixture| {
+        for name in ["%DLQ%CG", "%DLQ%other"] {
+            act(&fixture, "/topic/create", json!({ "name": name, "queues": 1 })).await;
+        }
+        let cookie =
+            crate::accounts::log_in(&fixture, "team-admin", "12345678").await.expect("a login");
+        for path in ["/", "/broker?name=broker-a", "/dead-letters"] {
+            let page = fixture.get_with(path, &cookie).await;
+            assert!(page.status == 200 && !page.body.contains("permission"), "{page:?}");
+        }
+        let overview = fixture.get_with("/api/v1/overview", &cookie).await.json();
+        assert_eq!(overview.get("deadLetters"), Some(&Value::Null));
+
+        let offered = async || {
+            let page = fixture.get_with("/quotas", &cookie).await.body;
+            ["/producers", "/accounts", "/quota/set"].map(|path| page.contains(path))
+        };
+        assert_eq!(offered().await, [false; 3]);
+        let grant = json!({ "name": "team-admin", "policies": ["*=ALLOW ALL"] });
+        act(&fixture, "/account/update", grant).await;
+        fixture.control.sleep(100 * SECOND).await;
+        assert_eq!(offered().await, [true; 3]);
+    });
+}
