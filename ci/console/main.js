@@ -1,9 +1,11 @@
-// Runs the tour of the console once for each combination of language, screen size and theme.
+// Runs the tour of the console in one combination of language, screen size and theme.
 import { chromium } from 'playwright-core';
+import { administratorSteps, restrictedSteps } from './administration.js';
+import { cluster } from './cluster.js';
 import { outageSteps } from './outage.js';
 import { proxySteps } from './proxy.js';
-import { seed } from './seed.js';
-import { accountSteps, clusterSteps } from './tour.js';
+import { standaloneSteps } from './standalone.js';
+import { teamSteps } from './tour.js';
 import { Visitor } from './visitor.js';
 
 const WIDE = { width: 1280, height: 860 };
@@ -16,25 +18,36 @@ const TOURS = {
 };
 const UTC_OFFSETS = { 'America/Phoenix': '-07:00', 'Asia/Shanghai': '+08:00' };
 
+const tour = process.argv[2];
+const utcOffset = UTC_OFFSETS[TOURS[tour].timezoneId];
+const [team, otherTeam] = cluster.teams;
+const PARTS = {
+  standalone: standaloneSteps,
+  // The operator works on another team's resources, which the lead's pages must then cope with.
+  async operator(visitor) {
+    await teamSteps(visitor, cluster.operator, otherTeam, utcOffset);
+    await administratorSteps(visitor);
+  },
+  async lead(visitor) {
+    await teamSteps(visitor, team.lead, team, utcOffset);
+    await restrictedSteps(visitor, team, otherTeam);
+  },
+  proxy: proxySteps,
+  outage: outageSteps,
+};
+
 const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
 let failed = false;
-for (const name of process.env.TOURS?.split(' ') ?? ['en-wide', 'zh-narrow']) {
-  const data = { ...await seed(name), utcOffset: UTC_OFFSETS[TOURS[name].timezoneId] };
-  const visitor = await Visitor.open(browser, name, TOURS[name]);
+for (const part of process.env.PARTS?.split(' ') ?? Object.keys(PARTS)) {
+  const visitor = await Visitor.open(browser, tour, part, TOURS[tour]);
   try {
-    await clusterSteps(visitor, data);
-    await accountSteps(visitor, data);
-    await proxySteps(visitor, data);
-    await outageSteps(visitor, data);
-    console.log(`console: ${name}: ${visitor.checked} pages checked`);
+    await PARTS[part](visitor);
+    console.log(`console: ${tour}: ${part}: ${visitor.loaded} pages checked`);
   } catch (error) {
-    failed = true;
-    console.log(`FAILED: ${name} at ${visitor.page.url()}\n${error.stack}\n${await visitor.page.innerText('body')}`);
+    visitor.report(`${error.stack}\n${await visitor.page.innerText('main')}`);
   }
-  data.stop();
+  failed ||= visitor.defects.size > 0;
   await visitor.page.context().close();
-  // A failed tour leaves pending messages, which would also fail the next tour.
-  if (failed) break;
 }
 await browser.close();
 process.exit(failed ? 1 : 0);

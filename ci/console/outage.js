@@ -1,56 +1,53 @@
 // The part of the tour in which a replica group changes its leader, and then brokers fail.
 import assert from 'node:assert/strict';
-import { execFileSync, spawn } from 'node:child_process';
-import { openSync } from 'node:fs';
-import { eventually } from './seed.js';
+import { spawn } from 'node:child_process';
+import { copyFileSync, mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs';
+import { cluster, eventually, hotfire } from './cluster.js';
 
-const { HOTFIRE, HOTFIRE_TEST_SETTINGS, SCRATCH, XTASK } = process.env;
-const MEMBERS = ['n0', 'n1', 'n2'];
+const { HOTFIRE, SCRATCH } = process.env;
 
-/** Starts a name server, a console, the replica group broker-a and the single broker broker-b. */
-function startCluster(tour) {
-  const port = Number(execFileSync(XTASK, ['free-ports', '1']));
-  const at = (offset) => `127.0.0.1:${port + offset}`;
-  const processes = {};
-  const start = (name, command, offset, ...args) => {
-    const path = `${SCRATCH}/${tour}-${name}`;
-    const log = openSync(`${path}.log`, 'w');
-    if (command !== 'console') args.push('--data', path);
-    const options = { env: { ...process.env, NAMESRV_ADDR: at(0) }, stdio: ['ignore', log, log] };
-    processes[name] = spawn(HOTFIRE, [command, '--listen', at(offset), ...args], options);
-  };
-  const broker = (name, offset, ...settings) => start(name, 'broker', offset, ...HOTFIRE_TEST_SETTINGS.split(' '),
-    ...['brokerIP1=127.0.0.1', 'grpcEnable=false', 'mappedFileSizeCommitLog=16777216', ...settings].map((it) => `--set=${it}`));
-  start('namesrv', 'namesrv', 0, '--set=metricsExporterType=DISABLE');
-  execFileSync(XTASK, ['await-port', port, processes.namesrv.pid]);
-  start('console', 'console', 1);
-  const peers = MEMBERS.map((member, index) => `${member}-${at(2 + index)}`).join(';');
-  MEMBERS.forEach((member, index) => broker(member, 10 + 10 * index, 'brokerName=broker-a', 'enableDLegerCommitLog=true',
-    `dLegerPeers=${peers}`, `dLegerSelfId=${member}`, `zoneName=zone-${index}`));
-  broker('single', 40, 'brokerName=broker-b');
-  return { url: `http://${at(1)}`, processes };
+/** Starts the unreplicated broker-b on the host of `node`, with that node's certificate and accounts. */
+function startSecondBroker(node) {
+  const cwd = `${SCRATCH}/broker-b`;
+  mkdirSync(cwd);
+  for (const file of ['ca.pem', 'node.pem', 'cluster.secret', 'plain_acl.yml']) copyFileSync(`${node.directory}/${file}`, `${cwd}/${file}`);
+  const lines = readFileSync(`${node.directory}/broker.conf`, 'utf8').split('\n');
+  const shared = lines.filter((line) => !/^(brokerName|enableDLeger|dLeger|tier|metrics|grpc)/.test(line));
+  const own = ['brokerName=broker-b', 'listenPort=10921', 'grpcEnable=false', 'metricsExporterType=DISABLE'];
+  writeFileSync(`${cwd}/broker.conf`, [...shared, ...own].join('\n'));
+  const log = openSync(`${cwd}.log`, 'w');
+  return spawn(HOTFIRE, ['broker', '-c', 'broker.conf'], { cwd, stdio: ['ignore', log, log] });
 }
 
-export async function outageSteps(v, { tour }) {
-  const { url, processes } = startCluster(tour);
+export async function outageSteps(v) {
+  const [home] = cluster.nodes;
+  const secondBroker = startSecondBroker(home);
+  await v.visit(home.console);
+  await v.logIn(cluster.operator);
+  // Other parts of the tour leave stuck groups.
   const overviewWith = (kinds) => eventually(`the findings [${kinds}]`, async () => {
-    const overview = await fetch(`${url}/api/v1/overview`).then((response) => response.json(), () => null);
-    const found = overview?.alerts.flatMap((alert) => alert.finding?.kind ?? []);
-    return overview?.brokers.length === 4 && String(found) === String(kinds) && overview;
+    const overview = await v.api('/overview');
+    const found = overview.alerts.filter((alert) => alert.kind !== 'consumption').flatMap((alert) => alert.finding?.kind ?? []);
+    return overview.brokers.length === 4 && String([...new Set(found)].sort()) === String(kinds) && overview;
   });
+  await eventually('broker-b', async () => (await v.api('/brokers')).items.length === 4);
+  await hotfire(['broker', 'join', 'broker-b', '--include-fifo', '--yes']);
   const { brokers } = await overviewWith([]);
-  const [successor, victim] = brokers.filter((it) => it.role === 'follower').map((it) => it.member);
-  await v.page.goto(`${url}/brokers`);
+  const memberOf = (node) => brokers.find((broker) => broker.address === node.broker).member;
+  const successor = brokers.find((broker) => broker.role === 'follower').member;
+  const victimNode = cluster.nodes.find((node) => node !== home && memberOf(node) !== successor);
+  const victim = memberOf(victimNode);
+  await v.navigate('/brokers');
   await v.click(`a[href$="member=${successor}"]`);
-  await v.page.click('[popovertarget=transfer]');
+  await v.openDialog('[popovertarget=transfer]');
   await v.check('transfer');
   await v.click(`#transfer [value=${successor}]`);
   await v.sees('.notice.good', `${successor} is now the leader`, `${successor} 已成为`);
   await v.sees('h1', `broker-a ${successor}`);
   await overviewWith([]);
 
-  for (const name of [victim, 'single']) processes[name].kill('SIGKILL');
-  await overviewWith(['broker-missing', 'replica-out-of-sync']);
+  for (const { pid } of [victimNode, secondBroker]) process.kill(pid, 'SIGKILL');
+  await overviewWith(['broker-missing', 'namesrv-unreachable', 'replica-out-of-sync']);
   await v.navigate('/');
   await v.sees('.alerts', 'broker-b has no working leader', 'broker-b 没有可用的主节点');
   await v.sees('.alerts', `Replica ${victim} of broker-a`, `broker-a 的副本 ${victim}`);
@@ -69,5 +66,9 @@ export async function outageSteps(v, { tour }) {
   assert.equal(await v.follow('main form button.primary'), 502);
   await v.sees('.notice.bad', 'updated broker-a, but failed to update broker-b', '已更新 broker-a，但未能更新 broker-b');
   await v.check('missed-broker');
-  for (const server of Object.values(processes)) server.kill('SIGKILL');
+
+  await v.click('[action="/logout"] button');
+  await v.logIn(cluster.teams[0].lead);
+  await v.sees('.alerts', 'broker-b has no working leader', 'broker-b 没有可用的主节点');
+  await v.check('overview-of-a-lead');
 }

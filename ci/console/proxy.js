@@ -1,11 +1,17 @@
 // The part of the tour that reaches the console through a reverse proxy, below a path.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
 import http from 'node:http';
+import https from 'node:https';
+import { checkServerIdentity } from 'node:tls';
+import { cluster } from './cluster.js';
+import { SUBMIT } from './visitor.js';
 
-const SUBMIT = 'main form button.primary';
-
-export async function proxySteps(v, { tour }) {
+export async function proxySteps(v) {
+  const node = cluster.nodes[1];
+  // By default, Node.js would compare the certificate with the forwarded Host header.
+  const tls = { ca: readFileSync(cluster.caFile), checkServerIdentity: (_, certificate) => checkServerIdentity(node.host, certificate) };
   const outside = [];
   const proxy = http.createServer((request, response) => {
     if (!request.url.startsWith('/mq/')) {
@@ -14,17 +20,16 @@ export async function proxySteps(v, { tour }) {
     }
     // Like nginx's $host, this Host header has no port.
     const headers = { ...request.headers, host: '127.0.0.1', 'x-forwarded-prefix': '/mq' };
-    const url = process.env.SECURED_CONSOLE + request.url.slice('/mq'.length);
+    const url = node.console + request.url.slice('/mq'.length);
     const forward = (inner) => inner.pipe(response.writeHead(inner.statusCode, inner.headers));
-    request.pipe(http.request(url, { method: request.method, headers, agent: false }, forward));
+    request.pipe(https.request(url, { ...tls, method: request.method, headers, agent: false }, forward));
   }).listen(0, '127.0.0.1');
   await once(proxy, 'listening');
 
-  const name = `proxied-${tour}`;
-  await v.click('[action="/logout"] button');
-  await v.page.goto(`http://127.0.0.1:${proxy.address().port}/mq/topic/create`);
-  await v.fill({ account: 'the-operator', secret: 'operator-secret' });
-  await v.click(SUBMIT);
+  const name = 'behind-a-proxy';
+  await v.visit(`http://127.0.0.1:${proxy.address().port}/mq/topic/create`);
+  await v.sees('#plaintext', 'unencrypted', '明文');
+  await v.logIn(cluster.operator);
   await v.fill({ name });
   await v.click(SUBMIT);
   await v.click('#zone');
@@ -36,7 +41,7 @@ export async function proxySteps(v, { tour }) {
   await v.click(SUBMIT);
   await v.click('a[href^="/mq/messages/tail"]');
   assert.equal((await v.page.waitForResponse(/cursor=/)).status(), 200);
-  await v.check('behind-a-proxy');
+  await v.check('tail');
   await v.click('[action="/mq/logout"] button');
   await v.sees('h1', 'Log in', '登录');
   assert.deepEqual(outside, []);

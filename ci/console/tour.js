@@ -1,18 +1,12 @@
-// The steps of the tour. After the first page, the visitor reaches every page by clicking.
+// The steps that the operator and a team lead both perform. The visitor reaches every page by clicking.
 import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
-import { MARKUP, api, eventually, seedPopGroup, seedStuckGroup } from './seed.js';
+import { cluster, eventually } from './cluster.js';
+import { MARKUP, seed, seedPopGroup, seedPushGroup, seedStuckGroup } from './seed.js';
+import { DONE, FAILED, ROWS, SUBMIT } from './visitor.js';
 
-const SUBMIT = 'main form button.primary';
-const DONE = '.notice.good';
-const FAILED = '.notice.bad';
-const ROWS = 'main tbody tr';
-
-async function overview(v, { idle, utcOffset }) {
-  await v.page.goto(process.env.CONSOLE);
-  // The first page reloads itself in the browser's time zone.
-  await v.page.waitForSelector('footer code:text-matches("^(America|Asia)/")');
-  await v.page.waitForLoadState();
+async function overview(v, { idle, utcOffset, isOperator }) {
+  await v.navigate('/');
   await v.sees('h1', 'Overview', '概览');
   await v.sees('.alerts', `${idle} has no connected consumer`, `${idle} 没有在线消费者`);
   await v.sees('.alerts', `${idle} has 1 message in its dead-letter queue`, `${idle} 的死信队列中有 1 条消息`);
@@ -27,8 +21,11 @@ async function overview(v, { idle, utcOffset }) {
   await v.check('brokers');
   await v.click('a[href^="/broker?"]');
   await v.sees('dd time', utcOffset);
+  await v.sees('main', 'Backup and tiered storage', '备份与分层存储');
+  assert.equal(await v.count('#transfer'), isOperator ? 1 : 0);
+  // A lead sees the statistics, but not the configuration.
   await v.page.click('details summary');
-  await v.page.fill('details[open] [data-filter]', 'brokerRole');
+  await v.page.fill('details[open] [data-filter]', isOperator ? 'brokerRole' : 'bootTimestamp');
   assert.equal(await v.count('details[open] tr:visible'), 1);
   await v.check('broker');
   await v.click('#zone');
@@ -36,8 +33,8 @@ async function overview(v, { idle, utcOffset }) {
   await v.click('#zone');
 }
 
-async function topics(v, { tour, topic }) {
-  const name = `new-${tour}`;
+async function topics(v, { team, topic }) {
+  const name = `${team.prefix}new`;
   await v.navigate('/topics');
   await v.click('a[href="/topic/create"]');
   await v.fill({ name: topic, queues: '3' });
@@ -64,7 +61,7 @@ async function topics(v, { tour, topic }) {
   assert.equal(await v.count('a[href*="queue="]'), 5);
 
   await v.navigate('/topics');
-  await v.fill({ q: tour });
+  await v.fill({ q: team.prefix });
   await v.click('.toolbar button');
   await v.click('th a[href*="sort=-messages"]');
   await v.sees(`${ROWS}:first-child`, topic);
@@ -93,13 +90,17 @@ async function download(v, selector) {
   return JSON.parse(await readFile(await file.path(), 'utf8'));
 }
 
-async function messages(v, { topic, idle, failing, send }) {
+async function lookUp(v, { id }) {
   await v.navigate('/messages');
-  await v.check('messages-start');
-  await v.fill({ id: failing.id });
+  await v.fill({ id });
   await v.click(SUBMIT);
+}
+
+async function messages(v, { topic, idle, failing, send, isOperator }) {
+  await lookUp(v, failing);
   await v.sees('pre.json', '1042');
   await v.navigate('/messages');
+  await v.check('messages-start');
   await v.fill({ topic: topic.slice(0, -1) });
   await v.page.waitForFunction(() => document.getElementById('topics').children.length === 1);
   assert.equal(await v.follow(SUBMIT), 404);
@@ -126,7 +127,8 @@ async function messages(v, { topic, idle, failing, send }) {
   await v.sees('pre.json', '  "order": 1042');
   await v.sees('.statuses', 'Dead letter', '已成死信');
   await v.sees('.statuses', 'Consumed', '已消费');
-  assert.equal(await v.count(`.timeline a[href="/group?name=${idle}"]`), 4);
+  // One step is a client trace, and a lead cannot read the shared trace topic.
+  assert.equal(await v.count(`.timeline a[href="/group?name=${idle}"]`), isOperator ? 4 : 3);
   assert.equal((await download(v, 'a[href^="/message/body"]')).customer.name, '张三');
   assert.equal((await download(v, 'a[download]')).message.id, failing.id);
   await v.check('message');
@@ -140,12 +142,12 @@ async function messages(v, { topic, idle, failing, send }) {
   await v.check('tail');
 }
 
-async function groups(v, { tour, topic, live, idle, producer }) {
+async function groups(v, { team, topic, live, idle }) {
   await v.navigate('/groups');
   await v.click('th a[href*="sort=name"]');
   await v.check('groups');
   await v.click(`a[href="/group?name=${live}"]`);
-  assert.ok(await v.count('.owner') >= 4, 'each queue shows its owner');
+  assert.ok(await v.count('.owner') >= 2, 'each queue shows its owner');
   await v.check('group');
 
   await v.click('a.parent');
@@ -155,9 +157,9 @@ async function groups(v, { tour, topic, live, idle, producer }) {
   await v.check('reset');
   await v.click('button.danger');
   await v.sees(DONE, 'Offsets reset', '位点已重置');
-  assert.equal((await api(`/group?name=${idle}`)).lag, 0);
+  assert.equal((await v.api(`/group?name=${idle}`)).lag, 0);
 
-  const name = `new-${tour}`;
+  const name = `${team.prefix}new`;
   await v.click('a.parent');
   await v.click('a[href="/group/create"]');
   await v.fill({ name, maxRetries: '3', retryPolicy: '1s,5m', popTopics: topic });
@@ -168,7 +170,7 @@ async function groups(v, { tour, topic, live, idle, producer }) {
   await v.page.uncheck('[name=consumeEnabled][type=checkbox]');
   await v.check('group-update');
   await v.click(SUBMIT);
-  const { brokers: [settings], popTopics } = await api(`/group?name=${name}`);
+  const { brokers: [settings], popTopics } = await v.api(`/group?name=${name}`);
   assert.deepEqual([settings.maxRetries, settings.consumeEnabled, settings.retryPolicy, popTopics], [3, false, '1s,5m', [topic]]);
   assert.equal(settings.onMismatch, 'wait');
   await v.click('a[href^="/group/delete"]');
@@ -176,15 +178,17 @@ async function groups(v, { tour, topic, live, idle, producer }) {
   await v.check('group-delete');
   await v.click('button.danger');
   assert.equal(await v.count(`a[href="/group?name=${name}"]`), 0);
+}
 
-  await v.page.keyboard.type('gp');
-  await v.page.waitForURL('**/producers');
+async function producers(v, { producer }) {
+  const [response] = await Promise.all([v.page.waitForNavigation(), v.page.keyboard.type('gp')]);
+  await v.checkLoad(response);
   await v.sees(ROWS, producer);
   await v.check('producers');
 }
 
-async function popGroup(v, { tour }) {
-  const { topic, group } = await seedPopGroup(tour);
+async function popGroup(v, { team }) {
+  const { topic, group } = await seedPopGroup(v, team);
   await v.navigate('/groups');
   await v.click(`a[href="/group?name=${group}"]`);
   assert.deepEqual(await v.page.locator('.pop-topic .number').allInnerTexts(), ['1', '1', '1']);
@@ -207,8 +211,37 @@ async function popGroup(v, { tour }) {
   }
 }
 
-async function stuckGroup(v, { tour }) {
-  const { group, owner } = await seedStuckGroup(tour);
+async function pushGroup(v, { team, isOperator }) {
+  const { topic, group, otherGroup } = await seedPushGroup(v, team);
+  const own = `.statuses li:has(a:text-is("${group}"))`;
+  const other = `.statuses li:has(a:text-is("${otherGroup}"))`;
+  await v.navigate('/messages');
+  await v.fill({ topic });
+  await v.click(SUBMIT);
+  for (const [body, ...status] of [
+    ['pending', 'Pending', '待消费'],
+    ['filtered', 'Filtered out', '被过滤'],
+    ['retrying', 'Retrying', '重试中'],
+    ['retried', 'Consumed on retry', '重试后已消费'],
+  ]) {
+    await v.click(`${ROWS}:has-text("mail-${body}") a`);
+    await v.sees(`${own} .badge`, ...status);
+    await v.check(`message-${body}`);
+    await v.click('a.parent');
+  }
+  await v.click(`${ROWS}:has-text("mail-consumed") a`);
+  await v.sees(`${other} .badge`, ...(isOperator ? ['Consumed', '已消费'] : ['Unknown', '未知']));
+  await v.check('message-consumed');
+  await v.openDialog(`${own} [popovertarget]`);
+  await v.check('message-redeliver');
+  await v.click(`${own} .dialog .primary`);
+  await v.sees(DONE, `queued for ${group} only`, `只有 ${group} 会收到`);
+  await v.sees(own, 'Queued for redelivery', '等待重新投递');
+  await v.check('message-redelivered');
+}
+
+async function stuckGroup(v, { team }) {
+  const { group, owner } = await seedStuckGroup(v, team);
   const blocked = '.finding[data-kind=queue-blocked-by-message]';
   await v.navigate('/');
   await v.sees('.alerts', `blocks an ordered queue of group ${group}`, `${group} 的顺序队列被一条消息阻塞`);
@@ -232,11 +265,11 @@ async function deadLetters(v, { idle }) {
   await v.sees(DONE, 'Messages retried: 1', '已重试 1 条消息');
   await v.check('dead-letters');
   await v.page.check('[name=id]');
-  await v.page.click('[popovertarget=resend]');
+  await v.openDialog('[popovertarget=resend]');
   await v.click('#resend button.danger');
   await v.sees(DONE, 'Messages resent: 1', '已重发 1 条消息');
   await v.page.check('[name=id]');
-  await v.page.click('[popovertarget=delete]');
+  await v.openDialog('[popovertarget=delete]');
   await v.check('dead-letters-delete');
   await v.click('#delete button.danger');
   await v.sees('.empty', 'no dead letters', '没有死信');
@@ -244,95 +277,75 @@ async function deadLetters(v, { idle }) {
   assert.equal(await v.count(`.alerts a[href="/dead-letters?group=${idle}"]`), 0);
 }
 
-async function delayedAndTransactions(v, { tour, topic }) {
-  const openDialog = () => v.page.locator('button[popovertarget]').first().click();
+async function delayed(v, { pending }) {
   await v.navigate('/delayed');
   await v.check('delayed');
-  await v.click('a[href^="/message?"]');
+  await v.click(`a[href$="id=${pending.delayed.id}"]`);
   await v.sees('pre.body', 'reminder');
-  await openDialog();
-  await v.check('delayed-message');
+  assert.equal((await download(v, 'a[download]')).state, 'delayed');
+  await v.check('message-delayed');
+  await v.openDialog();
+  await v.check('delayed-dialog');
   await v.click('.dialog button.danger');
-  await v.sees('.empty', 'No delayed messages', '未找到延时消息');
+  await v.sees(DONE, 'Cancelled', '已取消');
+  assert.equal(await v.count(`a[href$="id=${pending.delayed.id}"]`), 0);
+  await lookUp(v, pending.delayed);
+  await v.sees('.state', 'was cancelled', '已被取消');
+  await v.check('message-cancelled');
+}
 
+async function transactions(v, { team, pending, isOperator }) {
   await v.navigate('/transactions');
   await v.check('transactions');
-  await v.click('a[href^="/message?"]');
+  await v.click(`a[href$="id=${pending.toCommit.id}"]`);
   await v.sees('pre.body', 'to commit');
-  await v.check('half-message');
-  await openDialog();
+  await v.check('message-uncommitted');
+  await v.openDialog();
   await v.click('[value=commit]');
   await v.sees(DONE, 'committed', '已提交');
-  await openDialog();
+  await v.openDialog();
   await v.check('transaction-dialog');
   await v.click('[value=rollback]');
   await v.sees(DONE, 'rolled back', '已回滚');
-  const delivered = await api(`/messages?topic=${topic}&property=PGROUP`);
+  const delivered = await v.api(`/messages?topic=${team.topics.transactional}`);
   assert.deepEqual(delivered.items.map((message) => message.preview), ['to commit']);
 
+  for (const [state, message, selector, ...text] of [
+    ['committed', pending.toCommit, '.timeline', 'Committed', '已提交'],
+    ['rolled-back', pending.toRollBack, '.state', 'was rolled back', '已回滚'],
+    ['abandoned', pending.abandoned, '.state', 'stopped checking', '已停止回查'],
+  ]) {
+    await lookUp(v, message);
+    await v.sees(selector, ...text);
+    await v.check(`message-${state}`);
+  }
+  assert.equal(await v.count('.state button'), isOperator ? 1 : 0);
+}
+
+async function resumeChecks(v, { team }) {
   await v.navigate('/');
   await v.click('.alerts a[href*="TRANS_CHECK_MAX_TIME_TOPIC"]');
   await v.click(`${ROWS} a`);
-  await v.sees('.pairs', `silent-${tour}`);
-  await v.check('abandoned-transaction');
+  await v.sees('.pairs', `${team.prefix}silent`);
   await v.click('.state button');
   await v.sees(DONE, 'resumed', '已恢复');
-  await eventually('the check limit', async () => (await api('/transactions')).total === 0);
+  await eventually('the check limit', async () => (await v.api('/transactions')).total === 0);
 }
 
-/** Visits the console of the broker without ACL. */
-export async function clusterSteps(v, data) {
-  for (const steps of [overview, topics, messages, groups, popGroup, stuckGroup, deadLetters, delayedAndTransactions]) await steps(v, data);
-  await v.navigate('/quotas');
-  await v.check('quotas');
-  await v.click('a[href="/quota/set"]');
-  await v.check('quota-set');
-  await v.navigate('/accounts');
-  await v.sees('.empty', 'aclEnable=true');
-  await v.check('accounts-without-acl');
-}
-
-/** Visits the console of the broker with ACL. */
-export async function accountSteps(v, { tour }) {
-  const name = `app-${tour}`;
-  const logIn = async (account, secret) => {
-    await v.fill({ account, secret });
-    return v.follow(SUBMIT);
-  };
-  await v.page.goto(`${process.env.SECURED_CONSOLE}/accounts`);
-  assert.equal(await logIn('the-operator', 'wrong-secret'), 403);
+/** Logs in as `account`, and works with the topics, groups and messages of `team`. */
+export async function teamSteps(v, account, team, utcOffset) {
+  const isOperator = account === cluster.operator;
+  await v.visit(cluster.nodes[0].console);
+  assert.equal(await v.count('#plaintext'), 0);
   await v.check('login');
-  assert.equal(await logIn('the-operator', 'operator-secret'), 200);
-  await v.click('a[href="/account/create"]');
-  await v.fill({ name, secret: 'app-secret', topics: 'orders*=PUB\nsecrets=DENY', groups: 'billing=SUB' });
-  await v.check('account-create');
-  await v.click(SUBMIT);
-  await v.click(`a[href="/account/update?name=${name}"]`);
-  await v.fill({ topics: 'orders*=PUB|SUB' });
-  await v.check('account-update');
-  assert.equal(await v.follow(SUBMIT), 409);
-  await v.sees('.notice.bad', 'the denial Topic:secrets=DENY', '拒绝规则 Topic:secrets=DENY');
-  await v.page.check('[type=checkbox][name=confirmLoss]');
-  await v.click(SUBMIT);
-  await v.sees(`tr:has-text("${name}")`, 'orders*=PUB|SUB');
-  assert.equal(await v.count('tr:has-text("secrets")'), 0);
-  await v.check('accounts');
-  await v.click(`a[href="/account/explain?name=${name}"]`);
-  await v.fill({ resource: 'Topic:orders-new' });
-  await v.click('[action="/account/explain"] button');
-  await v.sees('tr:has(code:text-is("Pub"))', 'Topic:orders*=PUB|SUB');
-  await v.check('account-explain');
-
-  await v.click('[action="/logout"] button');
-  assert.equal(await logIn(name, 'app-secret'), 200);
-  assert.equal(await v.follow('nav a[href="/accounts"]'), 403);
-  await v.check('denied');
-  await v.click('[action="/logout"] button');
-  assert.equal(await logIn('the-operator', 'operator-secret'), 200);
-  await v.navigate('/accounts');
-  await v.click(`a[href="/account/delete?name=${name}"]`);
-  await v.fill({ confirm: name });
-  await v.check('account-delete');
-  await v.click('button.danger');
-  assert.equal(await v.count(`tr:has-text("${name}")`), 0);
+  await v.logIn(account);
+  await v.check('overview-at-login');
+  const data = { ...await seed(v, team), utcOffset, isOperator };
+  const steps = [overview, topics, messages, groups, popGroup, pushGroup, stuckGroup, deadLetters, delayed, transactions];
+  if (isOperator) steps.push(producers, resumeChecks);
+  try {
+    for (const step of steps) await step(v, data);
+  } finally {
+    data.stop();
+  }
 }
