@@ -21,6 +21,7 @@ function inspect(allowed) {
   if (root.scrollWidth > root.clientWidth) defects.push(`the page is ${root.scrollWidth} px wide`);
   for (const button of document.querySelectorAll('button, .button:not(.name)')) {
     if (button.offsetHeight > 40) defects.push(`the button "${button.innerText}" wraps`);
+    if (button.getBoundingClientRect().right > root.clientWidth) defects.push(`the button "${button.innerText}" is out of view`);
   }
   if (root.lang !== 'zh-CN') return defects;
   const strings = [...document.querySelectorAll('[placeholder], [aria-label]')]

@@ -102,8 +102,8 @@ fn settings(cx: &Context, account: &AccountInfo) -> Markup {
             textarea(cx, "policies", &account.policies.join("\n"), 5, "Topic:team_*=ALLOW PUB,SUB,CREATE"), None))
         p .note {
             (t!("One rule per line. Resources:", "每行一条规则。资源：")) " "
-            code { "Topic:a*" } " " code { "Group:b" } " " code { "Cluster:*" } " " code { "*" } br;
-            (t!("Decisions:", "决策：")) " " code { "Allow" } " " code { "Deny" } br;
+            code { "Topic:a*" } " · " code { "Group:b" } " · " code { "Cluster:*" } " · " code { "*" } br;
+            (t!("Decisions:", "决策：")) " " code { "Allow" } " · " code { "Deny" } br;
             (t!("Actions:", "操作：")) " " code { "Pub,Sub,Create,Update,Delete,Get,List,All" }
         }
         (checkbox(cx, "admin", t!("Administrator", "管理员"), account.admin))
@@ -186,15 +186,19 @@ pub(crate) fn explain(cx: &Context, all: &Explanations) -> Page {
         }
         @if !all.items.is_empty() {
             div .card { (table(head, html! { @for it in &all.items { tr {
-                td { code { (it.result.action.name()) } }
+                td { code .nowrap { (it.result.action.name()) } }
                 td .nowrap {
                     @if it.result.allowed {
                         (badge(Tone::Good, t!("Allowed", "允许")))
                     } @else { (badge(Tone::Bad, t!("Denied", "拒绝"))) }
                 }
-                td { (reason(&it.result)) }
+                td .sentence { (reason(&it.result)) }
                 td { @if let Some(rule) = &it.result.rule { code .name { (rule) } } @else { (NONE) } }
-                td .name { (it.brokers.join(", ")) }
+                @let results = all.items.iter().filter(|other| other.result.action.name() == it.result.action.name()).count();
+                td {
+                    @if results == 1 && all.warnings.is_empty() { (t!("All", "全部")) }
+                    @else { @for address in &it.brokers { div { code .nowrap { (address) } } } }
+                }
             } } })) }
         }
     };

@@ -66,7 +66,7 @@ fn letters(cx: &Context, problems: &[Text], group: &str, letters: &[MessageInfo]
             "要删除所选死信吗？此操作无法撤销。"
         ), html! {
             button .danger formaction="/dead-letters/delete-selected" { (t!("Delete", "删除")) }
-            button formaction="/dead-letters/delete" { (t!("Also delete all older", "同时删除所有更早的")) }
+            button .destructive formaction="/dead-letters/delete" { (t!("Also delete all older", "同时删除所有更早的")) }
         }))
         small { (t!("Retried dead letters remain until they are deleted or expire.", "重试后的死信会保留到被删除或过期。")) }
     } };

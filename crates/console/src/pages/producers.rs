@@ -26,7 +26,7 @@ pub(crate) fn list(cx: &Context, producers: &ProducerList) -> Page {
                 ), is_complete))
             } @else {
                 (table(head, html! { @for it in &list.items { tr {
-                    td .name { (it.group) } td { code .clipped title=(it.client_id) { (it.client_id) } }
+                    td { span .name { (it.group) } } td { code .clipped title=(it.client_id) { (it.client_id) } }
                     td { code .nowrap { (it.address) } } td { code { (it.language) } }
                     td { (format::short(it.version.as_deref())) } td { (time(it.last_heartbeat_ms)) }
                     td { span .clipped { (it.brokers.join(", ")) } }
