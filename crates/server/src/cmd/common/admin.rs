@@ -158,7 +158,8 @@ impl AdminSession {
         name: Option<&str>,
     ) -> Result<Vec<Master>, Failure> {
         let probe = |master: Master| async move {
-            match self.admin.settings_at(&master.address).await {
+            // Every account may read the status, so the probe causes no denial in the audit log.
+            match self.admin.figures_at(&master.address).await {
                 Err(error @ ClientError::Remoting(_)) => Err(error),
                 _ => Ok(()),
             }
