@@ -236,7 +236,7 @@ impl Election {
             // An entry that is not yet applied may be another membership change.
             return None;
         }
-        let members = &decision.members;
+        let members = &self.located_members();
         // Drop changes that have expired or are no longer valid. An invalid change was either
         // rejected by the member that received it or superseded by another change.
         let oldest = self.now.time.saturating_sub(self.config.tick * CHANGE_TICKS);

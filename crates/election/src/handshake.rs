@@ -55,9 +55,38 @@ impl Handshake {
     /// Returns true if the sender's log has continued in a restored group without the voter that
     /// knows `decision`. A restore needs all voters, so one of the two stores is a copy.
     pub fn is_restored_without(&self, decision: &Decision) -> bool {
-        let has_accepted_loss = self.since >= decision.members.since + SKIPPED_TERMS_MIN;
+        let has_accepted_loss = self.has_accepted_loss(decision);
         let term = self.store.as_ref().map_or(0, |store| store.epochs.highest_term());
         term >= decision.term + SKIPPED_TERMS_MIN && !has_accepted_loss
+    }
+
+    fn has_accepted_loss(&self, decision: &Decision) -> bool {
+        self.since >= decision.members.since + SKIPPED_TERMS_MIN
+    }
+
+    /// Returns true if the configuration or the membership `ours` names the sender's address.
+    pub fn is_at_named_address(&self, config: &ElectionConfig, ours: &Members) -> bool {
+        let named = [config.members.get(&self.id), ours.address(self.id)];
+        self.address.is_empty() || named.contains(&Some(&self.address))
+    }
+
+    /// Returns the reason why an intact voter that knows `decision` rejects a sender at an address
+    /// that is not [named](Self::is_at_named_address).
+    ///
+    /// The voter may have missed the command that named the address, or may spell that address
+    /// differently. Neither explains a sender that has continued without the group, or a member that
+    /// `is_connected` from its named address too.
+    pub fn reject_new_address(&self, decision: &Decision, is_connected: bool) -> Option<String> {
+        let has_continued = self.has_accepted_loss(decision) || self.is_restored_without(decision);
+        let is_duplicate = is_connected && self.since <= decision.members.since;
+        (has_continued || is_duplicate).then(|| {
+            format!(
+                "the peer does not know n{} at {}; if that store is a copy, remove the original's \
+                 addresses from its dLegerPeers. If it has moved, correct the peer's dLegerPeers",
+                self.id.saturating_sub(1),
+                self.address
+            )
+        })
     }
 
     /// Returns the sender's id, or the reason why a member of `ours` rejects the sender.

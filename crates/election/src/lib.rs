@@ -20,6 +20,7 @@
 //!
 //! This crate performs no I/O. [`Election::step`] returns the effects for its caller to perform.
 
+mod addresses;
 pub mod commit_point;
 mod coordinator;
 mod counters;

@@ -208,14 +208,15 @@ impl Election {
     /// Opens a link to every current peer and closes the links to former peers.
     pub(crate) fn update_links(&mut self) {
         let own = self.config.id;
-        let members = self.raft.store().decision.members.clone();
+        let members = self.located_members();
         self.peers.retain(|id, _| members.all.contains_key(id));
         self.witnessed.retain(|id, _| members.all.contains_key(id));
         self.unknown_members.retain(|_, (since, _)| *since > members.since);
         let known = members.all.into_iter().map(|(id, peer)| (id, peer.address));
         let new = self.unknown_members.iter().map(|(id, (_, address))| (*id, address.clone()));
-        let addresses: BTreeMap<_, _> = known.chain(new).filter(|(id, _)| *id != own).collect();
+        let mut addresses: BTreeMap<_, _> = known.chain(new).filter(|(id, _)| *id != own).collect();
         self.links = addresses.keys().copied().collect();
+        addresses.retain(|_, address| !address.is_empty());
         self.outputs.push(Output::Connect(addresses));
     }
 

@@ -86,10 +86,11 @@ impl PersistentState {
     pub(crate) fn load(file: Option<Self>, configured: Members) -> Self {
         let mut state = file.unwrap_or(Self { is_new: true, ..Self::default() });
         if state.decision.members.since == 0 {
-            state.decision.members = configured;
+            state.decision.members = configured.clone();
         }
         state.is_new &= state.decision.term == 0;
         state.backup.take_if(|_| !state.is_new);
+        state.relocate_backup(&configured);
         state
     }
 

@@ -6,6 +6,7 @@ use raft::INVALID_ID;
 use raft::eraftpb::{Entry, Message};
 
 use crate::interface::Now;
+use crate::members::Members;
 use crate::node::{Election, Output, Probe, SILENCE_TICKS};
 use crate::peer_message::{PeerMessage, RaftMessage};
 use crate::raft_storage::PersistentState;
@@ -161,7 +162,7 @@ impl Election {
     fn waiting_for(&self) -> Option<String> {
         // Members report to each other less often than to the Raft leader.
         waiting_for(
-            &self.raft.store().decision,
+            &self.located_decision(),
             self.reports(2 * SILENCE_TICKS),
             self.config.is_synced,
         )
@@ -214,6 +215,10 @@ impl Election {
         let mut storage = state.backup.as_deref().unwrap_or(state).clone();
         (storage.is_closed, storage.boot_id) = (false, state.boot_id.clone());
         storage.decision.members = state.decision.members.clone();
+        let configured = Members::configured(&self.config.members);
+        if storage.decision.members.is_elsewhere(&configured) {
+            storage.decision.members = configured;
+        }
         storage.accept_loss(self.config.id);
         Ok(storage)
     }
@@ -295,7 +300,7 @@ impl Election {
 
     pub(crate) fn publish(&mut self) {
         let state = self.raft.store();
-        self.outputs.push(Output::Publish(state.decision.clone(), state.led));
+        self.outputs.push(Output::Publish(self.located_decision(), state.led));
     }
 
     /// Applies a new decision locally, persists it, and only then announces it.
@@ -332,7 +337,7 @@ mod tests {
     use raft::eraftpb::MessageType;
 
     use super::*;
-    use crate::{ElectionConfig, Members};
+    use crate::ElectionConfig;
 
     #[test]
     fn a_joining_member_is_never_saved_as_complete() {

@@ -170,6 +170,11 @@ pub trait Tables: Send + Sync {
     fn master_denial(&self) -> Option<String> {
         None
     }
+    /// Returns the client addresses that the reachable name servers list under this broker name, or
+    /// `None` if no name server is configured.
+    fn registered_replicas(&self) -> Boxed<'_, Option<Vec<String>>> {
+        Box::pin(std::future::ready(None))
+    }
     /// Returns true if the log was restored from a bucket.
     fn is_restored(&self) -> bool {
         false

@@ -71,6 +71,9 @@ pub(crate) struct Hello {
     /// The offset at which the sender was detached, if it has stored no message since.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) idle_from: Option<u64>,
+    /// True if the sender suspends its stored addresses after a move. Older versions omit it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) checks_addresses: bool,
 }
 
 impl Hello {
@@ -167,6 +170,9 @@ pub(crate) struct NodeInfo {
     pub(crate) is_leader: bool,
     pub(crate) epoch: Option<Epoch>,
     pub(crate) ha_address: String,
+    /// The replica's address for clients. Older versions omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) address: Option<String>,
     /// The replica's configured broker id, which becomes free when it is promoted.
     pub(crate) free_id: i64,
     /// The origin of the replica's store. Older versions omit it.

@@ -146,12 +146,21 @@ impl Ha {
         if let Some(refused) = self.refuse_foreign(hello) {
             return Ok(Err(refused));
         }
+        // A starting master has not registered yet. It only reads, so it is served but not stored.
+        let is_admitted = self.admits_replica(hello).await;
+        if !is_admitted && !hello.recovers_tail {
+            return refuse(format!(
+                "the slave {} has a new address, and is not registered with the master's name \
+                 servers; correct namesrvAddr, unless its store is a copy for another cluster",
+                hello.address
+            ));
+        }
         if config.leads && self.state().epochs.is_empty() {
             self.begin_epoch().await.map_err(io::Error::other)?;
             self.establish_identity().await;
         }
         let own = self.provenance();
-        if !hello.ha_address.is_empty() && !own.is_foreign_to(&hello.provenance()) {
+        if is_admitted && !hello.ha_address.is_empty() && !own.is_foreign_to(&hello.provenance()) {
             let saved = self.update_state(|state| state.add_peer(&hello.ha_address));
             saved.await.map_err(io::Error::other)?;
         }
@@ -213,7 +222,7 @@ impl Ha {
         epochs: Epochs,
     ) -> io::Result<Duration> {
         let (config, end) = (&self.0.config, Some(self.0.store.replicated_to()));
-        let mut peers = self.state().peers.clone();
+        let mut peers = self.state().confirmed_peers();
         peers.push(config.ha_address.clone());
         let (sync, address) = (config.copies.is_some(), config.address.clone());
         let (tables, is_chunked) = (&self.0.tables, self.uses_chunks(hello.record_version));

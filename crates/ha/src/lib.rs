@@ -17,6 +17,7 @@
 //! This crate knows nothing about client requests or topics. The broker supplies its metadata
 //! tables as opaque bytes.
 
+mod addresses;
 mod auth;
 mod compat;
 mod config;

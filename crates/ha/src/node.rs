@@ -229,6 +229,7 @@ impl Ha {
         let _in_order = self.0.saving.lock().await;
         let mut next = self.state().clone();
         how(&mut next);
+        next.address = (!next.peers.is_empty()).then(|| self.0.config.ha_address.clone());
         if next == *self.state() {
             return Ok(());
         }
@@ -293,6 +294,7 @@ impl Ha {
             is_leader: config.leads && !self.0.changed.is_stopped(),
             epoch,
             ha_address: config.ha_address.clone(),
+            address: Some(config.address.clone()),
             free_id: config.configured_id,
             store: Some(Box::new(self.provenance())),
         }
@@ -321,6 +323,7 @@ impl Ha {
             is_member: Some(self.election().is_some()),
             is_detached,
             idle_from: None,
+            checks_addresses: true,
         }
     }
 }

@@ -84,6 +84,10 @@ impl Ha {
         if !is_last_epoch || state.master_stopped_at != Some(self.0.store.replicated_to()) {
             return false;
         }
+        // A master at a suspended address may still be running.
+        if !state.suspended_peers.is_empty() {
+            return false;
+        }
         for peer in &state.peers {
             let probing = probe(&self.0.auth, peer, self.node_info());
             // An unreachable master may have restarted in a network partition.
@@ -132,9 +136,17 @@ impl Ha {
             let ha = self.clone();
             self.0.handles.tasks.detach("ha.serve", async move {
                 if let Some(peer) = ha.serve(None, stream).await {
-                    race(ha.0.ended.stopped(), ha.step_down_if_replaced(&peer)).await;
+                    race(ha.0.ended.stopped(), ha.handle_probe(&peer)).await;
                 }
             });
+        }
+    }
+
+    /// Steps down if the sender of a probe is a newer master of this pair.
+    async fn handle_probe(&self, sender: &NodeInfo) {
+        let is_rival = self.0.config.leads && is_replaced_by(&self.node_info(), sender);
+        if is_rival && self.admits_master(sender).await {
+            self.step_down_if_replaced(sender).await;
         }
     }
 
@@ -176,7 +188,7 @@ impl Ha {
         let Some(address) = self.link().address.clone() else { return false };
         let host = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
         // The known peers are probed in any case.
-        let is_known = self.state().peers.contains(&address);
+        let is_known = self.state().confirmed_peers().contains(&address);
         !is_known
             && host(&address) != host(client_address)
             && self.0.auth.is_hotfire(&address).await
@@ -186,7 +198,7 @@ impl Ha {
     pub(crate) async fn probe_peers(self) {
         let Shared { handles, ended, .. } = &*self.0;
         while !ended.is_stopped() {
-            let peers = self.state().peers.clone();
+            let peers = self.state().confirmed_peers();
             for peer in peers {
                 if let Ok(info) = probe(&self.0.auth, &peer, self.node_info()).await {
                     self.step_down_if_replaced(&info).await;
@@ -245,7 +257,7 @@ impl Ha {
         let config = &self.0.config;
         let known = self.link().address.clone();
         let mut candidates: Vec<String> = known.iter().filter(|_| is_ours).cloned().collect();
-        candidates.extend(self.state().peers.iter().cloned());
+        candidates.extend(self.state().confirmed_peers());
         // The configured master may have been replaced by a slave that this broker has never met.
         let has_replicated = is_ours && !self.state().epochs.is_empty();
         let registered = self.link().registered.clone();
@@ -301,7 +313,7 @@ impl Ha {
     /// been acknowledged before a power loss. The caller must prevent appends until this returns.
     async fn recover_tail(&self) {
         let Self(shared) = self;
-        let peers = self.state().peers.clone();
+        let peers = self.state().confirmed_peers();
         let clock = &shared.handles.clock;
         let mut end = clock.monotonic() + TAIL_RECOVERY_TIMEOUT;
         // An asynchronous master does not wait for unreachable slaves. Neither does a promoted
@@ -432,12 +444,13 @@ pub async fn role_at_startup_with_secret(
         is_leader: false,
         epoch: state.epochs.last(),
         ha_address: String::new(),
+        address: None,
         free_id: id,
         store: None,
     };
     // The store is not open yet. A master with the log's id but no shared epoch is found later.
     let own = Provenance::new(None, state.epochs.clone(), state.epochs.is_empty());
-    for peer in &state.peers {
+    for peer in &state.confirmed_peers() {
         let Ok(other) = probe(&auth, peer, info.clone()).await else { continue };
         if is_foreign(&own, &other) {
             continue;

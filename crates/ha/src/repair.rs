@@ -70,7 +70,7 @@ impl Ha {
                 members.sort_by_key(|it| it.silent_ms.unwrap_or(u64::MAX));
                 members.into_iter().map(|it| (it.address, election.votes(it.id))).collect()
             }
-            None => self.state().peers.iter().map(|peer| (peer.clone(), false)).collect(),
+            None => self.state().confirmed_peers().into_iter().map(|peer| (peer, false)).collect(),
         };
         let mut is_lost = self.election().is_some_and(|election| election.knows(election.id()));
         for (other, is_voter) in others {

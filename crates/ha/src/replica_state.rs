@@ -44,6 +44,12 @@ pub struct ReplicaState {
     pub sync: bool,
     /// The replication addresses of the replicas seen so far, up to a limit.
     pub peers: Vec<String>,
+    /// The `peers` that were stored at another `address`, and that nothing has named since.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub suspended_peers: Vec<String>,
+    /// This replica's own replication address when it saved its `peers`. Older versions omit it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub address: Option<String>,
     /// The master's log end when this slave began with an empty or restored log, or `u64::MAX` until
     /// the master has reported it. Messages before it may have been acknowledged without this store.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -125,6 +131,8 @@ impl ReplicaState {
             self.peers[..=position].rotate_right(1);
         }
         self.peers.truncate(PEERS_MAX);
+        self.suspended_peers.retain(|suspended| self.peers.contains(suspended));
+        self.confirm_peer(peer);
     }
 }
 

@@ -80,6 +80,10 @@ impl Ha {
     /// # Errors
     /// Returns an error if the slave is unreachable or cannot serve the request.
     pub async fn request_state(&self, peer: &str) -> io::Result<Option<(SnapshotReader, u64)>> {
+        let is_suspended = self.state().suspended_peers.iter().any(|suspended| suspended == peer);
+        if is_suspended && self.election().is_none() {
+            return Err(io::Error::other("the slave has not registered since this store moved"));
+        }
         let hello = Hello { recovers_state: true, ..self.hello(true) };
         let request = self.0.auth.request(peer, Frame::Hello(hello.clone()), HANDSHAKE_TIMEOUT);
         match request.await? {

@@ -11,6 +11,7 @@ use crate::base::config::settings;
 use crate::base::{BrokerConfig, HandlerResult, success};
 use crate::handlers::context::Context;
 use crate::handlers::retention;
+use crate::services::overrides::name_servers::OVERRIDDEN;
 
 /// Returns the settings as `name=value` lines.
 pub(crate) async fn serve(cx: &Context, request: &RemotingCommand) -> HandlerResult {
@@ -28,7 +29,8 @@ pub(crate) async fn serve(cx: &Context, request: &RemotingCommand) -> HandlerRes
 fn runtime_changes(cx: &Context) -> Option<String> {
     let changed = cx.reconciler.settings.changed.try_lock().ok()?;
     let active = changed.table.iter().filter(|(_, value)| value.as_str() != UNSET);
-    let names: Vec<&str> = active.map(|(name, _)| name.as_str()).collect();
+    let names: Vec<&str> =
+        active.map(|(name, _)| name.as_str()).filter(|name| *name != OVERRIDDEN).collect();
     Some(format!("{CHANGED_AT_RUNTIME}={}\n", names.join(";")))
 }
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use ha::{
     AssignedRole, Election, ElectionConfig, ElectionError, Foreign, Ha, HaConfig, Handles,
     ReplicaState, SnapshotChunks, SnapshotReader, Status, Table, role_at_startup_with_secret,
@@ -36,6 +37,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for a RocketMQ master's runtime information. RocketMQ 5 scans its whole timer wheel
 /// for the response, which takes seconds on a busy machine.
 const RUNTIME_INFO_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a synchronous master at a new address waits for one of its slaves to register.
+const REGISTRATION_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Starts the leader election, if this broker belongs to an elected replica group.
 pub(crate) async fn start_election(
@@ -91,6 +94,10 @@ pub(crate) async fn resolve_role(
         None => files.load_paired().await?,
     };
     let mut replica_state = known.unwrap_or_default();
+    replica_state.locate(&addresses(config).1);
+    if let Some(master) = &config.ha_master {
+        replica_state.confirm_peer(master);
+    }
     if let (Some(election), Some(peers)) = (election, &config.peers) {
         let is_leader = election.is_chosen();
         (role.kind, role.id) =
@@ -102,6 +109,10 @@ pub(crate) async fn resolve_role(
         Some(assigned) => *assigned == AssignedRole::Master,
         None => config.role != Role::Slave,
     };
+    let has_suspended_peers = !replica_state.suspended_peers.is_empty();
+    if is_leader && has_suspended_peers {
+        Box::pin(confirm_registered(runtime, config, &mut replica_state)).await;
+    }
     // Skip the search for another master right after a promotion, which an operator has requested.
     if is_leader && !replica_state.promoting {
         let own = (config.cluster.as_str(), config.name.as_str(), config.id);
@@ -111,7 +122,9 @@ pub(crate) async fn resolve_role(
         if known.epochs.is_empty() {
             registered = find_registered(runtime, config).await;
             known.peers.extend(registered.master);
-        } else if known.catch_up_to == Some(u64::MAX) && !known.peers.is_empty() {
+        } else if has_suspended_peers
+            || known.catch_up_to == Some(u64::MAX) && !known.peers.is_empty()
+        {
             // A copy of a master's store knows only the slaves, and the original may be running.
             known.peers.extend(find_registered(runtime, config).await.master);
         }
@@ -149,6 +162,32 @@ pub(crate) async fn resolve_role(
         None => {}
     }
     Ok(Some(replica_state))
+}
+
+/// Lets a master that has moved connect to the stored peers that its name servers list, because they
+/// may have its log tail.
+async fn confirm_registered(runtime: &Runtime, config: &BrokerConfig, state: &mut ReplicaState) {
+    let is_sync = config.role == Role::SyncMaster || state.sync;
+    let waits = is_sync && !state.promoting && state.has_moved(&addresses(config).1);
+    let deadline = runtime.clock.monotonic() + REGISTRATION_WAIT_MAX;
+    loop {
+        let registered = find_registered(runtime, config).await.peers;
+        registered.iter().for_each(|peer| state.confirm_peer(peer));
+        if !waits || !registered.is_empty() || runtime.clock.monotonic() >= deadline {
+            return;
+        }
+        runtime.clock.sleep(QUERY_TIMEOUT).await;
+    }
+}
+
+/// Returns true if the store last replicated at other addresses than those of `config`.
+pub(crate) async fn has_moved(runtime: &Runtime, config: &BrokerConfig) -> bool {
+    // `resolve_role` reports a corrupt file.
+    let Ok(Some(state)) = config.local_files(&runtime.disk).load_paired().await else {
+        return false;
+    };
+    let Some(group) = &config.peers else { return state.has_moved(&addresses(config).1) };
+    !state.peers.is_empty() && group.addresses.values().all(|peer| !state.peers.contains(peer))
 }
 
 /// Makes a starting master a slave if the name servers know of a promotion that it has missed, and
@@ -195,6 +234,8 @@ async fn create_root(runtime: &Runtime, config: &BrokerConfig) -> Result<(), Sta
 /// The other brokers that the name servers list under a starting master's name.
 #[derive(Default)]
 struct Registered {
+    /// The replication addresses of all of them.
+    peers: Vec<String>,
     /// The replication address of another master.
     master: Option<String>,
     /// The client address of a slave that has replicated messages.
@@ -210,12 +251,14 @@ async fn find_registered(runtime: &Runtime, config: &BrokerConfig) -> Registered
         let Ok(status) = request(&client, &address, RequestCode::GET_BROKER_HA_STATUS).await else {
             continue;
         };
+        // If the broker is an older version or denies the request, assume the default port.
+        let peer = replication_address(&status).or_else(|| {
+            let (host, port) = address.rsplit_once(':')?;
+            Some(format!("{host}:{}", port.parse::<u16>().ok()?.checked_add(1)?))
+        });
+        found.peers.extend(peer.clone());
         if id == 0 {
-            // If the master is an older version or denies the request, assume the default port.
-            found.master = replication_address(&status).or_else(|| {
-                let (host, port) = address.rsplit_once(':')?;
-                Some(format!("{host}:{}", port.parse::<u16>().ok()?.checked_add(1)?))
-            });
+            found.master = peer;
         } else if Status::read(&status.body).is_ok_and(|it| it.epoch > 0 && it.end > 0) {
             found.follower_with_log = Some(address);
         } else if status.response_code() == ResponseCode::NO_PERMISSION {
@@ -443,6 +486,24 @@ impl ha::Tables for ReplicatedTables {
         // The same leader would send the same gap again.
         let lineage = self.context().map(|cx| cx.machine.lineage());
         lineage.is_ok_and(|it| it.defect().is_some() && it.gap != Some(Gap::Inherited))
+    }
+
+    fn registered_replicas(&self) -> Boxed<'_, Option<Vec<String>>> {
+        Box::pin(async move {
+            let Ok(cx) = self.context() else { return Some(Vec::new()) };
+            if cx.config().namesrv.is_empty() {
+                return None;
+            }
+            let Some(client) = cx.outbound.get() else { return Some(Vec::new()) };
+            // Two replicas may have only one name server in common.
+            let name_servers = cx.registrar.servers.addresses();
+            let mut queries = Vec::new();
+            for name_server in name_servers.chunks(1) {
+                queries.push(find_replicas(client, name_server, &cx.name));
+            }
+            let responses = join_all(queries).await;
+            Some(responses.into_iter().flat_map(BTreeMap::into_values).collect())
+        })
     }
 
     fn is_restored(&self) -> bool {

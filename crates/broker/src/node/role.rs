@@ -75,9 +75,11 @@ impl RoleConfig {
             quorum,
             log_id: None,
         };
+        let has_moved = Box::pin(replication::has_moved(runtime, configured));
+        let (config, changed_settings) =
+            update::restore(&runtime.disk, configured.clone(), has_moved).await?;
         let replica_state =
-            replication::resolve_role(runtime, configured, &mut role, election).await?;
-        let (config, changed_settings) = update::restore(&runtime.disk, configured.clone()).await?;
+            replication::resolve_role(runtime, &config, &mut role, election).await?;
         Ok(Self { config, role, changed_settings, replica_state })
     }
 

@@ -17,6 +17,7 @@ mod clean;
 mod client_library;
 mod clients;
 mod cluster_secret;
+mod copied_stores;
 mod dead_letter_marks;
 mod dead_letters;
 mod delay;

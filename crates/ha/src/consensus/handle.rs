@@ -77,6 +77,8 @@ pub(super) struct State {
     pub(super) foreign: BTreeMap<u64, Provenance>,
     /// The peers whose logs have continued in a restored group without this member.
     pub(super) restored_peers: BTreeSet<u64>,
+    /// When each peer last sent a message from the address at which this member knows it.
+    pub(super) seen_at: BTreeMap<u64, Monotonic>,
     /// The origin of this member's store while there is no `candidate`.
     pub(super) provenance: Provenance,
     /// The reason for which this member last rejected a peer.

@@ -176,6 +176,20 @@ impl Election {
         state.restored_peers.len() < state.decision.members.quorum()
     }
 
+    /// Returns the reason for rejecting the address of peer `id`, if any.
+    fn check_address(&self, id: u64, handshake: &Handshake) -> Option<String> {
+        let config = &self.0.config;
+        let now = self.0.handles.clock.monotonic();
+        let mut state = self.state();
+        if handshake.is_at_named_address(config, &state.decision.members) {
+            state.seen_at.insert(id, now);
+            return None;
+        }
+        let seen_at = state.seen_at.get(&id);
+        let is_connected = seen_at.is_some_and(|at| now.since(*at) < config.tick * RECONNECT_TICKS);
+        handshake.reject_new_address(&state.decision, is_connected).filter(|_| state.is_complete)
+    }
+
     async fn read(&self, mut stream: runtime::Stream) {
         let Ok(Some(first)) = self.0.auth.accept(&mut stream).await else { return };
         let Frame::Election(text) = first else {
@@ -205,6 +219,7 @@ impl Election {
                  volume, or correct storePathRootDir"
             )),
             (Ok(_), None) if is_copy => Err(RESTORED_COPY.to_owned()),
+            (Ok(id), None) => self.check_address(id, handshake?).map_or(Ok(id), Err),
             (validated, _) => validated,
         };
         if let (Ok(id), Ok(handshake @ Handshake { is_assigned: true, .. })) =
@@ -234,6 +249,11 @@ impl Election {
                 return;
             };
             let Ok(message) = serde_json::from_slice(&text) else { return };
+            if let PeerMessage::Handshake(repeated) = &message
+                && let Some(cause) = self.check_address(id, repeated)
+            {
+                break cause;
+            }
             self.deliver(id, message);
         };
         // Log each reason once, not on every reconnect.

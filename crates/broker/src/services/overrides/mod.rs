@@ -4,5 +4,6 @@ mod catch_up;
 pub(crate) mod edits;
 mod first_users;
 mod local_file;
+pub(crate) mod name_servers;
 pub(crate) mod reconcile;
 pub(crate) mod update;

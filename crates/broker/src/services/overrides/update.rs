@@ -13,6 +13,7 @@ use crate::base::config::settings;
 use crate::base::{BrokerConfig, Refusal, StartError, table_file};
 use crate::log::deref_to_replica;
 use crate::services::cluster::registration::Registrar;
+use crate::services::overrides::name_servers;
 
 const CHANGES_FILE: &str = "changedSettings.json";
 
@@ -60,7 +61,7 @@ pub(crate) async fn apply(service: &Settings, changes: &[(&str, &str)]) -> Resul
     let mut table = changed.clone();
     table.table.extend(changes.iter().map(|(name, value)| ((*name).into(), (*value).into())));
     let path = service.config().table_path(CHANGES_FILE);
-    let text = store::checked_file::encode(&table).expect("the keys are strings");
+    let text = encode(table.clone());
     let written = table_file::replace(&service.disk, &path, &text).await;
     written.map_err(|error| Refusal::system(format!("failed to write {CHANGES_FILE}: {error}")))?;
     // No other file has the settings of this machine, so the backup must be current too.
@@ -80,17 +81,32 @@ pub(crate) async fn apply(service: &Settings, changes: &[(&str, &str)]) -> Resul
     Ok(())
 }
 
+fn encode(mut changed: KvTable) -> Vec<u8> {
+    if !changed.table.contains_key(name_servers::SETTING) {
+        changed.table.remove(name_servers::OVERRIDDEN);
+    }
+    store::checked_file::encode(&changed).expect("the keys are strings")
+}
+
 /// Applies the saved runtime changes to `config`. Returns the result and the changes that are still
 /// valid. Call this before opening the store, so that the cleaner never uses an outdated retention
-/// time.
+/// time. `has_moved` is awaited only for the file of an older version.
 pub(crate) async fn restore(
     disk: &Disk,
     mut config: BrokerConfig,
+    has_moved: impl Future<Output = bool>,
 ) -> Result<(BrokerConfig, KvTable), StartError> {
     let path = config.table_path(CHANGES_FILE);
     let mut changed = table_file::load(disk, &path, store::checked_file::decode::<KvTable>)
         .await?
         .unwrap_or_default();
+    if name_servers::upgrade(&mut changed, &config.namesrv, has_moved).await
+        && let Err(error) = disk.replace(&path, &encode(changed.clone())).await
+    {
+        tracing::warn!(%error, "failed to write {CHANGES_FILE}; retrying at the next startup");
+    }
+    name_servers::remove_foreign(&mut changed, &config.namesrv);
+    let overridden = config.namesrv.join(";");
     changed.table.retain(|name, value| match settings::change(&config, name, value) {
         _ if value.as_str() == protocol::settings::UNSET => true,
         Ok(next) => {
@@ -108,5 +124,6 @@ pub(crate) async fn restore(
             false
         }
     });
+    changed.table.insert(name_servers::OVERRIDDEN.to_owned(), overridden);
     Ok((config, changed))
 }

@@ -8,6 +8,8 @@ use sim_capsule::Replication;
 
 use super::operator::{Operator, Step};
 use super::staging::Staging;
+use crate::seed::config_file::Section;
+use crate::seed::servers::replica_state;
 
 /// The time after which every producer has refreshed its route, and no longer avoids a failed broker.
 const FAILOVER_TIME: Duration = Duration::from_secs(55);
@@ -19,9 +21,9 @@ const COMMIT_TIME: Duration = Duration::from_secs(12);
 pub(super) async fn make(operator: &mut Operator<'_>, node: &Node) -> Step {
     let kinds = match operator.site.broker(node).replication {
         Replication::Alone => 3,
-        Replication::Raft => 9,
+        Replication::Raft => 11,
         // The operator of a pair replaces masters by hand.
-        _ => 12,
+        _ => 14,
     };
     match operator.rng.below(kinds) {
         0 => swap_within_cluster(operator, node).await,
@@ -29,6 +31,7 @@ pub(super) async fn make(operator: &mut Operator<'_>, node: &Node) -> Step {
         2 => start_copy(operator, node, operator.rng.chance(0.3)).await,
         3 | 4 => leave_unmounted(operator, node).await,
         5 | 6 => return attach_foreign_store(operator, node).await,
+        7 | 8 => return rehearse_restore(operator, node).await,
         _ => return switch_on_replaced(operator, node).await,
     }
     Ok(())
@@ -106,6 +109,60 @@ async fn start_copy(operator: &mut Operator<'_>, node: &Node, is_staging: bool) 
     operator.endure(node).await;
     operator.stop(&copy);
     operator.stop(&staging.node);
+}
+
+/// Starts copies of all replicas of `node` in a staging cluster that can reach production. Neither
+/// cluster may use a replica of the other as its peer.
+async fn rehearse_restore(operator: &mut Operator<'_>, node: &Node) -> Step {
+    let control = operator.control.clone();
+    let originals = operator.site.replicas(node);
+    let copies = Vec::from_iter(originals.iter().map(|_| operator.spare()));
+    let is_snapshot = operator.rng.chance(0.5);
+    for (original, copy) in originals.iter().zip(&copies) {
+        for (path, bytes) in &control.disk_image(original).cache {
+            let snapshot = if is_snapshot { without_file_identity(bytes) } else { None };
+            let contents = snapshot.as_deref().unwrap_or(&bytes[..]);
+            control.lay_file(copy, path, contents).expect("the path is from another disk");
+        }
+    }
+    operator.sleep(Duration::from_millis(operator.rng.below(8_000))).await;
+    operator.report(node, "copied_store", "its restore is rehearsed in a staging cluster");
+    let staging = Staging::start(operator);
+    let mode = operator.site.broker(node).replication;
+    for (own, copy) in copies.iter().enumerate() {
+        let file = staging.file_like(operator, node).without(Section::Tier);
+        operator.start_with(copy, file.with_replication(mode, &copies, own));
+    }
+    staging.exercise(operator).await;
+    operator.endure(node).await;
+    copies.iter().chain([&staging.node]).for_each(|machine| operator.stop(machine));
+    for (replicas, others) in [(&originals, &copies), (&copies, &originals)] {
+        for replica in replicas {
+            let state = replica_state(&control.disk_image(replica).cache).unwrap_or_default();
+            let is_on =
+                |address: &String, host: &Node| address.starts_with(&format!("{}:", host.ip()));
+            // A copy that has saved nothing still has the file of its original.
+            let is_own_file = state.address.as_ref().is_some_and(|own| is_on(own, replica));
+            for peer in state.confirmed_peers() {
+                if is_own_file && others.iter().any(|other| is_on(&peer, other)) {
+                    return Err(format!(
+                        "a replica has a peer in another cluster\n{replica} uses {peer}"
+                    ));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns a JSON file without its recorded file identity, if it has one. Like a disk snapshot, the
+/// result is not recognised as a copy.
+fn without_file_identity(file: &[u8]) -> Option<Vec<u8>> {
+    let mut fields: serde_json::Map<String, serde_json::Value> =
+        serde_json::from_slice(file).ok()?;
+    fields.remove("identity")?;
+    fields.remove("fileChecksum");
+    serde_json::to_vec(&fields).ok()
 }
 
 /// Replaces a replica as the manual describes, and later switches its former machine on.
