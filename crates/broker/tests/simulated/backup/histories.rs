@@ -243,6 +243,8 @@ fn restarts_and_lossless_promotions_keep_the_store_id() {
         site.relaunch(0, config(0)).await;
         site.sleep(30).await;
         assert_eq!(site.store_id(1).await, store);
+        // A killed master hands nothing over, so its slave cannot rule out a loss.
+        site.command(1, RequestCode::END_LOST_TAIL).await.expect("the loss is recorded");
         assert_eq!(site.findings(1).await, "");
     });
 }
