@@ -11,7 +11,7 @@ use crate::reference::teams::Account;
 
 const DENIAL: &str = "ACL denied";
 
-/// What a procedure has done to the cluster, which determines the permitted log lines.
+/// The effect of a procedure on the cluster, which determines the permitted log lines.
 #[derive(Clone, Copy)]
 pub(super) enum Disruption {
     /// The servers log no warning.

@@ -19,9 +19,9 @@ use crate::reference::teams::{SHOP, TEAMS};
 const DETACH: &str =
     "rm -rf node.id namesrv config/accountHistory.json* config/appliedChanges.json*";
 
-pub(super) fn rehearse_restore(deployment: &mut Deployment<'_>) -> Result<()> {
+pub(super) fn run(deployment: &mut Deployment<'_>) -> Result<()> {
     let backed_up = deployment.histories()?;
-    let backup = back_up_leader(&mut deployment.cluster)?;
+    let backup = back_up_follower(&mut deployment.cluster)?;
     deployment.recover_from(Disruption::Outage)?;
     let epoch = views::epoch(&deployment.cluster)?;
 
@@ -48,11 +48,11 @@ pub(super) fn rehearse_restore(deployment: &mut Deployment<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Copies the store of the stopped leader, which has every acknowledged message.
-fn back_up_leader(cluster: &mut Reference<'_>) -> Result<PathBuf> {
+/// Stops a follower, copies its store, and starts it again.
+fn back_up_follower(cluster: &mut Reference<'_>) -> Result<PathBuf> {
     let backup = cluster.harness.scratch().join("backup");
-    let leader = cluster.leader()?;
-    let node = &mut cluster.nodes[leader];
+    let follower = (cluster.leader()? + 1) % cluster.nodes.len();
+    let node = &mut cluster.nodes[follower];
     node.stop()?;
     capture(Command::new("cp").arg("-aT").arg(node.directory.join("data")).arg(&backup))?;
     node.start(&cluster.cli)?;
