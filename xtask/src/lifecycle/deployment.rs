@@ -23,7 +23,6 @@ pub(super) struct Deployment<'a> {
     pub(super) cluster: Reference<'a>,
     /// Selects the hosts and teams that the procedures affect.
     pub(super) rng: fastrand::Rng,
-    pub(super) has_replaced_host: bool,
     logs: Logs,
     /// The applications' histories at the end of the last disruption.
     recovered: Vec<History>,
@@ -37,14 +36,8 @@ impl<'a> Deployment<'a> {
             Application::start(&cluster, &build, SHOP, Protocol::Remoting)?,
             Application::start(&cluster, &build, TRAVEL, Protocol::Grpc)?,
         ];
-        let mut deployment = Self {
-            applications,
-            cluster,
-            rng,
-            has_replaced_host: false,
-            logs: Logs::default(),
-            recovered: Vec::new(),
-        };
+        let mut deployment =
+            Self { applications, cluster, rng, logs: Logs::default(), recovered: Vec::new() };
         // The first node has started without its peers.
         deployment.recover_from(Disruption::Outage)?;
         Ok(deployment)

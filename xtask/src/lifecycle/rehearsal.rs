@@ -1,4 +1,6 @@
 //! The rehearsal of a group restore beside the running cluster, which must not notice it.
+//!
+//! It is strictest after `replace-host`, because the backup then contains the members' addresses.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
