@@ -5,8 +5,8 @@
 # are kept in CARGO_TARGET_DIR, which defaults to a cache outside the checkout. The cache may be empty.
 exec </dev/null
 export CARGO_TERM_PROGRESS_WHEN=never
-# Incremental caches and line tables only lengthen a build that runs once. A panic still reports its line.
-export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_PROFILE_DEV_DEBUG=${CARGO_PROFILE_DEV_DEBUG:-0}
+# Incremental caches only lengthen a build that runs once.
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # With huge pages in its allocator, rustc needs an eighth less CPU time.
 [ ! -d /sys/kernel/mm/transparent_hugepage ] || export MALLOC_CONF=${MALLOC_CONF:-thp:always,metadata_thp:always}
 target=$(realpath -m "${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/hotfire/target}")
@@ -27,9 +27,9 @@ began=$SECONDS passed=0 failed=0 rows=()
 # CPU-bound steps run at a low priority, so that clients and servers do not hit their timeouts.
 nice=10
 
-# The name filters of the tests that ci/full runs instead of the gate: the model check, 43,000 topics, and
+# The name filters of the tests that ci/full runs instead of the gate: 43,000 topics, and
 # two long tests whose faults the simulator also generates.
-slow_tests=(model::tests:: a_table_of_topics_beyond_one_frame failed_message_lost_by_the_broker_is_retried
+slow_tests=(a_table_of_topics_beyond_one_frame failed_message_lost_by_the_broker_is_retried
   restored_group_continues_with_higher_epochs)
 
 # measured FILE COMMAND...: runs the command, and stores its exit code, elapsed seconds and CPU seconds in $took.

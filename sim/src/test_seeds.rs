@@ -1,12 +1,21 @@
-//! Lets the gate run a sample of the seeds of a slow test.
+//! Selects how many seeds a long test runs.
 
 use std::ops::Range;
 
-/// Returns `seeds`, or their first quarter if the environment variable `HOTFIRE_SAMPLE_SEEDS` is set.
-/// Add the calling test to `sampled_tests` in `ci/full`, which runs all seeds.
+const VARIABLE: &str = "HOTFIRE_SEED_PERCENT";
+/// The share that keeps `cargo test` quick. The gate runs 25 %, and `ci/full` runs all seeds.
+const PERCENT_DEFAULT: u64 = 10;
+
+/// Returns the first `HOTFIRE_SEED_PERCENT` percent of `seeds`, rounded up. Add the calling test to
+/// `sampled_tests` in `ci/full`.
+///
+/// # Panics
+/// Panics if the variable is not a number from 1 to 100.
 pub fn test_seeds(seeds: Range<u64>) -> Range<u64> {
-    match std::env::var_os("HOTFIRE_SAMPLE_SEEDS") {
-        Some(_) => seeds.start..seeds.start + (seeds.end - seeds.start).div_ceil(4),
-        None => seeds,
-    }
+    let percent = std::env::var(VARIABLE).map_or(Ok(PERCENT_DEFAULT), |text| text.trim().parse());
+    let Ok(percent @ 1..=100) = percent else {
+        panic!("{VARIABLE} must be a number from 1 to 100");
+    };
+    let count = ((seeds.end - seeds.start) * percent).div_ceil(100);
+    seeds.start..seeds.start + count
 }

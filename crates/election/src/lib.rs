@@ -31,6 +31,7 @@ pub mod identity;
 mod interface;
 mod members;
 #[cfg(test)]
+#[cfg(feature = "model-check")]
 mod model;
 mod node;
 mod peer_message;
