@@ -92,7 +92,10 @@ impl Ha {
             let probing = probe(&self.0.auth, peer, self.node_info());
             // An unreachable master may have restarted in a network partition.
             let may_lead = match self.0.handles.within(HANDOVER_TIMEOUT, probing).await {
-                Ok(info) => info.is_leader,
+                // The tail recovery has already made a running master step down, but its epoch remains.
+                Ok(info) => {
+                    info.is_leader || info.epoch.is_some_and(|last| last.number > self.epoch())
+                }
                 Err(error) => error.kind() != io::ErrorKind::ConnectionRefused,
             };
             if may_lead {
