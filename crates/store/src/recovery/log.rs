@@ -218,6 +218,13 @@ fn check_chain(
     Ok(())
 }
 
+/// The log before its truncation.
+pub(super) struct LogFiles {
+    pub(super) segments: SegmentSet,
+    pub(super) durability: Durability,
+    pub(super) quarantine: Quarantine,
+}
+
 /// Scans the records in `range`. A failed read is an error, not the end of the log.
 pub(super) fn walk(
     segments: &SegmentSet,

@@ -40,6 +40,7 @@ use crate::restore;
 use crate::segment_set::SegmentSet;
 use crate::set_aside::{SetAside, SetAsideReason};
 
+use log::LogFiles;
 pub(crate) use missing::{read, refuse_missing_log};
 use missing::{read_checkpoint, refuse_empty_log};
 pub(crate) use plan::Plan;
@@ -96,7 +97,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
         let (start, files) = open_log(context, shutdown).await?;
         let expired = ExpiredTable::read(disk, &layout.expired(), start.first).await;
         let expired = expired.map_err(|error| OpenError::disk(&layout.expired(), error))?;
-        if !Box::pin(reappeared::resolve(context, &files, &expired)).await? {
+        if !Box::pin(reappeared::resolve(disk, clock, layout, &files, &expired)).await? {
             break (start, files, expired);
         }
     };
@@ -179,13 +180,6 @@ struct Start {
     times: Times,
     first: u64,
     checkpointed: u64,
-}
-
-/// The log before its truncation.
-struct LogFiles {
-    segments: SegmentSet,
-    durability: log::Durability,
-    quarantine: Quarantine,
 }
 
 struct RestoredQueues {

@@ -12,18 +12,23 @@
 use std::ops::Range;
 
 use message::record::View;
+use runtime::{Clock, Disk};
 
-use super::{LogFiles, RecoveryContext, log, plan};
+use super::log::{self, LogFiles};
+use super::plan;
 use crate::commit_log::has_queue_offset;
 use crate::error::OpenError;
 use crate::expired::{ExpiredOffsets, ExpiredTable};
+use crate::layout::Layout;
 use crate::log_start::SavedStart;
 use crate::removal::{Removal, remove_front};
 use crate::set_aside::{SetAside, SetAsideReason};
 
 /// Performs the first step of the table that applies. Returns true if the log must be opened again.
 pub(super) async fn resolve(
-    RecoveryContext { disk, clock, layout, .. }: &RecoveryContext,
+    disk: &Disk,
+    clock: &Clock,
+    layout: &Layout,
     files: &LogFiles,
     (expired, is_rebuilt): &(ExpiredOffsets, bool),
 ) -> Result<bool, OpenError> {
