@@ -159,7 +159,7 @@ impl AdminSession {
     ) -> Result<Vec<Master>, Failure> {
         let probe = |master: Master| async move {
             // Every account may read the status, so the probe causes no denial in the audit log.
-            match self.admin.figures_at(&master.address).await {
+            match self.tool.client.copies(&master.address).await {
                 Err(error @ ClientError::Remoting(_)) => Err(error),
                 _ => Ok(()),
             }
