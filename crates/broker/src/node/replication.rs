@@ -37,7 +37,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for a RocketMQ master's runtime information. RocketMQ 5 scans its whole timer wheel
 /// for the response, which takes seconds on a busy machine.
 const RUNTIME_INFO_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a synchronous master at a new address waits for one of its slaves to register.
+/// How long a synchronous master at a new address waits for its slaves to register.
 const REGISTRATION_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Starts the leader election, if this broker belongs to an elected replica group.
@@ -173,7 +173,7 @@ async fn confirm_registered(runtime: &Runtime, config: &BrokerConfig, state: &mu
     loop {
         let registered = find_registered(runtime, config).await.peers;
         registered.iter().for_each(|peer| state.confirm_peer(peer));
-        if !waits || !registered.is_empty() || runtime.clock.monotonic() >= deadline {
+        if !waits || state.suspended_peers.is_empty() || runtime.clock.monotonic() >= deadline {
             return;
         }
         runtime.clock.sleep(QUERY_TIMEOUT).await;
