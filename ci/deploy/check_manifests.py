@@ -3,6 +3,7 @@
 import re
 import tempfile
 import unittest
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
@@ -63,7 +64,12 @@ class ManifestTest(unittest.TestCase):
         (root / "server.conf").write_text("".join(lines))
         role = [] if container.args[0] == "broker" else [f"--{container.args[0]}"]
         report = run(HOTFIRE, "config", "check", "--strict", *role, root / "server.conf")
-        self.assertNotRegex(report, "(?m)^(warnings|ignored):")
+        self.assertNotRegex(report, "(?m)^ignored:")
+        # Only the stages that still permit plaintext have warnings, and those report exactly that.
+        section = report.partition("\nwarnings:\n")[2].splitlines()
+        for warning in takewhile(lambda line: line.startswith(" "), section):
+            self.assertEqual(keys.get("tls.server.mode"), "permissive", warning)
+            self.assertIn("plaintext", warning)
         self.assertEqual(keys["metricsPromExporterHost"], "0.0.0.0")
         for port, _ in container.probes.values():
             self.assertEqual(str(port), keys.get("metricsPromExporterPort", "5556"))
