@@ -13,6 +13,7 @@ use crate::peer_message::PeerMessage;
 use crate::process::{Process, record_startup};
 use crate::raft_storage::PersistentState;
 use crate::recovery::RecoveryResponse;
+use crate::startup::{self, Evidence, FileState, StoreMode};
 
 /// A member is considered unreachable after this many ticks without a report. This is also the Raft
 /// election timeout.
@@ -162,21 +163,29 @@ impl Election {
         process: u64,
         jitter: impl Fn() -> u32 + Send + Sync + 'static,
     ) -> raft::Result<Self> {
-        let was_synced = config.is_synced;
-        Self::open(config, file, was_synced, boot_id, process, jitter)
+        let evidence = Evidence {
+            election: file
+                .as_ref()
+                .map_or(FileState::Missing, |state| FileState::Valid(state.evidence())),
+            boot_id: boot_id.clone(),
+            is_synced: config.is_synced,
+            ..Evidence::default()
+        };
+        let verdict = startup::assess(&evidence, StoreMode::Group);
+        Self::open(config, file, verdict, boot_id, process, jitter)
     }
 
-    /// Like [`Election::new`], for a member whose last run may have had another flush mode.
+    /// Like [`Election::new`], with a `verdict` on `file` and the store's other files.
     pub fn open(
         config: ElectionConfig,
         file: Option<PersistentState>,
-        was_synced: bool,
+        verdict: startup::Verdict,
         boot_id: Option<String>,
         process: u64,
         jitter: impl Fn() -> u32 + Send + Sync + 'static,
     ) -> raft::Result<Self> {
         let mut state = PersistentState::load(file, Members::configured(&config.members));
-        record_startup(&mut state, was_synced, boot_id);
+        record_startup(&mut state, verdict, boot_id);
         Ok(Self {
             process: Process::new(config.id, process, &state),
             is_new: state.is_new,

@@ -6,7 +6,7 @@
 use crate::counters::Counters;
 use crate::decision::{Decision, Report};
 use crate::raft_storage::PersistentState;
-use crate::startup::ElectionRecord;
+use crate::startup::{ElectionRecord, Verdict};
 
 impl PersistentState {
     /// Returns the fields that show whether the last run may have lost acknowledged messages.
@@ -23,12 +23,10 @@ impl PersistentState {
 /// messages, and never leads a term that an earlier process knew.
 pub(crate) fn record_startup(
     persistent: &mut PersistentState,
-    is_synced: bool,
+    verdict: Verdict,
     boot_id: Option<String>,
 ) {
-    // A process crash leaves the page cache intact. A reboot does not.
-    let is_same_boot = boot_id.is_some() && persistent.boot_id == boot_id;
-    persistent.is_complete &= is_synced || persistent.is_closed || is_same_boot;
+    persistent.is_complete &= verdict.may_lack_acknowledged.is_none();
     (persistent.is_closed, persistent.boot_id) = (false, boot_id);
     persistent.led = persistent.led.max(persistent.decision.term);
 }

@@ -104,12 +104,8 @@ impl Ha {
         let mut evidence = Evidence::default();
         evidence.is_detached = self.detached_at().is_some();
         let verdict = assess(&evidence, StoreMode::Group);
-        runtime::sim_assert!(
-            self.detached_at().is_some() == verdict.may_lack_acknowledged.is_some(),
-            "the detachment disagrees with the verdict on {evidence:?}"
-        );
         if let Some(election) = self.election()
-            && self.detached_at().is_some()
+            && verdict.may_lack_acknowledged.is_some()
             && election.is_complete()
             && !self.0.config.leads
         {

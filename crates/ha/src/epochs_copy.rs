@@ -29,13 +29,6 @@ impl ReplicaState {
         evidence.replication = condition_of(&file);
         evidence.epochs_copy = condition_of(&copy);
         let verdict = assess(&evidence, StoreMode::Group);
-        runtime::sim_assert!(
-            matches!(
-                (&file, &copy),
-                (Ok(None) | Err(ReplicaStateError::Damaged { .. }), Ok(Some(_)))
-            ) == verdict.may_lack_acknowledged.is_some(),
-            "the member disagrees with the verdict on {evidence:?}"
-        );
         match (file, copy) {
             (Ok(Some(state)), copy) => {
                 if copy.ok().flatten().as_ref() != Some(&state)
@@ -45,7 +38,7 @@ impl ReplicaState {
                 }
                 Ok(Some(state))
             }
-            (Ok(None) | Err(ReplicaStateError::Damaged { .. }), Ok(Some(copy))) => {
+            (_, Ok(Some(copy))) if verdict.may_lack_acknowledged.is_some() => {
                 tracing::error!(
                     path,
                     "restoring a lost or corrupt file from epochs.json; this member votes again \

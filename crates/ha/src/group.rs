@@ -92,12 +92,8 @@ impl Ha {
         let mut evidence = Evidence::default();
         evidence.has_lost_tail = self.0.store.has_lost_tail();
         let verdict = assess(&evidence, StoreMode::Group);
-        runtime::sim_assert!(
-            self.0.store.has_lost_tail() == verdict.may_lack_acknowledged.is_some(),
-            "the recovery disagrees with the verdict on {evidence:?}"
-        );
         if let Some(election) = self.election()
-            && self.0.store.has_lost_tail()
+            && verdict.may_lack_acknowledged.is_some()
             && election.mark_incomplete().await?
         {
             let cleared = self.0.store.clear_lost_tail().await;

@@ -85,12 +85,7 @@ impl LocalFiles {
         let mut evidence = Evidence::default();
         evidence.replication = FileState::intact(!state.epochs.is_empty(), is_copy);
         let verdict = assess(&evidence, StoreMode::Pair);
-        runtime::sim_assert!(
-            (is_copy && !state.epochs.is_empty()) == verdict.may_lack_acknowledged.is_some(),
-            "the pair disagrees with the verdict on {evidence:?}"
-        );
-        // Without epochs, no hotfire master has relied on this store.
-        if is_copy && !state.epochs.is_empty() {
+        if verdict.may_lack_acknowledged.is_some() {
             runtime::sometimes!("ha: a slave recognised its copied store");
             state.catch_up_to = Some(UNKNOWN_END);
         }

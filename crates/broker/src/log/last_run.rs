@@ -4,7 +4,7 @@
 use std::io;
 
 use ha::LocalFiles;
-use ha::startup::{Evidence, FileState, RunRecord, StoreMode, assess};
+use ha::startup::{Evidence, RunRecord, StoreMode, assess};
 use runtime::Disk;
 use store::FlushMode;
 
@@ -28,11 +28,10 @@ impl LastRun {
         let is_async = config.store.flush == FlushMode::Async;
         let mut contents = RunRecord::default();
         contents.unflushed_in_boot = is_async.then(|| disk.boot_id().unwrap_or_default());
-        contents.may_lack_tail = shows_loss(disk, evidence.last_run.clone()) || is_truncated;
-        runtime::sim_assert!(
-            contents.may_lack_tail == verdict.may_lack_visible.is_some(),
-            "the last run disagrees with the verdict on {evidence:?}"
-        );
+        contents.may_lack_tail = verdict.may_lack_visible.is_some();
+        if let Some(cause) = verdict.may_lack_visible {
+            tracing::info!(?cause, "the log may lack messages that consumers have received");
+        }
         Self { files, contents: contents.into() }
     }
 
@@ -75,13 +74,6 @@ impl LastRun {
             tracing::warn!(%error, "failed to write lastRun.json; the next startup may misjudge a power loss");
         }
     }
-}
-
-fn shows_loss(disk: &Disk, file: FileState<RunRecord>) -> bool {
-    // Earlier releases write no such file. A copied or unreadable file rules out no loss.
-    let FileState::Valid(saved) = file else { return file != FileState::Missing };
-    let has_rebooted = saved.unflushed_in_boot.is_some_and(|boot| Some(boot) != disk.boot_id());
-    saved.may_lack_tail || has_rebooted
 }
 
 fn mode_of(config: &BrokerConfig) -> StoreMode {

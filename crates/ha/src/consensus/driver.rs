@@ -40,21 +40,15 @@ impl Driver {
         evidence.boot_id.clone_from(&boot_id);
         evidence.is_synced = config.is_synced;
         let verdict = assess(&evidence, StoreMode::Group);
-        let was_synced = config.is_synced
-            && match &evidence.last_run {
-                FileState::Valid(run) | FileState::Copied(run) => run.unflushed_in_boot.is_none(),
-                _ => true,
-            };
+        if let Some(cause) = verdict.may_lack_acknowledged.filter(|_| file.is_some()) {
+            tracing::info!(?cause, "this member may lack acknowledged messages, and must catch up");
+        }
         let rng = handles.rng.stream("ha/election");
         let jitter = move || rng.below(1_000) as u32;
         let process = handles.rng.stream("ha/process").next_u64().max(1);
         let core =
-            election::Election::open(config.clone(), file, was_synced, boot_id, process, jitter)
+            election::Election::open(config.clone(), file, verdict, boot_id, process, jitter)
                 .map_err(io::Error::other)?;
-        runtime::sim_assert!(
-            core.is_complete() == verdict.may_lack_acknowledged.is_none(),
-            "the election disagrees with the verdict on {evidence:?}"
-        );
         let mut driver = Self { handle, core, links: BTreeMap::new(), timer: Duration::ZERO };
         driver.step(Input::Start).await?;
         Ok(driver)
