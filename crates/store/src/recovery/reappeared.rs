@@ -66,7 +66,7 @@ pub(super) async fn resolve(
     removed.map(|()| true).map_err(|error| OpenError::disk(&layout.commit_log(), error.into()))
 }
 
-/// Moves `offsets` from the end of the `returned` part of the log to its start.
+/// Returns `offsets`, lowered to each queue's first message in the `returned` log range.
 fn rewind(
     mut offsets: ExpiredOffsets,
     LogFiles { segments, durability, quarantine }: &LogFiles,
