@@ -119,7 +119,7 @@ impl ReplicaState {
 
     /// Records that a peer uses this replication address. The address becomes one of the first to
     /// be tried, so that abandoned addresses do not delay the search for a live replica.
-    pub(crate) fn add_peer(&mut self, peer: &str) {
+    pub fn add_peer(&mut self, peer: &str) {
         if peer.is_empty() {
             return;
         }

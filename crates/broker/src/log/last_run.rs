@@ -4,7 +4,7 @@
 use std::io;
 
 use ha::LocalFiles;
-use ha::startup::{Evidence, RunRecord, StoreMode, assess};
+use ha::startup::{Evidence, FileState, RunRecord, StoreMode, assess};
 use runtime::Disk;
 use store::FlushMode;
 
@@ -33,6 +33,17 @@ impl LastRun {
             tracing::info!(?cause, "the log may lack messages that consumers have received");
         }
         Self { files, contents: contents.into() }
+    }
+
+    /// Returns true if the last run may have lost a tail, whether or not the store was copied since.
+    pub(crate) async fn was_interrupted(disk: &Disk, config: &BrokerConfig) -> bool {
+        let mut evidence = Evidence::default();
+        evidence.last_run = match config.local_files(disk).load_last_run().await {
+            FileState::Copied(record) => FileState::Valid(record),
+            other => other,
+        };
+        evidence.boot_id = disk.boot_id();
+        assess(&evidence, mode_of(config)).may_lack_visible.is_some()
     }
 
     /// Marks a store that was restored from a bucket.

@@ -21,6 +21,7 @@ use store::FlushMode;
 use crate::base::{BrokerConfig, Role, StartError};
 use crate::handlers::context::Context;
 use crate::log::Replica;
+use crate::log::last_run::LastRun;
 use crate::log::lineage::Gap;
 use crate::log::local_offsets::PendingCommits;
 use crate::log::replica::ResolvedRole;
@@ -164,20 +165,58 @@ pub(crate) async fn resolve_role(
     Ok(Some(replica_state))
 }
 
-/// Lets a master that has moved connect to the stored peers that its name servers list, because they
+/// Lets a master that has moved connect to the peers that its name servers list, because they
 /// may have its log tail.
 async fn confirm_registered(runtime: &Runtime, config: &BrokerConfig, state: &mut ReplicaState) {
     let is_sync = config.role == Role::SyncMaster || state.sync;
     let waits = is_sync && !state.promoting && state.has_moved(&addresses(config).1);
-    let deadline = runtime.clock.monotonic() + REGISTRATION_WAIT_MAX;
+    let needs_tail = waits
+        && !config.namesrv.is_empty()
+        && LastRun::was_interrupted(&runtime.disk, config).await;
+    let mut wait_max = REGISTRATION_WAIT_MAX;
+    if needs_tail {
+        await_name_server(runtime, config).await;
+        // A slave notices a name server's power loss only at its next registration.
+        wait_max += Duration::from_millis(config.register_interval_ms);
+    }
+    let deadline = runtime.clock.monotonic() + wait_max;
+    let expected = state.peers.len();
     loop {
-        let registered = find_registered(runtime, config).await.peers;
-        registered.iter().for_each(|peer| state.confirm_peer(peer));
-        if !waits || state.suspended_peers.is_empty() || runtime.clock.monotonic() >= deadline {
+        let Registered { peers, master, .. } = find_registered(runtime, config).await;
+        for peer in &peers {
+            state.confirm_peer(peer);
+            if needs_tail && master.as_ref() != Some(peer) {
+                // The slave may have moved too.
+                state.add_peer(peer);
+            }
+        }
+        let has_all = state.confirmed_peers().len() >= expected;
+        if !waits || has_all || runtime.clock.monotonic() >= deadline {
             return;
         }
         runtime.clock.sleep(QUERY_TIMEOUT).await;
     }
+}
+
+/// Waits until a name server responds. Until then, clients cannot find a moved master either.
+async fn await_name_server(runtime: &Runtime, config: &BrokerConfig) {
+    let client = Client::new(runtime.into(), None, ClientConfig::default());
+    for (attempt, namesrv) in config.namesrv.iter().cycle().enumerate() {
+        let Err(cause) = request(&client, namesrv, RequestCode::GET_BROKER_CLUSTER_INFO).await
+        else {
+            break;
+        };
+        if attempt < config.namesrv.len() {
+            tracing::warn!(
+                namesrv,
+                cause,
+                "failed to look up the slaves that may have this moved master's log tail; the \
+                 startup waits for a name server"
+            );
+        }
+        runtime.clock.sleep(QUERY_TIMEOUT).await;
+    }
+    client.shutdown().await;
 }
 
 /// Returns true if the store last replicated at other addresses than those of `config`.

@@ -8,6 +8,8 @@ use protocol::header::ChangeMembersRequestHeader;
 use protocol::replication::Status;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use sim::Node;
+use sim::fault::partition;
+use store::FlushMode;
 
 use crate::failover::{Cluster, run};
 use crate::scene::{Pulled, SECOND, pull_header, spawn_broker};
@@ -259,4 +261,34 @@ fn a_pair_restarts_and_its_slave_moves_while_the_name_server_is_down() {
             cluster.send(0, "replicated").await;
         }
     });
+}
+
+#[test]
+fn a_master_that_moves_after_a_power_loss_recovers_its_tail_when_the_name_server_returns() {
+    for has_slave_moved in [false, true] {
+        run(7, async |cluster| {
+            let control = &cluster.control;
+            let mut master = cluster.replica(0);
+            master.store.flush = FlushMode::Async;
+            cluster.start(0, master);
+            cluster.start(1, cluster.replica(1));
+            cluster.lead(0).await;
+            cluster.send(0, "old").await;
+            let without_tail = cluster.files(0);
+            cluster.send(0, "new").await;
+
+            control.power_fail(&cluster.node(0));
+            if has_slave_moved {
+                cluster.reconfigure(1, on_new_port(&cluster, 1));
+            }
+            partition::split(control, &[control.node("namesrv")]);
+            cluster.restore(0, &without_tail, "nothing", on_new_port(&cluster, 0));
+            control.sleep(150 * SECOND).await;
+            partition::heal_all(control);
+            control.sleep(90 * SECOND).await;
+            assert!(cluster.status(0).await.leads);
+            assert_eq!(cluster.read(0, 0).await, ["old", "new"]);
+            cluster.send(0, "replicated").await;
+        });
+    }
 }
