@@ -243,10 +243,10 @@ impl Election {
         let changes = &mut self.coordinator.changes;
         changes.retain(|(it, at)| *at >= oldest && matches!(members.with(it), Ok(Some(_))));
         let next = changes.first().and_then(|(change, _)| members.with(change).ok().flatten());
-        // A joining member becomes a voter once it has caught up.
+        // A joining member becomes a voter once it has caught up. That step keeps the stored addresses.
         let has_caught_up = |it: &Report| it.term == decision.term && it.is_complete && !it.is_new;
         let joined = reports.iter().find(|(id, it)| members.joins(*id) && has_caught_up(it));
-        let members = next.or_else(|| joined.map(|(id, _)| members.with_member(*id)))?;
+        let members = next.or_else(|| joined.map(|(id, _)| decision.members.with_member(*id)))?;
         let transfer_to = decision.leader.filter(|leader| members.contains_key(leader));
         Some(Step::ChangeMembers { members, transfer_to })
     }

@@ -167,6 +167,13 @@ impl Members {
                 all.remove(id);
             }
         }
+        if let Some((id, _)) = all.iter().find(|(_, peer)| peer.address.is_empty()) {
+            return Err(format!(
+                "the group has moved, and n{} has no address; list it in the dLegerPeers of all \
+                 members, or remove it first",
+                id - 1
+            ));
+        }
         Ok((all != self.all).then_some(all))
     }
 

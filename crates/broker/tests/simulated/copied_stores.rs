@@ -292,3 +292,33 @@ fn a_master_that_moves_after_a_power_loss_recovers_its_tail_when_the_name_server
         });
     }
 }
+
+#[test]
+fn a_moved_group_commits_no_member_without_an_address() {
+    run(8, async |cluster| {
+        start_production(&cluster, 3).await;
+        let rehearsal = Rehearsal::new(&cluster);
+        for at in 0..3 {
+            rehearsal.copy(at, &cluster.files(at), true);
+            rehearsal.start(at, rehearsal.adapt(at, cluster.member(at)));
+        }
+        cluster.control.sleep(30 * SECOND).await;
+        let mut add = change_members("learn", Some("client:20001"));
+        add.ext_fields.insert("member", "5");
+        let leader = format!("{}:10911", rehearsal.nodes[0].ip());
+        let response = cluster.request_to(leader, add.clone(), 3 * SECOND).await;
+        let remark = response.expect("a response").remark.unwrap_or_default();
+        assert!(remark.contains("n3 has no address"), "{remark}");
+
+        for change in [change_members("remove", None), add] {
+            rehearsal.request(0, change).await;
+            cluster.control.sleep(10 * SECOND).await;
+        }
+        let request = RemotingCommand::request_without_header(RequestCode::GET_BROKER_HA_STATUS);
+        let status = Status::read(&rehearsal.request(0, request).await.body).expect("a status");
+        let addresses = Vec::from_iter(status.members.into_iter().map(|member| member.address));
+        let expected =
+            [rehearsal.peer_address(1), rehearsal.peer_address(2), "client:20001".into()];
+        assert_eq!(addresses, expected);
+    });
+}

@@ -29,7 +29,7 @@ pub(super) struct Node {
 
 fn config(id: u64, is_synced: bool) -> ElectionConfig {
     let (cluster, name, listen, path) = Default::default();
-    let members = (1..=id.max(3)).map(|id| (id, String::new())).collect();
+    let members = (1..=id.max(3)).map(|id| (id, id.to_string())).collect();
     ElectionConfig {
         cluster,
         name,
