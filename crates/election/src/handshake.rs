@@ -134,3 +134,26 @@ impl Handshake {
         Ok(id)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_address_is_rejected_for_a_duplicate_or_after_an_accepted_loss() {
+        for (since, is_connected, is_rejected) in [
+            (0, false, false),
+            (0, true, true),
+            (7, true, false),
+            (SKIPPED_TERMS_MIN, false, true),
+            (SKIPPED_TERMS_MIN, true, true),
+        ] {
+            let fields = serde_json::json!({
+                "cluster": "c", "name": "b", "id": 1, "members": [1, 2, 3], "since": since,
+            });
+            let sender: Handshake = serde_json::from_value(fields).unwrap();
+            let cause = sender.reject_new_address(&Decision::default(), is_connected);
+            assert_eq!(cause.is_some(), is_rejected, "{since} {is_connected}");
+        }
+    }
+}

@@ -171,6 +171,10 @@ fn a_group_refuses_a_copy_whose_configuration_names_its_members() {
         rehearsal.request(0, change_members("acceptLoss", None)).await;
         cluster.control.sleep(10 * SECOND).await;
         assert_unharmed(&cluster, &before).await;
+        // The copy is no duplicate now, and its heartbeats must not prevent an election.
+        cluster.control.kill(&cluster.node(0));
+        cluster.lead(1).await;
+        assert_eq!(cluster.read(1, 0).await, ["old", "new", "last"]);
     });
 }
 
