@@ -31,6 +31,8 @@ impl ReplicaState {
             "the store has a new address; it connects only to configured or registered replicas"
         );
         self.suspended_peers.clone_from(&self.peers);
+        // A promotion cannot check whether a master at a suspended address is running again.
+        self.master_stopped_at = None;
         if let Some(AssignedRole::Slave { master, .. }) = &mut self.seat {
             master.clear();
         }

@@ -84,11 +84,8 @@ impl Ha {
         if !is_last_epoch || state.master_stopped_at != Some(self.0.store.replicated_to()) {
             return false;
         }
-        // A master at a suspended address may still be running.
-        if !state.suspended_peers.is_empty() {
-            return false;
-        }
-        for peer in &state.peers {
+        let peers = state.confirmed_peers();
+        for peer in &peers {
             let probing = probe(&self.0.auth, peer, self.node_info());
             // An unreachable master may have restarted in a network partition.
             let may_lead = match self.0.handles.within(HANDOVER_TIMEOUT, probing).await {

@@ -515,3 +515,32 @@ fn election_after_a_killed_leader_moves_no_consumer() {
         });
     }
 }
+
+#[test]
+fn move_of_a_slave_invalidates_only_an_earlier_handover() {
+    for has_later_handover in [true, false] {
+        failover::run(20, async |cluster| {
+            let on_port = |at: usize, port: u16| BrokerConfig {
+                ha_listen: Some(format!("{}:{port}", cluster.node(at).ip())),
+                ha_master: None,
+                ..cluster.replica(at)
+            };
+            // The slave stores an address that the master then abandons.
+            cluster.start(0, on_port(0, 20_001));
+            cluster.start(1, on_port(1, 20_000));
+            cluster.lead(0).await;
+            cluster.control.kill(&cluster.node(0));
+            cluster.control.restart(&cluster.node(0));
+            cluster.reconfigure(1, cluster.replica(1));
+            run_master_once(&cluster, "old").await;
+            cluster.reconfigure(1, on_port(1, 20_001));
+            cluster.control.sleep(5 * SECOND).await;
+            if has_later_handover {
+                run_master_once(&cluster, "last").await;
+            }
+            cluster.promote(1).await;
+            cluster.control.sleep(10 * SECOND).await;
+            assert_eq!(cluster.reports(Kind::LostTail).await, !has_later_handover);
+        });
+    }
+}
