@@ -274,3 +274,27 @@ fn single_broker_starts_without_its_oldest_segment_and_ignores_it_before_a_gap()
         assert_eq!(cluster.try_send(0, 0, "next").await.queue_offset(), 8);
     });
 }
+
+#[test]
+fn set_aside_releases_do_not_prevent_a_handover() {
+    run(12, async |cluster| {
+        start_with_backlog(&cluster).await;
+        (1..3).for_each(|at| fill_disk(&cluster, at, 93));
+        cluster.control.sleep(60 * SECOND).await;
+        (1..3).for_each(|at| fill_disk(&cluster, at, 50));
+        cluster.lead(1).await;
+
+        // The released segments grow to 80% of the disk.
+        let files = cluster.files(0);
+        let directory = files.keys().find_map(|path| path.strip_suffix("set-aside.json"));
+        let path = format!("{}commitlog/{:020}", directory.expect("a note"), 0);
+        cluster.control.lay_file(&cluster.node(0), &path, &vec![1; 30_000_000]).expect("a path");
+        full_disk::capacity(&cluster.control, &cluster.node(0), 3_000_000_000 / 80);
+        cluster.control.sleep(30 * SECOND).await;
+        assert!(cluster.status(1).await.leads);
+        (1..3).for_each(|at| fill_disk(&cluster, at, 86));
+        cluster.control.sleep(60 * SECOND).await;
+        assert!(cluster.status(0).await.leads);
+        assert!(cluster.files(0).contains_key(&path));
+    });
+}

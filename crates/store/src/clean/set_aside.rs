@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use runtime::sync::Mutex;
-use runtime::{Clock, Disk, Monotonic};
+use runtime::{Clock, Disk, DiskSpace, Entry, Monotonic};
 
 use crate::layout::{Layout, join};
 use crate::removal::{delete_set_aside, empty_set_aside};
@@ -26,6 +26,8 @@ pub(crate) struct SetAsideDirectories {
     expired_since: Mutex<Option<(u64, Monotonic)>>,
     /// The note and the end of the last released segment that was set aside.
     last_release: Mutex<Option<(SetAside, u64)>>,
+    /// The total length of the released segments in the `known` directories.
+    released_bytes: Mutex<u64>,
 }
 
 impl SetAsideDirectories {
@@ -51,8 +53,23 @@ impl SetAsideDirectories {
     /// Lists the directories again, because an operator may have removed them.
     pub(crate) async fn refresh(&self, disk: &Disk, layout: &Layout) -> io::Result<()> {
         let found = list(disk, layout).await?;
+        let mut released_bytes = 0;
+        for (directory, note) in &found {
+            if note.reason == SetAsideReason::EarlyRelease {
+                let segments = disk.list(&join(directory, "commitlog")).await?;
+                let lengths = segments.iter().map(|segment| segment.len);
+                released_bytes += lengths.filter(|len| *len != Entry::UNKNOWN_LEN).sum::<u64>();
+            }
+        }
+        *self.released_bytes.lock() = released_bytes;
         *self.known.lock() = found;
         Ok(())
+    }
+
+    /// Returns the space that the disk would have without the released segments.
+    pub(super) fn without_releases(&self, space: DiskSpace) -> DiskSpace {
+        let available = space.available.saturating_add(*self.released_bytes.lock());
+        DiskSpace { available, ..space }
     }
 
     /// Deletes the oldest directory if it has expired or the disk `needs_space`, unless a broker is

@@ -332,7 +332,7 @@ impl Cleaner {
 
     /// Returns true if a released segment has not expired, is not in a bucket, and fits on this disk.
     fn is_worth_keeping(&self, segment: &Segment) -> bool {
-        if self.is_tiered() || !self.state.has_spare_space.load(Ordering::Relaxed) {
+        if self.is_tiered() || !self.is_spare(self.space()) {
             return false;
         }
         let Some(rules) = self.state.rules.get() else { return false };
@@ -568,14 +568,21 @@ impl Cleaner {
     /// Blocks or unblocks appends according to the usage of the CommitLog's disk. Unknown usage
     /// leaves the state unchanged.
     fn guard(&self, space: Option<DiskSpace>) {
-        self.state.is_under_pressure.store(forces(space, &self.policy()), Ordering::Relaxed);
-        let limit = self.policy().disk_forcible_percent.saturating_sub(SPARE_PERCENT);
-        self.state.has_spare_space.store(is_above(space, limit) == Some(false), Ordering::Relaxed);
+        // Set-aside releases are deleted before any segment, so they must not affect a handover.
+        let usable = space.map(|space| self.state.set_aside.without_releases(space));
+        self.state.is_under_pressure.store(forces(usable, &self.policy()), Ordering::Relaxed);
+        self.state.has_spare_space.store(self.is_spare(usable), Ordering::Relaxed);
         if let Some(is_full) = is_above(space, self.policy().disk_warning_percent) {
             self.log.guard.set(Partition::Log, is_full);
             let is_in_reserve = is_full && is_above(space, RESERVE_PERCENT) == Some(true);
             self.log.guard.set(Partition::Reserve, is_in_reserve);
         }
+    }
+
+    /// Returns true if the usage of `space` is clearly below the level of forced deletion.
+    fn is_spare(&self, space: Option<DiskSpace>) -> bool {
+        let limit = self.policy().disk_forcible_percent.saturating_sub(SPARE_PERCENT);
+        is_above(space, limit) == Some(false)
     }
 
     /// Returns the oldest segments that are no longer written and are fully dispatched and
