@@ -14,16 +14,26 @@ use crate::handlers::context::{Context, Leader};
 /// response is sent before anything is deleted.
 ///
 /// With [`ACCEPT_LOSS_FIELD`], the leader instead releases the segments that it lacks.
-pub(crate) fn delete_expired(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+pub(crate) async fn delete_expired(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let mut response = success(request);
     if request.ext_fields.get(ACCEPT_LOSS_FIELD) == Some("true") {
         cx.leader()?;
         response.ext_fields.insert(ACCEPT_LOSS_FIELD, cx.store.is_trimmed().to_string());
-        cx.store.accept_missing_segments();
+        accept_missing_segments(&cx.store).await?;
     } else {
         cx.store.delete_expired();
     }
     Ok(response.into())
+}
+
+/// Saves an operator's confirmation that the missing segments are lost.
+pub(crate) async fn accept_missing_segments(store: &Store) -> Result<(), Refusal> {
+    store.accept_missing_segments().await.map_err(|error| {
+        Refusal::system(format!(
+            "failed to save the loss of the missing segments: {error}; the outcome is unknown, so \
+             run `hotfire cluster check`"
+        ))
+    })
 }
 
 /// Removes the queue entries that point below the start of the log.

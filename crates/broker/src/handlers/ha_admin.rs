@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::base::config::settings;
 use crate::base::{HandlerResult, Refusal, success};
+use crate::handlers::clean::accept_missing_segments;
 use crate::handlers::context::Context;
 use crate::services::cluster::registered_logs;
 use crate::services::consume::lost_tail_lifetime;
@@ -79,7 +80,7 @@ pub(crate) async fn promote(cx: &Context, request: &RemotingCommand) -> HandlerR
         return Err(Refusal::system(format!("this replica cannot lead: {defect}{remedy}")));
     }
     if accepts_loss {
-        cx.store.accept_missing_segments();
+        accept_missing_segments(&cx.store).await?;
     }
     let promoted = ha.promote().await;
     promoted.map_err(Refusal::system)?;
@@ -146,7 +147,7 @@ pub(crate) async fn change_members(cx: &Context, request: &RemotingCommand) -> H
     let change = match (header.change.as_str(), header.address) {
         ("acceptLoss", _) => {
             election.accept_loss().await.map_err(Refusal::system)?;
-            cx.store.accept_missing_segments();
+            accept_missing_segments(&cx.store).await?;
             return Ok(success(request).into());
         }
         (change @ ("add" | "learn"), Some(address)) if id > 0 && address.contains(':') => {

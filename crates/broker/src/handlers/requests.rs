@@ -213,7 +213,7 @@ request_table! {
     PURGE_TOPIC => Leader, Audited, Other, topics::purge(cx, cx.leader()?, request).await;
     DELETE_SUBSCRIPTIONGROUP => Leader, Audited, Other,
         groups::delete(cx, cx.leader()?, request).await;
-    DELETE_EXPIRED_COMMITLOG => Any, Audited, Other, clean::delete_expired(cx, request);
+    DELETE_EXPIRED_COMMITLOG => Any, Audited, Other, clean::delete_expired(cx, request).await;
     CLEAN_EXPIRED_CONSUMEQUEUE => Any, Audited, Other,
         clean::clean_queues(&cx.store, request).await;
     CLEAN_UNUSED_TOPIC => Leader, Audited, Other,

@@ -3,7 +3,7 @@
 use broker::BrokerConfig;
 use protocol::replication::ACCEPT_LOSS_FIELD;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
-use sim::fault::{full_disk, lost_files};
+use sim::fault::{full_disk, lost_files, partition};
 use store::FlushMode;
 
 use crate::aged::short_lived;
@@ -29,11 +29,15 @@ impl Cluster {
     }
 
     pub(crate) async fn release_missing(&self) {
+        self.confirm_missing().await;
+        self.control.sleep(60 * SECOND).await;
+    }
+
+    async fn confirm_missing(&self) {
         let code = RequestCode::DELETE_EXPIRED_COMMITLOG;
         let mut request = RemotingCommand::request_without_header(code);
         request.ext_fields.insert(ACCEPT_LOSS_FIELD, "true");
         assert_eq!(self.code(0, request).await, Some(ResponseCode::SUCCESS));
-        self.control.sleep(60 * SECOND).await;
     }
 }
 
@@ -296,5 +300,23 @@ fn set_aside_releases_do_not_prevent_a_handover() {
         cluster.control.sleep(60 * SECOND).await;
         assert!(cluster.status(0).await.leads);
         assert!(cluster.files(0).contains_key(&path));
+    });
+}
+
+#[test]
+fn confirmed_loss_of_segments_is_saved_before_the_response() {
+    run(13, async |cluster| {
+        start_incomplete_master(&cluster).await;
+        let before = cluster.files(0).remove("store/log-start").expect("a file");
+        // The cleaner saves the file only after its release, which now waits for the slave.
+        partition::both_ways(&cluster.control, &cluster.node(0), &cluster.node(1));
+        cluster.confirm_missing().await;
+        cluster.control.power_fail(&cluster.node(0));
+        assert_ne!(cluster.files(0)["store/log-start"], before);
+        partition::heal_all(&cluster.control);
+        cluster.restart(0);
+        cluster.lead(0).await;
+        cluster.control.sleep(60 * SECOND).await;
+        assert_eq!(pull_oldest(&cluster, 0).await, ResponseCode::PULL_OFFSET_MOVED);
     });
 }

@@ -61,18 +61,18 @@ impl Cleaner {
         if let Some(saved) = SavedStart::read(&self.disk, &self.layout).await {
             self.raise_log_start(saved.released().min(self.log.min_offset()));
             self.accept_loss(saved.accepted_loss().min(self.log.min_offset()));
-            *self.state.saved_log_start.lock() = Some(saved);
+            *self.state.saved_log_start.lock().await = Some(saved);
         }
     }
 
     /// Saves the log start. After a restart, its record may stay invisible until a leader is elected,
     /// and the election must not mistake released segments for missing ones.
-    pub(super) async fn save_log_start(&self) -> io::Result<()> {
-        let saved = *self.state.saved_log_start.lock();
+    pub(crate) async fn save_log_start(&self) -> io::Result<()> {
+        let mut saved = self.state.saved_log_start.lock().await;
         let current = self.log_start().map(|start| SavedStart::new(start, self.accepted_loss()));
-        if let Some(start) = current.filter(|start| Some(*start) != saved) {
+        if let Some(start) = current.filter(|start| Some(*start) != *saved) {
             start.write(&self.disk, &self.layout).await?;
-            *self.state.saved_log_start.lock() = Some(start);
+            *saved = Some(start);
         }
         Ok(())
     }

@@ -86,7 +86,8 @@ pub(crate) struct CleanerState {
     followed: tokio::sync::Mutex<u64>,
     /// The log start that the leader has decided, if it has.
     pub(super) log_start: Mutex<Option<u64>>,
-    pub(super) saved_log_start: Mutex<Option<SavedStart>>,
+    /// The contents of the file `log-start`. The mutex serializes its writes.
+    pub(super) saved_log_start: tokio::sync::Mutex<Option<SavedStart>>,
     /// See [`crate::Store::accepted_loss`].
     pub(super) accepted_loss: AtomicU64,
     /// Whether only a leader may select segments for deletion.

@@ -56,12 +56,17 @@ impl Store {
         self.0.cleaner.accepted_loss()
     }
 
-    /// Records an operator's confirmation that the segments before this log are lost.
-    pub fn accept_missing_segments(&self) {
+    /// Durably records an operator's confirmation that the segments before this log are lost.
+    ///
+    /// # Errors
+    /// Returns an error if the confirmation cannot be saved. It still applies until a restart.
+    pub async fn accept_missing_segments(&self) -> std::io::Result<()> {
         if self.is_trimmed() {
             self.0.cleaner.accept_loss(self.min_offset().0);
+            self.0.cleaner.save_log_start().await?;
             self.0.cleaner.wake();
         }
+        Ok(())
     }
 
     /// Logs and counts the unconsumed messages before this log, once their deletion is final.
