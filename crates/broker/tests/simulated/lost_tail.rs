@@ -544,3 +544,20 @@ fn move_of_a_slave_invalidates_only_an_earlier_handover() {
         });
     }
 }
+
+#[test]
+fn leader_whose_clock_is_ahead_of_its_follower_keeps_the_lost_tail() {
+    failover::run(21, async |cluster| {
+        cluster.start(0, BrokerConfig { role: Role::AsyncMaster, ..cluster.replica(0) });
+        cluster.start(1, cluster.replica(1));
+        cluster.control.sleep(20 * SECOND).await;
+        lose_tail(&cluster, cluster.replica(1)).await;
+        cluster.promote(1).await;
+        cluster.restart(0);
+        cluster.control.sleep(20 * SECOND).await;
+        sim::fault::clock::jump(&cluster.control, &cluster.node(1), 73 * 3_600_000);
+        cluster.reconfigure(1, cluster.replica(1));
+        cluster.control.sleep(660 * SECOND).await;
+        assert_nothing_is_skipped(&cluster).await;
+    });
+}

@@ -77,14 +77,16 @@ async fn end_when_due(rewinds: &Rewinds, log: &StateLog) {
         let _ = log.queue(Change::LostTail(TailNote::Recorded.change(loss, log.clock.now_ms())));
     }
     // Neither a long outage nor a wrong clock may end a loss before the consumers have reconnected.
-    log.clock.sleep(time_left(log).max(RECONNECT_TIME)).await;
+    log.clock.sleep(RECONNECT_TIME).await;
+    // The followers have reported their clocks by now.
+    let Some(now_ms) = log.trusted_now_ms(Duration::ZERO) else { return };
+    log.clock.sleep(time_left(log, now_ms)).await;
     if let Err(refusal) = end(rewinds, log).await {
         tracing::warn!(cause = refusal.remark, "failed to end the lost tail; retrying");
     }
 }
 
-fn time_left(replica: &Replica) -> Duration {
-    let now_ms = replica.clock.now_ms();
+fn time_left(replica: &Replica, now_ms: u64) -> Duration {
     let recorded_ms = replica.state().lost_tails.recorded_ms().unwrap_or(now_ms);
     KEPT_FOR.saturating_sub(Duration::from_millis(now_ms.saturating_sub(recorded_ms)))
 }
@@ -123,7 +125,8 @@ fn lower_stale_commits(log: &StateLog) -> Result<usize, Refusal> {
 /// Returns a leader's finding about its active lost tail.
 pub(crate) fn finding(replica: &Replica) -> Option<Finding> {
     replica.state().lost_tails.latest().filter(|_| replica.is_leader())?;
-    let hours = time_left(replica).as_secs().div_ceil(HOUR_SECONDS).max(1);
+    let now_ms = replica.trusted_now_ms(Duration::ZERO).unwrap_or_else(|| replica.clock.now_ms());
+    let hours = time_left(replica, now_ms).as_secs().div_ceil(HOUR_SECONDS).max(1);
     let name = &replica.name;
     Some(Finding {
         kind: "lost-tail",
