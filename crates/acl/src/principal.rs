@@ -12,7 +12,7 @@ use protocol::{RemotingCommand, RequestCode};
 use crate::action::{Action, Actions, Kind, Target};
 use crate::caller::{destination, text};
 use crate::grant_command::grant_command;
-use crate::index::{Origin, Precision};
+use crate::index::Origin;
 use crate::requirements::{
     Requirement, access_actions, administrative, describe_topic, requirements,
     requires_administrator,
@@ -352,6 +352,15 @@ impl Principal<'_> {
                 self.require(on_group, group, actions)
             }
             Requirement::FilteredList(topic) => self.check_filtered_list(subject, topic),
+            Requirement::FilteredQuery(topic) => {
+                let actions = access_actions(code, subject.is_strict);
+                let verdict = subject.access(&topic, actions, peer);
+                if verdict.is_named_denial() {
+                    self.require(verdict, topic, actions)
+                } else {
+                    Ok(())
+                }
+            }
             Requirement::Status => {
                 let target = Target::cluster(self.cluster);
                 let verdict = subject.inspect(&target, (Action::Get, Actions::default()), peer);
@@ -393,9 +402,7 @@ impl Principal<'_> {
         let rule = rule.map(|it| it.text.clone());
         let access_key = self.name();
         // A denial with a name or a prefix is deliberate, so no command overrides it.
-        let denial = verdict.filter(|verdict| verdict.is_explicit_denial());
-        let denial = denial.and_then(|verdict| verdict.matched);
-        let is_deliberate = denial.is_some_and(|found| found.precision != Precision::Wildcard);
+        let is_deliberate = verdict.is_some_and(Verdict::is_named_denial);
         let subject = self.subject.filter(|_| !is_deliberate);
         let grant =
             subject.and_then(|subject| grant_command(&access_key, &subject.index, &target, action));

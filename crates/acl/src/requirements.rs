@@ -32,6 +32,9 @@ pub(crate) enum Requirement {
     /// Reading a list that the broker filters by permission, or the part for one topic. Get on any
     /// resource is sufficient, unless a rule denies Get on the cluster.
     FilteredList(Option<Target>),
+    /// Querying a staging topic whose records the broker filters by permission. It needs no rule, but
+    /// a denial with the topic's name or prefix applies.
+    FilteredQuery(Target),
 }
 
 /// The `sysFlag` bit of a pull that also commits an offset.
@@ -86,8 +89,8 @@ pub(crate) fn describe_topic(topic: &str) -> Requirement {
 /// empty name, which only a wildcard matches.
 pub(crate) fn requirements(request: &RemotingCommand, cluster: &str) -> Vec<Requirement> {
     if protocol::access::is_query_by_destination(request) {
-        // The broker checks each record that it finds.
-        return Vec::new();
+        let topic = request.ext_fields.get("topic").unwrap_or_default();
+        return vec![Requirement::FilteredQuery(Target::topic(topic))];
     }
     if let Some(requirement) = tool_requirement(request) {
         return vec![requirement];

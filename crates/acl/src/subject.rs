@@ -57,6 +57,12 @@ impl<'a> Verdict<'a> {
         })
     }
 
+    /// Returns true if a rule with a name or a prefix denies the action.
+    pub(crate) fn is_named_denial(self) -> bool {
+        self.is_explicit_denial()
+            && self.matched.is_some_and(|found| found.precision != Precision::Wildcard)
+    }
+
     pub(crate) fn explain(self, action: Action) -> Explanation {
         let rule = self.matched.map(|it| it.entry.text.clone());
         Explanation { action, allowed: self.allowed, cause: self.cause, rule }

@@ -419,3 +419,25 @@ fn only_routine_denials_of_the_console_are_not_audited() {
         assert_eq!(audit_counters(&scene).await, [2, 5, 0, 0]);
     });
 }
+
+#[test]
+fn denial_that_names_a_staging_topic_applies_to_a_query_by_destination() {
+    for (denied, is_allowed) in [(topic::SCHEDULE, false), ("SCHEDULE_*", false), ("*", true)] {
+        let policies = format!("['Topic:{TOPIC}=Allow All', 'Topic:{denied}=Deny All']");
+        let accounts = format!(
+            "{ACCOUNTS}- {{accessKey: the-team, secretKey: 12345678, policies: {policies}}}\n"
+        );
+        run_with_file(735, config_with_acl(), Some((FILE, &accounts)), async |scene| {
+            let [shop, team] = ["the-shop", "the-team"].map(|account| connect(&scene, account).0);
+            shop.send_as(&send_header("KEYS\u{1}k\u{2}DELAY\u{1}18"), PRIVATE).await;
+            scene.control.sleep(SECOND).await;
+            let [_, _, query] = reads(topic::SCHEDULE, "CG");
+            let query = with_fields(query, &json!({ BY_DESTINATION: true }));
+            if is_allowed {
+                assert!(is_private(&succeed(&team, query).await));
+            } else {
+                assert_denied(&team, query).await;
+            }
+        });
+    }
+}
