@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ha::Epochs;
+use ha::{Epochs, ReplicaStateError};
 use runtime::sync::Stop;
 use tier::{EpochStart, History, StoreId, WriterId};
 
@@ -38,6 +38,26 @@ impl Replica {
             }
         }
         *tier.status.lock() = status;
+        Ok(())
+    }
+
+    /// Returns true if this leader was elected again, and still writes under its previous epoch.
+    pub(crate) fn is_tier_epoch_outdated(&self) -> bool {
+        self.ha
+            .as_ref()
+            .zip(self.writer_id())
+            .is_some_and(|(ha, writer)| ha.epoch() != writer.epoch)
+    }
+
+    /// Adopts the epoch of a new term. A restore reads that epoch's chunks only after its first head.
+    pub(crate) async fn renew_tier_epoch(&self, tier: &Tier) -> Result<(), ReplicaStateError> {
+        let Some(ha) = &self.ha else { return Ok(()) };
+        let epochs = history(&ha.leader_epochs().await?);
+        let mut status = tier.status.lock();
+        status.epochs = epochs;
+        status.head = None;
+        status.backed_up_to = None;
+        status.common_ends.clear();
         Ok(())
     }
 

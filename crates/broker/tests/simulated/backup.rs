@@ -5,7 +5,7 @@ mod histories;
 
 use broker::{Broker, BrokerConfig, RestoreError, RestoreOptions, Restored, Role};
 use protocol::body::{TierReport, TierStatusRequestBody};
-use protocol::header::QueryConsumerOffsetRequestHeader;
+use protocol::header::{ChangeMembersRequestHeader, QueryConsumerOffsetRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use sim::fault::{partition, wiped_disk};
 use sim::{Bucket, BucketFault};
@@ -333,5 +333,34 @@ fn denied_backup_delays_no_send_and_resumes_with_new_credentials() {
         assert_eq!(report.backed_up_to, None);
         site.set_credentials(0, Bucket::CREDENTIALS);
         site.await_backup(0).await;
+    });
+}
+
+#[test]
+fn successor_continues_the_backup_of_a_leader_that_was_elected_again() {
+    run(20, async |site| {
+        (0..3).for_each(|at| site.start(at, site.with_tier(site.member(at))));
+        site.lead(0).await;
+        site.send(0, "first").await;
+        let store_id = site.await_backup(0).await.store_id;
+        for change in ["learn", "remove"] {
+            let epoch = site.status(0).await.epoch;
+            let address = Some("client:20000".into());
+            let header = ChangeMembersRequestHeader { change: change.into(), member: 4, address };
+            site.request(0, RemotingCommand::request(RequestCode::CHANGE_MEMBERS, &header)).await;
+            site.sleep(5).await;
+            assert!(site.status(0).await.epoch > epoch);
+            site.send(0, change).await;
+            site.await_backup(0).await;
+        }
+        site.lead(1).await;
+        assert_eq!(site.await_backup(1).await.store_id, store_id);
+
+        // The cleanup must keep the chunks of every epoch.
+        site.sleep(60).await;
+        (0..3).for_each(|at| site.wipe(at));
+        site.restore_on(2, true).await.expect("the backup is complete");
+        site.launch(2, site.single(2)).await;
+        assert_eq!(site.read(2, 0).await, ["first", "learn", "remove"]);
     });
 }

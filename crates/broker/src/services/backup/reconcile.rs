@@ -93,6 +93,11 @@ impl<'a> Reconciler<'a> {
         })
     }
 
+    /// Continues under the leader's current epoch.
+    pub(super) fn renew_writer(&mut self) {
+        self.writer = self.log.writer_id().unwrap_or(self.writer);
+    }
+
     /// Returns true if [`Reconciler::reconcile`] must not wait for the next listing.
     pub(super) fn is_urgent(&self) -> bool {
         let lacks_directory = self.can_record_directory();

@@ -27,6 +27,7 @@ pub(crate) async fn run(log: &StateLog, snapshots: &Snapshots) {
                     retry.succeeded();
                     backup.wait().await;
                 }
+                Err(_) if log.is_tier_epoch_outdated() => {}
                 Err(cause) => retry.failed(cause).await,
             }
         }
@@ -48,6 +49,12 @@ impl Backup<'_> {
     /// Reconciles with the bucket if that is due, and then uploads the log.
     async fn catch_up(&mut self) -> Result<(), String> {
         let now = self.snapshots.clock.monotonic();
+        if self.snapshots.is_tier_epoch_outdated() {
+            self.snapshots.renew_tier_epoch(self.tier).await.map_err(|error| error.to_string())?;
+            self.reconciler.renew_writer();
+            self.uploader = None;
+            self.next_listing = now;
+        }
         if now >= self.next_listing || self.reconciler.is_urgent() {
             let comparison =
                 self.reconciler.reconcile().await.map_err(|error| error.to_string())?;

@@ -256,6 +256,10 @@ impl<'a> Uploader<'a> {
     }
 
     async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), String> {
+        // A successor treats an object that ends after its writer's epoch as another history.
+        if self.snapshots.is_tier_epoch_outdated() {
+            return Err("the leader has started another epoch".into());
+        }
         let len: usize = parts.iter().map(Bytes::len).sum();
         self.tier.bucket.put(key, parts, self.pace()).await.map_err(text)?;
         *self.tier.status.lock().backup_bytes.get_or_insert(0) += len as u64;

@@ -32,11 +32,12 @@ pub(crate) async fn compare(
     store: StoreId,
 ) -> Result<Comparison, TierError> {
     let bucket = &tier.bucket;
-    let epochs = tier.status.lock().epochs.clone();
     let chunks = bucket.list(&ChunkKey::prefix(store)).await?;
     let heads = bucket.list(&HeadKey::prefix(store)).await?;
     let forks = bucket.list_parsed(&ForkKey::prefix(store), ForkKey::parse).await?;
     let superseded = bucket.list(&store.superseded()).await?;
+    // The listings can contain an epoch that this leader has started in the meantime.
+    let epochs = tier.status.lock().epochs.clone();
     let mut departed: BTreeSet<WriterId> = forks.iter().map(|marker| marker.writer).collect();
     departed.retain(|writer| epochs.end_of(*writer).is_none());
 
