@@ -31,10 +31,8 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     ("rehearse-restore", rehearsal::run),
 ];
 
-/// The procedures that run only by name, because they expose known faults. After `replace-host`:
-///
-/// - The leader uploads under its former epoch, so its successor reports another history.
-/// - The new node rejects valid keys until it has replicated the accounts.
+/// The procedures that run only by name, because they expose known faults. After `replace-host`, the
+/// new node rejects valid keys until it has replicated the accounts.
 pub(super) const KNOWN_TO_FAIL: [&str; 1] = ["replace-host"];
 
 fn restart(deployment: &mut Deployment<'_>) -> Result<()> {

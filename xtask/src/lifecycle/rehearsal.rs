@@ -1,6 +1,4 @@
 //! The rehearsal of a group restore beside the running cluster, which must not notice it.
-//!
-//! It is strictest after `replace-host`, because the backup then contains the members' addresses.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,7 +11,7 @@ use super::views;
 use crate::harness::wait;
 use crate::reference::bucket::Bucket;
 use crate::reference::cli::capture;
-use crate::reference::cluster::{self, Reference};
+use crate::reference::cluster::{self, BROKER_NAME, Reference};
 use crate::reference::host::Host;
 use crate::reference::teams::{SHOP, TEAMS};
 
@@ -22,6 +20,8 @@ const DETACH: &str =
     "rm -rf node.id namesrv config/accountHistory.json* config/appliedChanges.json*";
 
 pub(super) fn run(deployment: &mut Deployment<'_>) -> Result<()> {
+    commit_addresses(&mut deployment.cluster)?;
+    deployment.recover_from(Disruption::Outage)?;
     let backed_up = deployment.histories()?;
     let backup = back_up_follower(&mut deployment.cluster)?;
     deployment.recover_from(Disruption::Outage)?;
@@ -47,6 +47,14 @@ pub(super) fn run(deployment: &mut Deployment<'_>) -> Result<()> {
     on_copy(&["topic", "delete", &SHOP.ordered_topic(), "--yes"])?;
     deployment.verify()?;
     ensure!(views::epoch(&deployment.cluster)? == epoch, "the rehearsal caused an election");
+    Ok(())
+}
+
+/// Adds and removes a learner, because stored addresses apply only after a membership change.
+fn commit_addresses(cluster: &mut Reference<'_>) -> Result<()> {
+    let learner = format!("n9-{}:40911", cluster.subnet.next_ip());
+    cluster.cli.run(&["replica", "add", BROKER_NAME, &learner, "--learner"])?;
+    cluster.cli.run(&["replica", "remove", BROKER_NAME, "n9"])?;
     Ok(())
 }
 
