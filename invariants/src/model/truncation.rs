@@ -189,10 +189,10 @@ pub(super) fn may_have_lost_visible(broker: &Broker, ledger: &Ledger, at_ms: u64
         };
         let is_restore =
             |(node, from_ms): &(String, u64)| *node == replica.node && *from_ms <= at_ms;
-        // The store then gets a new log id, like a replaced volume.
+        // Without that file, a single broker gets a new log id. Replicas derive the id from their epochs.
         let identity = (replica.node.clone(), "store/identity.json".to_owned());
         ledger.of(&replica.node).any(is_cause)
             || ledger.restores.iter().any(is_restore)
-            || ledger.lost_files.contains(&identity)
+            || broker.copies.len() == 1 && ledger.lost_files.contains(&identity)
     })
 }
