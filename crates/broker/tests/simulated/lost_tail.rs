@@ -558,6 +558,12 @@ fn leader_whose_clock_is_ahead_of_its_follower_keeps_the_lost_tail() {
         sim::fault::clock::jump(&cluster.control, &cluster.node(1), 73 * 3_600_000);
         cluster.reconfigure(1, cluster.replica(1));
         cluster.control.sleep(660 * SECOND).await;
-        assert_nothing_is_skipped(&cluster).await;
+        for body in NEW {
+            cluster.send(1, body).await;
+        }
+        let commit =
+            RemotingCommand::request(RequestCode::UPDATE_CONSUMER_OFFSET, &commit_header("CG", 3));
+        assert_eq!(cluster.code(1, commit).await, Some(ResponseCode::SUCCESS));
+        assert_eq!(moved_to(pull(&cluster, 1, "CG", 3).await), Some(1));
     });
 }
