@@ -11,8 +11,8 @@ use protocol::body::{DecommissionState, SubscriptionGroupConfig};
 use protocol::settings::REPLICATED;
 
 use super::finding::{Finding, Kind};
-use super::known::Missed;
-use super::members::{self, Guarantee, Member};
+use super::members::{self, Member};
+use super::report::Report;
 use super::survey::{Replica, Survey};
 use super::user_names::{is_user_group, is_user_topic};
 use crate::accounts::to_accounts;
@@ -24,22 +24,6 @@ const WHITE_LIST: &str = "globalWhiteRemoteAddresses";
 
 /// The prefix of the groups with which the console and the commands read single queues.
 const TOOL_GROUP_PREFIX: &str = "hotfire-";
-
-/// The result of a health check.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Report {
-    /// The problems, with the errors first.
-    pub findings: Vec<Finding>,
-    /// The running replicas that could not be compared completely, for example because the account
-    /// lacks Get on the cluster.
-    pub missed: Vec<Missed>,
-    /// The guarantee of each broker name.
-    pub guarantees: Vec<Guarantee>,
-    /// True if the accounts were compared without their secret keys and white lists, which only an
-    /// administrator may read.
-    pub omits_secrets: bool,
-}
 
 /// A comparable form of each object, keyed by name. The form of an account contains its secret key.
 /// A group with the default settings is an empty string.
@@ -67,30 +51,6 @@ impl Definitions<'_> {
 }
 
 impl Admin {
-    /// Returns the findings of [`Survey::findings`] and [`Admin::compare`].
-    ///
-    /// # Errors
-    /// Returns an error if no name server responds, or if no broker is known.
-    pub async fn check_cluster(&self) -> Result<Report, ClientError> {
-        let survey = self.survey().await?;
-        if survey.known.brokers.is_empty() {
-            return Err(ClientError::no_master(""));
-        }
-        Ok(self.check(&survey).await)
-    }
-
-    /// Returns the findings of [`Admin::check_cluster`] for an existing survey.
-    pub async fn check(&self, survey: &Survey) -> Report {
-        let mut report = self.compare(survey).await;
-        report.findings.extend(survey.findings());
-        report.findings.extend(self.several_masters(survey).await);
-        let (findings, missed) = self.group_findings(survey).await;
-        report.findings.extend(findings);
-        report.missed.extend(missed);
-        report.findings.sort();
-        report
-    }
-
     /// Reads the definitions of the running replicas in `survey`, and returns their differences. A
     /// concurrent change can appear as a difference.
     pub async fn compare(&self, survey: &Survey) -> Report {
@@ -120,8 +80,8 @@ impl Admin {
         let mut report = Report {
             findings: differences(&all),
             missed: missed.collect(),
-            guarantees: Vec::new(),
             omits_secrets,
+            ..Report::default()
         };
         for name in survey.known.brokers.keys() {
             let with_settings = |replica| {

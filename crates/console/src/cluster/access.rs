@@ -138,22 +138,15 @@ impl Cluster {
 
     async fn fetch_brokers(self: Arc<Self>, last: Option<Arc<Brokers>>) -> Brokers {
         match self.survey().await {
-            Ok(survey) => self.add_group_findings(Brokers::new(survey)).await,
+            Ok(survey) => {
+                let status = self.monitor.admin().check_status(&survey, Some(PAGE_TIMEOUT)).await;
+                Brokers::new(survey, status)
+            }
             Err(error) => Brokers {
                 warning: Some(error.message),
                 ..last.as_deref().cloned().unwrap_or_default()
             },
         }
-    }
-
-    async fn add_group_findings(&self, brokers: Brokers) -> Brokers {
-        let admin = self.monitor.admin();
-        let result = self.clock.timeout(PAGE_TIMEOUT, admin.group_findings(&brokers.survey)).await;
-        let Ok((group_findings, missed)) = result else {
-            return Brokers { group_errors: vec![Error::timeout()], ..brokers };
-        };
-        let errors = missed.iter().map(|leader| Error::from(leader).context(&leader.broker));
-        Brokers { group_findings, group_errors: errors.collect(), ..brokers }
     }
 
     /// Returns each leader's diagnosis of a group, without using the cache.
@@ -176,7 +169,7 @@ impl Cluster {
     /// Returns the differences between the brokers, or `None` until the first comparison completes.
     pub(crate) async fn differences(self: &Arc<Self>) -> Option<Arc<Report>> {
         let (admin, brokers) = (self.client.admin(), self.brokers().await);
-        if brokers.list.len() < 2 {
+        if brokers.list.len() < 2 && brokers.survey.known.brokers.len() < 2 {
             return Some(Arc::default());
         }
         let snapshot =

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use hotfire_client::health::{Finding, Survey};
+use hotfire_client::health::{Report, Survey};
 use hotfire_client::{Lag, Master};
 use protocol::body::{SubscriptionGroupConfig, TopicConfig, TopicStatsTable};
 use runtime::Monotonic;
@@ -24,10 +24,8 @@ pub(crate) struct Brokers {
     pub(crate) survey: Survey,
     /// The registered replicas, sorted by name and ID.
     pub(crate) list: Vec<Broker>,
-    /// The findings about consumer groups.
-    pub(crate) group_findings: Vec<Finding>,
-    /// The errors of the leaders that have such findings but did not list them.
-    pub(crate) group_errors: Vec<Error>,
+    /// The cheap part of the health check.
+    pub(crate) status: Report,
 }
 
 /// A registered broker and its last reported status.
@@ -81,7 +79,7 @@ impl Broker {
 }
 
 impl Brokers {
-    pub(super) fn new(survey: Survey) -> Self {
+    pub(super) fn new(survey: Survey, status: Report) -> Self {
         let list = survey.replicas.iter().filter_map(|it| {
             Some(Broker {
                 cluster: it.cluster.clone(),
@@ -91,7 +89,7 @@ impl Brokers {
                 stats: it.stats.clone().map_err(|error| Error::from(&*error)),
             })
         });
-        Self { list: list.collect(), survey, ..Self::default() }
+        Self { list: list.collect(), survey, status, warning: None }
     }
 
     /// Returns the brokers whose ID is that of a master.

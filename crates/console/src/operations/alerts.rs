@@ -6,6 +6,7 @@ use serde::Serialize;
 use super::finding_text::{ChineseAdvice, chinese_advice, title};
 use crate::cluster::{Broker, Brokers};
 use crate::context::Context;
+use crate::error::Error;
 use crate::fields::link;
 use crate::locale::Text;
 
@@ -77,17 +78,23 @@ pub(super) async fn cluster_alerts(
     }
     // A finding about a name server has no broker name, and concerns every broker.
     let is_selected = |broker: &str| broker.is_empty() || name.is_none_or(|name| name == broker);
-    let findings = brokers.survey.findings();
-    alerts.extend(findings.iter().filter(|it| is_selected(&it.broker)).map(finding_alert));
+    let findings = brokers.status.findings.iter().filter(|finding| is_selected(&finding.broker));
+    let (mut of_groups, of_servers): (Vec<&health::Finding>, Vec<_>) =
+        findings.partition(|finding| finding.kind.is_about_consumers());
+    alerts.extend(of_servers.into_iter().map(finding_alert));
     alerts.extend(brokers.list.iter().filter(|it| is_selected(&it.name)).flat_map(broker_alerts));
-    let mut selected: Vec<_> =
-        brokers.group_findings.iter().filter(|finding| is_selected(&finding.broker)).collect();
     if cx.is_team_view {
         let backlog = cx.cluster.backlog().await;
-        selected.retain(|finding| !backlog.foreign_groups.contains(&finding.name));
+        of_groups.retain(|finding| !backlog.foreign_groups.contains(&finding.name));
     }
-    alerts.extend(group_alerts(selected));
-    for error in &brokers.group_errors {
+    alerts.extend(group_alerts(of_groups));
+    if brokers.status.has_timed_out {
+        let error =
+            Error::timeout().context(t!("failed to complete the health check", "健康检查未能完成"));
+        alerts.push(alert(Severity::Warning, "incomplete", error.message, "/brokers"));
+    }
+    for leader in &brokers.status.missed {
+        let error = Error::from(leader).context(&leader.broker);
         let cause = &error.message;
         let message = t!(
             "The problems of consumer groups are unknown: {cause}",

@@ -128,8 +128,13 @@ pub(crate) fn run<F: Future<Output = ()>>(
 impl Fixture {
     /// Starts `broker-b`, and waits until the console's caches have expired.
     pub(crate) async fn start_second_broker(&self) -> Broker {
-        let (runtime, config) =
-            (self.control.runtime(&self.second), broker_config("broker-b", "second"));
+        self.start_second_broker_as("broker-b").await
+    }
+
+    /// Starts a master called `name`, and waits until the console's caches have expired.
+    pub(crate) async fn start_second_broker_as(&self, name: &str) -> Broker {
+        let runtime = self.control.runtime(&self.second);
+        let config = broker_config(name, "second");
         let started =
             self.control.on(&self.second, async move { Broker::start(&runtime, config).await });
         let broker = started.await.expect("the node is running").expect("the broker starts");

@@ -5,6 +5,7 @@ mod access_table;
 mod accounts;
 mod administration;
 mod escaping;
+mod findings;
 mod fixture;
 mod forms;
 mod guards;
