@@ -11,6 +11,7 @@
 mod access;
 mod admin;
 mod broker_auth;
+mod claims;
 mod config;
 mod expire;
 mod handlers;

@@ -102,6 +102,8 @@ impl RouteTable {
             broker_name: from.broker_name.clone(),
             misses_topics: false,
             lacks_quorum: false,
+            confirmed_at: now,
+            pair_log: None,
             is_member: from.write_names > 0,
         };
         self.live.insert(from.broker_addr, live);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use protocol::leader::STALE_FIELD;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply, Service};
 use runtime::Boxed;
@@ -48,12 +49,19 @@ impl Service for NamesrvService {
         let state = self.0.clone();
         Box::pin(async move {
             state.counters.requests.fetch_add(1, Relaxed);
-            let response = dispatch(&state, &connection, &request).await.unwrap_or_else(|error| {
-                if error.code == ResponseCode::NO_PERMISSION {
-                    state.counters.denials.fetch_add(1, Relaxed);
-                }
-                RemotingCommand::response_to(&request, error.code).with_remark(error.remark)
-            });
+            // Test this first, because a registration during the request would hide a stale response.
+            let may_be_stale = request.ext_fields.get(STALE_FIELD).is_some()
+                && state.table().may_be_stale(state.clock.monotonic());
+            let mut response =
+                dispatch(&state, &connection, &request).await.unwrap_or_else(|error| {
+                    if error.code == ResponseCode::NO_PERMISSION {
+                        state.counters.denials.fetch_add(1, Relaxed);
+                    }
+                    RemotingCommand::response_to(&request, error.code).with_remark(error.remark)
+                });
+            if may_be_stale {
+                response.ext_fields.insert(STALE_FIELD, "true");
+            }
             Some(response.into())
         })
     }

@@ -16,6 +16,7 @@
 use std::collections::BTreeMap;
 
 use protocol::body::{BrokerData, DataVersion, QueueData};
+use protocol::known_brokers::KnownLog;
 use runtime::Monotonic;
 
 /// The broker id of a master. All other ids are slaves.
@@ -62,6 +63,10 @@ pub(crate) struct LiveBroker {
     pub(crate) is_member: bool,
     /// True for a leader that has lost its quorum since it registered.
     pub(crate) lacks_quorum: bool,
+    /// When the broker last registered, or sent a probe that reported no lack of a quorum.
+    pub(crate) confirmed_at: Monotonic,
+    /// The log id, if the broker is the master of a pair.
+    pub(crate) pair_log: Option<String>,
 }
 
 impl RouteTable {
@@ -70,9 +75,16 @@ impl RouteTable {
         Self::default()
     }
 
-    /// Records that the broker at `address` is a member of a replica group.
-    pub(crate) fn mark_member(&mut self, address: &str) {
-        self.live.get_mut(address).into_iter().for_each(|live| live.is_member = true);
+    /// Records whether the broker at `address` is a member of a replica group or the master of a pair.
+    pub(crate) fn record_mode(&mut self, address: &str, is_member: bool, log: Option<&KnownLog>) {
+        let Some(live) = self.live.get_mut(address) else { return };
+        live.is_member = is_member;
+        live.pair_log = log.filter(|log| !is_member && log.epoch > 0).map(|log| log.id.clone());
+    }
+
+    /// Returns the liveness record of the registered master of `broker_name`.
+    pub(crate) fn live_master(&self, broker_name: &str) -> Option<&LiveBroker> {
+        self.live.get(self.master_address(broker_name)?)
     }
 
     /// Returns the address of the registered master of `broker_name`.
@@ -88,9 +100,7 @@ impl RouteTable {
 
     /// Returns true if `broker_name` has a registered master that accepts sends.
     pub(crate) fn has_working_master(&self, broker_name: &str) -> bool {
-        self.master_address(broker_name)
-            .and_then(|address| self.live.get(address))
-            .is_some_and(|live| !live.lacks_quorum)
+        self.live_master(broker_name).is_some_and(|live| !live.lacks_quorum)
     }
 
     /// Returns false for a replica that runs although it is not a member of its group.

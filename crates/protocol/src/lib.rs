@@ -20,6 +20,7 @@ mod head;
 pub mod header;
 pub mod known_brokers;
 mod language;
+pub mod leader;
 mod lenient;
 pub mod limits;
 mod number;

@@ -64,11 +64,14 @@ pub(crate) fn register(
         .ext_fields
         .get(known_brokers::SERVES_ALONE_FIELD)
         .map(|_| registration.topics.clone());
-    let registered = state.table().register(registration, state.clock.monotonic());
+    let mut table = state.table();
+    let registered = table.register(registration, state.clock.monotonic());
     if let Some(leader) = registered.led_by {
         let remark = format!("registration rejected: {leader} leads {claimed} in a later epoch");
         return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
     }
+    table.record_mode(&address, write_names.is_some(), log.as_ref());
+    drop(table);
     let mut replaced_log = None;
     let mut is_known_log = false;
     if let Some(log) = log {
@@ -79,9 +82,6 @@ pub(crate) fn register(
         if log.epoch > 0 || request.ext_fields.get(known_brokers::UNUSED_LOG_FIELD).is_none() {
             state.known.record_log(&state.kv, &header.broker_name, log, write_names.is_some());
         }
-    }
-    if write_names.is_some() {
-        state.table().mark_member(&address);
     }
     state.record_known(&header.broker_name);
     if header.broker_id == MASTER_ID {
@@ -244,6 +244,9 @@ pub(crate) fn query_data_version(
         && let Some(live) = state.table().live.get_mut(&header.broker_addr)
     {
         live.lacks_quorum = lacks_quorum == "true";
+        if !live.lacks_quorum {
+            live.confirmed_at = now;
+        }
     }
     let (changed, known) = state.table().data_version(&header.broker_addr, &version, now);
     let response = RemotingCommand::response_to(request, ResponseCode::SUCCESS)

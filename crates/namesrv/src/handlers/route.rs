@@ -6,6 +6,7 @@ use protocol::header::{
     AddWritePermResponseHeader, DeleteTopicInNamesrvRequestHeader, GetRouteInfoRequestHeader,
     GetTopicsByClusterRequestHeader, WipeWritePermRequestHeader, WipeWritePermResponseHeader,
 };
+use protocol::leader::{CLAIMS_FIELD, Claim};
 use protocol::{RemotingCommand, ResponseCode};
 
 use crate::admin::WritePermission;
@@ -62,7 +63,13 @@ pub(crate) async fn route_or_create(
 
 /// Handles GET_BROKER_CLUSTER_INFO (106).
 pub(crate) fn clusters(state: &State, request: &RemotingCommand) -> RemotingCommand {
-    success(request).with_body(state.table().clusters().encode())
+    let table = state.table();
+    let mut response = success(request).with_body(table.clusters().encode());
+    if request.ext_fields.get(CLAIMS_FIELD).is_some() {
+        let claims = table.claims(state.clock.monotonic());
+        response.ext_fields.insert(CLAIMS_FIELD, Claim::encode_all(&claims));
+    }
+    response
 }
 
 /// Handles GET_ALL_TOPIC_LIST_FROM_NAMESERVER (206).

@@ -1,0 +1,46 @@
+//! The evidence with which clients [compare the masters](protocol::leader) of several name servers.
+
+use std::collections::BTreeMap;
+
+use protocol::body::BrokerData;
+use protocol::leader::{CONFIRMATION_AGE_MAX, Claim};
+use runtime::Monotonic;
+
+use crate::table::{LiveBroker, RouteTable};
+
+impl RouteTable {
+    /// Returns the claim of each registered master, by broker name.
+    pub(crate) fn claims(&self, now: Monotonic) -> BTreeMap<String, Claim> {
+        let mut claims = BTreeMap::new();
+        for name in self.brokers.keys() {
+            let Some(master) = self.live_master(name) else { continue };
+            let mut claim = Claim::default();
+            claim.epoch = self.epochs.get(name).copied();
+            claim.is_elected = master.is_member;
+            claim.pair_log.clone_from(&master.pair_log);
+            claim.age_ms = now.since(master.confirmed_at).as_millis() as u64;
+            claims.insert(name.clone(), claim);
+        }
+        claims
+    }
+
+    /// Returns true if another name server may know a leader that this table lacks.
+    pub(crate) fn may_be_stale(&self, now: Monotonic) -> bool {
+        self.brokers.is_empty() || self.brokers.values().any(|broker| !self.is_current(broker, now))
+    }
+
+    fn is_current(&self, broker: &BrokerData, now: Monotonic) -> bool {
+        let Some(master) = self.live_master(&broker.broker_name) else { return false };
+        let is_confirmed = |live: &LiveBroker| now.since(live.confirmed_at) <= CONFIRMATION_AGE_MAX;
+        if master.is_member {
+            return !master.lacks_quorum && is_confirmed(master);
+        }
+        if master.pair_log.is_none() {
+            return true;
+        }
+        // Only the slaves can confirm that none of them has been promoted.
+        let mut replicas =
+            broker.broker_addrs.values().filter_map(|address| self.live.get(address));
+        broker.broker_addrs.len() > 1 && replicas.all(is_confirmed)
+    }
+}
