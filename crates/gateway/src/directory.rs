@@ -1,12 +1,13 @@
 //! Polls the name servers, and keeps the latest list of brokers from each of them.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use protocol::body::ClusterInfo;
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use protocol::leader::{self, Candidate, Listing};
+use protocol::{RemotingCommand, ResponseCode};
 use remoting::{Client, ClientConfig, Handles, RemotingError, resolve_servers};
 use runtime::sync::{Either, Mutex, Watermark, race};
 
@@ -22,7 +23,7 @@ pub(crate) struct Directory {
     handles: Handles,
     client: Client,
     /// The brokers by name server, or `None` if its last query failed.
-    views: Mutex<BTreeMap<String, Option<ClusterInfo>>>,
+    views: Mutex<BTreeMap<String, Option<Listing>>>,
     /// The first broker name that a name server has listed alone.
     pub(crate) only_name: OnceLock<String>,
     /// Counts the changes of the lists.
@@ -83,30 +84,31 @@ impl Directory {
     }
 
     /// Queries the brokers of one name server, and sets `only_name` if it has one broker name.
-    pub(crate) async fn fetch(&self, server: &str) -> Result<ClusterInfo, FetchError> {
-        let request = RemotingCommand::request_without_header(RequestCode::GET_BROKER_CLUSTER_INFO);
-        let response = self.request(server, request).await?;
+    pub(crate) async fn fetch(&self, server: &str) -> Result<Listing, FetchError> {
+        let response = self.request(server, Listing::request()).await?;
         if response.response_code() != ResponseCode::SUCCESS {
             return Err(FetchError::Rejected(response.remark.unwrap_or_default()));
         }
-        let view = ClusterInfo::decode(&response.body)?;
-        let mut names = view.broker_addr_table.keys();
+        let view = Listing::decode(&response)?;
+        let mut names = view.brokers.broker_addr_table.keys();
         if let (Some(name), None) = (names.next(), names.next()) {
             self.only_name.get_or_init(|| name.clone());
         }
         Ok(view)
     }
 
-    fn record(&self, server: &str, view: Result<ClusterInfo, FetchError>) {
+    fn record(&self, server: &str, view: Result<Listing, FetchError>) {
         let mut views = self.views.lock();
-        if views.get(server).map(Option::as_ref) == Some(view.as_ref().ok()) {
-            return;
-        }
-        if let Err(error) = &view {
+        // The ages of the claims differ in every response, so only the brokers are compared.
+        let previous = views.get(server).map(|known| known.as_ref().map(|known| &known.brokers));
+        let has_changed = previous != Some(view.as_ref().ok().map(|view| &view.brokers));
+        if has_changed && let Err(error) = &view {
             tracing::warn!(server, "failed to query a name server: {error}; retrying");
         }
         views.insert(server.to_owned(), view.ok());
-        self.changes.raise_to(self.changes.reached() + 1);
+        if has_changed {
+            self.changes.raise_to(self.changes.reached() + 1);
+        }
     }
 
     pub(crate) async fn request(
@@ -117,16 +119,28 @@ impl Directory {
         self.client.request(server, request, REQUEST_TIMEOUT).await
     }
 
-    /// Returns the name servers that responded to their last query.
+    /// Returns the name servers that responded to their last query, with the best routes first.
     pub(crate) fn reachable(&self) -> Vec<String> {
         let views = self.views.lock();
-        views.iter().filter(|(_, view)| view.is_some()).map(|(server, _)| server.clone()).collect()
+        let all: Vec<&Listing> = views.values().flatten().collect();
+        let ranked = views.iter().filter_map(|(server, view)| {
+            Some((Reverse(view.as_ref()?.count_leaders(&all)), server))
+        });
+        BTreeSet::from_iter(ranked).into_iter().map(|(_, server)| server.clone()).collect()
+    }
+
+    /// Returns the result of [`leader::select`] for the broker `name`.
+    pub(crate) fn leaders(&self, name: &str) -> Vec<Candidate> {
+        let views = self.views.lock();
+        let all: Vec<&Listing> = views.values().flatten().collect();
+        leader::select(&all, name)
     }
 
     /// Returns each broker id and address that any name server lists for `name`.
     pub(crate) fn replicas(&self, name: &str) -> BTreeSet<(i64, String)> {
         let views = self.views.lock();
-        let brokers = views.values().flatten().filter_map(|view| view.broker_addr_table.get(name));
+        let brokers =
+            views.values().flatten().filter_map(|view| view.brokers.broker_addr_table.get(name));
         brokers.flat_map(|broker| broker.broker_addrs.clone()).collect()
     }
 

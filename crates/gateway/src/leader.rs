@@ -4,35 +4,21 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use protocol::replication::Status;
+use protocol::leader::{STATUS_TIMEOUT, break_tie, status_request};
 use protocol::route::MASTER_ID;
 use protocol::{RemotingCommand, RequestCode};
 use runtime::Monotonic;
 use runtime::sync::race;
 
-use crate::dial::{CONNECT_TIMEOUT, Dialer, QueryError};
+use crate::dial::{CONNECT_TIMEOUT, QueryError};
 use crate::port::{Health, Port, rejection};
 use crate::shared::Shared;
 
 /// The interval between two selections while the name servers' lists are unchanged.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
-/// The time limit for the replica status of a candidate.
-const STATUS_TIMEOUT: Duration = Duration::from_millis(400);
 /// The time without a master after which a slave is used. An election usually ends sooner, so its
 /// clients switch only once.
 const SLAVE_DELAY: Duration = Duration::from_secs(3);
-
-/// The evidence that a candidate leads, from the weakest to the strongest.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Claim {
-    Follower,
-    Unreachable,
-    /// The broker responds, but its status requires an account.
-    Undisclosed,
-    Leader {
-        epoch: u64,
-    },
-}
 
 struct Selector<'a> {
     shared: &'a Shared,
@@ -78,10 +64,10 @@ impl Selector<'_> {
         if !self.masters.is_empty() {
             self.masterless_since = None;
         }
-        let selected = match self.masters.len() {
-            0 => self.next_slave(&slaves),
-            1 => self.masters.first().cloned(),
-            _ => arbitrate(&self.shared.dialer, &self.masters).await,
+        let selected = if self.masters.is_empty() {
+            self.next_slave(&slaves)
+        } else {
+            self.find_leader(name).await
         };
         if selected.is_some() && selected != self.port.target() {
             tracing::info!(broker = name, address = selected.as_deref(), "selected a replica");
@@ -89,6 +75,32 @@ impl Selector<'_> {
             *self.port.health.lock() = None;
             self.port.changes.raise_to(self.port.changes.reached() + 1);
         }
+    }
+
+    /// Returns the leader, or `None` if the current target should stay selected.
+    async fn find_leader(&self, name: &str) -> Option<String> {
+        let mut candidates = self.shared.directory.leaders(name);
+        if let [only] = &candidates[..] {
+            // While the target's name servers are down, only a deposed leader may be listed.
+            let keeps_target = only.is_overdue()
+                && self.port.health() == Some(Health::Reachable)
+                && self.port.target().is_some_and(|target| !self.masters.contains(&target));
+            return (!keeps_target).then(|| only.address.clone());
+        }
+        // Among equal candidates, the last to appear is probably the successor.
+        candidates.sort_by_key(|candidate| {
+            self.masters.iter().rev().position(|master| *master == candidate.address)
+        });
+        let mut queries = Vec::new();
+        for candidate in &candidates {
+            queries.push(self.shared.dialer.query(
+                &candidate.address,
+                status_request(),
+                STATUS_TIMEOUT,
+            ));
+        }
+        let statuses = join_all(queries).await;
+        Some(break_tie(&candidates, &statuses)?.address.clone())
     }
 
     /// Returns a slave if the current target has failed. A reachable target stays selected, because
@@ -145,26 +157,4 @@ fn probe_request() -> RemotingCommand {
     let mut request = RemotingCommand::request_without_header(RequestCode::CLUSTER_AUTH_CHALLENGE);
     request.ext_fields.insert("forwarding", "1");
     request
-}
-
-/// Returns the master with the strongest claim. Among equal claims, the last to appear wins,
-/// because a name server never replaces a master with that of an earlier epoch.
-async fn arbitrate(dialer: &Dialer, masters: &[String]) -> Option<String> {
-    let mut queries = Vec::new();
-    for master in masters {
-        queries.push(query_claim(dialer, master));
-    }
-    let claims = join_all(queries).await;
-    masters.iter().zip(claims).max_by_key(|(_, claim)| *claim).map(|(master, _)| master.clone())
-}
-
-async fn query_claim(dialer: &Dialer, broker: &str) -> Claim {
-    let request = RemotingCommand::request_without_header(RequestCode::GET_BROKER_HA_STATUS);
-    let response = dialer.query(broker, request, STATUS_TIMEOUT).await;
-    match response.map(|response| Status::read(&response.body)) {
-        Ok(Ok(status)) if status.leads => Claim::Leader { epoch: status.epoch },
-        Ok(Ok(_)) => Claim::Follower,
-        Ok(Err(_)) => Claim::Undisclosed,
-        Err(_) => Claim::Unreachable,
-    }
 }
