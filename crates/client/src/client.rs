@@ -148,6 +148,7 @@ impl Client {
             transport: Transport::new(
                 remoting,
                 runtime.net.clone(),
+                runtime.clock.clone(),
                 config.namesrv.clone(),
                 first,
                 config.request_timeout,

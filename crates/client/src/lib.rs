@@ -52,6 +52,7 @@ mod inbound;
 mod inspector;
 mod lag;
 mod leadership;
+mod listings;
 mod locate;
 mod lost_tail;
 mod members;

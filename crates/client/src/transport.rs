@@ -5,24 +5,35 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use protocol::header::{PullMessageRequestHeader, PullMessageResponseHeader};
+use protocol::leader::STALE_FIELD;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::RemotingError;
-use runtime::Net;
+use runtime::sync::Mutex;
+use runtime::{Boxed, Clock, Monotonic, Net};
 
 use crate::error::ClientError;
+use crate::listings::best_namesrv;
 
 /// The group that every broker predefines for tools.
 const PREDEFINED_GROUP: &str = "TOOLS_CONSUMER";
+
+/// The minimum interval between two comparisons of the name servers, which a silent server delays.
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The client's transport to brokers and name servers.
 pub(crate) struct Transport {
     /// The connection pool, with one connection per address.
     pub(crate) remoting: remoting::Client,
     net: Net,
+    clock: Clock,
     /// The name server addresses. A host name can resolve to several name servers.
     namesrv: Vec<String>,
-    /// The index of the current name server. It changes only when that server fails.
+    /// The index of the current name server. It changes only when that server fails or is stale.
     in_use: AtomicUsize,
+    /// Overrides `in_use` after a comparison has selected one of several servers with one host name.
+    pinned: Mutex<Option<String>>,
+    /// The end of the last comparison. Concurrent requests wait on the lock for one comparison.
+    compared_at: tokio::sync::Mutex<Option<Monotonic>>,
     /// The default request timeout.
     timeout: Duration,
 }
@@ -33,12 +44,22 @@ impl Transport {
     pub(crate) fn new(
         remoting: remoting::Client,
         net: Net,
+        clock: Clock,
         namesrv: Vec<String>,
         first: u64,
         timeout: Duration,
     ) -> Self {
         let in_use = AtomicUsize::new(first as usize % namesrv.len().max(1));
-        Self { remoting, net, namesrv, in_use, timeout }
+        Self {
+            remoting,
+            net,
+            clock,
+            namesrv,
+            in_use,
+            pinned: Mutex::default(),
+            compared_at: tokio::sync::Mutex::default(),
+            timeout,
+        }
     }
 
     /// Sends a request to a broker. Returns an error unless the response code is `SUCCESS`.
@@ -118,22 +139,92 @@ impl Transport {
         servers.unwrap_or_else(|_| vec![name.to_owned()])
     }
 
-    /// Sends a request to the current name server. Fails over to the next if it does not respond or
-    /// reports a server error, and returns the last error if all of them fail.
+    /// Sends a query to one name server. If that server may have missed a leader change, repeats the
+    /// query on the server with the best routes. A healthy cluster therefore receives one request.
     pub(crate) async fn request_namesrv(
         &self,
         command: &RemotingCommand,
     ) -> Result<RemotingCommand, ClientError> {
+        let mut command = command.clone().with_parts_flag();
+        command.ext_fields.insert(STALE_FIELD, "true");
+        let started = self.clock.monotonic();
+        let (mut address, mut response) = self.request_with_failover(&command).await?;
+        if response.ext_fields.get(STALE_FIELD).is_some()
+            && self.compare_namesrvs(&address, started).await
+            && let Ok(repeated) = self.request_with_failover(&command).await
+        {
+            (address, response) = repeated;
+        }
+        check_success(&address, response)
+    }
+
+    /// Switches to a name server that lists more leaders than `current`, if there is one. Returns true
+    /// if the servers have been compared since `started`. The box keeps the future of a send small.
+    fn compare_namesrvs<'a>(&'a self, current: &'a str, started: Monotonic) -> Boxed<'a, bool> {
+        Box::pin(async move {
+            let mut compared_at = self.compared_at.lock().await;
+            if let Some(last) = *compared_at
+                && started < last + COMPARISON_INTERVAL
+            {
+                return started < last;
+            }
+            let mut servers = self.all_namesrvs().await;
+            servers.retain(|server| server != current);
+            if servers.is_empty() {
+                return false;
+            }
+            servers.insert(0, current.to_owned());
+            // Also limit the rate of comparisons that their callers cancel.
+            *compared_at = Some(self.clock.monotonic());
+            if let Some(best) =
+                best_namesrv(&self.remoting, &self.clock, &servers, self.timeout).await
+            {
+                self.switch_to(best);
+            }
+            *compared_at = Some(self.clock.monotonic());
+            true
+        })
+    }
+
+    fn switch_to(&self, server: String) {
+        let index = self.namesrv.iter().position(|name| *name == server);
+        if let Some(index) = index {
+            self.in_use.store(index, Ordering::Relaxed);
+        }
+        *self.pinned.lock() = index.is_none().then_some(server);
+    }
+
+    /// Returns `address` and the response of that name server, unless it reports a server error.
+    async fn request_one_namesrv(
+        &self,
+        address: &str,
+        command: &RemotingCommand,
+    ) -> Result<(String, RemotingCommand), ClientError> {
+        let response = self.remoting.request(address, command.clone(), self.timeout).await?;
+        match check_success(address, response.clone()) {
+            Err(error) if should_fail_over(&error) => Err(error),
+            _ => Ok((address.to_owned(), response)),
+        }
+    }
+
+    /// Sends a request to the current name server. Fails over to the next if it does not respond or
+    /// reports a server error, and returns the last error if all of them fail.
+    async fn request_with_failover(
+        &self,
+        command: &RemotingCommand,
+    ) -> Result<(String, RemotingCommand), ClientError> {
+        let pinned = self.pinned.lock().clone();
+        if let Some(address) = pinned {
+            match self.request_one_namesrv(&address, command).await {
+                Err(_) => *self.pinned.lock() = None,
+                settled => return settled,
+            }
+        }
         let mut last = ClientError::NoNamesrv;
         for _ in 0..self.namesrv.len() {
             let number = self.in_use.load(Ordering::Relaxed);
             let address = &self.namesrv[number];
-            let request = command.clone().with_parts_flag();
-            let response = self.remoting.request(address, request, self.timeout).await;
-            match response
-                .map_err(ClientError::from)
-                .and_then(|response| check_success(address, response))
-            {
+            match self.request_one_namesrv(address, command).await {
                 Err(error) if should_fail_over(&error) => last = error,
                 settled => return settled,
             }
@@ -150,7 +241,7 @@ impl Transport {
             let mut servers = self.servers_of(name).await;
             servers.retain(|address| address != name);
             for address in servers {
-                match self.request(&address, command.clone()).await {
+                match self.request_one_namesrv(&address, command).await {
                     Err(error) if should_fail_over(&error) => last = error,
                     settled => return settled,
                 }

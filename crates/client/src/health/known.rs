@@ -1,25 +1,23 @@
 //! The broker names that the name servers have seen, whether or not they are registered now.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::{join_all, try_join3};
-use protocol::body::{ClusterInfo, KvTable};
+use protocol::body::KvTable;
 use protocol::header::{DeleteKvConfigRequestHeader, GetKvListByNamespaceRequestHeader};
 use protocol::known_brokers::{LOGS, NAMES, PAIRS, missing_replicas};
+use protocol::leader::Listing;
 use protocol::route::GATEWAY_REJECTION;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
-use runtime::sync::{Either, Stop, race};
+use runtime::sync::Stop;
 
 use crate::admin::{Admin, Master};
 use crate::error::ClientError;
+use crate::listings::{find_leader, unless_late};
 use crate::route::MASTER_ID;
 use crate::transport::invalid_response;
-
-/// The maximum wait for the other name servers after one has responded.
-const OTHER_NAMESRVS_WAIT: Duration = Duration::from_secs(1);
 
 /// The union of the brokers that the name servers know.
 #[derive(Clone, Debug, Default)]
@@ -46,6 +44,8 @@ pub struct KnownBroker {
     /// The last addresses of the replicas of a pair that are not registered. This includes a former
     /// master.
     pub missing_slaves: Vec<String>,
+    /// The other addresses that a name server lists as the master.
+    pub(super) rivals: BTreeSet<String>,
 }
 
 /// A broker or replica that an operation failed to reach. If a request timed out, its change may
@@ -97,6 +97,23 @@ impl KnownBroker {
         let address = self.addresses.get(&MASTER_ID)?.clone();
         Some(Master { cluster: self.cluster.clone(), name: self.name.clone(), address })
     }
+
+    /// Adds the `leader` and the other replicas in `listings`. If name servers disagree about a
+    /// replica, those that list the leader win.
+    fn add_replicas(&mut self, leader: Option<String>, listings: &[&Listing]) {
+        let mut listings = listings.to_vec();
+        listings.sort_by_key(|listing| listing.master(&self.name) != leader.as_deref());
+        for listing in listings {
+            let Some(data) = listing.brokers.broker_addr_table.get(&self.name) else { continue };
+            for (id, address) in &data.broker_addrs {
+                if *id == MASTER_ID && leader.as_ref() != Some(address) {
+                    self.rivals.insert(address.clone());
+                } else if !self.addresses.values().any(|known| known == address) {
+                    self.addresses.entry(*id).or_insert_with(|| address.clone());
+                }
+            }
+        }
+    }
 }
 
 impl KnownBrokers {
@@ -130,21 +147,16 @@ impl KnownBrokers {
         outcome
     }
 
-    /// Returns the union of `views`. If they disagree about a replica, the earlier view wins.
-    fn merge(views: &[View]) -> Self {
+    /// Returns the union of `views`, with one leader for each broker name.
+    async fn merge(views: &[View], remoting: &remoting::Client) -> Self {
         let mut known = Self::default();
-        for view in views {
-            for (name, data) in &view.registered.broker_addr_table {
-                let broker = known.entry(name, &data.cluster);
-                for (id, address) in &data.broker_addrs {
-                    if *id == MASTER_ID && !broker.addresses.contains_key(id) {
-                        broker.addresses.retain(|_, it| it != address);
-                    }
-                    if !broker.addresses.values().any(|it| it == address) {
-                        broker.addresses.entry(*id).or_insert_with(|| address.clone());
-                    }
-                }
-            }
+        let listings: Vec<&Listing> = views.iter().map(|view| &view.registered).collect();
+        for (name, data) in listings.iter().flat_map(|listing| &listing.brokers.broker_addr_table) {
+            known.entry(name, &data.cluster);
+        }
+        for (name, broker) in &mut known.brokers {
+            let leader = find_leader(remoting, &listings, name).await;
+            broker.add_replicas(leader, &listings);
         }
         for (name, cluster) in views.iter().flat_map(|view| &view.names) {
             known.entry(name, cluster);
@@ -192,7 +204,7 @@ pub(super) fn namespace_entries(
 
 /// The brokers that one name server knows.
 struct View {
-    registered: ClusterInfo,
+    registered: Listing,
     names: BTreeMap<String, String>,
     pairs: BTreeMap<String, String>,
     /// The server's address, if it is a gateway.
@@ -207,7 +219,11 @@ impl Admin {
     /// Returns an error if no name server responds.
     pub async fn known_brokers(&self) -> Result<KnownBrokers, ClientError> {
         let (servers, responded) = (self.0.0.transport.all_namesrvs().await, Stop::new());
-        let results = join_all(servers.iter().map(|it| self.timely_view(it, &responded))).await;
+        let mut queries = Vec::new();
+        for server in &servers {
+            queries.push(unless_late(&self.0.0.clock, &responded, self.view(server)));
+        }
+        let results = join_all(queries).await;
         let (mut views, mut unreachable_namesrvs, mut error) = (Vec::new(), Vec::new(), None);
         for (address, result) in servers.into_iter().zip(results) {
             match result {
@@ -222,7 +238,8 @@ impl Admin {
             return Err(error.unwrap_or(ClientError::NoNamesrv));
         }
         let gateway = views.iter().find_map(|view| view.gateway.clone());
-        Ok(KnownBrokers { unreachable_namesrvs, gateway, ..KnownBrokers::merge(&views) })
+        let merged = KnownBrokers::merge(&views, &self.0.0.transport.remoting).await;
+        Ok(KnownBrokers { unreachable_namesrvs, gateway, ..merged })
     }
 
     /// Removes a retired broker name from every name server. Returns false if the name was unknown.
@@ -234,7 +251,7 @@ impl Admin {
         let mut was_known = false;
         for address in self.0.0.transport.all_namesrvs().await {
             let view = self.view(&address).await?;
-            if view.registered.broker_addr_table.contains_key(name) {
+            if view.registered.brokers.broker_addr_table.contains_key(name) {
                 let remark = format!("broker {name} is still registered");
                 return Err(ClientError::Refused {
                     address,
@@ -263,20 +280,6 @@ impl Admin {
         self.0.0.transport.request_all_namesrvs(&request).await
     }
 
-    /// Queries one name server. Returns `None` if another server has `responded` much earlier.
-    async fn timely_view(
-        &self,
-        address: &str,
-        responded: &Stop,
-    ) -> Option<Result<View, ClientError>> {
-        let too_late = async {
-            responded.stopped().await;
-            self.0.0.clock.sleep(OTHER_NAMESRVS_WAIT).await;
-        };
-        let Either::Left(view) = race(self.view(address), too_late).await else { return None };
-        Some(view.inspect(|_| responded.stop()))
-    }
-
     async fn view(&self, address: &str) -> Result<View, ClientError> {
         let entries = |namespace| async move {
             let response = self.0.0.transport.request(address, namespace_request(namespace)).await;
@@ -286,10 +289,12 @@ impl Admin {
             );
             namespace_entries(response).map(|table| (table, is_gateway))
         };
-        let request = RemotingCommand::request_without_header(RequestCode::GET_BROKER_CLUSTER_INFO);
+        let listing = self.0.0.transport.request(address, Listing::request());
         let (clusters, (names, is_gateway), (pairs, _)) =
-            try_join3(self.get(address, request), entries(NAMES), entries(PAIRS)).await?;
+            try_join3(listing, entries(NAMES), entries(PAIRS)).await?;
         let gateway = is_gateway.then(|| address.to_owned());
-        Ok(View { registered: clusters.body(ClusterInfo::decode)?, names, pairs, gateway })
+        let registered =
+            Listing::decode(&clusters).map_err(|error| invalid_response(address, error))?;
+        Ok(View { registered, names, pairs, gateway })
     }
 }

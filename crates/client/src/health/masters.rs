@@ -27,6 +27,18 @@ impl Admin {
                 claims.entry(name).or_default().extend(addresses.split(',').map(str::to_owned));
             }
         }
+        // In a partition, each name server may know only one of the masters.
+        for leader in
+            survey.replicas.iter().filter(|replica| replica.is_leader() && replica.stats.is_ok())
+        {
+            let Some(broker) = survey.known.brokers.get(&leader.broker) else { continue };
+            for rival in &broker.rivals {
+                claims
+                    .entry(broker.name.clone())
+                    .or_default()
+                    .extend([leader.address.clone(), rival.clone()]);
+            }
+        }
         claims.retain(|name, _| survey.known.brokers.contains_key(name));
         let mut findings = Vec::new();
         for (name, addresses) in claims {
