@@ -22,7 +22,10 @@ impl Survey {
             let replicas = self.replicas_of(&broker.name);
             let leader = replicas.iter().copied().find(|it| it.is_leader());
             findings.extend(missing(broker, leader));
-            findings.extend(replicas.iter().filter_map(|it| out_of_sync(it, leader, &replicas)));
+            findings.extend(replicas.iter().filter_map(|replica| {
+                deposed(broker, replica, &replicas)
+                    .or_else(|| out_of_sync(replica, leader, &replicas))
+            }));
             findings.extend(blocked_peers(&replicas));
             findings.extend(quorum_in_one_zone(&broker.name, &replicas));
         }
@@ -56,6 +59,21 @@ fn missing(broker: &KnownBroker, leader: Option<&Replica>) -> Option<Finding> {
         (_, Some(status)) if leader.member.is_some() => status.trouble.as_deref().map(finding),
         _ => leader.stat("storePoisoned").map(finding),
     }
+}
+
+/// Reports a former leader that only stale name servers list. Its peers know only its address for
+/// elections, so the host identifies it.
+fn deposed(broker: &KnownBroker, replica: &Replica, replicas: &[&Replica]) -> Option<Finding> {
+    let prefix = format!("{}:", host(replica));
+    if replica.id.is_some() || !broker.rivals.iter().any(|rival| rival.starts_with(&prefix)) {
+        return None;
+    }
+    let detail = "the replica is a former leader, and is partitioned or down";
+    let fix = format!("repair the host's network, {}", unregistered_fix(replica, replicas));
+    Some(Finding {
+        fix,
+        ..Finding::new(Kind::ReplicaOutOfSync, &broker.name, replica.label(), detail)
+    })
 }
 
 /// Reports the problem of one of a broker's `replicas`, unless [`missing`] reports it.
