@@ -37,6 +37,7 @@ mod grpc_sessions;
 mod health;
 mod identify_master;
 mod interruptions;
+mod leader_selection;
 mod limits;
 mod loading;
 mod log_start;
