@@ -14,6 +14,7 @@ mod broker_auth;
 mod claims;
 mod config;
 mod expire;
+mod gateways;
 mod handlers;
 mod known_brokers;
 mod kv_config;

@@ -107,7 +107,7 @@ async fn dispatch(
         RequestCode::PUT_KV_CONFIG => kv::put(state, request).await,
         RequestCode::GET_KV_CONFIG => kv::get(state, request),
         RequestCode::DELETE_KV_CONFIG => kv::delete(state, request).await,
-        RequestCode::GET_KVLIST_BY_NAMESPACE => kv::list(state, request),
+        RequestCode::GET_KVLIST_BY_NAMESPACE => kv::list(state, connection, request),
         RequestCode::REGISTER_BROKER => broker::register(state, connection, request),
         RequestCode::UNREGISTER_BROKER => broker::unregister(state, request).await,
         RequestCode::QUERY_DATA_VERSION => broker::query_data_version(state, request),

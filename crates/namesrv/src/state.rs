@@ -10,6 +10,7 @@ use runtime::{Boxed, Clock};
 
 use crate::access::Access;
 use crate::broker_auth::BrokerAuth;
+use crate::gateways::Gateways;
 use crate::known_brokers::KnownBrokers;
 use crate::kv_store::KvStore;
 use crate::masters::Masters;
@@ -33,6 +34,7 @@ pub(crate) struct State {
     pub(crate) clock: Clock,
     pub(crate) kv: KvStore,
     pub(crate) known: KnownBrokers,
+    pub(crate) gateways: Mutex<Gateways>,
     pub(crate) masters: Mutex<Masters>,
     /// Authenticates brokers, if the cluster has a secret.
     pub(crate) broker_auth: Option<BrokerAuth>,
@@ -66,6 +68,7 @@ impl State {
             clock,
             kv,
             known,
+            gateways: Mutex::default(),
             masters: Mutex::default(),
             broker_auth,
             access,

@@ -2,11 +2,13 @@
 
 use std::io;
 
+use protocol::body::GatewayReport;
 use protocol::header::{
     DeleteKvConfigRequestHeader, GetKvConfigRequestHeader, GetKvConfigResponseHeader,
     GetKvListByNamespaceRequestHeader, PutKvConfigRequestHeader,
 };
 use protocol::{RemotingCommand, ResponseCode};
+use remoting::Connection;
 
 use crate::request_error::RequestError;
 use crate::state::State;
@@ -54,6 +56,9 @@ pub(crate) async fn delete(
     request: &RemotingCommand,
 ) -> Result<RemotingCommand, RequestError> {
     let DeleteKvConfigRequestHeader { namespace, key } = request.header()?;
+    if namespace == GatewayReport::NAMESPACE {
+        state.gateways.lock().forget(&key);
+    }
     state.known.delete(&state.kv, &namespace, &key).await.map_err(disk_error)?;
     // Replicas that are registered remain known.
     state.record_known(&key);
@@ -76,15 +81,36 @@ pub(crate) fn get(
 /// Handles GET_KVLIST_BY_NAMESPACE (219).
 pub(crate) fn list(
     state: &State,
+    connection: &Connection,
     request: &RemotingCommand,
 ) -> Result<RemotingCommand, RequestError> {
     let GetKvListByNamespaceRequestHeader { namespace } = request.header()?;
     if namespace == protocol::known_brokers::MASTERS {
         return Ok(success(request).with_body(state.masters.lock().conflicts().encode()));
     }
+    if namespace == GatewayReport::NAMESPACE {
+        return gateways(state, connection, request);
+    }
     let Some(table) = state.known.namespace(&state.kv, &namespace) else {
         let remark = format!("No config item, Namespace: {namespace}");
         return Err(RequestError::new(ResponseCode::QUERY_NOT_FOUND, remark));
     };
     Ok(success(request).with_body(table.encode()))
+}
+
+/// Stores the gateway's report in the body, or lists all reports if the request has no body.
+fn gateways(
+    state: &State,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> Result<RemotingCommand, RequestError> {
+    let mut gateways = state.gateways.lock();
+    let now = state.clock.monotonic();
+    if request.body.is_empty() {
+        return Ok(success(request).with_body(gateways.list(now).encode()));
+    }
+    gateways
+        .record(connection.peer_addr().ip().to_canonical(), &request.body, now)
+        .map_err(|error| RequestError::new(ResponseCode::SYSTEM_ERROR, error.to_string()))?;
+    Ok(success(request))
 }

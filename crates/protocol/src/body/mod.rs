@@ -17,6 +17,7 @@ mod dead_letter_marks;
 mod delayed;
 mod diagnosis;
 mod error;
+mod gateway;
 mod heartbeat;
 mod json;
 mod kv_table;
@@ -67,6 +68,7 @@ pub use dead_letter_marks::{DeadLetterMark, DeadLetterMarks};
 pub use delayed::{DelayedList, DelayedMessage};
 pub use diagnosis::{Diagnosis, FilterUse, GroupDiagnosis, GroupFinding};
 pub use error::BodyError;
+pub use gateway::{GatewayRecord, GatewayReport};
 pub use heartbeat::{
     ConsumeFromWhere, ConsumeType, ConsumerData, HeartbeatData, MessageModel, ProducerData,
 };
