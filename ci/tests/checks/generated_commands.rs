@@ -14,7 +14,7 @@ const NOT_GENERATED: &[(&str, &str)] = &[
     (
         "accounts accounts_at all_masters backup_end broker_addresses check check_cluster \
          check_decommission clusters compare consume_mode_at decommission_status explain_access_at \
-         check_status diagnose_group group_findings \
+         check_status diagnose_group gateways group_findings \
          figures_at group_at group_exists groups_at groups_of groups_of_at known_brokers masters \
          members members_at plan_join plan_reset pop_subscriptions_at preview_default_retention_at \
          preview_topic_retention_at producers_at progress progress_at progress_of_at quotas_at \
@@ -25,6 +25,7 @@ const NOT_GENERATED: &[(&str, &str)] = &[
         "create_account_at create_user_at update_account_at delete_account_at",
         "the scenario has no access control, because the binary resolves the account files",
     ),
+    ("forget_gateway", "the scenario has no gateways, and the next report undoes the change"),
     ("set_on_mismatch_at", "its only change is one call of `put_group_at`"),
     (
         "retry_dead_letters delete_dead_letters_through",

@@ -8,6 +8,7 @@ pub mod access;
 pub mod body;
 pub mod build;
 mod cause;
+pub mod certificate;
 mod codec;
 mod command;
 mod command_header;

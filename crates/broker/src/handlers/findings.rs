@@ -1,13 +1,11 @@
 //! Collects this broker's findings, and encodes them as runtime statistics.
 
+use protocol::certificate;
+
 use crate::base::finding::Finding;
 use crate::handlers::context::Context;
 use crate::services::consume::lost_tail_lifetime;
 use crate::services::{health, holds, retention};
-
-const DAY_MS: u64 = 86_400_000;
-/// How long before its expiry a certificate is reported.
-const CERTIFICATE_WARNING_MS: u64 = 30 * DAY_MS;
 
 pub(crate) async fn collect(cx: &Context) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -23,13 +21,8 @@ pub(crate) async fn collect(cx: &Context) -> Vec<Finding> {
 }
 
 fn expiring_certificate(at_ms: u64, now_ms: u64) -> Option<Finding> {
-    let detail = match at_ms.saturating_sub(now_ms) {
-        0 => "a TLS certificate has expired".to_owned(),
-        1..=DAY_MS => "a TLS certificate expires within a day".to_owned(),
-        left_ms if left_ms > CERTIFICATE_WARNING_MS => return None,
-        left_ms => format!("a TLS certificate expires within {} days", left_ms.div_ceil(DAY_MS)),
-    };
-    let fix = "run `hotfire cluster renew DIR`, or replace the files of the tls.* keys".to_owned();
+    let detail = certificate::expiry_warning(at_ms.saturating_sub(now_ms))?;
+    let fix = certificate::RENEWAL.to_owned();
     Some(Finding { kind: "certificate-expiring", name: String::new(), detail, fix })
 }
 

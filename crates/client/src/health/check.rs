@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join;
+use futures_util::future::join3;
 use runtime::Boxed;
 
 use super::report::Report;
@@ -33,10 +33,12 @@ impl Admin {
         report.findings.extend(status.findings);
         report.findings.sort();
         report.missed.extend(status.missed);
+        report.gateways = status.gateways;
         report
     }
 
-    /// Returns the problems of availability, masters and consumer groups. Reads no definitions.
+    /// Returns the problems of availability, masters, gateways and consumer groups. Reads no
+    /// definitions.
     ///
     /// A query that takes longer than `wait` sets [`Report::has_timed_out`], and the report keeps the
     /// other findings.
@@ -53,13 +55,16 @@ impl Admin {
         Box::pin(async move {
             let masters = self.within(wait, Box::pin(self.several_masters(survey)));
             let groups = self.within(wait, Box::pin(self.group_findings(survey)));
-            let (masters, groups) = join(masters, groups).await;
-            let has_timed_out = masters.is_none() || groups.is_none();
+            let gateways = self.within(wait, Box::pin(self.gateways(&survey.known)));
+            let (masters, groups, gateways) = join3(masters, groups, gateways).await;
+            let has_timed_out = masters.is_none() || groups.is_none() || gateways.is_none();
+            let gateways = gateways.unwrap_or_default();
             let (mut findings, missed) = groups.unwrap_or_default();
             findings.extend(masters.unwrap_or_default());
             findings.extend(survey.findings());
+            findings.extend(gateways.findings(survey));
             findings.sort();
-            Report { findings, missed, has_timed_out, ..Report::default() }
+            Report { findings, missed, gateways: gateways.list, has_timed_out, ..Report::default() }
         })
     }
 

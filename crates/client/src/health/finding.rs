@@ -8,9 +8,9 @@ use std::cmp::Ordering;
 pub struct Finding {
     /// The type of the problem.
     pub kind: Kind,
-    /// The broker name. It is empty if the problem concerns only a name server.
+    /// The broker name. It is empty if the problem concerns only a name server or a gateway.
     pub broker: String,
-    /// The affected broker, replica, account, topic, group, setting, zone or host.
+    /// The affected broker, replica, gateway, account, topic, group, setting, zone or host.
     pub name: String,
     /// A description of the problem. It never contains a secret key.
     pub detail: String,
@@ -92,10 +92,18 @@ pub enum Kind {
     MessagesDropped,
     /// A consumer has skipped messages that another consumer of its group subscribes to.
     MessagesSkipped,
-    /// A replica's TLS certificate expires within 30 days, or has expired.
+    /// A replica's or a gateway's TLS certificate expires within 30 days, or has expired.
     CertificateExpiring,
     /// A log may have lost its newest messages, so its leader moves consumers back.
     LostTail,
+    /// A gateway has stopped reporting without a graceful shutdown.
+    GatewaySilent,
+    /// A gateway cannot reach a running replica.
+    GatewayPartitioned,
+    /// A replica closes a gateway's connections.
+    GatewayRejected,
+    /// A gateway has no port for a broker name.
+    GatewayLacksBroker,
 }
 
 impl Kind {
@@ -138,6 +146,10 @@ impl Kind {
         Self::MessagesSkipped,
         Self::CertificateExpiring,
         Self::LostTail,
+        Self::GatewaySilent,
+        Self::GatewayPartitioned,
+        Self::GatewayRejected,
+        Self::GatewayLacksBroker,
     ];
 
     /// Returns the stable name, such as `broker-missing`.
@@ -180,6 +192,10 @@ impl Kind {
             Self::MessagesSkipped => "messages-skipped",
             Self::CertificateExpiring => "certificate-expiring",
             Self::LostTail => "lost-tail",
+            Self::GatewaySilent => "gateway-silent",
+            Self::GatewayPartitioned => "gateway-partitioned",
+            Self::GatewayRejected => "gateway-rejected",
+            Self::GatewayLacksBroker => "gateway-lacks-broker",
         }
     }
 
@@ -256,6 +272,14 @@ impl Finding {
             Kind::LeadersUneven => "spread the leaders with preferredLeaderId".to_owned(),
             Kind::NamesrvUnreachable => "start the name server, or remove it from the address list".to_owned(),
             Kind::PeerUnreachable => "open the ports in dLegerPeers between all members".to_owned(),
+            Kind::GatewayPartitioned => "open the listenPort of every replica to the gateway".to_owned(),
+            Kind::GatewayRejected => {
+                "add the gateway's IP address to proxyProtocolTrustedAddresses on every replica, and \
+                 check that the TLS settings match".to_owned()
+            }
+            Kind::GatewayLacksBroker => {
+                format!("append {broker} to gatewayBrokerNames or --brokers, and restart the gateway")
+            }
             // Brokers report the other kinds together with their fix.
             _ => format!("see the log of {broker}"),
         };

@@ -274,7 +274,7 @@ impl Admin {
         self.delete_key(PAIRS, name).await
     }
 
-    async fn delete_key(&self, namespace: &str, key: &str) -> Result<(), ClientError> {
+    pub(super) async fn delete_key(&self, namespace: &str, key: &str) -> Result<(), ClientError> {
         let header = DeleteKvConfigRequestHeader { namespace: namespace.into(), key: key.into() };
         let request = RemotingCommand::request(RequestCode::DELETE_KV_CONFIG, &header);
         self.0.0.transport.request_all_namesrvs(&request).await

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | [`Admin::known_brokers`](crate::Admin::known_brokers) | Every name server | All broker names, registered or not |
 //! | [`Admin::survey`](crate::Admin::survey) | Also the status of every replica | The replicas, and [their problems](Survey::findings) |
-//! | [`Admin::check_status`](crate::Admin::check_status) | Also rival masters, and the leaders' diagnoses | Also the problems of masters and consumer groups |
+//! | [`Admin::check_status`](crate::Admin::check_status) | Also rival masters, the gateways' reports and the leaders' diagnoses | Also the problems of masters, gateways and consumer groups |
 //! | [`Admin::check_cluster`](crate::Admin::check_cluster) | Also all accounts, topics, groups and settings | Also the differences between brokers |
 
 mod availability;
@@ -12,18 +12,22 @@ mod changes;
 mod check;
 mod compare;
 mod finding;
+mod gateways;
 mod groups;
 mod known;
 mod masters;
 mod members;
+mod metrics;
 mod report;
 mod survey;
 mod user_names;
 
 pub use finding::{Finding, Kind};
+pub use gateways::{Gateway, Gateways};
 pub use known::{KnownBroker, KnownBrokers, Missed, Outcome};
 pub use members::Guarantee;
-pub use protocol::body::{FilterUse, GroupDiagnosis, GroupFinding};
+pub use metrics::{METRICS, format_metrics};
+pub use protocol::body::{FilterUse, GatewayReport, GroupDiagnosis, GroupFinding};
 pub use report::Report;
 pub use survey::{Replica, Survey};
 pub use user_names::{is_user_group, is_user_topic};

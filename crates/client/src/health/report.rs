@@ -1,6 +1,7 @@
 //! The result of a health check.
 
 use super::finding::Finding;
+use super::gateways::Gateway;
 use super::known::Missed;
 use super::members::Guarantee;
 
@@ -15,6 +16,8 @@ pub struct Report {
     pub missed: Vec<Missed>,
     /// The guarantee of each broker name.
     pub guarantees: Vec<Guarantee>,
+    /// The gateways that have reported to the name servers.
+    pub gateways: Vec<Gateway>,
     /// True if the accounts were compared without their secret keys and white lists, which only an
     /// administrator may read.
     pub omits_secrets: bool,

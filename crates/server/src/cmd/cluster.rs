@@ -1,10 +1,11 @@
 //! `hotfire cluster`: lists the replicas of all known brokers, or checks the cluster's health.
 
 use clap::{Args, Subcommand};
-use hotfire_client::health::{Finding, Guarantee, Kind, Replica};
+use hotfire_client::health::{Finding, Guarantee, Kind, Replica, format_metrics};
 use serde_json::json;
 use text::grouped;
 
+use super::cluster_gateways::{self, ForgetGatewayArgs};
 use super::common::admin::AdminSession;
 use super::common::args::NameServers;
 use super::setup::{hosts, init, renew};
@@ -23,15 +24,20 @@ pub(crate) struct ClusterArgs {
     /// Print one JSON object per registered replica, including all its runtime statistics
     #[arg(long)]
     pub(crate) json: bool,
+    /// List only the gateways. With --json, print one JSON object per gateway
+    #[arg(long)]
+    gateways: bool,
 }
 
 /// Subcommands of `cluster`.
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
-    /// Report missing brokers, failing replicas, stuck consumer groups and differences between
-    /// brokers. Exit with code 1 if any finding is an error
+    /// Report missing brokers, failing replicas and gateways, stuck consumer groups and differences
+    /// between brokers. Exit with code 1 if any finding is an error
     #[command(visible_alias = "health")]
     Check(ClusterCheckArgs),
+    /// Remove a retired gateway that did not shut down gracefully from the name servers
+    ForgetGateway(ForgetGatewayArgs),
     /// Write the configuration, certificates and secrets of a new cluster, and save its context
     Init(init::InitArgs),
     /// Write the directory of a new host, wait for its node, and add it to the replica group
@@ -64,6 +70,7 @@ pub(crate) async fn run(args: ClusterArgs) -> Result<(), Failure> {
     let check_args = match args.command {
         None => None,
         Some(ClusterCommand::Check(args)) => Some(args),
+        Some(ClusterCommand::ForgetGateway(args)) => return cluster_gateways::forget(args).await,
         Some(ClusterCommand::Init(args)) => return init::run(&args),
         Some(ClusterCommand::AddHost(args)) => return hosts::add(args).await,
         Some(ClusterCommand::ReplaceHost(args)) => return hosts::replace(args).await,
@@ -72,6 +79,7 @@ pub(crate) async fn run(args: ClusterArgs) -> Result<(), Failure> {
     let session = AdminSession::start(check_args.as_ref().map_or(&args.servers, |it| &it.servers))?;
     let result = match &check_args {
         Some(args) => check(&session, args).await,
+        None if args.gateways => list_gateways(&session, args.json).await,
         None => list(&session, args.json).await,
     };
     session.finish(result).await
@@ -113,7 +121,17 @@ async fn list(session: &AdminSession, is_json: bool) -> Result<String, Failure> 
         }
         rows.extend(replicas.into_iter().map(row));
     }
-    Ok(table(&headings, rows))
+    let gateways = cluster_gateways::list(session, &survey.known, false).await;
+    let separator = if gateways.is_empty() { "" } else { "\n" };
+    Ok(format!("{}{separator}{gateways}", table(&headings, rows)))
+}
+
+async fn list_gateways(session: &AdminSession, is_json: bool) -> Result<String, Failure> {
+    let text = cluster_gateways::list(session, &session.known(None).await?, is_json).await;
+    if text.is_empty() {
+        output::status("no gateway has reported to the name servers");
+    }
+    Ok(text)
 }
 
 fn row(replica: &Replica) -> Vec<String> {
@@ -163,7 +181,9 @@ async fn check(session: &AdminSession, args: &ClusterCheckArgs) -> Result<String
     }
     let findings = &report.findings;
     let text = match args {
-        ClusterCheckArgs { prometheus: true, .. } => as_metrics(findings),
+        ClusterCheckArgs { prometheus: true, .. } => {
+            format_metrics(findings, session.is_complete())
+        }
         ClusterCheckArgs { json: true, .. } => findings.iter().map(finding_line).collect(),
         _ if !findings.is_empty() => {
             let rows = findings.iter().cloned().map(finding_row);
@@ -217,17 +237,6 @@ fn guarantee_line(guarantee: &Guarantee) -> String {
         "detail": guarantee.describe(),
     });
     format!("{object}\n")
-}
-
-fn as_metrics(findings: &[Finding]) -> String {
-    let name = "hotfire_cluster_findings";
-    let mut page = format!("# HELP {name} Findings of the cluster check.\n# TYPE {name} gauge\n");
-    for kind in Kind::ALL {
-        let count = findings.iter().filter(|it| it.kind == *kind).count();
-        page +=
-            &format!("{name}{{kind={:?},severity={:?}}} {count}\n", kind.name(), kind.severity());
-    }
-    page
 }
 
 /// Formats the first value of a RocketMQ TPS statistic, which is the average over the last 10 s.

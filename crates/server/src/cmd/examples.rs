@@ -77,6 +77,7 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("cluster replace-host", "Replace a lost machine", "hotfire cluster replace-host prod mq2.example mq4.example"),
     ("cluster renew", "Renew all certificates", "hotfire cluster renew prod"),
     ("node", "Run the name server, the broker and the console of this host", "hotfire node prod/mq1.example"),
+    ("cluster forget-gateway", "Forget a gateway whose host is lost", "hotfire cluster forget-gateway 10.0.0.9:9880"),
     ("cluster check", "Check the cluster before restarting the next replica", "hotfire cluster check"),
     ("broker end-lost-tail", "Accept every consumer offset after moving a store", "hotfire broker end-lost-tail broker-a"),
     ("broker forget", "Stop reporting a retired broker as missing", "hotfire broker forget broker-c"),

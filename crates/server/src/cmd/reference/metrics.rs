@@ -110,6 +110,12 @@ pub(super) async fn page() -> Result<String, Failure> {
     });
     text += "## Gateway metrics\n\n";
     text += &table(&["Metric", "Type", "Labels", "Description"], rows);
+    let rows = hotfire_client::health::METRICS.iter().map(|&(name, labels, help)| {
+        vec![code(name), "gauge".to_owned(), code_list(labels), escape(help)]
+    });
+    text +=
+        "## Console metrics\n\n`hotfire cluster check --prometheus` prints the same metrics.\n\n";
+    text += &table(&["Metric", "Type", "Labels", "Description"], rows);
     Ok(text)
 }
 
