@@ -25,7 +25,7 @@ use crate::preferences::{self, LANGUAGE_COOKIE, UTC_COOKIE, cookie};
 use crate::response::{HttpResponse, file, html, json_error, redirect};
 use crate::session::{Session, Sessions, random_secret};
 use crate::view::layout;
-use crate::{pages, proxy, routes};
+use crate::{metrics, pages, proxy, routes};
 
 /// The path prefix of the JSON API.
 const API_PREFIX: &str = "/api/v1";
@@ -38,7 +38,7 @@ pub(crate) struct App {
     /// The cluster, accessed without credentials.
     anonymous: Arc<Cluster>,
     /// The cluster, accessed with the credentials from the console's configuration. It is used only
-    /// for the charts.
+    /// for the charts and the metrics.
     configured: Option<Arc<Cluster>>,
     sessions: Sessions,
     forms: FormReader,
@@ -123,6 +123,16 @@ impl App {
             return Some(self.valid_session(&self.sessions.newest()?).await?.cluster);
         }
         self.was_open.load(Ordering::Relaxed).then(|| self.anonymous.clone())
+    }
+
+    /// Returns the cluster for `/metrics`, which never uses the account of a visitor.
+    async fn monitored_cluster(&self) -> Option<&Arc<Cluster>> {
+        if self.configured.is_some() {
+            return self.configured.as_ref();
+        }
+        let requires_login =
+            self.requires_login.load(Ordering::Relaxed) || self.requires_login().await;
+        (!requires_login).then_some(&self.anonymous)
     }
 
     /// Runs `work` and returns the time for its next run, which is later if the work took longer.
@@ -229,6 +239,7 @@ impl App {
                 ));
             }
             "/api/v1/openapi.json" => return Ok(file("application/json", routes::OPENAPI)),
+            "/metrics" => return Ok(metrics::respond(self.monitored_cluster().await).await),
             "/preferences" => return save_preferences(context),
             _ => {}
         }

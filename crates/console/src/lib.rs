@@ -27,6 +27,7 @@ mod form;
 mod format;
 mod guard;
 mod history;
+mod metrics;
 mod operations;
 mod pages;
 mod preferences;

@@ -149,13 +149,17 @@ fn finding_alert(finding: &health::Finding) -> Alert {
         | Kind::PeerUnreachable
         | Kind::MessagesWithheld => "replication",
         Kind::DiskFull | Kind::DiskStalled | Kind::DiskSlow | Kind::DataQuarantined => "disk",
+        Kind::GatewaySilent
+        | Kind::GatewayPartitioned
+        | Kind::GatewayRejected
+        | Kind::GatewayLacksBroker => "gateway",
         Kind::TierFailing | Kind::TierConflict => "tier",
         Kind::QuorumInOneZone | Kind::LeadersUneven => "placement",
         _ => "configuration",
     };
     let page = match kind {
         _ if kind.is_about_consumers() => link("/group", &[("name", &name)]),
-        _ if broker.is_empty() => "/brokers".to_owned(),
+        _ if broker.is_empty() || category == "gateway" => "/brokers".to_owned(),
         Kind::DiskFull => link("/broker", &[("name", &broker), ("member", &name)]),
         Kind::AccountDiffers => "/accounts".to_owned(),
         Kind::QuotaDiffers => "/quotas".to_owned(),

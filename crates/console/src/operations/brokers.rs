@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use super::alerts::{Alert, cluster_alerts};
 use super::common::{Outcome, timestamp};
+use super::gateways::{self, GatewaySummary};
 use crate::cluster::{Broker, Brokers};
 use crate::context::Context;
 use crate::error::{Error, Result};
@@ -23,6 +24,7 @@ pub(crate) struct BrokerList {
     pub(crate) warnings: Vec<Text>,
     pub(crate) alerts: Vec<Alert>,
     pub(crate) items: Vec<BrokerSummary>,
+    pub(crate) gateways: Vec<GatewaySummary>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -133,6 +135,7 @@ pub(crate) async fn list(cx: &Context) -> Result<BrokerList> {
         warnings: brokers.warning.iter().cloned().collect(),
         alerts: cluster_alerts(cx, &brokers, None).await,
         items: summaries(&brokers),
+        gateways: gateways::summaries(&brokers),
     })
 }
 

@@ -75,6 +75,23 @@ pub(super) fn title(kind: Kind, broker: &str, name: &str) -> Text {
             "{broker} cannot register with a name server ({name}).",
             "{broker} 无法向 NameServer 注册（{name}）。"
         ),
+        Kind::GatewaySilent => {
+            t!("Gateway {name} has stopped reporting.", "网关 {name} 已停止上报状态。")
+        }
+        Kind::GatewayPartitioned => t!(
+            "Gateway {name} cannot reach a replica of {broker}.",
+            "网关 {name} 无法连接 {broker} 的副本。"
+        ),
+        Kind::GatewayRejected => t!(
+            "A replica of {broker} rejects gateway {name}.",
+            "{broker} 有副本拒绝网关 {name} 的连接。"
+        ),
+        Kind::GatewayLacksBroker => {
+            t!("Gateway {name} has no port for {broker}.", "网关 {name} 没有为 {broker} 分配端口。")
+        }
+        Kind::CertificateExpiring if broker.is_empty() => {
+            t!("A certificate of gateway {name} needs renewal.", "网关 {name} 的证书需要续期。")
+        }
         Kind::CertificateExpiring => t!(
             "A certificate of {broker} ({name}) needs renewal.",
             "{broker}（{name}）的证书需要续期。"
@@ -154,6 +171,24 @@ pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<Chi
         Kind::NamesrvUnreachable => advice(
             "使用该 NameServer 的客户端可能找不到这个副本。",
             "请检查 NameServer 是否在运行、网络是否连通，以及 `namesrvAddr` 是否正确。",
+        ),
+        Kind::GatewaySilent => advice(
+            "网关已崩溃，或无法连接任何 NameServer。",
+            &format!(
+                "请启动网关或恢复其网络。如果它已下线，请运行 `hotfire cluster forget-gateway '{name}'`。"
+            ),
+        ),
+        Kind::GatewayPartitioned => advice(
+            "副本仍在运行，但不响应网关。该副本担任领导者时，网关的客户端会受影响。",
+            "请向网关放通所有副本的 `listenPort`。",
+        ),
+        Kind::GatewayRejected => advice(
+            "副本会关闭网关的连接。该副本担任领导者时，网关的客户端会受影响。",
+            "请将网关的 IP 地址加入每个副本的 `proxyProtocolTrustedAddresses`，并确认 TLS 配置一致。",
+        ),
+        Kind::GatewayLacksBroker => advice(
+            "网关的客户端无法使用这个 Broker 上的队列。",
+            "请将该名称追加到 `gatewayBrokerNames` 或 `--brokers`，然后重启网关。",
         ),
         Kind::CertificateExpiring => advice(
             "TLS 证书将在 30 天内过期或已经过期。过期后，校验证书的连接会失败。",

@@ -12,6 +12,7 @@ pub(crate) mod dead_letters;
 pub(crate) mod delayed;
 pub(crate) mod diagnosis;
 mod finding_text;
+pub(crate) mod gateways;
 pub(crate) mod group_changes;
 pub(crate) mod groups;
 pub(crate) mod lifecycle;

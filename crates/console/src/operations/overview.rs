@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::alerts::{Alert, Severity, alert, cluster_alerts, difference_alerts, summarize};
 use super::brokers::{self, BrokerSummary};
 use super::common::ChartRange;
+use super::gateways::{self, GatewaySummary};
 use super::groups::{self, GroupSummary};
 use crate::cluster::{Backlog, Group, TopicKind};
 use crate::context::Context;
@@ -37,6 +38,7 @@ pub(crate) struct Overview {
     /// only the team's groups.
     pub(crate) dead_letters: Option<i64>,
     pub(crate) brokers: Vec<BrokerSummary>,
+    pub(crate) gateways: Vec<GatewaySummary>,
     pub(crate) lagging_groups: Vec<GroupSummary>,
     pub(crate) range: ChartRange,
     pub(crate) produced_history: Series,
@@ -103,6 +105,7 @@ pub(crate) async fn show(cx: &Context) -> Result<Overview> {
         dead_letters: (backlog.denied_groups == 0 || cx.is_team_view)
             .then(|| backlog.dead_letters.values().map(|queue| queue.messages).sum()),
         brokers: brokers::summaries(&brokers),
+        gateways: gateways::summaries(&brokers),
         lagging_groups: shown.map(|group| groups::summary(group, &backlog)).collect(),
         range,
         produced_history: range.clip(cx.history.produced()),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 use protocol::replication::format_epoch;
 
+use super::gateways::gateway_card;
 use crate::context::Context;
 use crate::fields::link;
 use crate::format::{self, NONE};
@@ -19,7 +20,11 @@ use crate::view::forms::{confirm, hidden, post};
 use crate::view::layout::Page;
 
 pub(crate) fn list(_: &Context, list: &BrokerList) -> Page {
-    let body = html! { (alerts(&list.alerts)) div .card { (broker_table(&list.items)) } };
+    let body = html! {
+        (alerts(&list.alerts))
+        div .card { (broker_table(&list.items)) }
+        (gateway_card(&list.gateways))
+    };
     Page::new(t!("Brokers", "Broker 节点"), body).with_auto_refresh()
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod dead_letters;
 pub(crate) mod delayed;
 mod diagnosis;
 pub(crate) mod error;
+mod gateways;
 pub(crate) mod group_forms;
 pub(crate) mod groups;
 pub(crate) mod login;

@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 
+use super::gateways::gateway_card;
 use super::{brokers, groups};
 use crate::context::Context;
 use crate::format;
@@ -50,6 +51,7 @@ pub(crate) fn show(cx: &Context, overview: &Overview) -> Page {
             (chart(t!("Consumer lag", "消费堆积"), overview.range, &lag))
         }
         (card(t!("Brokers", "Broker 节点"), brokers::broker_table(&overview.brokers)))
+        (gateway_card(&overview.gateways))
         (card_with(t!("Top consumer groups by lag", "堆积最多的消费者组"),
             html! { a href="/groups" { (t!("All groups", "全部消费者组")) } },
             lagging_groups(overview)))

@@ -8,6 +8,7 @@ mod escaping;
 mod findings;
 mod fixture;
 mod forms;
+mod gateways;
 mod guards;
 mod lifecycle;
 mod limits;
