@@ -57,6 +57,13 @@ CASES = {
     'hotfire_group_findings{kind="group-throttled"}': ("1 stale", ONE, None),
     'hotfire_group_findings{kind="subscriptions-differ"}': ("1+0x14 stale", "1+0x15 stale", "SubscriptionsDiffer"),
     'hotfire_group_findings{kind="messages-skipped"}': ("stale", "1 stale", "MessagesSkipped"),
+    'hotfire_findings{kind="certificate-expiring"}': ("stale", ONE, "CertificateExpiring"),
+    'hotfire_cluster_findings{kind="certificate-expiring",severity="warning"}': (ZERO, ONE, "CertificateExpiring"),
+    'hotfire_cluster_findings{kind="gateway-silent",severity="warning"}': ("1 1 0+0x58", ONE, "GatewayFailing"),
+    "hotfire_gateway_reachable_name_servers": ("0 1+0x59", ZERO, "GatewayFailing"),
+    'hotfire_cluster_findings{kind="replica-out-of-sync",severity="error"}': ("1+0x10 0+0x49", ONE, "CheckError"),
+    'hotfire_cluster_findings{kind="members-differ",severity="warning"}': ("1+0x20 0+0x39", ONE, "CheckWarning"),
+    "hotfire_cluster_check_complete": ("0 0 1+0x58", ZERO, "CheckIncomplete"),
 }
 
 

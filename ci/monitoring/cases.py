@@ -13,6 +13,7 @@ from benchmarks.servers import Failed
 
 from .client import GROUP, TOPIC, Client
 from .cluster import Cluster, Server, wait_until
+from .replay import Phase, fired_alerts
 
 Traffic = Callable[[], None] | None
 Steps = Iterator[Traffic]
@@ -68,6 +69,24 @@ def create_dead_letter(cluster: Cluster, leader: Server, group: str = GROUP) -> 
 
 def await_backup(broker: Server) -> None:
     wait_until("the backup is complete", lambda: broker.total("hotfire_tier_backup_lag_bytes") == 0)
+
+
+def expiring_certificate(cluster: Cluster) -> dict[str, object]:
+    """Returns the settings of a certificate that is valid for ten days."""
+    directory = cluster.directory / "setup"
+    cluster.run("cluster", "init", "127.0.0.1", "127.0.0.2", "127.0.0.3", "--out", directory, "--days", 10)
+    return dict.fromkeys(["tls.server.certPath", "tls.server.keyPath"], directory / "127.0.0.1/node.pem")
+
+
+def require_alert_for_every_kind(console: Server) -> None:
+    """Raises each kind of finding in a healthy console's scrape, which has a zero for all kinds."""
+    kinds = [series for series in console.scrape() if series.startswith("hotfire_cluster_findings{")]
+    if not kinds:
+        raise Failed("the console exports no findings")
+    for series in kinds:
+        scrape = {"hotfire_namesrv_topics": 1.0, series: 1.0}
+        if not fired_alerts(console.directory / "test.json", [Phase(scrape, scrape)]):
+            raise Failed(f"no rule raises an alert for {series}")
 
 
 @raises("HotfireServerDown")
@@ -370,3 +389,63 @@ def store_taken_over(cluster: Cluster) -> Steps:
     await_backup(broker)
     cluster.run("store", "restore", "-c", broker.config, "--data", cluster.directory / "restored", "--take-over")
     yield client.send
+
+
+@raises("HotfireCertificateExpiring")
+def broker_certificate_expiring(cluster: Cluster) -> Steps:
+    yield None
+    cluster.start_single(**expiring_certificate(cluster))
+    yield None
+
+
+@raises("HotfireCertificateExpiring")
+def gateway_certificate_expiring(cluster: Cluster) -> Steps:
+    cluster.start_single(proxyProtocolTrustedAddresses="127.0.0.1")
+    cluster.start_console()
+    yield None
+    cluster.start_gateway(**expiring_certificate(cluster))
+    yield None
+
+
+@raises("HotfireGatewayFailing")
+def gateway_rejected(cluster: Cluster) -> Steps:
+    cluster.start_single()
+    cluster.start_console()
+    yield None
+    cluster.start_gateway()
+    yield None
+
+
+@raises("HotfireGatewayFailing")
+def gateway_without_namesrv(cluster: Cluster) -> Steps:
+    cluster.start_gateway()
+    yield None
+    cluster.namesrv.kill()
+    yield None
+
+
+@raises("HotfireCheckError")
+def broker_not_joined(cluster: Cluster) -> Steps:
+    cluster.start_single()
+    require_alert_for_every_kind(cluster.start_console())
+    yield None
+    cluster.start_server("broker", "added", cluster.settings | {"brokerName": "broker-b"})
+    yield None
+
+
+@raises("HotfireCheckWarning")
+def group_paused(cluster: Cluster) -> Steps:
+    client = start_consumer(cluster, cluster.start_single(consumerStallTime=2000))
+    cluster.start_console()
+    yield client.subscribe
+    cluster.run("group", "update", GROUP, "--enabled=false")
+    yield client.subscribe
+
+
+@raises("HotfireCheckIncomplete")
+def console_without_namesrv(cluster: Cluster) -> Steps:
+    cluster.start_single()
+    cluster.start_console()
+    yield None
+    cluster.namesrv.kill()
+    yield None

@@ -32,10 +32,11 @@ def wait_until(description: str, condition: Callable[[], bool]) -> None:
 
 
 class Server:
-    """A broker or a name server with its own working directory."""
+    """A broker, name server, gateway or console with its own working directory."""
 
     def __init__(self, command: str, directory: Path, settings: dict[str, object]) -> None:
         self.command = command
+        self.settings = settings
         self.directory = directory
         self.name = directory.name
         self.store = directory / "store"
@@ -47,8 +48,14 @@ class Server:
         self.config.write_text("".join(f"{key}={value}\n" for key, value in (addresses | settings).items()))
         self.start()
 
+    def arguments(self) -> list[str]:
+        if self.command == "console":
+            return ["-n", str(self.settings["namesrvAddr"]), "--listen", f"127.0.0.1:{self.metrics_port}"]
+        store = [] if self.command == "gateway" else ["--data", str(self.store)]
+        return ["-c", str(self.config), *store]
+
     def start(self) -> None:
-        command = [hotfire(), self.command, "-c", str(self.config), "--data", str(self.store)]
+        command = [hotfire(), self.command, *self.arguments()]
         environment = {"LD_PRELOAD": str(SCRATCH / "disk_faults.so"), "HOME": str(self.directory)}
         with self.directory.with_suffix(".log").open("ab") as log:
             self.process = subprocess.Popen(command, cwd=self.directory, env=environment, stdout=log, stderr=log)
@@ -147,6 +154,16 @@ class Cluster:
         peers = ";".join(f"n{index}-127.0.0.1:{port}" for index, port in enumerate(free_ports(3)))
         self.settings.update(enableDLegerCommitLog="true", dLegerPeers=peers)
         return self.start_brokers(*({"dLegerSelfId": f"n{index}"} for index in range(3)))
+
+    def start_console(self) -> Server:
+        console = self.start_server("console", "console", {"namesrvAddr": self.address})
+        wait_until("the console has checked the cluster", lambda: console.total("hotfire_cluster_check_complete") == 1)
+        return console
+
+    def start_gateway(self, **settings: object) -> Server:
+        gateway = self.start_server("gateway", "gateway", {"namesrvAddr": self.address, **settings})
+        gateway.wait_for("/healthz")
+        return gateway
 
     def start_bucket(self) -> Bucket:
         """Starts a bucket for the brokers that start later."""

@@ -1,4 +1,4 @@
-# Prometheus alerting rules. Scrape every broker and name server, in jobs whose names contain "hotfire".
+# Prometheus alerting rules. Scrape every broker, name server, gateway and console, in jobs whose names contain "hotfire".
 groups:
   - name: hotfire
     rules:
@@ -179,3 +179,45 @@ groups:
         annotations:
           summary: "Another broker has replaced {{ $labels.instance }} in its bucket."
           runbook: docs/operate/monitoring.md#hotfiretierfenced
+
+      - alert: HotfireCertificateExpiring
+        expr: max by (job) (hotfire_findings{kind="certificate-expiring"}) > 0
+          or max by (job) (hotfire_cluster_findings{kind="certificate-expiring"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A TLS certificate expires within 30 days."
+          runbook: docs/operate/monitoring.md#hotfirecertificateexpiring
+
+      - alert: HotfireGatewayFailing
+        expr: max by (job, kind) (hotfire_cluster_findings{kind=~"gateway-.*"}) > 0
+          or hotfire_gateway_reachable_name_servers == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A gateway is down, or cannot use a part of the cluster."
+          runbook: docs/operate/monitoring.md#hotfiregatewayfailing
+
+      - alert: HotfireCheckError
+        expr: max by (job, kind) (hotfire_cluster_findings{severity="error"}) > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster check reports the error {{ $labels.kind }}."
+          runbook: docs/operate/monitoring.md#hotfirecheckerror
+
+      - alert: HotfireCheckWarning
+        expr: max by (job, kind) (hotfire_cluster_findings{severity="warning", kind!~"certificate-expiring|gateway-.*"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster check reports the warning {{ $labels.kind }}."
+          runbook: docs/operate/monitoring.md#hotfirecheckwarning
+
+      - alert: HotfireCheckIncomplete
+        expr: hotfire_cluster_check_complete == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The console {{ $labels.instance }} cannot complete the cluster check."
+          runbook: docs/operate/monitoring.md#hotfirecheckincomplete

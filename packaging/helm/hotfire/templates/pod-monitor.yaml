@@ -13,4 +13,8 @@ spec:
       app.kubernetes.io/instance: {{ .Release.Name | quote }}
   podMetricsEndpoints:
     - port: metrics
+    {{- if .Values.console.enabled }}
+    # The console exports the findings of the cluster check.
+    - port: http
+    {{- end }}
 {{- end }}
