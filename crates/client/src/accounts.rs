@@ -9,9 +9,9 @@ use std::fmt;
 use std::net::IpAddr;
 
 use acl::{ALL_POLICIES, Explanation, PLAIN_POLICY, PolicyRule, STRICT_FIELD};
-use protocol::body::{AclConfig, AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo, decode_list};
+use protocol::body::{AclInfo, PolicyEntryInfo, PolicyInfo, UserInfo, decode_list};
 use protocol::header::{AclRequestHeader, UserRequestHeader};
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use protocol::{RemotingCommand, RequestCode};
 
 use crate::admin::Admin;
 use crate::error::ClientError;
@@ -228,21 +228,6 @@ impl Admin {
         let acls: Vec<AclInfo> =
             acls.body(|body| if body.is_empty() { Ok(Vec::new()) } else { decode_list(body) })?;
         Ok((users, acls))
-    }
-
-    /// Returns the contents of one broker's ACL files, including the secret keys and white lists, or
-    /// `None` if the broker does not support the request.
-    pub(crate) async fn acl_config_at(
-        &self,
-        address: &str,
-    ) -> Result<Option<AclConfig>, ClientError> {
-        let code = RequestCode::GET_BROKER_CLUSTER_ACL_CONFIG;
-        match self.get(address, RemotingCommand::request_without_header(code)).await {
-            Err(ClientError::Refused {
-                code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, ..
-            }) => Ok(None),
-            response => response?.body(AclConfig::decode).map(Some),
-        }
     }
 
     /// Returns the decision of one broker for every action of an account on `resource`, which is

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use protocol::body::{
-    GroupRetryPolicy, MessageModel, MessageQueueAssignment, MessageRequestModeTable, OnMismatch,
-    QueryAssignmentRequestBody, QueryAssignmentResponseBody, SetMessageRequestModeRequestBody,
-    SubscriptionGroupConfig,
+    GroupRetryPolicy, MessageModel, MessageQueueAssignment, OnMismatch, QueryAssignmentRequestBody,
+    QueryAssignmentResponseBody, SetMessageRequestModeRequestBody, SubscriptionGroupConfig,
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 
 use crate::admin::Admin;
+use crate::definitions::{Definitions, Table};
 use crate::error::ClientError;
 
 /// A change to a consumer group's settings. Fields that are `None` keep their current values.
@@ -158,16 +158,7 @@ impl Admin {
         &self,
         address: &str,
     ) -> Result<Option<BTreeSet<(String, String)>>, ClientError> {
-        let code = RequestCode::GET_ALL_MESSAGE_REQUEST_MODE;
-        let table = match self.get(address, RemotingCommand::request_without_header(code)).await {
-            Err(ClientError::Refused {
-                code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, ..
-            }) => return Ok(None),
-            response => response?.body(MessageRequestModeTable::decode)?,
-        };
-        let modes = table.message_request_mode_map.into_values().flat_map(|it| it.into_values());
-        let popped = modes.filter(|mode| mode.mode == MessageQueueAssignment::POP);
-        Ok(Some(popped.map(|mode| (mode.consumer_group, mode.topic)).collect()))
+        Ok(Definitions::read(self, address, &[Table::Modes]).await.complete()?.popped())
     }
 
     /// Returns the mode in which a group consumes a topic from one broker, or `None` if the mode is

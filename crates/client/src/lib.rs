@@ -40,6 +40,7 @@ mod create;
 mod dead_letter_marks;
 mod dead_letters;
 mod decompress;
+pub mod definitions;
 mod delayed;
 mod denial;
 mod error;

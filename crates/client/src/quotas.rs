@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use protocol::body::{Quota, QuotaKind, QuotaList};
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use protocol::body::{Quota, QuotaKind};
+use protocol::{RemotingCommand, RequestCode};
 
 use crate::admin::{Admin, Master};
+use crate::definitions::{Definitions, Table};
 use crate::error::ClientError;
 
 impl Admin {
@@ -15,13 +16,7 @@ impl Admin {
     /// # Errors
     /// See [`Admin::topics_at`].
     pub async fn quotas_at(&self, address: &str) -> Result<Vec<Quota>, ClientError> {
-        let request = RemotingCommand::request_without_header(RequestCode::GET_QUOTAS);
-        match self.get(address, request).await {
-            Err(ClientError::Refused {
-                code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, ..
-            }) => Ok(Vec::new()),
-            response => Ok(response?.body(QuotaList::decode)?.quotas),
-        }
+        Ok(Definitions::read(self, address, &[Table::Quotas]).await.complete()?.quotas)
     }
 
     /// Creates a quota on one broker, or replaces all limits of an existing quota.

@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use protocol::ResponseCode;
 use protocol::body::{DecommissionState, SubscriptionGroupConfig};
 use protocol::settings::REPLICATED;
+use runtime::Boxed;
 
 use super::finding::{Finding, Kind};
 use super::members::{self, Member};
@@ -17,6 +18,7 @@ use super::survey::{Replica, Survey};
 use super::user_names::{is_user_group, is_user_topic};
 use crate::accounts::to_accounts;
 use crate::admin::{Admin, Master};
+use crate::definitions::{Definitions, Status, Table};
 use crate::error::ClientError;
 
 /// The name under which the white list is compared, among the accounts.
@@ -25,22 +27,91 @@ const WHITE_LIST: &str = "globalWhiteRemoteAddresses";
 /// The prefix of the groups with which the console and the commands read single queues.
 const TOOL_GROUP_PREFIX: &str = "hotfire-";
 
+const LEADER_TABLES: &[Table] = &[
+    Table::Settings,
+    Table::Topics,
+    Table::Groups,
+    Table::Quotas,
+    Table::Accounts,
+    Table::AclFiles,
+];
+const FOLLOWER_TABLES: &[Table] = &[Table::Settings, Table::Accounts, Table::AclFiles];
+
 /// A comparable form of each object, keyed by name. The form of an account contains its secret key.
 /// A group with the default settings is an empty string.
-type Table = BTreeMap<String, String>;
+type Forms = BTreeMap<String, String>;
 
 /// The tables of one replica, keyed by the kind of their differences. An unknown table is absent.
-struct Definitions<'a> {
+struct Comparable<'a> {
     replica: &'a Replica,
-    tables: BTreeMap<Kind, Table>,
+    tables: BTreeMap<Kind, Forms>,
     decommission: Option<DecommissionState>,
     /// The replicated and the local settings.
-    settings: Option<Table>,
+    settings: Option<Forms>,
     /// The secret keys and white lists by account, or `None` if the replica denied the request.
-    secrets: Option<Table>,
+    secrets: Option<Forms>,
 }
 
-impl Definitions<'_> {
+impl<'a> Comparable<'a> {
+    /// Converts the tables that the replica has returned.
+    fn new(replica: &'a Replica, read: &Definitions, masters: &[Master]) -> Self {
+        let is_read = |table| read.status(table) == Some(Status::Read);
+        let mut tables = BTreeMap::new();
+        if is_read(Table::Settings) {
+            let mut replicated = read.settings.clone();
+            replicated.retain(|name, _| REPLICATED.contains(&name.as_str()));
+            tables.insert(Kind::SettingDiffers, replicated);
+        }
+        if is_read(Table::Topics) {
+            let topics = read.topics.iter().filter(|(name, _)| is_user_topic(name, masters));
+            let forms = topics.map(|(name, config)| {
+                (name.clone(), format!("{:?}", (&config.attributes, config.order, config.perm)))
+            });
+            tables.insert(Kind::TopicDiffers, forms.collect());
+        }
+        if is_read(Table::Groups) {
+            let groups = read.groups.iter().filter(|(name, _)| is_user_group(name));
+            let forms = groups.map(|(name, config)| (name.clone(), group_form(config)));
+            tables.insert(Kind::GroupDiffers, forms.collect());
+        }
+        if matches!(read.status(Table::Quotas), Some(Status::Read | Status::Unsupported)) {
+            let forms = read.quotas.iter().map(|quota| (quota.subject(), quota.describe_limits()));
+            tables.insert(Kind::QuotaDiffers, forms.collect());
+        }
+        let state = read.settings.get(DecommissionState::SETTING);
+        Self {
+            replica,
+            tables,
+            decommission: state.and_then(|name| DecommissionState::from_name(name)),
+            settings: is_read(Table::Settings).then(|| read.settings.clone()),
+            secrets: Some(Forms::new()),
+        }
+    }
+
+    /// Adds the accounts, which are read last. Returns an error if the comparison is incomplete.
+    fn add_accounts(&mut self, mut read: Definitions) -> Result<(), ClientError> {
+        let error = read.error.take();
+        let has_acl = ["aclEnable", "authenticationEnabled"].iter().any(|name| {
+            read.settings.get(*name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        });
+        match (read.status(Table::Accounts), error) {
+            (_, None) => self.secrets = Some(secrets(&read)),
+            (Some(Status::Unsupported), _) => return Ok(()),
+            _ if read.status(Table::AclFiles) == Some(Status::Denied) => self.secrets = None,
+            // A broker without access control has no accounts.
+            (Some(_), Some(ClientError::Refused { code: ResponseCode::SYSTEM_ERROR, .. }))
+                if !has_acl =>
+            {
+                read = Definitions::default()
+            }
+            (_, Some(error)) => return Err(error),
+        }
+        let accounts = to_accounts(read.users, read.acls).into_iter();
+        let forms = accounts.map(|account| (account.name.clone(), format!("{account:?}")));
+        self.tables.insert(Kind::AccountDiffers, forms.collect());
+        Ok(())
+    }
+
     /// Adds the secrets to the accounts that are compared.
     fn include_secrets(&mut self) {
         let Some(accounts) = self.tables.get_mut(&Kind::AccountDiffers) else { return };
@@ -54,137 +125,79 @@ impl Admin {
     /// Reads the definitions of the running replicas in `survey`, and returns their differences. A
     /// concurrent change can appear as a difference.
     pub async fn compare(&self, survey: &Survey) -> Report {
-        let masters = survey.known.masters();
-        let running = survey.replicas.iter().filter(|it| !it.is_down());
-        let mut all: Vec<_> = running
-            .map(|replica| Definitions {
-                replica,
-                tables: BTreeMap::new(),
-                decommission: None,
-                settings: None,
-                secrets: Some(Table::new()),
-            })
-            .collect();
-        let results = join_all(all.iter_mut().map(|it| self.read_tables(it, &masters))).await;
-        // Secrets from only some of the replicas would make every account differ.
-        let omits_secrets = all.iter().any(|read| read.secrets.is_none());
-        if !omits_secrets {
-            for read in &mut all {
-                read.include_secrets();
-            }
-        }
-        let missed = all
-            .iter()
-            .zip(results)
-            .filter_map(|(it, result)| Some(it.replica.missed(result.err()?)));
-        let mut report = Report {
-            findings: differences(&all),
-            missed: missed.collect(),
-            omits_secrets,
-            ..Report::default()
-        };
-        for name in survey.known.brokers.keys() {
-            let with_settings = |replica| {
-                let read =
-                    all.iter().find(|read| std::ptr::eq(read.replica, std::ptr::from_ref(replica)));
-                Member { replica, settings: read.and_then(|read| read.settings.as_ref()) }
-            };
-            let members: Vec<_> = survey.replicas_of(name).into_iter().map(with_settings).collect();
-            report.findings.extend(members::differences(name, &members));
-            report.guarantees.push(members::guarantee(name, &members));
-        }
-        report.findings.sort();
-        report
+        self.compare_boxed(survey).await
     }
 
-    async fn read_tables(
-        &self,
-        into: &mut Definitions<'_>,
-        masters: &[Master],
-    ) -> Result<(), ClientError> {
-        let address = &into.replica.address;
-        let mut settings = self.settings_at(address).await?;
-        let is_on =
-            |name: &str| settings.get(name).is_some_and(|it| it.eq_ignore_ascii_case("true"));
-        let has_acl = is_on("aclEnable") || is_on("authenticationEnabled");
-        into.decommission = settings
-            .get(DecommissionState::SETTING)
-            .and_then(|it| DecommissionState::from_name(it));
-        into.settings = Some(settings.clone());
-        settings.retain(|name, _| REPLICATED.contains(&name.as_str()));
-        into.tables.insert(Kind::SettingDiffers, settings);
-        if into.replica.is_leader() {
-            into.tables.insert(Kind::TopicDiffers, self.topic_table(address, masters).await?);
-            into.tables.insert(Kind::GroupDiffers, self.group_table(address).await?);
-            let quotas = self.quota_table(address).await?.into_iter();
-            let quotas = quotas.map(|(subject, quota)| (subject, quota.describe_limits()));
-            into.tables.insert(Kind::QuotaDiffers, quotas.collect());
+    /// Returns a boxed future, so that the callers' crates do not compile it again.
+    fn compare_boxed<'a>(&'a self, survey: &'a Survey) -> Boxed<'a, Report> {
+        let running = Vec::from_iter(survey.replicas.iter().filter(|replica| !replica.is_down()));
+        let mut reads = Vec::new();
+        for &replica in &running {
+            let tables = if replica.is_leader() { LEADER_TABLES } else { FOLLOWER_TABLES };
+            reads.push(Definitions::read(self, &replica.address, tables));
         }
-        let accounts = match self.account_tables(address).await {
-            Err(ClientError::Refused {
-                code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, ..
-            }) => return Ok(()),
-            Err(ClientError::Refused { code: ResponseCode::SYSTEM_ERROR, .. }) if !has_acl => {
-                Table::new()
-            }
-            tables => {
-                let (accounts, secrets) = tables?;
-                into.secrets = secrets;
-                accounts
-            }
-        };
-        into.tables.insert(Kind::AccountDiffers, accounts);
-        Ok(())
-    }
-
-    async fn topic_table(&self, address: &str, masters: &[Master]) -> Result<Table, ClientError> {
-        let topics =
-            self.topics_at(address).await?.into_iter().filter(|it| is_user_topic(&it.0, masters));
-        Ok(topics
-            .map(|(name, it)| (name, format!("{:?}", (it.attributes, it.order, it.perm))))
-            .collect())
-    }
-
-    async fn group_table(&self, address: &str) -> Result<Table, ClientError> {
-        let form = |config| {
-            let config = SubscriptionGroupConfig { group_name: String::new(), ..config };
-            if config == SubscriptionGroupConfig::default() {
-                String::new()
-            } else {
-                format!("{config:?}")
-            }
-        };
-        let groups = self.groups_at(address).await?.into_iter().filter(|it| is_user_group(&it.0));
-        Ok(groups.map(|(name, config)| (name, form(config))).collect())
-    }
-
-    /// Returns the accounts without their secrets, and the secrets if the client may read them.
-    async fn account_tables(&self, address: &str) -> Result<(Table, Option<Table>), ClientError> {
-        let (users, acls) = self.users_at(address).await?;
-        let mut table: Table =
-            users.iter().map(|it| (it.username.clone(), it.password.clone())).collect();
-        let mut accounts = Table::new();
-        for account in to_accounts(users, acls) {
-            accounts.insert(account.name.clone(), format!("{account:?}"));
-        }
-        let mut config = match self.acl_config_at(address).await {
-            Err(error) if error.is_denied() => return Ok((accounts, None)),
-            config => config?.unwrap_or_default(),
-        };
-        for account in config.plain_access_configs {
-            table.entry(account.access_key).or_default().push_str(&account.white_remote_address);
-        }
-        config.global_white_addrs.sort();
-        table
-            .entry(WHITE_LIST.to_owned())
-            .or_default()
-            .push_str(&config.global_white_addrs.join(" "));
-        table.retain(|_, form| !form.is_empty());
-        Ok((accounts, Some(table)))
+        Box::pin(async move { to_report(survey, running, join_all(reads).await) })
     }
 }
 
-fn differences(all: &[Definitions<'_>]) -> Vec<Finding> {
+/// Compares the definitions that were read from the `running` replicas.
+fn to_report(survey: &Survey, running: Vec<&Replica>, reads: Vec<Definitions>) -> Report {
+    let masters = survey.known.masters();
+    let mut all = Vec::new();
+    let mut missed = Vec::new();
+    for (replica, read) in running.into_iter().zip(reads) {
+        let mut comparable = Comparable::new(replica, &read, &masters);
+        if let Err(error) = comparable.add_accounts(read) {
+            missed.push(replica.missed(error));
+        }
+        all.push(comparable);
+    }
+    // Secrets from only some of the replicas would make every account differ.
+    let omits_secrets = all.iter().any(|read| read.secrets.is_none());
+    if !omits_secrets {
+        for read in &mut all {
+            read.include_secrets();
+        }
+    }
+    let mut report =
+        Report { findings: differences(&all), missed, omits_secrets, ..Report::default() };
+    for name in survey.known.brokers.keys() {
+        let with_settings = |replica| {
+            let read =
+                all.iter().find(|read| std::ptr::eq(read.replica, std::ptr::from_ref(replica)));
+            Member { replica, settings: read.and_then(|read| read.settings.as_ref()) }
+        };
+        let members: Vec<_> = survey.replicas_of(name).into_iter().map(with_settings).collect();
+        report.findings.extend(members::differences(name, &members));
+        report.guarantees.push(members::guarantee(name, &members));
+    }
+    report.findings.sort();
+    report
+}
+
+fn group_form(config: &SubscriptionGroupConfig) -> String {
+    let config = SubscriptionGroupConfig { group_name: String::new(), ..config.clone() };
+    if config == SubscriptionGroupConfig::default() { String::new() } else { format!("{config:?}") }
+}
+
+/// Returns the secret keys and white lists, by account.
+fn secrets(read: &Definitions) -> Forms {
+    let mut forms: Forms =
+        read.users.iter().map(|user| (user.username.clone(), user.password.clone())).collect();
+    for account in &read.acl_files.plain_access_configs {
+        forms
+            .entry(account.access_key.clone())
+            .or_default()
+            .push_str(&account.white_remote_address);
+    }
+    let mut addresses = read.acl_files.global_white_addrs.clone();
+    addresses.sort();
+    forms.entry(WHITE_LIST.to_owned()).or_default().push_str(&addresses.join(" "));
+    forms.retain(|_, form| !form.is_empty());
+    forms
+}
+
+fn differences(all: &[Comparable<'_>]) -> Vec<Finding> {
     let (leaders, followers): (Vec<_>, Vec<_>) = all.iter().partition(|it| it.replica.is_leader());
     let mut clusters: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     for leader in &leaders {
@@ -192,7 +205,7 @@ fn differences(all: &[Definitions<'_>]) -> Vec<Finding> {
     }
     let mut findings: Vec<_> = clusters.into_values().flat_map(compare_leaders).collect();
     findings.extend(leaders.iter().copied().filter_map(pending_decommission));
-    for Definitions { replica, tables, .. } in followers {
+    for Comparable { replica, tables, .. } in followers {
         let Some(leader) = leaders.iter().find(|it| it.replica.broker == replica.broker) else {
             continue;
         };
@@ -214,7 +227,7 @@ fn differences(all: &[Definitions<'_>]) -> Vec<Finding> {
     findings
 }
 
-fn pending_decommission(leader: &Definitions<'_>) -> Option<Finding> {
+fn pending_decommission(leader: &Comparable<'_>) -> Option<Finding> {
     let is_pending = |it: &DecommissionState| {
         matches!(it, DecommissionState::Draining | DecommissionState::Closed)
     };
@@ -224,10 +237,10 @@ fn pending_decommission(leader: &Definitions<'_>) -> Option<Finding> {
 }
 
 /// Compares the leaders of one cluster.
-fn compare_leaders(mut leaders: Vec<&Definitions<'_>>) -> Vec<Finding> {
-    let topic_count = |it: &Definitions<'_>| it.tables.get(&Kind::TopicDiffers).map(Table::len);
+fn compare_leaders(mut leaders: Vec<&Comparable<'_>>) -> Vec<Finding> {
+    let topic_count = |it: &Comparable<'_>| it.tables.get(&Kind::TopicDiffers).map(Forms::len);
     let topics = leaders.iter().filter_map(|it| it.tables.get(&Kind::TopicDiffers));
-    let total = topics.flat_map(Table::keys).collect::<BTreeSet<_>>().len();
+    let total = topics.flat_map(Forms::keys).collect::<BTreeSet<_>>().len();
     let mut findings = Vec::new();
     // A new broker differs in everything, and must not outvote the others.
     for new in leaders.extract_if(.., |it| total > 0 && topic_count(it) == Some(0)) {

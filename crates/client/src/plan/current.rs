@@ -8,8 +8,17 @@ use protocol::body::{Quota, QuotaKind, SubscriptionGroupConfig, TopicConfig};
 use super::step::Kind;
 use crate::accounts::{Account, to_accounts};
 use crate::admin::{Admin, Master};
+use crate::definitions::{Definitions, Table};
 use crate::error::ClientError;
 use crate::health::{Missed, Survey};
+
+/// The tables of a [`BrokerState`], in the order of their requests.
+const TABLES: [(Kind, Table); 4] = [
+    (Kind::Topic, Table::Topics),
+    (Kind::Group, Table::Groups),
+    (Kind::Mode, Table::Modes),
+    (Kind::Quota, Table::Quotas),
+];
 
 /// The current definitions of a cluster.
 #[derive(Clone, Default)]
@@ -71,29 +80,26 @@ impl BrokerState {
     /// # Errors
     /// See [`Admin::topics_at`].
     pub async fn read(admin: &Admin, master: Master, kinds: &[Kind]) -> Result<Self, ClientError> {
-        let address = master.address.clone();
-        let mut state = Self::new(master);
-        if kinds.contains(&Kind::Topic) {
-            state.topics = admin.topics_at(&address).await?;
-        }
-        if kinds.contains(&Kind::Group) {
-            state.groups = admin.groups_at(&address).await?;
-        }
-        if kinds.contains(&Kind::Mode) {
-            state.popped = admin.pop_subscriptions_at(&address).await?;
-        }
-        if kinds.contains(&Kind::Quota) {
-            for quota in admin.quotas_at(&address).await? {
-                state.quotas.insert((quota.kind, quota.name.clone()), quota);
-            }
-        }
-        Ok(state)
+        let tables = Vec::from_iter(
+            TABLES.iter().filter_map(|(kind, table)| kinds.contains(kind).then_some(*table)),
+        );
+        let read = Definitions::read(admin, &master.address, &tables).await.complete()?;
+        let popped = read.popped();
+        let quotas = read.quotas.into_iter().map(|quota| ((quota.kind, quota.name.clone()), quota));
+        Ok(Self {
+            master,
+            topics: read.topics,
+            groups: read.groups,
+            popped,
+            quotas: quotas.collect(),
+        })
     }
 }
 
 impl ReplicaAccounts {
     async fn read(admin: &Admin, replica: Master) -> Result<Self, ClientError> {
-        let (users, acls) = admin.users_at(&replica.address).await?;
+        let Definitions { users, acls, .. } =
+            Definitions::read(admin, &replica.address, &[Table::Accounts]).await.complete()?;
         // A broker omits or masks the keys that the caller may not read.
         let visible = users.iter().filter(|user| !user.password.trim_matches('*').is_empty());
         let secrets = visible.map(|user| (user.username.clone(), user.password.clone())).collect();

@@ -9,6 +9,7 @@ use protocol::body::{
 
 use super::inventory::{Inventory, most_common};
 use crate::admin::Admin;
+use crate::definitions::{Definitions, Table};
 use crate::error::ClientError;
 
 /// The number of definitions or offsets in one request.
@@ -91,7 +92,8 @@ impl Admin {
         };
         for master in &masters {
             if master != target && master.cluster == target.cluster {
-                let consumers = self.consumers_at(&master.address).await?;
+                let read = Definitions::read(self, &master.address, &[Table::Consumers]).await;
+                let consumers = read.complete()?.consumers;
                 if topics.iter().any(|it| consumers.contains_key(&it.topic_name)) {
                     sources.push(self.inventory(master).await?);
                 }

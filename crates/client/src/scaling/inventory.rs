@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use message::{group, permission};
+use message::permission;
 use protocol::body::{
-    ConsumerOffsetSerializeWrapper, DecommissionState, MessageRequestModeTable,
-    SetMessageRequestModeRequestBody, SubscriptionGroupConfig, TopicConfig,
+    DecommissionState, SetMessageRequestModeRequestBody, SubscriptionGroupConfig, TopicConfig,
 };
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use protocol::{RemotingCommand, RequestCode};
 
 use super::error::ScalingError;
 use crate::admin::{Admin, Master};
+use crate::definitions::{Definitions, Table};
 use crate::error::ClientError;
 use crate::health::is_user_topic;
 use crate::transport::check_success;
@@ -21,16 +21,14 @@ use crate::transport::check_success;
 /// unknown outcome can duplicate messages.
 const SLOW_REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The groups that have an offset, by topic.
-pub(super) type Consumers = BTreeMap<String, BTreeSet<String>>;
-
 /// The definitions of one broker.
 pub(super) struct Inventory {
     pub(super) master: Master,
     pub(super) settings: BTreeMap<String, String>,
     pub(super) topics: BTreeMap<String, TopicConfig>,
     pub(super) groups: BTreeMap<String, SubscriptionGroupConfig>,
-    pub(super) consumers: Consumers,
+    /// The groups that have an offset, by topic.
+    pub(super) consumers: BTreeMap<String, BTreeSet<String>>,
     /// The consumption modes, by topic and group.
     pub(super) modes: BTreeMap<String, BTreeMap<String, SetMessageRequestModeRequestBody>>,
 }
@@ -113,41 +111,12 @@ impl Admin {
     }
 
     pub(super) async fn inventory(&self, master: &Master) -> Result<Inventory, ClientError> {
-        let address = &master.address;
-        // A new leader responds to this request only after it has applied its log.
-        let topics = self.topics_at(address).await?;
-        let request =
-            RemotingCommand::request_without_header(RequestCode::GET_ALL_MESSAGE_REQUEST_MODE);
-        let modes = match self.get(address, request).await {
-            Err(ClientError::Refused {
-                code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, ..
-            }) => BTreeMap::new(),
-            response => response?.body(MessageRequestModeTable::decode)?.message_request_mode_map,
-        };
-        Ok(Inventory {
-            master: master.clone(),
-            settings: self.settings_at(address).await?,
-            groups: self.groups_at(address).await?,
-            consumers: self.consumers_at(address).await?,
-            topics,
-            modes,
-        })
-    }
-
-    pub(super) async fn consumers_at(&self, address: &str) -> Result<Consumers, ClientError> {
-        let request = RemotingCommand::request_without_header(RequestCode::GET_ALL_CONSUMER_OFFSET);
-        let offsets =
-            self.get(address, request).await?.body(ConsumerOffsetSerializeWrapper::decode)?;
-        let mut consumers = Consumers::new();
-        for (key, queues) in &offsets.offset_table {
-            if let Some((topic, group)) = key.split_once('@')
-                && !queues.is_empty()
-                && !group::is_system(group)
-            {
-                consumers.entry(topic.to_owned()).or_default().insert(group.to_owned());
-            }
-        }
-        Ok(consumers)
+        // The topics come first, so that a new leader has applied its log before the other requests.
+        let tables =
+            [Table::Topics, Table::Modes, Table::Settings, Table::Groups, Table::Consumers];
+        let Definitions { settings, topics, groups, consumers, modes, .. } =
+            Definitions::read(self, &master.address, &tables).await.complete()?;
+        Ok(Inventory { master: master.clone(), settings, topics, groups, consumers, modes })
     }
 
     /// Sends a request that has only a body, and that may take several seconds.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use hotfire_client::definitions::{Definitions, Table};
 use hotfire_client::health::is_user_group;
 use hotfire_client::{Client, ClientError, Lag, Master};
 use message::topic;
@@ -22,10 +23,7 @@ impl Cluster {
         let cluster = self.clone();
         let snapshot = self.topics.get(|last| async move {
             let last = last.unwrap_or_default();
-            let refreshed = cluster.refresh_parts(&last.parts, |client, master| async move {
-                client.admin().topics_at(&master.address).await
-            });
-            let (warnings, parts) = refreshed.await;
+            let (warnings, parts) = cluster.refresh_parts(&last.parts, fetch_topics).await;
             let brokers = cluster.brokers().await;
             merge_topics(warnings, parts, &brokers)
         });
@@ -80,9 +78,18 @@ impl Cluster {
     }
 }
 
+async fn fetch_topics(
+    client: Client,
+    master: Master,
+) -> Result<BTreeMap<String, TopicConfig>, ClientError> {
+    let admin = client.admin();
+    Ok(Definitions::read(&admin, &master.address, &[Table::Topics]).await.complete()?.topics)
+}
+
 async fn fetch_groups(client: Client, master: Master) -> Result<BrokerGroups, ClientError> {
     let admin = client.admin();
-    let configs = admin.groups_at(&master.address).await?;
+    let configs =
+        Definitions::read(&admin, &master.address, &[Table::Groups]).await.complete()?.groups;
     let progress = admin.progress_at(&master.address).await?;
     let mut lags = BTreeMap::new();
     Lag::add_all(&mut lags, &progress);

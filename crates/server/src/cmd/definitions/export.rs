@@ -4,6 +4,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, ValueEnum};
+use hotfire_client::definitions::{self, Definitions};
 use serde_json::{Value, json};
 
 use super::file::{COMPLETE, GROUPS, MODES, TOPICS};
@@ -83,9 +84,12 @@ async fn export(session: &AdminSession, args: &ExportArgs) -> Result<String, Fai
     for master in &masters {
         let failed =
             |error| session.tool.failed(format!("failed to export {}", master.name), &error);
-        let mut own_topics = admin.topics_at(&master.address).await.map_err(failed)?;
+        let tables = [definitions::Table::Topics, definitions::Table::Groups];
+        let read =
+            Definitions::read(admin, &master.address, &tables).await.complete().map_err(failed)?;
+        let mut own_topics = read.topics;
         own_topics.retain(|name, _| is_user_topic(name, &masters));
-        let mut own_groups = admin.groups_at(&master.address).await.map_err(failed)?;
+        let mut own_groups = read.groups;
         own_groups.retain(|name, _| is_user_group(name));
 
         let topic_names: BTreeSet<String> = own_topics.keys().cloned().collect();
