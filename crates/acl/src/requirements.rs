@@ -112,8 +112,8 @@ fn tool_requirement(request: &RemotingCommand) -> Option<Requirement> {
     let field = |name: &str| request.ext_fields.get(name);
     match request.request_code() {
         Code::PULL_MESSAGE => {
-            let group =
-                field("consumerGroup").filter(|name| message::group::BROWSING.contains(name))?;
+            let group = field("consumerGroup")
+                .filter(|name| message::group::treatment(name).is_browsing)?;
             let flags: i32 = field("sysFlag")?.parse().ok()?;
             let topic = Target::topic(field("topic")?);
             (flags & COMMIT_OFFSET == 0)

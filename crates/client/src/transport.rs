@@ -100,7 +100,7 @@ impl Transport {
             let command = RemotingCommand::request(RequestCode::PULL_MESSAGE, &header);
             let response = self.request_unchecked(address, command, timeout).await?;
             if response.response_code() != ResponseCode::SUBSCRIPTION_GROUP_NOT_EXIST
-                || !message::group::BROWSING.contains(&header.consumer_group.as_str())
+                || !message::group::treatment(&header.consumer_group).is_browsing
             {
                 return Ok(response);
             }

@@ -32,6 +32,32 @@ pub const BUILT_IN: [&str; 7] = [
 pub const BROWSING: &[&str] =
     &["hotfire-bench", "hotfire-console", "hotfire-consume", "hotfire-dlq"];
 
+/// The special treatment of a group that belongs to a tool or to the brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Treatment {
+    /// The group reads without committing offsets. Brokers always create it, and access control
+    /// relaxes the permission on the group.
+    pub is_browsing: bool,
+    /// Lists omit the group by default, and neither the console nor a pruning run deletes it.
+    pub is_hidden: bool,
+    /// The group is never moved back after a lost tail.
+    pub is_never_rewound: bool,
+    /// A tool creates the group only on the brokers that it reads, so its absence is no difference.
+    pub is_created_on_demand: bool,
+}
+
+/// Returns the treatment of the group called `name`. All fields are false for an application's group.
+pub fn treatment(name: &str) -> Treatment {
+    let (is_browsing, is_hidden, is_never_rewound, is_created_on_demand) = match name {
+        _ if BROWSING.contains(&name) => (true, true, true, true),
+        _ if BUILT_IN.contains(&name) || is_system(name) => (false, true, true, false),
+        _ if name.starts_with("hotfire-") => (false, false, false, true),
+        _ => (false, false, false, false),
+    };
+    Treatment { is_browsing, is_hidden, is_never_rewound, is_created_on_demand }
+}
+
 /// The maximum length of a group name, in bytes. The group's retry topic, `%RETRY%` plus the name,
 /// is used as a directory name, and file systems limit those to 255 bytes.
 pub const LEN_MAX: usize = 248;
@@ -82,6 +108,16 @@ pub fn validate(group: &str) -> Result<(), GroupError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_that_resembles_a_tool_group_gains_no_permission() {
+        let names = ["hotfire-dlq", "TOOLS_CONSUMER", TRANSACTION, "hotfire-other", "billing"];
+        let rows = names.map(treatment);
+        assert_eq!(rows.map(|row| row.is_browsing), [true, false, false, false, false]);
+        assert_eq!(rows.map(|row| row.is_hidden), [true, true, true, false, false]);
+        assert_eq!(rows.map(|row| row.is_never_rewound), [true, true, true, false, false]);
+        assert_eq!(rows.map(|row| row.is_created_on_demand), [true, false, false, true, false]);
+    }
 
     #[test]
     fn only_storable_group_names_are_valid() {

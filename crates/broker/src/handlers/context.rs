@@ -221,7 +221,7 @@ impl Context {
         self.shared.audit.record_denial(at, peer, request, denied);
         let mut groups = consumer_groups(request);
         // A tool reports the denial to its user, and no application is stuck.
-        groups.retain(|group| !message::group::BROWSING.contains(&group.as_str()));
+        groups.retain(|group| !message::group::treatment(group).is_browsing);
         for group in groups.into_iter().filter(|group| self.tables.group(group).is_some()) {
             let cause = format!(
                 "access control denies the consumer at {}: {:.300}",

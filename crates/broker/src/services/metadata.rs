@@ -182,7 +182,7 @@ impl Tables {
     }
 
     fn may_create_group(&self, name: &str) -> bool {
-        let is_reserved = group::is_system(name) || group::BROWSING.contains(&name);
+        let is_reserved = group::is_system(name) || group::treatment(name).is_browsing;
         (self.config().auto_create_group || is_reserved) && !name.is_empty()
     }
 

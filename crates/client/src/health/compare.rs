@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
+use message::group;
 use protocol::ResponseCode;
 use protocol::body::{DecommissionState, SubscriptionGroupConfig};
 use protocol::settings::REPLICATED;
@@ -23,9 +24,6 @@ use crate::error::ClientError;
 
 /// The name under which the white list is compared, among the accounts.
 const WHITE_LIST: &str = "globalWhiteRemoteAddresses";
-
-/// The prefix of the groups with which the console and the commands read single queues.
-const TOOL_GROUP_PREFIX: &str = "hotfire-";
 
 const LEADER_TABLES: &[Table] = &[
     Table::Settings,
@@ -262,7 +260,7 @@ fn compare_leaders(mut leaders: Vec<&Comparable<'_>>) -> Vec<Finding> {
             let mut values: Vec<_> =
                 tables.iter().map(|(broker, it)| (*broker, it.get(name))).collect();
             // Consumers create a group with the default settings only on the brokers of their topics.
-            let is_automatic = (!have_same_topics || name.starts_with(TOOL_GROUP_PREFIX))
+            let is_automatic = (!have_same_topics || group::treatment(name).is_created_on_demand)
                 && values.iter().all(|it| it.1.is_none_or(String::is_empty));
             values.retain(|it| it.1.is_some() || requires_presence(kind) && !is_automatic);
             findings.extend(outliers(kind, name, &values));

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotfire_client::definitions::{Definitions, Table};
-use hotfire_client::health::is_user_group;
 use hotfire_client::{Client, ClientError, Lag, Master};
 use message::topic;
 use protocol::body::TopicConfig;
@@ -137,13 +136,6 @@ impl TopicKind {
     }
 }
 
-impl Group {
-    /// Returns true if the brokers or the admin tools use the group `name`.
-    pub(crate) fn is_system_name(name: &str) -> bool {
-        !is_user_group(name) || message::group::BROWSING.contains(&name)
-    }
-}
-
 fn merge_groups(warnings: Vec<Text>, parts: Parts<BrokerGroups>) -> Groups {
     let mut all: BTreeMap<&str, Group> = BTreeMap::new();
     for (broker, part) in &parts {
@@ -160,7 +152,7 @@ fn merge_groups(warnings: Vec<Text>, parts: Parts<BrokerGroups>) -> Groups {
     }
     let list = all.into_iter().map(|(name, group)| Group {
         name: name.to_owned(),
-        is_system: Group::is_system_name(name),
+        is_system: message::group::treatment(name).is_hidden,
         ..group
     });
     Groups { warnings, list: list.collect(), parts }

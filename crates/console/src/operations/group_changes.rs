@@ -8,14 +8,13 @@ use super::change::Change;
 use super::common::{Outcome, confirmed_name};
 use super::groups::not_found;
 use super::planning::{self, refused};
-use crate::cluster::Group;
 use crate::context::Context;
 use crate::error::{Error, Result};
 use crate::fields::{invalid, link};
 
 /// Reads the state of each reachable master.
 async fn read(cx: &Context, name: &str) -> Result<(Change, Current)> {
-    if Group::is_system_name(name) {
+    if message::group::treatment(name).is_hidden {
         return Err(Error::bad_request(t!(
             "{name} is a system group and cannot be changed",
             "{name} 是系统消费者组，不能修改"

@@ -251,7 +251,7 @@ pub(crate) async fn show(cx: &Context) -> Result<GroupDetails> {
     Ok(GroupDetails {
         warnings,
         name: name.to_owned(),
-        system: Group::is_system_name(name),
+        system: message::group::treatment(name).is_hidden,
         lag: (is_complete && !queues.is_empty()).then(|| queues.iter().map(|it| it.lag).sum()),
         is_pop: !pop.lags.is_empty(),
         pop: pop.is_complete.then(|| pop.lags.into_values().collect()),

@@ -13,7 +13,7 @@ use super::consumption::{self, Status};
 use super::lookup::{self, find_by_id, find_by_key};
 use super::message_info::{MessageInfo, STAGING_TOPICS, destination, original_topic};
 use super::trace::{self, Delivery, Trace};
-use crate::cluster::{Group, PAGE_TIMEOUT};
+use crate::cluster::PAGE_TIMEOUT;
 use crate::context::Context;
 use crate::error::{Error, Result};
 use crate::locale::Text;
@@ -468,7 +468,7 @@ impl Builder<'_> {
         let dead = self.requested.message.topic.strip_prefix(topic::DLQ_PREFIX);
         let failed: Vec<String> = retried.chain(dead).map(str::to_owned).collect();
         names.extend(failed.iter().cloned());
-        names.retain(|name| !Group::is_system_name(name));
+        names.retain(|name| !message::group::treatment(name).is_hidden);
         names.sort_by_cached_key(|name| (!failed.contains(name), name.clone()));
         names.dedup();
         if names.len() > GROUPS_MAX {

@@ -16,15 +16,6 @@ pub(super) const BACKOFF: Duration = Duration::from_secs(1);
 /// The maximum number of queues in one change, which must fit into the smallest record.
 const STAGED_MAX: usize = 16;
 
-/// The groups with which hotfire's tools read at arbitrary offsets.
-const TOOL_GROUPS: [&str; 4] =
-    ["hotfire-bench", "hotfire-console", "hotfire-consume", "hotfire-dlq"];
-
-/// Returns true for the groups of tools and of the broker, which are never moved back.
-pub(super) fn is_exempt(name: &str) -> bool {
-    TOOL_GROUPS.contains(&name) || group::BUILT_IN.contains(&name) || group::is_system(name)
-}
-
 /// Returns a group's committed offset, or the recorded queue end if that offset may be stale.
 pub(crate) fn consumed_offset(state: &State, topic: &str, group: &str, id: i32) -> Option<i64> {
     let committed = state.offsets.get(topic, group, id)?;
@@ -32,7 +23,7 @@ pub(crate) fn consumed_offset(state: &State, topic: &str, group: &str, id: i32) 
     let is_popped = state.offsets.pop_state(topic, group, id as u32).is_some();
     Some(
         trusted
-            .filter(|_| !is_exempt(group) && !is_popped)
+            .filter(|_| !group::treatment(group).is_never_rewound && !is_popped)
             .map_or(committed, |end| end.min(committed)),
     )
 }

@@ -19,7 +19,7 @@ use runtime::sync::Mutex;
 use state::{Progress, QueueKey, queue_key};
 use store::QueueHandle;
 
-use super::lost_tail::{LostTail, is_exempt};
+use super::lost_tail::LostTail;
 use super::positions::COMMIT_OFFSET;
 use crate::log::{Replica, StateLog};
 use crate::services::clients::registry::ClientRegistry;
@@ -125,7 +125,7 @@ impl Rewinds {
     fn loss_for(&self, topic: &str, group: &str) -> Option<u64> {
         let unrecorded = self.unrecorded.load().as_ref().map(|tail| tail.loss);
         let loss = unrecorded.or_else(|| self.replica.state().lost_tails.latest_for(topic, group));
-        loss.filter(|_| !is_exempt(group))
+        loss.filter(|_| !message::group::treatment(group).is_never_rewound)
     }
 
     fn latest_loss(&self) -> Option<u64> {

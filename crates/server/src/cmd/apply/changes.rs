@@ -6,7 +6,7 @@ use hotfire_client::plan::{AccountSettings, Current, Placement, PlanError, Plann
 
 use super::file::{Definition, Listed, Section};
 use super::yaml::Invalid;
-use crate::cmd::common::system_names::{TOOL_GROUPS, is_user_group, is_user_topic};
+use crate::cmd::common::system_names::is_user_topic;
 
 /// Plans every change. Returns the number of resources to delete.
 pub(super) fn plan(
@@ -71,8 +71,9 @@ fn prune(
 ) -> usize {
     let brokers = || current.brokers.iter();
     let mut groups = BTreeSet::from_iter(brokers().flat_map(|broker| broker.groups.keys()));
-    groups.retain(|name| is_unlisted(&file.groups, name) && is_user_group(name));
-    groups.retain(|name| !TOOL_GROUPS.contains(&name.as_str()));
+    groups.retain(|name| {
+        is_unlisted(&file.groups, name) && !message::group::treatment(name).is_hidden
+    });
     for name in &groups {
         planner.delete_group(name);
     }

@@ -13,7 +13,7 @@ use text::format_duration;
 use super::file;
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::planning;
-use crate::cmd::common::system_names::{TOOL_GROUPS, is_user_group, is_user_topic};
+use crate::cmd::common::system_names::{is_user_group, is_user_topic};
 use crate::failure::Failure;
 use crate::term::output;
 
@@ -153,7 +153,7 @@ fn groups(broker: &BrokerState) -> Lines {
         }
     }
     let listed = broker.groups.iter().filter(|(name, config)| {
-        let is_automatic = TOOL_GROUPS.contains(&name.as_str()) && group(config).is_empty();
+        let is_automatic = message::group::treatment(name).is_hidden && group(config).is_empty();
         is_user_group(name) && !is_automatic
     });
     Lines::from_iter(listed.map(|(name, config)| {

@@ -7,7 +7,6 @@ use serde_json::json;
 
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
-use crate::cmd::common::system_names::{TOOL_GROUPS, is_user_group};
 use crate::cmd::lag::{count, progress};
 use crate::failure::Failure;
 use crate::term::table::table;
@@ -34,8 +33,7 @@ pub(super) async fn run(session: &AdminSession, args: &GroupListArgs) -> Result<
             groups.entry(name).or_default().insert(master.name.clone());
         }
     }
-    groups
-        .retain(|name, _| args.all || is_user_group(name) && !TOOL_GROUPS.contains(&name.as_str()));
+    groups.retain(|name, _| args.all || !message::group::treatment(name).is_hidden);
     let lags = progress(session).await?;
     let of = |name: &str| {
         let from = lags.range((name.to_owned(), String::new())..);
