@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use protocol::RemotingCommand;
 use protocol::body::{SubscriptionGroupConfig, TopicConfig};
+use runtime::Boxed;
 
 use super::error::PlanError;
 use super::permissions::request_for;
@@ -22,6 +23,9 @@ const CONCURRENT_MAX: usize = 32;
 /// The group settings that RocketMQ 4 accepts but drops.
 const DROPPABLE: [&str; 4] = ["retry-policy", "on-mismatch", "ordered", "priority-factor"];
 
+/// Receives the number of finished steps.
+type Progress<'a> = Box<dyn FnMut(usize) + Send + 'a>;
+
 /// The steps that are executed together. The variants are in the order of execution.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase<'a> {
@@ -29,6 +33,7 @@ enum Phase<'a> {
     Groups(&'a Master),
     Topics(&'a Master),
     ModesAndQuotas,
+    Resets,
     TopicDeletions,
     /// A group outlives its topics, so that a repeated plan still finds them.
     GroupDeletions,
@@ -44,6 +49,7 @@ impl<'a> Phase<'a> {
             Change::Group { after: Some(_), .. } => Self::Groups(&step.target),
             Change::Topic { after: Some(_), .. } => Self::Topics(&step.target),
             Change::Mode { .. } | Change::Quota { .. } => Self::ModesAndQuotas,
+            Change::Reset { .. } => Self::Resets,
             Change::Topic { .. } | Change::Purge => Self::TopicDeletions,
             Change::Group { .. } => Self::GroupDeletions,
             Change::Account { .. } if caller == Some(name) => Self::OwnAccount(name),
@@ -66,6 +72,7 @@ pub struct Authorized<'a> {
     /// The results so far, by the index of the step.
     results: BTreeMap<usize, StepResult>,
     notes: Vec<Note>,
+    has_notified_consumers: bool,
 }
 
 impl Plan {
@@ -93,15 +100,22 @@ impl Plan {
                 Err(error) => _ = stopped.insert(target.clone(), Arc::new(error)),
             }
         }
-        Ok(Authorized {
+        Ok(Authorized { unchecked, stopped, ..self.assume_authorized(admin) })
+    }
+
+    /// Skips the check of the permissions, for a plan that is harmless if only some of its steps take
+    /// effect. A denial then stops only the broker that returned it.
+    pub fn assume_authorized(&self, admin: &Admin) -> Authorized<'_> {
+        Authorized {
             plan: self,
             admin: admin.clone(),
-            unchecked,
-            stopped,
+            unchecked: BTreeSet::new(),
+            stopped: BTreeMap::new(),
             denial: None,
             results: BTreeMap::new(),
             notes: Vec::new(),
-        })
+            has_notified_consumers: false,
+        }
     }
 }
 
@@ -120,11 +134,17 @@ impl<'a> Authorized<'a> {
     /// no further steps after a failure, but the other brokers continue.
     ///
     /// Unless `is_confirmed` is true, the brokers postpone a retention that deletes messages.
-    pub async fn execute(
-        mut self,
-        is_confirmed: bool,
-        mut progress: impl FnMut(usize) + Send,
-    ) -> Report {
+    pub async fn execute(self, is_confirmed: bool, progress: impl FnMut(usize) + Send) -> Report {
+        let running = self.execute_boxed(is_confirmed, Box::new(progress));
+        running.await
+    }
+
+    /// Returns a boxed future, so that the callers' crates do not compile it again.
+    fn execute_boxed(self, is_confirmed: bool, progress: Progress<'a>) -> Boxed<'a, Report> {
+        Box::pin(self.execute_phases(is_confirmed, progress))
+    }
+
+    async fn execute_phases(mut self, is_confirmed: bool, mut progress: Progress<'a>) -> Report {
         let plan = self.plan;
         let mut phases: BTreeMap<Phase<'a>, Vec<usize>> = BTreeMap::new();
         for (index, step) in plan.steps.iter().enumerate() {
@@ -150,6 +170,7 @@ impl<'a> Authorized<'a> {
                     Phase::Account(name) | Phase::OwnAccount(name) => {
                         self.change_account(name, &live).await;
                     }
+                    Phase::Resets => self.reset_each(&live).await,
                     _ => self.send_each(&live).await,
                 }
                 if phase == Phase::TopicDeletions {
@@ -161,7 +182,11 @@ impl<'a> Authorized<'a> {
                 self.verify_groups(target, &indexes).await;
             }
         }
-        Report { results: self.results.into_values().collect(), notes: self.notes }
+        Report {
+            results: self.results.into_values().collect(),
+            notes: self.notes,
+            has_notified_consumers: self.has_notified_consumers,
+        }
     }
 
     fn step(&self, index: usize) -> &'a Step {
@@ -290,6 +315,30 @@ impl<'a> Authorized<'a> {
         let is_new = self.plan.new_accounts.contains(name);
         let results = account_steps::execute(&self.admin, &steps, is_new, &mut self.notes).await;
         self.record_each(batch, results);
+    }
+
+    async fn reset_each(&mut self, batch: &[usize]) {
+        for &index in batch {
+            let step = self.step(index);
+            let result = self.reset(step).await;
+            self.record(&step.target, &[index], result);
+        }
+    }
+
+    async fn reset(&mut self, step: &Step) -> Result<(), ClientError> {
+        let Change::Reset { topic, to, moves } = &step.change else {
+            unreachable!("the phase contains only resets")
+        };
+        let admin = self.admin.limited_to(vec![step.target.clone()]);
+        if let Some(to) = to {
+            self.has_notified_consumers |= admin.reset(&step.name, topic, *to, moves).await?;
+        } else {
+            for planned in moves {
+                self.has_notified_consumers |=
+                    admin.reset_queue(&step.name, &planned.queue, planned.to).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn send_each(&mut self, batch: &[usize]) {

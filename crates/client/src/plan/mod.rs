@@ -1,4 +1,4 @@
-//! Plans and executes changes to topics, consumer groups, accounts and quotas.
+//! Plans and executes changes to topics, consumer groups, offsets, accounts and quotas.
 //!
 //! 1. [`Current`] reads the brokers.
 //! 2. A [`Planner`] compares them with the wanted settings, and returns a [`Plan`] of steps and losses.

@@ -72,6 +72,11 @@ pub(super) fn request_for(step: &Step) -> RemotingCommand {
         Change::Group { after: None, .. } => {
             naming(RequestCode::DELETE_SUBSCRIPTIONGROUP, "groupName")
         }
+        Change::Reset { topic, .. } => {
+            let mut command = naming(RequestCode::INVOKE_BROKER_TO_RESET_OFFSET, "group");
+            command.ext_fields.insert("topic", topic.as_str());
+            command
+        }
         Change::Mode { topic, after, .. } => {
             let body = SetMessageRequestModeRequestBody {
                 consumer_group: step.name.clone(),

@@ -19,6 +19,8 @@ pub struct Report {
     pub results: Vec<Result<(), Arc<ClientError>>>,
     /// The events that belong to no single step.
     pub notes: Vec<Note>,
+    /// True if a reset has notified connected consumers.
+    pub has_notified_consumers: bool,
 }
 
 impl Report {

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use super::fields::{self, Difference, compare};
 use super::loss::Loss;
 use crate::accounts::{Account, AccountChange};
-use crate::admin::Master;
+use crate::admin::{Master, Move, ResetTo};
 use crate::group_settings::ConsumeMode;
 
 /// The steps that lead from the current state to the wanted state.
@@ -36,6 +36,34 @@ impl Plan {
     /// Returns true if any step has a loss.
     pub fn has_losses(&self) -> bool {
         self.steps.iter().any(|step| !step.losses.is_empty())
+    }
+
+    /// Appends a step without losses, for a caller that has already compared the definitions.
+    pub fn push(&mut self, target: &Master, name: &str, change: Change) {
+        self.steps.push(Step {
+            target: target.clone(),
+            name: name.to_owned(),
+            change,
+            losses: Vec::new(),
+        });
+    }
+
+    /// Appends a [`Change::Reset`] for each of `masters` that has a queue among `moves`, which
+    /// [`Admin::plan_reset`](crate::Admin::plan_reset) has returned for one topic.
+    pub fn push_reset(
+        &mut self,
+        masters: &[Master],
+        group: &str,
+        to: Option<ResetTo>,
+        moves: &[Move],
+    ) {
+        for master in masters {
+            let own = moves.iter().filter(|planned| planned.queue.broker_name == master.name);
+            let moves = Vec::from_iter(own.cloned());
+            if let Some(topic) = moves.first().map(|planned| planned.queue.topic.clone()) {
+                self.push(master, group, Change::Reset { topic, to, moves });
+            }
+        }
     }
 }
 
@@ -143,6 +171,15 @@ pub enum Change {
         /// The new limits.
         after: Option<Quota>,
     },
+    /// A change to the offsets of the group that the step names.
+    Reset {
+        /// The consumed topic.
+        topic: String,
+        /// The position for all queues, or `None` to set only the exact offsets in `moves`.
+        to: Option<ResetTo>,
+        /// The offsets of the broker's queues before and after the step.
+        moves: Vec<Move>,
+    },
 }
 
 /// A change to one definition on one broker.
@@ -164,7 +201,7 @@ impl Step {
     pub fn kind(&self) -> Kind {
         match self.change {
             Change::Topic { .. } | Change::Purge => Kind::Topic,
-            Change::Group { .. } => Kind::Group,
+            Change::Group { .. } | Change::Reset { .. } => Kind::Group,
             Change::Mode { .. } => Kind::Mode,
             Change::Account { .. } => Kind::Account,
             Change::Quota { .. } => Kind::Quota,
@@ -175,6 +212,7 @@ impl Step {
     pub fn operation(&self) -> Operation {
         let exists = match &self.change {
             Change::Purge => return Operation::Purge,
+            Change::Reset { .. } => return Operation::Update,
             Change::Topic { before, after } => (before.is_some(), after.is_some()),
             Change::Group { before, after } => (before.is_some(), after.is_some()),
             Change::Mode { is_new, .. } => (!*is_new, true),
@@ -197,6 +235,13 @@ impl Step {
         };
         match &self.change {
             Change::Purge => Vec::new(),
+            Change::Reset { topic, moves, .. } => {
+                Vec::from_iter(moves.iter().map(|planned| Difference {
+                    field: format!("offset of {topic}:{}", planned.queue.queue_id),
+                    before: planned.from.map(|offset| offset.to_string()),
+                    after: Some(planned.to.to_string()),
+                }))
+            }
             Change::Topic { before, after } => {
                 compare(before.as_ref(), after.as_ref(), fields::topic)
             }

@@ -44,13 +44,14 @@ pub(super) async fn authorize<'a>(cx: &Context, plan: &'a Plan) -> Result<Author
     plan.authorize(&cx.cluster.client.admin()).await.map_err(refused)
 }
 
-/// Executes a plan. Fails unless it has taken effect on every broker.
+/// Executes a plan. Fails unless it has taken effect on every broker. Returns true if a reset has
+/// notified connected consumers.
 pub(super) async fn execute(
     cx: &Context,
     mut change: Change,
     authorized: Authorized<'_>,
     confirms_retention: bool,
-) -> Result<()> {
+) -> Result<bool> {
     let steps = &authorized.plan().steps;
     let report = authorized.execute(confirms_retention, |_| {}).await;
     invalidate(cx);
@@ -87,14 +88,14 @@ pub(super) async fn execute(
             "消费者组已保存，但有 Broker 不支持重试策略或“过滤条件不一致时”设置"
         )));
     }
-    Ok(())
+    Ok(report.has_notified_consumers)
 }
 
 /// Executes a change that has no losses, or whose form has already confirmed them.
 pub(super) async fn run(cx: &Context, change: Change, planner: Planner<'_>) -> Result<()> {
     let plan = planner.finish(&cx.cluster.client.admin()).await;
     let authorized = authorize(cx, &plan).await?;
-    execute(cx, change, authorized, false).await
+    execute(cx, change, authorized, false).await.map(drop)
 }
 
 /// Executes a change to an account or a quota, and returns `message` followed by the losses. A form

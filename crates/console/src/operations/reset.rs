@@ -1,12 +1,13 @@
 //! Previews and resets a consumer group's offsets for a topic.
 
+use hotfire_client::plan::Plan;
 use hotfire_client::{Master, Move, ResetTo};
 use serde::Serialize;
 use text::Position;
 
 use super::change::Change;
 use super::common::Outcome;
-use super::{groups, topics};
+use super::{groups, planning, topics};
 use crate::cluster::named;
 use crate::context::Context;
 use crate::error::Result;
@@ -110,12 +111,13 @@ pub(crate) async fn reset(cx: &Context) -> Result<Outcome> {
     let (group, topic) = (cx.fields.required("group")?, cx.fields.required("topic")?);
     cx.fields.required("to")?;
     let to = target(cx)?.expect("the parameter is present");
-    let (mut change, plans) = plan(cx, group, topic, to).await?;
-    let resetting = change.apply(cx, plans, |master, moves| async move {
-        cx.cluster.client.admin().limited_to(vec![master]).reset(group, topic, to, &moves).await
-    });
-    let has_consumers = resetting.await.contains(&true);
-    change.finish()?;
+    let (change, plans) = plan(cx, group, topic, to).await?;
+    let mut planned = Plan::default();
+    for (master, moves) in plans {
+        planned.push_reset(&[master], group, Some(to), &moves);
+    }
+    let authorized = planned.assume_authorized(&cx.cluster.client.admin());
+    let has_consumers = planning::execute(cx, change, authorized, false).await?;
     let message = match has_consumers {
         true => t!(
             "Offsets reset. The connected consumers were notified and resume from the new offsets \

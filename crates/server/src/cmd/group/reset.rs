@@ -1,6 +1,9 @@
 //! `hotfire group reset`: moves a consumer group's offsets in a topic or in one queue.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
+use hotfire_client::plan::{Change, Plan};
 use hotfire_client::{Move, ResetTo};
 use protocol::body::{SubscriptionGroupConfig, TopicStatsTable};
 use serde_json::json;
@@ -93,33 +96,35 @@ pub(super) async fn run(session: &AdminSession, args: &GroupResetArgs) -> Result
         output::status("dry run: nothing was changed");
         return Ok(String::new());
     }
-    let (mut is_reset, mut has_members) = (false, false);
-    for master in masters {
-        let admin = admin.limited_to(vec![master.clone()]);
-        let has_queue = moves.iter().any(|it| it.queue.broker_name == master.name);
-        let resetting = async {
-            if !exists {
-                let config =
-                    SubscriptionGroupConfig { group_name: group.clone(), ..Default::default() };
-                admin.put_group_at(&master.address, &config).await?;
-            }
-            match args.queue {
-                Some(_) if has_queue => {
-                    admin.reset_queue(group, &moves[0].queue, moves[0].to).await
-                }
-                _ => admin.reset(group, topic, to, &moves).await,
-            }
-        };
-        let what = format!("failed to reset the offsets of {group} on {}", master.name);
-        let result = session.or_miss(resetting.await.map_err(|it| session.tool.failed(what, &it)));
-        is_reset |= has_queue && result.is_some();
-        has_members |= result == Some(true);
+    let mut planned = Plan::default();
+    if !exists {
+        let config = SubscriptionGroupConfig { group_name: group.clone(), ..Default::default() };
+        for master in &masters {
+            planned.push(
+                master,
+                group,
+                Change::Group { before: None, after: Some(config.clone()) },
+            );
+        }
+    }
+    planned.push_reset(&masters, group, args.queue.is_none().then_some(to), &moves);
+    let report = planned.assume_authorized(&admin).execute(false, |_| {}).await;
+    let mut is_reset = false;
+    let mut reported = BTreeSet::new();
+    for (step, result) in planned.steps.iter().zip(&report.results) {
+        is_reset |= result.is_ok() && matches!(step.change, Change::Reset { .. });
+        if let Err(error) = result
+            && reported.insert(&step.target)
+        {
+            let what = format!("failed to reset the offsets of {group} on {}", step.target.name);
+            session.or_miss::<()>(Err(session.tool.failed(what, error)));
+        }
     }
     if !is_reset {
         return Ok(String::new());
     }
     if !args.json {
-        text += match has_members {
+        text += match report.has_notified_consumers {
             true => "offsets reset; connected consumers resume at the new offsets in about 10 s\n",
             false => "offsets reset\n",
         };
