@@ -103,6 +103,23 @@ impl Plan {
         Ok(Authorized { unchecked, stopped, ..self.assume_authorized(admin) })
     }
 
+    /// Stores the named definitions on `target`, and stops at the first failure.
+    pub(crate) async fn copy(
+        admin: &Admin,
+        target: &Master,
+        changes: Vec<(String, Change)>,
+    ) -> Result<(), ClientError> {
+        let mut plan = Self { is_copy: true, ..Self::default() };
+        for (name, change) in changes {
+            plan.push(target, &name, change);
+        }
+        let report = plan.assume_authorized(admin).execute(false, |_| {}).await;
+        let first = report.results.into_iter().find_map(Result::err);
+        first.map_or(Ok(()), |error| {
+            Err(Arc::into_inner(error).expect("the other results were dropped"))
+        })
+    }
+
     /// Skips the check of the permissions, for a plan that is harmless if only some of its steps take
     /// effect. A denial then stops only the broker that returned it.
     pub fn assume_authorized(&self, admin: &Admin) -> Authorized<'_> {
@@ -155,7 +172,7 @@ impl<'a> Authorized<'a> {
             let size = match phase {
                 Phase::Groups(_) | Phase::Topics(_) => BATCH_MAX,
                 Phase::Account(_) | Phase::OwnAccount(_) => indexes.len(),
-                _ if self.unchecked.is_empty() => CONCURRENT_MAX,
+                _ if self.unchecked.is_empty() && !plan.is_copy => CONCURRENT_MAX,
                 _ => 1,
             };
             if let Phase::Topics(target) = phase {
@@ -247,7 +264,9 @@ impl<'a> Authorized<'a> {
     async fn put_groups(&mut self, target: &Master, batch: &[usize]) {
         let configs = self.groups(batch);
         let result = match configs.as_slice() {
-            [config] => self.admin.put_group_at(&target.address, config).await,
+            [config] if !self.plan.is_copy => {
+                self.admin.put_group_at(&target.address, config).await
+            }
             all => self.admin.put_groups_at(&target.address, all).await,
         };
         self.record(target, batch, result);
@@ -303,7 +322,9 @@ impl<'a> Authorized<'a> {
             let result = match configs.as_slice() {
                 [] => continue,
                 // The audit log names a single topic, but only the bulk request stores `order`.
-                [config] if !config.order => admin.put_topic_at(&target.address, config).await,
+                [config] if !config.order && !self.plan.is_copy => {
+                    admin.put_topic_at(&target.address, config).await
+                }
                 all => admin.put_topics_at(&target.address, all).await,
             };
             self.record(target, &live, result);

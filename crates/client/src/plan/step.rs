@@ -24,6 +24,8 @@ pub struct Plan {
     pub unverified_secrets: BTreeSet<String>,
     /// Whether the plan also writes unchanged definitions.
     pub(super) rewrites: bool,
+    /// Whether the plan copies definitions to one broker, always with bulk requests or one at a time.
+    pub(super) is_copy: bool,
     /// The existing topics whose retention the caller has specified in such a plan.
     pub(super) restated_retentions: BTreeSet<String>,
     /// The topics that groups may already consume from other brokers.

@@ -8,12 +8,13 @@ use protocol::body::{
 };
 
 use super::inventory::{Inventory, most_common};
-use crate::admin::Admin;
+use crate::admin::{Admin, Master};
 use crate::definitions::{Definitions, Table};
 use crate::error::ClientError;
+use crate::plan::{Change, Plan};
 
-/// The number of definitions or offsets in one request.
-pub(super) const BATCH_MAX: usize = 1_000;
+/// The number of modes or offsets in one request.
+const BATCH_MAX: usize = 1_000;
 
 /// The groups, modes and offsets that a broker lacks for some topics.
 #[derive(Clone, Default)]
@@ -53,11 +54,11 @@ impl Preparation {
         }
     }
 
-    pub(super) async fn apply(&self, admin: &Admin, address: &str) -> Result<(), ClientError> {
-        let groups: Vec<_> = self.groups.values().cloned().collect();
-        for batch in groups.chunks(BATCH_MAX) {
-            admin.put_groups_at(address, batch).await?;
-        }
+    pub(super) async fn apply(&self, admin: &Admin, target: &Master) -> Result<(), ClientError> {
+        let groups = Vec::from_iter(self.groups.iter().map(|(name, config)| {
+            (name.clone(), Change::Group { before: None, after: Some(config.clone()) })
+        }));
+        Plan::copy(admin, target, groups).await?;
         let mut offsets = Vec::new();
         for ((group, topic), count) in &self.offsets {
             offsets.extend((0..*count as i32).map(|id| (group.clone(), topic.clone(), id)));
@@ -67,7 +68,7 @@ impl Preparation {
             let mut body = PrepareQueuesBody::default();
             body.offsets = offsets.split_off(offsets.len().saturating_sub(BATCH_MAX));
             body.modes = modes.split_off(modes.len().saturating_sub(BATCH_MAX));
-            admin.post(address, RequestCode::PREPARE_QUEUES, body.encode()).await?;
+            admin.post(&target.address, RequestCode::PREPARE_QUEUES, body.encode()).await?;
         }
         Ok(())
     }
@@ -106,7 +107,7 @@ impl Admin {
                 preparation.add(&target, &sources, topic);
             }
         }
-        preparation.apply(self, address).await?;
+        preparation.apply(self, target).await?;
         Ok(preparation.offsets.into_keys().map(|(group, _)| group).collect())
     }
 }

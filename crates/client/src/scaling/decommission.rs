@@ -319,7 +319,7 @@ impl Run<'_> {
             for topic in target.user_topics().filter(|_| target.is_in_service()) {
                 preparation.add(target, &[&cluster.subject], topic);
             }
-            preparation.apply(self.admin, &target.master.address).await?;
+            preparation.apply(self.admin, &target.master).await?;
         }
         Ok(())
     }

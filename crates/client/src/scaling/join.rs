@@ -4,15 +4,17 @@ use std::collections::BTreeSet;
 
 use protocol::body::{DecommissionState, Quota, TopicConfig};
 use protocol::settings::REPLICATED;
+use runtime::Boxed;
 
 use super::accounts::AccessPlan;
-use super::added_queues::{BATCH_MAX, Preparation};
+use super::added_queues::Preparation;
 use super::error::ScalingError;
 use super::inventory::{Inventory, is_fifo, most_common};
 use super::steps::JoinAction::{Create, Skip};
 use super::steps::{JoinStep, PARTIAL, common_entries};
-use crate::admin::Admin;
+use crate::admin::{Admin, Master};
 use crate::health::is_user_group;
+use crate::plan::{Change, Plan};
 
 /// The changes that make a broker part of its cluster, from [`Admin::plan_join`].
 #[derive(Clone)]
@@ -24,7 +26,7 @@ pub struct JoinPlan {
     pub topics: Vec<TopicConfig>,
     /// The groups and topics whose missing offsets become 0.
     pub offsets: Vec<(String, String)>,
-    address: String,
+    target: Master,
     settings: Vec<(String, String)>,
     access: AccessPlan,
     quotas: Vec<Quota>,
@@ -38,6 +40,23 @@ impl Admin {
     /// # Errors
     /// Returns an error if any broker of the cluster is unavailable, or if the broker cannot join.
     pub async fn plan_join(
+        &self,
+        name: &str,
+        include_fifo: bool,
+    ) -> Result<JoinPlan, ScalingError> {
+        self.plan_join_boxed(name, include_fifo).await
+    }
+
+    /// Returns a boxed future, so that the callers' crates do not compile it again.
+    fn plan_join_boxed<'a>(
+        &'a self,
+        name: &'a str,
+        include_fifo: bool,
+    ) -> Boxed<'a, Result<JoinPlan, ScalingError>> {
+        Box::pin(self.compare_with_cluster(name, include_fifo))
+    }
+
+    async fn compare_with_cluster(
         &self,
         name: &str,
         include_fifo: bool,
@@ -78,7 +97,7 @@ impl Admin {
             steps,
             topics,
             offsets: preparation.offsets.keys().cloned().collect(),
-            address: target.master.address.clone(),
+            target: target.master.clone(),
             settings: settings.into_iter().collect(),
             access,
             quotas,
@@ -107,20 +126,29 @@ impl Admin {
     /// # Errors
     /// Returns an error if a request fails. Make a new plan to continue.
     pub async fn join(&self, plan: &JoinPlan) -> Result<(), ScalingError> {
-        if !plan.settings.is_empty() {
-            self.with_retention_confirmed(false)
-                .change_settings_at(&plan.address, &plan.settings)
-                .await?;
-        }
-        plan.access.apply(self, &plan.address).await?;
-        for quota in &plan.quotas {
-            self.set_quota_at(&plan.address, quota).await?;
-        }
-        plan.preparation.apply(self, &plan.address).await?;
-        for batch in plan.topics.chunks(BATCH_MAX) {
-            self.put_topics_at(&plan.address, batch).await?;
-        }
-        Ok(())
+        self.join_boxed(plan).await
+    }
+
+    fn join_boxed<'a>(&'a self, plan: &'a JoinPlan) -> Boxed<'a, Result<(), ScalingError>> {
+        let target = &plan.target;
+        let quotas = Vec::from_iter(plan.quotas.iter().map(|quota| {
+            let after = Some(quota.clone());
+            (quota.name.clone(), Change::Quota { kind: quota.kind, before: None, after })
+        }));
+        let topics = Vec::from_iter(plan.topics.iter().map(|config| {
+            (config.topic_name.clone(), Change::Topic { before: None, after: Some(config.clone()) })
+        }));
+        Box::pin(async move {
+            if !plan.settings.is_empty() {
+                self.with_retention_confirmed(false)
+                    .change_settings_at(&target.address, &plan.settings)
+                    .await?;
+            }
+            plan.access.apply(self, &target.address).await?;
+            Plan::copy(self, target, quotas).await?;
+            plan.preparation.apply(self, target).await?;
+            Ok(Plan::copy(self, target, topics).await?)
+        })
     }
 }
 
