@@ -163,6 +163,30 @@ fn a_stopped_broker_is_missed_until_it_is_forgotten() {
 }
 
 #[test]
+fn settings_from_files_are_compared_except_those_of_a_machine() {
+    let configured = |mut config: BrokerConfig, at: usize| {
+        let timeout = if at == 2 { "5000" } else { "60000" };
+        config.properties.push(("consumerStallTime".to_owned(), timeout.to_owned()));
+        config.properties.push(("zoneName".to_owned(), format!("zone-{at}")));
+        config
+    };
+    run(6122, async |on| {
+        let admin = start(&on, (0..3).map(|at| configured(on.member(at, 3), at))).await;
+        assert_findings(&admin, &[(Kind::MembersDiffer, "consumerStallTime")]).await;
+    });
+    run(6123, async |on| {
+        let single = |at: usize| BrokerConfig {
+            name: format!("b{at}"),
+            namesrv: vec!["namesrv:9876".to_owned()],
+            listen: on.address(at, 10911),
+            ..config(if at == 0 { FlushMode::Sync } else { FlushMode::Async })
+        };
+        let admin = start(&on, (0..3).map(|at| configured(single(at), at))).await;
+        assert_findings(&admin, &[(Kind::SettingDiffers, "consumerStallTime")]).await;
+    });
+}
+
+#[test]
 fn one_unflushed_member_is_reported_and_weakens_the_guarantee() {
     run(6120, async |on| {
         let member = |at, flush| {

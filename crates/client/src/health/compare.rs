@@ -15,6 +15,7 @@ use runtime::Boxed;
 use super::finding::{Finding, Kind};
 use super::members::{self, Member};
 use super::report::Report;
+use super::settings::{Scope, differing_keys, normalize};
 use super::survey::{Replica, Survey};
 use super::user_names::{is_user_group, is_user_topic};
 use crate::accounts::to_accounts;
@@ -250,6 +251,7 @@ fn compare_leaders(mut leaders: Vec<&Comparable<'_>>) -> Vec<Finding> {
             "the broker has no user topic",
         ));
     }
+    findings.extend(compare_files(&leaders));
     let have_same_topics = leaders.iter().all(|it| topic_count(it) == Some(total));
     for kind in Kind::ALL.iter().copied() {
         let tables: Vec<_> = leaders
@@ -264,6 +266,25 @@ fn compare_leaders(mut leaders: Vec<&Comparable<'_>>) -> Vec<Finding> {
                 && values.iter().all(|it| it.1.is_none_or(String::is_empty));
             values.retain(|it| it.1.is_some() || requires_presence(kind) && !is_automatic);
             findings.extend(outliers(kind, name, &values));
+        }
+    }
+    findings
+}
+
+/// Compares the settings that the leaders of one cluster read from their own files.
+fn compare_files(leaders: &[&Comparable<'_>]) -> Vec<Finding> {
+    let reported = Vec::from_iter(
+        leaders.iter().filter_map(|leader| Some((leader.replica, leader.settings.as_ref()?))),
+    );
+    let mut findings = Vec::new();
+    for key in differing_keys(Scope::Leaders, &reported) {
+        let forms = Vec::from_iter(reported.iter().filter_map(|(replica, settings)| {
+            Some((replica.broker.as_str(), normalize(key, settings.get(key)?)))
+        }));
+        let values = Vec::from_iter(forms.iter().map(|(broker, form)| (*broker, Some(form))));
+        for finding in outliers(Kind::SettingDiffers, key, &values) {
+            let fix = format!("set the same {key} in the configuration file of every broker");
+            findings.push(Finding { fix, ..finding });
         }
     }
     findings

@@ -38,7 +38,7 @@ pub enum Kind {
     TopicDiffers,
     /// A consumer group differs from that of most brokers.
     GroupDiffers,
-    /// A replicated setting differs from that of most brokers.
+    /// A setting differs from that of most brokers.
     SettingDiffers,
     /// A quorum of a replica group shares a zone or a host.
     QuorumInOneZone,

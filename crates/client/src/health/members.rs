@@ -6,35 +6,8 @@ use std::collections::BTreeMap;
 use protocol::replication::Standing;
 
 use super::finding::{Finding, Kind};
+use super::settings::{Scope, differing_keys, normalize};
 use super::survey::Replica;
-
-/// The settings that each replica reads from its own file, although a failover must not change them.
-const SHARED: &[&str] = &[
-    "aclEnable",
-    "allAckInSyncStateSet",
-    "authenticationEnabled",
-    "authorizationEnabled",
-    "brokerClusterName",
-    "cleanFileForciblyEnable",
-    "dLegerWriteNames",
-    "defaultTopicQueueNums",
-    "diskSpaceCleanForciblyRatio",
-    "duplicateSendWindow",
-    "enableDLegerCommitLog",
-    "flushDiskType",
-    "inSyncReplicas",
-    "mappedFileSizeCommitLog",
-    "messageIndexEnable",
-    "minInSyncReplicas",
-    "slaveReadEnable",
-    "tierDeleteDelay",
-    "tierEndpoint",
-    "tierLocalTime",
-    "tierUploadInterval",
-    "tierUrl",
-    "totalReplicas",
-    "traceTopicEnable",
-];
 
 /// The failures that the acknowledged messages of one broker name survive. `None` means unknown,
 /// because a replica has not reported its settings.
@@ -84,11 +57,10 @@ impl Member<'_> {
 /// know a setting is not compared.
 pub(super) fn differences(broker: &str, members: &[Member<'_>]) -> Vec<Finding> {
     let compare = |name: &&str| {
-        let mut variants = BTreeMap::<&str, Vec<&str>>::new();
+        let mut variants = BTreeMap::<String, Vec<&str>>::new();
         for member in members {
             if let Some(value) = member.setting(name) {
-                let value = if value.is_empty() { "not set" } else { value };
-                variants.entry(value).or_default().push(member.replica.label());
+                variants.entry(normalize(name, value)).or_default().push(member.replica.label());
             }
         }
         let parts =
@@ -96,7 +68,10 @@ pub(super) fn differences(broker: &str, members: &[Member<'_>]) -> Vec<Finding> 
         let detail = format!("is {}", parts.collect::<Vec<_>>().join(", but "));
         (variants.len() > 1).then(|| Finding::new(Kind::MembersDiffer, broker, name, detail))
     };
-    SHARED.iter().filter_map(compare).collect()
+    let reported = Vec::from_iter(
+        members.iter().filter_map(|member| Some((member.replica, member.settings?))),
+    );
+    differing_keys(Scope::Replicas, &reported).iter().filter_map(compare).collect()
 }
 
 /// Returns the guarantee of the weakest member that can acknowledge a message.

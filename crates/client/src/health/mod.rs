@@ -19,6 +19,7 @@ mod masters;
 mod members;
 mod metrics;
 mod report;
+mod settings;
 mod survey;
 mod user_names;
 

@@ -39,6 +39,9 @@ pub(super) fn in_chinese(kind: Kind, broker: &str, name: &str) -> Option<(&'stat
             "消费者组的配置与多数 Broker 不同。",
             "请对该组重新执行上一条 `hotfire group` 命令。",
         ),
+        Kind::SettingDiffers if !protocol::settings::REPLICATED.contains(&name) => {
+            advice("该配置项的值与多数 Broker 不同。", "请统一各 Broker 的配置文件，再逐个重启。")
+        }
         Kind::SettingDiffers => advice(
             "该配置项的值与多数 Broker 不同。",
             &format!("请运行 `hotfire broker config {name}=VALUE`。"),
