@@ -260,6 +260,11 @@ impl Principal<'_> {
         is_own || quota.name == Quota::DEFAULT || self.may_get(&Target::cluster(self.cluster))
     }
 
+    /// Returns true if the client may see the findings of `group`, which name its clients and messages.
+    pub fn may_list_findings(&self, group: &str) -> bool {
+        self.may_get(&Target::group(group)) || self.may_get(&Target::cluster(self.cluster))
+    }
+
     fn may_get(&self, target: &Target) -> bool {
         self.subject
             .is_none_or(|subject| subject.manage(target, Action::Get, Some(self.peer)).allowed)

@@ -24,6 +24,7 @@ use state::queue_key;
 use store::QueueHandle;
 
 use crate::base::{HandlerResult, Refusal, success};
+use crate::handlers::authorize::{Grant, sender};
 use crate::handlers::context::Context;
 use crate::log::history::History;
 use crate::services::consume::positions;
@@ -90,10 +91,18 @@ fn diagnosed(request: &RemotingCommand, groups: Vec<GroupDiagnosis>) -> HandlerR
     Ok(response.into())
 }
 
-/// Returns the progress of all groups.
-pub(crate) async fn all_groups(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+/// Returns the progress of all groups, or the diagnoses that the sender may see.
+pub(crate) async fn all_groups(
+    cx: &Context,
+    request: &RemotingCommand,
+    grant: Option<&Grant<'_>>,
+) -> HandlerResult {
     if request.ext_fields.get(Diagnosis::FIELD).is_some() {
-        return diagnosed(request, cx.diagnoses.of_all(&cx.pulls).await);
+        let mut groups = cx.diagnoses.of_all(&cx.pulls).await;
+        if let Some(caller) = sender(grant, request)? {
+            groups.retain(|diagnosis| caller.may_list_findings(&diagnosis.group));
+        }
+        return diagnosed(request, groups);
     }
     let header: GetConsumeStatsInBrokerRequestHeader = request.header()?;
     let address = cx.advertised.get().map(ToString::to_string).unwrap_or_default();

@@ -120,7 +120,8 @@ request_table! {
     GET_CONSUME_STATS => Any, Unaudited, Other, progress::group(cx, request).await;
     QUERY_CONSUME_TIME_SPAN => Any, Unaudited, Other, progress::time_span(cx, request).await;
     QUERY_CORRECTION_OFFSET => Any, Unaudited, Other, progress::correction(cx, request);
-    GET_BROKER_CONSUME_STATS => Any, Unaudited, Other, progress::all_groups(cx, request).await;
+    GET_BROKER_CONSUME_STATS => Any, Unaudited, Other,
+        progress::all_groups(cx, request, grant).await;
     INVOKE_BROKER_TO_RESET_OFFSET => Leader, Audited, Other,
         reset_offset::reset(cx, cx.leader()?, request).await;
     CLONE_GROUP_OFFSET => Leader, Audited, Other,

@@ -62,7 +62,7 @@ pub(crate) struct Finding {
 }
 
 /// Returns the alerts about the availability, storage and consumers of all brokers, or only of the
-/// broker called `name`, most severe first. A team's page omits the groups of other teams.
+/// broker called `name`, most severe first. A team does not see the groups of other teams.
 pub(super) async fn cluster_alerts(
     cx: &Context,
     brokers: &Brokers,
@@ -83,7 +83,8 @@ pub(super) async fn cluster_alerts(
         findings.partition(|finding| finding.kind.is_about_consumers());
     alerts.extend(of_servers.into_iter().map(finding_alert));
     alerts.extend(brokers.list.iter().filter(|it| is_selected(&it.name)).flat_map(broker_alerts));
-    if cx.is_team_view {
+    // Brokers of version 0.3.0 return the findings of all groups.
+    if !of_groups.is_empty() && cx.account.is_some() && cx.cluster.is_team_account().await {
         let backlog = cx.cluster.backlog().await;
         of_groups.retain(|finding| !backlog.foreign_groups.contains(&finding.name));
     }

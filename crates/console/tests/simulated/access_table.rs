@@ -3,7 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use hotfire_client::{Client, ClientConfig, Credentials};
+use protocol::{RemotingCommand, RequestCode};
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::accounts::basic;
 use crate::fixture::{Fixture, SECOND, TOPIC, run};
@@ -221,5 +224,56 @@ fn pages_offer_cluster_tasks_only_with_get_on_the_cluster() {
         act(&fixture, "/account/update", grant).await;
         fixture.control.sleep(100 * SECOND).await;
         assert_eq!(offered().await, [true; 3]);
+    });
+}
+
+/// Sends an unsigned pull, which gives `group` the finding `group-denied`.
+async fn pull_without_account(fixture: &Fixture, group: &str) {
+    let mut pull = RemotingCommand::request_without_header(RequestCode::PULL_MESSAGE);
+    pull.ext_fields.insert("consumerGroup", group);
+    pull.ext_fields.insert("topic", TOPIC);
+    let mut frame = bytes::BytesMut::new();
+    pull.encode(&mut frame);
+    let net = fixture.runtime.net.clone();
+    let pulling = fixture.control.on(&fixture.console_node, async move {
+        let mut stream = net.connect("broker:10911", SECOND).await.expect("the broker listens");
+        stream.write_all(&frame).await.expect("the request is written");
+        stream.read_u32().await.expect("the broker responds");
+    });
+    pulling.await.expect("the node is running");
+}
+
+/// Returns the groups whose findings the broker lists for `user`.
+async fn groups_with_findings(fixture: &Fixture, user: &str) -> Vec<String> {
+    let mut config = ClientConfig::from("namesrv:9876");
+    config.credentials =
+        Some(Credentials { access_key: user.into(), secret_key: "12345678".into() });
+    let runtime = fixture.runtime.clone();
+    let checking = fixture.control.on(&fixture.console_node, async move {
+        let admin = Client::start(&runtime, config).admin();
+        let survey = admin.survey().await.expect("the name server responds");
+        admin.check_status(&survey, None).await
+    });
+    let report = checking.await.expect("the node is running");
+    report.findings.into_iter().map(|finding| finding.name).collect()
+}
+
+#[test]
+fn a_team_sees_only_the_findings_of_its_groups() {
+    run(783, "127.0.0.1:8082", Some(ACCOUNTS), async |fixture| {
+        for group in ["CG", "other"] {
+            act(&fixture, "/group/create", json!({ "name": group })).await;
+            pull_without_account(&fixture, group).await;
+        }
+        fixture.control.sleep(30 * SECOND).await;
+        for (user, expected) in [("team-admin", vec!["CG"]), ("operator", vec!["CG", "other"])] {
+            assert_eq!(groups_with_findings(&fixture, user).await, expected);
+            for path in ["/api/v1/overview", "/api/v1/brokers", "/api/v1/broker?name=broker-a"] {
+                let result = fixture.get_with(path, &basic(user, "12345678")).await.json();
+                let alerts = result["alerts"].as_array().expect("a list");
+                let names = alerts.iter().filter_map(|alert| alert["finding"]["name"].as_str());
+                assert_eq!(Vec::from_iter(names), expected, "{user}: {path}");
+            }
+        }
     });
 }
