@@ -16,6 +16,7 @@ use x509_cert::der::Decode;
 
 use crate::decrypt;
 use crate::error::TlsError;
+use crate::shared_names::SharedNames;
 use crate::trust::{AnyServer, Authorities, ClientVerifier, ServerVerifier};
 
 /// The ALPN name of HTTP/2.
@@ -121,6 +122,7 @@ pub(crate) struct Prepared {
     /// The configuration of the gRPC listener, if it differs.
     pub(crate) grpc: Option<Arc<Prepared>>,
     pub(crate) expires_at_ms: Option<u64>,
+    pub(crate) shared_names: SharedNames,
 }
 
 impl Prepared {
@@ -128,13 +130,21 @@ impl Prepared {
         server: &ServerTls,
         client: Option<&ClientTls>,
         options: TlsOptions,
+        shared_names: SharedNames,
     ) -> Result<Self, TlsError> {
         let provider = crypto_provider();
-        let connector = client.map(|client| connector(client, options, &provider)).transpose()?;
+        let connector = client
+            .map(|client| connector(client, options, &shared_names, &provider))
+            .transpose()?;
         let grpc = match options.grpc_client_auth {
             Some(client_auth) if client_auth != server.client_auth => {
                 let server = ServerTls { client_auth, ..server.clone() };
-                Some(Arc::new(Self::new(&server, None, TlsOptions::default())?))
+                Some(Arc::new(Self::new(
+                    &server,
+                    None,
+                    TlsOptions::default(),
+                    SharedNames::default(),
+                )?))
             }
             _ => None,
         };
@@ -150,6 +160,7 @@ impl Prepared {
             options,
             grpc,
             expires_at_ms,
+            shared_names,
         })
     }
 }
@@ -206,6 +217,7 @@ fn server_config(
 fn connector(
     tls: &ClientTls,
     options: TlsOptions,
+    shared_names: &SharedNames,
     provider: &Arc<CryptoProvider>,
 ) -> Result<TlsConnector, TlsError> {
     let config = ClientConfig::builder_with_provider(provider.clone())
@@ -223,6 +235,7 @@ fn connector(
             let servers = ServerVerifier::new(
                 authorities(text)?,
                 options.verifies_host_name,
+                shared_names.clone(),
                 provider.clone(),
             );
             config.with_custom_certificate_verifier(Arc::new(servers))
@@ -272,6 +285,7 @@ impl Identity {
         let verifier = ServerVerifier::new(
             authorities(trusted)?,
             options.verifies_host_name,
+            SharedNames::default(),
             crypto_provider(),
         );
         verifier.verify_server_cert(
@@ -331,7 +345,7 @@ fn section(text: &str) -> Option<&str> {
     Some(&text[..end + text[end..].find('\n')? + 1])
 }
 
-fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let text = lines(text);
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     let found = found

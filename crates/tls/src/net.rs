@@ -11,6 +11,7 @@ use rustls::pki_types::ServerName;
 
 use crate::error::TlsError;
 use crate::material::{ClientAuth, ClientTls, Mode, Prepared, ServerTls, TlsOptions};
+use crate::shared_names::SharedNames;
 use crate::stream::MaybeTlsStream;
 
 /// The current TLS configuration, which can be replaced at runtime. Clones share it.
@@ -35,7 +36,8 @@ impl Tls {
         client: Option<&ClientTls>,
         options: TlsOptions,
     ) -> Result<Self, TlsError> {
-        Ok(Self(Arc::new(RwLock::new(Arc::new(Prepared::new(server, client, options)?)))))
+        let ready = Prepared::new(server, client, options, SharedNames::default())?;
+        Ok(Self(Arc::new(RwLock::new(Arc::new(ready)))))
     }
 
     /// Creates a configuration that uses TLS only for outgoing connections.
@@ -71,7 +73,8 @@ impl Tls {
         client: Option<&ClientTls>,
         options: TlsOptions,
     ) -> Result<(), TlsError> {
-        let ready = Arc::new(Prepared::new(server, client, options)?);
+        let shared_names = self.ready().shared_names.clone();
+        let ready = Arc::new(Prepared::new(server, client, options, shared_names)?);
         *self.0.write() = ready;
         Ok(())
     }
@@ -132,7 +135,11 @@ impl NetBackend for TlsNet {
     }
 
     fn resolve<'a>(&'a self, address: &'a str) -> Boxed<'a, io::Result<Vec<SocketAddr>>> {
-        Box::pin(async move { self.inner.resolve(address).await })
+        Box::pin(async move {
+            let resolved = self.inner.resolve(address).await?;
+            self.tls.ready().shared_names.record(address, &resolved);
+            Ok(resolved)
+        })
     }
 }
 

@@ -15,6 +15,7 @@ use rustls::{
 };
 
 use crate::error::TlsError;
+use crate::shared_names::SharedNames;
 use crate::version1::Version1;
 
 /// The trusted certificates. A peer is trusted if it presents one of them or a certificate that
@@ -33,6 +34,7 @@ pub(crate) struct AnyServer(pub(crate) Arc<CryptoProvider>);
 pub(crate) struct ServerVerifier {
     trusted: Authorities,
     verifies_name: bool,
+    shared_names: SharedNames,
     provider: Arc<CryptoProvider>,
 }
 
@@ -49,9 +51,10 @@ impl ServerVerifier {
     pub(crate) fn new(
         trusted: Authorities,
         verifies_name: bool,
+        shared_names: SharedNames,
         provider: Arc<CryptoProvider>,
     ) -> Self {
-        Self { trusted, verifies_name, provider }
+        Self { trusted, verifies_name, shared_names, provider }
     }
 }
 
@@ -140,7 +143,11 @@ impl ServerCertVerifier for ServerVerifier {
             if Version1::read(certificate).is_some() {
                 return Err(CertificateError::NotValidForName.into());
             }
-            verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+            let parsed = ParsedCertificate::try_from(certificate)?;
+            let shared = self.shared_names.of(name);
+            if shared.iter().all(|alias| verify_server_name(&parsed, alias).is_err()) {
+                verify_server_name(&parsed, name)?;
+            }
         }
         let algorithms = self.provider.signature_verification_algorithms.all;
         if self.trusted.configured.contains(certificate) {

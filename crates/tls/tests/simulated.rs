@@ -2,9 +2,10 @@
 //! packets.
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use runtime::{Net, Runtime, Stream};
+use runtime::{Boxed, Listener, Net, NetBackend, Runtime, Stream};
 use sim::{Latency, World};
 use tls::{ClientAuth, ClientTls, Identity, Mode, ServerTls, Tls, TlsOptions};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -193,6 +194,48 @@ fn host_names_are_verified_on_request() {
             assert_eq!(served.is_ok_and(|it| it), is_accepted);
         }
         assert!(Tls::for_client(&ClientTls { identity: None, trusted: None }, options).is_err());
+    });
+}
+
+/// A network in which `shared.test` includes the given address, and other names do not.
+struct Dns(Net, SocketAddr);
+
+impl NetBackend for Dns {
+    fn listen<'a>(&'a self, address: &'a str) -> Boxed<'a, io::Result<Listener>> {
+        Box::pin(self.0.listen(address))
+    }
+
+    fn connect<'a>(&'a self, address: &'a str, timeout: Duration) -> Boxed<'a, io::Result<Stream>> {
+        Box::pin(self.0.connect(address, timeout))
+    }
+
+    fn resolve<'a>(&'a self, address: &'a str) -> Boxed<'a, io::Result<Vec<SocketAddr>>> {
+        let mut resolved = Vec::from([8, 9].map(|last| SocketAddr::from(([10, 9, 9, last], 1))));
+        resolved.extend(address.starts_with("shared.test:").then_some(self.1));
+        Box::pin(std::future::ready(Ok(resolved)))
+    }
+}
+
+#[test]
+fn a_server_behind_a_shared_name_can_present_that_name_or_its_address() {
+    run(8, |runtime| async move {
+        let options = TlsOptions::default().verify_host_name(true);
+        let local = runtime.net.listen("127.0.0.1:0").await.expect("a port is free").local_addr();
+        let ip = local.ip().to_string();
+        for (name, is_accepted) in
+            [("shared.test", true), (ip.as_str(), true), ("other.test", false)]
+        {
+            let own = identity(name);
+            let client = ClientTls { identity: None, trusted: Some(own.certificates.clone()) };
+            let theirs = ServerTls { identity: Some(own), ..server(Mode::Enforcing) };
+            let theirs = Tls::new(&theirs, None).unwrap().over(runtime.net.clone(), vec![]);
+            let tls = Tls::for_client(&client, options).unwrap();
+            let ours = tls.over(Net::new(Dns(runtime.net.clone(), local)), vec![]);
+            ours.resolve("shared.test:1").await.unwrap();
+            ours.resolve("other.test:1").await.unwrap();
+            tls.renew(&server(Mode::Disabled), Some(&client)).unwrap();
+            assert_eq!(is_served(&runtime, &ours, &theirs).await.is_ok(), is_accepted, "{name}");
+        }
     });
 }
 
