@@ -4,6 +4,7 @@
 //! that ends with an odd number of backslashes continues on the next line. `\t \n \r \f \uXXXX` are
 //! escape sequences, and any other `\x` means `x`.
 
+use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
 
@@ -41,6 +42,38 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<Vec<Pair>, ConfigError> {
         });
     }
     Ok(pairs)
+}
+
+/// Returns the unvalidated value of each key in `text`, which is the content of the file `name`.
+///
+/// # Errors
+/// Returns an error if an escape sequence is invalid.
+pub fn values(name: &str, text: &str) -> Result<BTreeMap<String, String>, ConfigError> {
+    Ok(parse(name, text)?.into_iter().map(|pair| (pair.key, pair.value)).collect())
+}
+
+/// Returns `text` with `key` set to a one-line value, or removed. All other lines stay. A new key
+/// comes first, where it cannot continue another line.
+pub fn with_value(text: &str, key: &str, value: Option<&str>) -> String {
+    let mut setting = value.map(|value| format!("{key}={}\n", value.replace('\\', r"\\")));
+    let mut result = String::new();
+    let mut lines = text.lines();
+    while let Some(mut line) = lines.next() {
+        let is_setting = !line.trim_start().starts_with(['#', '!']);
+        let mut entry = format!("{line}\n");
+        while is_setting
+            && is_continued(line)
+            && let Some(next) = lines.next()
+        {
+            line = next;
+            entry.extend([line, "\n"]);
+        }
+        if values("", &entry).is_ok_and(|found| found.contains_key(key)) {
+            entry = setting.take().unwrap_or_default();
+        }
+        result.push_str(&entry);
+    }
+    setting.unwrap_or_default() + result.as_str()
 }
 
 /// Returns true if the line ends with an unescaped backslash.
