@@ -51,16 +51,18 @@ pub struct Challenge {
 impl Challenge {
     /// Returns the proof that `side` knows `secret`.
     pub fn proof(&self, secret: &ClusterSecret, side: Side) -> Vec<u8> {
-        self.mac(secret, side).finalize().into_bytes().to_vec()
+        self.mac(&secret.key, side).finalize().into_bytes().to_vec()
     }
 
-    /// Returns true if `side` computed `proof` with `secret`. The comparison takes constant time.
+    /// Returns true if `side` computed `proof` with `secret` or its alternate. Each comparison
+    /// takes constant time.
     pub fn verify(&self, secret: &ClusterSecret, side: Side, proof: &[u8]) -> bool {
-        self.mac(secret, side).verify_slice(proof).is_ok()
+        let matches = |key: &[u8]| self.mac(key, side).verify_slice(proof).is_ok();
+        matches(&secret.key) || secret.alternate.as_deref().is_some_and(matches)
     }
 
-    fn mac(&self, secret: &ClusterSecret, side: Side) -> Hmac<Sha256> {
-        let mac = Hmac::<Sha256>::new_from_slice(&secret.key);
+    fn mac(&self, key: &[u8], side: Side) -> Hmac<Sha256> {
+        let mac = Hmac::<Sha256>::new_from_slice(key);
         let mut mac = mac.expect("HMAC accepts keys of any length");
         mac.update(b"hotfire-cluster-auth-1");
         mac.update(&[self.service as u8, side as u8]);

@@ -22,6 +22,8 @@ pub enum AuthMode {
 #[derive(Clone)]
 pub struct ClusterSecret {
     pub(crate) key: Arc<[u8]>,
+    /// The secret that peers can use instead during a rotation.
+    pub(crate) alternate: Option<Arc<[u8]>>,
     mode: AuthMode,
 }
 
@@ -39,7 +41,16 @@ impl ClusterSecret {
         if secret.len() < SECRET_LEN_MIN {
             return Err(SecretTooShort);
         }
-        Ok(Self { key: secret.as_bytes().into(), mode })
+        Ok(Self { key: secret.as_bytes().into(), alternate: None, mode })
+    }
+
+    /// Also accepts the proofs of peers that use `secret`. This server's own proofs do not change.
+    ///
+    /// # Errors
+    /// Returns an error if `secret` is shorter than [`SECRET_LEN_MIN`].
+    pub fn also_accepting(self, secret: &str) -> Result<Self, SecretTooShort> {
+        let alternate = Some(Self::new(secret, self.mode)?.key);
+        Ok(Self { alternate, ..self })
     }
 
     /// Returns true if peers that fail to authenticate are rejected.

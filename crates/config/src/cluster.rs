@@ -8,6 +8,7 @@ use broker::{AuthMode, BrokerConfig, ClusterSecret};
 
 use crate::address::{Address, check_host};
 use crate::decode::decode;
+use crate::secret_text::SecretText;
 use crate::{ConfigError, Settings};
 
 const SECRET_FILE: &str = "clusterSecretFile";
@@ -34,7 +35,7 @@ pub fn secret(settings: &Settings) -> Result<Option<ClusterSecret>, ConfigError>
         }
         (false, false) => return Ok(None),
     };
-    let secret = ClusterSecret::new(text.trim(), mode);
+    let secret = SecretText::parse(&text).to_secret(mode);
     secret.map(Some).map_err(|error| settings.refuse(key, &error.to_string()))
 }
 

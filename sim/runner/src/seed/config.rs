@@ -76,6 +76,15 @@ pub(crate) fn secret(text: &str) -> ClusterSecret {
     ClusterSecret::new(text, AuthMode::Enforcing).expect("the secret is long enough")
 }
 
+/// Returns the secret of a node during a rotation, in which every second node has switched.
+fn rotating_secret(node: &Node) -> ClusterSecret {
+    let mut texts = ["the-secret-of-this-cluster", "the-next-secret-of-this-cluster"];
+    if node.ip().to_string().ends_with(['1', '3', '5', '7', '9']) {
+        texts.reverse();
+    }
+    secret(texts[0]).also_accepting(texts[1]).expect("the secret is long enough")
+}
+
 /// Returns a broker's configuration. `master` is the node of the first broker with the same broker
 /// name.
 pub(crate) fn broker_config(
@@ -128,7 +137,7 @@ pub(crate) fn broker_config(
         ha_master: (plan.id > 0).then(|| format!("{}:{SLAVES_PORT}", master.ip())),
         slave_timeout_ms: plan.sync_flush_timeout_ms,
         slave_catch_up_rate: plan.slave_catch_up_rate,
-        cluster_secret: plan.cluster_secret.then(|| secret("the-secret-of-this-cluster")),
+        cluster_secret: plan.cluster_secret.then(|| rotating_secret(node)),
         ha_heartbeat_ms: 1_000,
         ha_silence_ms_max: 5_000,
         listen: format!("{}:{BROKER_PORT}", node.ip()),

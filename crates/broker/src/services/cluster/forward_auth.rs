@@ -11,7 +11,7 @@ use std::time::Duration;
 use cluster_auth::{AuthFailure, Challenge, ClusterSecret, FailureLog, Nonce, Side, new_nonce};
 use protocol::fast::code_hint;
 use protocol::{ExtFields, Frame, RemotingCommand, RequestCode, ResponseCode};
-use remoting::{Connection, Relay, RemotingError, Reply, Service};
+use remoting::{Client, Connection, Relay, RemotingError, Reply, Service};
 use runtime::{Boxed, Clock, Rng, Runtime};
 
 use crate::base::success;
@@ -148,7 +148,8 @@ impl ForwardAuth {
                 let client =
                     request.ext_fields.get(CLIENT_FIELD).and_then(|client| client.parse().ok());
                 connection.set_relay(client.map_or(Relay::AnyClient, Relay::Client));
-                Some(success(&request))
+                let proof = challenge.proof(self.secret.as_ref()?, Side::Server);
+                Some(success(&request).with_body(proof))
             }
         }
     }
@@ -169,6 +170,36 @@ impl Service for ForwardAuth {
             RemotingCommand::response_to(&request, ResponseCode::REQUEST_CODE_NOT_SUPPORTED);
         Box::pin(std::future::ready(Some(response.into())))
     }
+}
+
+/// Tests whether a server with `secret` and the broker at `address` accept each other's proofs.
+/// `client` must have no connection to that broker yet. The result is [`AuthFailure::Missing`] if
+/// the broker has no secret, or is too old to send a proof.
+///
+/// # Errors
+/// Returns an error if the broker does not respond.
+pub async fn authenticate(
+    client: &Client,
+    address: &str,
+    secret: &ClusterSecret,
+    rng: &Rng,
+) -> Result<Result<(), AuthFailure>, RemotingError> {
+    let client_nonce = new_nonce(rng);
+    let start = step(RequestCode::CLUSTER_AUTH_CHALLENGE, client_nonce.to_vec());
+    let nonce = client.request(address, start, TIMEOUT).await?.body;
+    let Ok(server_nonce) = Nonce::try_from(&nonce[..]) else {
+        return Ok(Err(AuthFailure::Missing));
+    };
+    let challenge = challenge(client_nonce, server_nonce);
+    let proof = step(RequestCode::CLUSTER_AUTH_PROOF, challenge.proof(secret, Side::Client));
+    let response = client.request(address, proof, TIMEOUT).await?;
+    Ok(if challenge.verify(secret, Side::Server, &response.body) {
+        Ok(())
+    } else if response.response_code() == ResponseCode::SUCCESS && response.body.is_empty() {
+        Err(AuthFailure::Missing)
+    } else {
+        Err(AuthFailure::Mismatch)
+    })
 }
 
 fn challenge(client_nonce: Nonce, server_nonce: Nonce) -> Challenge {
