@@ -8,7 +8,7 @@ use text::grouped;
 use super::cluster_gateways::{self, ForgetGatewayArgs};
 use super::common::admin::AdminSession;
 use super::common::args::NameServers;
-use super::setup::{hosts, init, renew};
+use super::setup::{extend, hosts, init, renew, rotate};
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::table::table;
@@ -46,6 +46,18 @@ enum ClusterCommand {
     ReplaceHost(hosts::ReplaceHostArgs),
     /// Issue new certificates for all hosts
     Renew(renew::RenewArgs),
+    /// Update all directories from cluster.json, and list the hosts that need a copy or a restart
+    Generate(extend::GenerateArgs),
+    /// Write the directories of another replica group, which adds write and storage capacity
+    AddGroup(extend::AddGroupArgs),
+    /// Write the directory of a new gateway, and let the brokers trust that gateway
+    AddGateway(extend::AddGatewayArgs),
+    /// Add a name or address, such as a load balancer's, to every certificate
+    AddAlias(extend::AddAliasArgs),
+    /// Replace the certificate authority in three steps, without a restart
+    RotateCa(rotate::RotateArgs),
+    /// Replace the cluster secret in three steps, each with a rolling restart
+    RotateSecret(rotate::RotateArgs),
 }
 
 /// Arguments of `cluster check`.
@@ -75,6 +87,12 @@ pub(crate) async fn run(args: ClusterArgs) -> Result<(), Failure> {
         Some(ClusterCommand::AddHost(args)) => return hosts::add(args).await,
         Some(ClusterCommand::ReplaceHost(args)) => return hosts::replace(args).await,
         Some(ClusterCommand::Renew(args)) => return renew::run(&args),
+        Some(ClusterCommand::Generate(args)) => return extend::generate(&args),
+        Some(ClusterCommand::AddGroup(args)) => return extend::add_group(&args),
+        Some(ClusterCommand::AddGateway(args)) => return extend::add_gateway(&args),
+        Some(ClusterCommand::AddAlias(args)) => return extend::add_alias(&args),
+        Some(ClusterCommand::RotateCa(args)) => return rotate::ca(args).await,
+        Some(ClusterCommand::RotateSecret(args)) => return rotate::secret(args).await,
     };
     let session = AdminSession::start(check_args.as_ref().map_or(&args.servers, |it| &it.servers))?;
     let result = match &check_args {

@@ -5,6 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use crate::config::Settings;
+use crate::term::escape;
 
 /// The keys that name a file with a secret.
 const FILE_KEYS: [&str; 3] = ["clusterSecretFile", "tls.server.keyPath", "tls.client.keyPath"];
@@ -86,11 +87,7 @@ fn is_exposed(path: &Path) -> bool {
 fn quote_all(paths: &[&Path]) -> String {
     let quote = |path: &&Path| {
         let path = std::path::absolute(path).unwrap_or_else(|_| path.to_path_buf());
-        let text = path.to_string_lossy();
-        match text.chars().all(|it| it.is_ascii_alphanumeric() || "/._-".contains(it)) {
-            true => text.into_owned(),
-            false => format!("'{}'", text.replace('\'', r"'\''")),
-        }
+        escape::shell_word(&path.to_string_lossy())
     };
     paths.iter().map(quote).collect::<Vec<_>>().join(" ")
 }

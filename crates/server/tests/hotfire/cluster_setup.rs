@@ -1,10 +1,13 @@
 //! Tests `cluster init`, `node`, and the commands that change hosts and certificates.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
+
+use serde_json::{Value, json};
 
 use crate::{error_of, hotfire, json_lines, text_of};
 
@@ -63,6 +66,46 @@ impl Operator {
             }
             assert!(attempt < 240, "{line}: {output:?}");
             std::thread::sleep(Duration::from_millis(500));
+        }
+    }
+
+    /// Runs a `cluster` subcommand, and returns each change as `DIRECTORY ACTION FILE...`.
+    fn changes(&self, arguments: &str) -> Vec<String> {
+        let report = json_lines(&self.run(&format!("cluster {arguments} --json"))).remove(0);
+        let describe = |change: &Value| {
+            let mut words = vec![&change["directory"], &change["action"]];
+            if change["action"] != "start" {
+                words.extend(change["files"].as_array().unwrap());
+            }
+            Vec::from_iter(words.iter().map(|word| word.as_str().unwrap())).join(" ")
+        };
+        report["changes"].as_array().unwrap().iter().map(describe).collect()
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.path(name), text).unwrap();
+    }
+
+    fn set_field(&self, field: &str, value: Value) {
+        let file = "prod/operator/cluster.json";
+        let mut layout: Value = serde_json::from_str(&self.read(file)).unwrap();
+        layout[field] = value;
+        self.write(file, &layout.to_string());
+    }
+
+    /// Returns all files in the directories of `prod`.
+    fn snapshot(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+        let list = |path: PathBuf| fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
+        let files = list(self.path("prod")).flat_map(list);
+        files.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+    }
+
+    /// Copies a host's directory to `hosts/`.
+    fn deploy(&self, host: &str) {
+        let target = self.path("hosts").join(host);
+        fs::create_dir_all(&target).unwrap();
+        for entry in fs::read_dir(self.path("prod").join(host)).unwrap().map(Result::unwrap) {
+            fs::copy(entry.path(), target.join(entry.file_name())).unwrap();
         }
     }
 
@@ -216,6 +259,11 @@ fn a_cluster_renews_its_certificates_and_replaces_and_adds_hosts() {
     let replace = format!("cluster replace-host prod {lost} {successor} --timeout");
     operator.assert_fails(&format!("{replace} 1s"), 1, "still running");
     drop(lost_node);
+    let secret = operator.read("prod/operator/cluster.secret");
+    operator.write("prod/operator/cluster.secret", "an-outdated-cluster-secret");
+    operator.assert_fails(&format!("{replace} 1s"), 1, "rejects the secret");
+    assert!(!operator.path(&format!("prod/{successor}")).exists());
+    operator.write("prod/operator/cluster.secret", &secret);
     operator.assert_fails(&format!("{replace} 1s"), 1, "has not started");
     assert!(!operator.read("prod/operator/cluster.json").contains(&successor));
     assert!(operator.read(&format!("prod/{successor}/broker.conf")).contains(edits));
@@ -249,4 +297,190 @@ fn a_cluster_renews_its_certificates_and_replaces_and_adds_hosts() {
 
     fs::write(operator.path("prod/operator/cluster.json"), outdated).unwrap();
     operator.assert_fails(&format!("{add} 1s"), 1, "lacks the voter n2");
+}
+
+/// Returns the same change for each of these hosts.
+fn each(hosts: &str, change: &str) -> Vec<String> {
+    hosts.split(' ').map(|host| format!("prod/{host} {change}")).collect()
+}
+
+#[test]
+fn the_generator_extends_a_directory_without_a_record_and_keeps_its_edits() {
+    let operator = Operator::new();
+    let advice = operator.text("cluster init a b c --out prod");
+    assert!(advice.contains("--allow-plaintext") && advice.contains("IP addresses"), "{advice}");
+    fs::remove_file(operator.path("prod/operator/generated.json")).unwrap();
+    let edited = operator.read("prod/a/broker.conf").replace("Addresses=", "Addresses = 10.1.1.1");
+    let edited = format!("\u{feff}{edited}# note\nfileReservedTime=9\nzoneName=east\n");
+    operator.write("prod/a/broker.conf", &edited.replace('\n', "\r\n"));
+
+    operator.set_field("settings", json!({ "fileReservedTime": 96 }));
+    let before = operator.snapshot();
+    assert_eq!(operator.changes("generate prod --dry-run"), each("b c", "restart broker.conf"));
+    assert!(operator.snapshot() == before);
+    let gateway = [each("a b c", "restart broker.conf"), each("gateway-10.0.0.9", "start")];
+    let all = "a b c d e f gateway-10.0.0.9";
+    for (arguments, expected) in [
+        ("generate prod", each("b c", "restart broker.conf")),
+        ("add-gateway prod 10.0.0.9", gateway.concat()),
+        ("add-group prod d e f", each("d e f", "start")),
+        ("add-alias prod mq.test", each(all, "copy node.pem")),
+        ("rotate-ca prod prepare", each(all, "copy ca.pem node.pem")),
+        ("rotate-secret prod prepare --force", each("a b c d e f", "restart cluster.secret")),
+    ] {
+        assert_eq!(operator.changes(arguments), expected);
+        let written = operator.snapshot();
+        assert!(operator.changes(arguments).is_empty(), "{arguments}");
+        assert!(operator.snapshot() == written, "{arguments}");
+    }
+    assert!(error_of(&operator.run("cluster generate prod")).contains("edit of fileReservedTime"));
+    assert_eq!(
+        operator.read("prod/a/broker.conf"),
+        edited[3..].replace(" = 10.1.1.1", "=10.1.1.1,10.0.0.9")
+    );
+    let added = operator.read("prod/e/broker.conf");
+    for line in [
+        "# note",
+        "brokerName=broker-b",
+        "dLegerSelfId=n1",
+        "brokerIP1=e",
+        "namesrvAddr=a:9876;b:9876;c:9876",
+    ] {
+        assert!(added.lines().any(|found| found == line), "{line}: {added}");
+    }
+    assert!(!added.contains("east") && !operator.path("prod/e/namesrv.conf").exists());
+    assert_eq!(operator.text("cluster renew prod").lines().count(), 7);
+
+    operator.set_field("settings", json!({}));
+    operator.set_field("aliases", json!([]));
+    operator.set_field("groups", json!({}));
+    assert!(error_of(&operator.run("cluster generate prod")).contains("prod/e is not in"));
+    assert!(!operator.read("prod/b/broker.conf").contains("fileReservedTime"));
+    assert_eq!(
+        tls::CertificateNames::read(&operator.read("prod/b/node.pem")).unwrap().hosts,
+        ["b"]
+    );
+}
+
+#[test]
+fn invalid_changes_write_nothing() {
+    let operator = Operator::new();
+    operator.text("cluster init a b c --out prod");
+    for (arguments, settings, cause) in [
+        ("add-group prod d e", json!({}), "odd number"),
+        ("add-group prod d e A", json!({}), "listed twice"),
+        ("add-gateway prod g", json!({}), "--source"),
+        ("add-host prod d --broker broker-x", json!({}), "no replica group"),
+        ("rotate-ca prod switch --force", json!({}), "rotate-ca prod prepare"),
+        ("rotate-secret prod switch --force", json!({}), "rotate-secret prod prepare"),
+        ("generate prod", json!({ "flushDiskTyp": "x" }), "unknown setting"),
+        ("generate prod", json!({ "brokerName": "x" }), "depends on the hosts"),
+        ("generate prod", json!({ "regionId": "x\naclEnable=false" }), "one line"),
+        ("add-alias prod mq", json!({ "flushDiskType": "banana" }), "SYNC_FLUSH"),
+    ] {
+        operator.set_field("settings", settings);
+        let before = operator.snapshot();
+        operator.assert_fails(&format!("cluster {arguments}"), 2, cause);
+        assert!(operator.snapshot() == before, "{arguments}");
+    }
+}
+
+#[test]
+fn an_interrupted_command_is_repeated_with_all_of_its_changes() {
+    let operator = Operator::new();
+    // A dangling link passes for a missing directory, but cannot be written.
+    let interrupt = |line: &str, directory: &str| {
+        std::os::unix::fs::symlink("missing", operator.path(directory)).unwrap();
+        operator.assert_fails(line, 1, "repeat the command");
+        fs::remove_file(operator.path(directory)).unwrap();
+    };
+    let init = "cluster init a b c --out prod --no-auto-create";
+    interrupt(init, "hotfire");
+    let certificate = operator.read("prod/a/node.pem");
+    operator.text(init);
+    assert_eq!(operator.read("prod/a/node.pem"), certificate);
+    assert!(operator.read("prod/a/broker.conf").contains("autoCreateTopicEnable=false\n"));
+
+    for (step, files) in
+        [("prepare", "ca.pem node.pem"), ("switch", "node.pem"), ("finish", "ca.pem")]
+    {
+        let arguments = format!("rotate-ca prod {step} --force");
+        fs::rename(operator.path("prod/c"), operator.path("aside")).unwrap();
+        interrupt(&format!("cluster {arguments}"), "prod/c");
+        fs::rename(operator.path("aside"), operator.path("prod/c")).unwrap();
+        if step == "prepare" {
+            operator.assert_fails("cluster rotate-ca prod switch --force", 2, "prod prepare");
+        }
+        assert_eq!(operator.changes(&arguments)[..2], each("a b", &format!("copy {files}")));
+        assert_eq!(operator.read("prod/c/ca.pem"), operator.read("prod/operator/ca.pem"));
+    }
+}
+
+#[test]
+fn a_rotation_keeps_the_certificates_of_another_ca() {
+    let operator = Operator::new();
+    operator.text("cluster init a b c --out prod");
+    operator.text("cluster init a b c --out other");
+    let [old, foreign, identity] =
+        ["prod/a/ca.pem", "other/a/ca.pem", "other/a/node.pem"].map(|name| operator.read(name));
+    operator.write("prod/a/ca.pem", &format!("{old}{foreign}"));
+    operator.write("prod/a/node.pem", &identity);
+    for step in ["prepare", "switch", "finish"] {
+        operator.text(&format!("cluster rotate-ca prod {step} --force"));
+    }
+    let new = operator.read("prod/operator/ca.pem");
+    assert!(!new.contains(&old));
+    assert_eq!(operator.read("prod/a/ca.pem"), format!("{foreign}{new}"));
+    assert_eq!(operator.read("prod/a/node.pem"), identity);
+    operator.text("cluster renew prod");
+    assert_eq!(operator.read("prod/a/node.pem.replaced"), identity);
+}
+
+#[test]
+fn a_rotation_waits_for_a_host_that_lacks_the_previous_step() {
+    let operator = Operator::new();
+    let [.., high, low] = std::process::id().to_be_bytes();
+    let hosts = [121, 122, 123].map(|last| format!("127.{high}.{low}.{last}"));
+    operator.text(&format!("cluster init {} --out prod", hosts.join(" ")));
+    let settings = json!({
+        "mappedFileSizeCommitLog": 4_194_304,
+        "cleanFileForciblyEnable": false,
+        "diskSpaceWarningLevelRatio": 0.99,
+    });
+    operator.set_field("settings", settings);
+    operator.text("cluster generate prod");
+    let mut nodes = BTreeMap::new();
+    let mut restart = |host: &String| {
+        nodes.remove(host);
+        operator.deploy(host);
+        nodes.insert(host.clone(), operator.start(&format!("hosts/{host}")));
+    };
+    let rotate = |kind: &str, step: &str, timeout: &str| {
+        format!("cluster rotate-{kind} prod {step} --timeout {timeout}")
+    };
+    hosts.iter().for_each(&mut restart);
+    let old_secret = operator.read("prod/operator/cluster.secret");
+    let late = &hosts[2];
+    for step in ["prepare", "switch", "finish"] {
+        if step != "prepare" {
+            operator.assert_fails(
+                &rotate("secret", step, "1s"),
+                1,
+                &format!("{late}: the node runs"),
+            );
+            operator.assert_fails(
+                &rotate("ca", step, "1s"),
+                1,
+                &format!("{late}: the server presents"),
+            );
+            restart(late);
+        }
+        operator.text(&rotate("secret", step, "2m"));
+        operator.text(&rotate("ca", step, "2m"));
+        hosts[..2].iter().for_each(&mut restart);
+        // The late host is one step behind the others.
+        operator.until(&format!("produce -t Orders {step}"), |_| true);
+        operator.until("cluster check", |_| true);
+    }
+    assert!(!operator.read("prod/operator/cluster.secret").contains(old_secret.trim()));
 }

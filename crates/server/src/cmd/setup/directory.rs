@@ -1,74 +1,52 @@
-//! A cluster's directory: the operator's keys, and the files and the context that derive from them.
+//! The inputs of the generator in `operator/`, and the context that derives from them.
 
 use std::fs::File;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
 
-use clap::Args;
-use tls::{Authority, IssueError, TlsOptions};
+use broker::{AuthMode, ClusterSecret};
+use serde_json::json;
+use server_config::secret_text::SecretText;
 
-use super::files::{self, BROKER_CONF, CLUSTER_ID, Contents, GATEWAY_CONF, IDENTITY, NAMESRV_CONF};
+use super::authority::{ClusterCa, RESTORE};
+use super::files::{self, CA_CERTIFICATE, CLUSTER_ID, CLUSTER_SECRET};
 use super::host::Host;
-use super::layout::{Layout, OPERATOR};
-use super::templates;
+use super::layout::{LAYOUT, Layout, Member, OPERATOR, Server};
+use super::record::{Inputs, RECORD, Record};
+use super::{merge, templates};
 use crate::cmd::account::secret;
 use crate::cmd::common::contexts::{Context, Contexts};
 use crate::failure::Failure;
 
-const LAYOUT: &str = "cluster.json";
-const CA_CERTIFICATE: &str = "ca.pem";
-const CA_KEY: &str = "ca.key";
-const CLUSTER_SECRET: &str = "cluster.secret";
 const OPERATOR_SECRET: &str = "operator.secret";
 const CLIENT_CONF: &str = "client.toml";
 
-const RESTORE: &str = "restore this cluster's operator directory from its backup";
-
-const DAY: Duration = Duration::from_secs(86_400);
-const CA_VALIDITY: Validity = Validity { days: 7_305 };
-
-/// The lifetime of new certificates.
-#[derive(Clone, Copy, Debug, Args)]
-pub(super) struct Validity {
-    /// Issue certificates that expire after this many days
-    #[arg(long, default_value_t = 730, value_parser = clap::value_parser!(u32).range(1..=3650))]
-    pub(super) days: u32,
-}
-
-impl Validity {
-    /// Returns a period that began a day ago, because the clocks of the hosts can differ.
-    fn period(self) -> Range<Duration> {
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        now.saturating_sub(DAY)..now + DAY * self.days
-    }
-}
-
+/// The description and the keys of a cluster. Commands change them in memory, and run the generator.
 pub(super) struct ClusterDirectory {
+    pub(super) root: PathBuf,
     pub(super) layout: Layout,
+    pub(super) ca: ClusterCa,
+    pub(super) secret: SecretText,
+    pub(super) operator_secret: String,
+    pub(super) record: Record,
     /// The absolute path of `operator/`.
     operator: PathBuf,
-    ca_certificate: String,
-    ca_key: String,
-    cluster_secret: String,
-    operator_secret: String,
-    /// Excludes concurrent commands, which could give two hosts the same member number.
-    _lock: Option<File>,
+    /// Excludes concurrent commands, which could give two hosts the same member number. A new
+    /// cluster has no lock, because only one command can create its directory.
+    lock: Option<File>,
 }
 
 impl ClusterDirectory {
     /// Generates the keys of a new cluster, without writing them.
-    pub(super) fn generate(root: &Path, layout: Layout) -> Result<Self, Failure> {
-        let ca =
-            Authority::generate(&ca_name(&layout), CA_VALIDITY.period()).map_err(not_issued)?;
+    pub(super) fn new(root: &Path, layout: Layout) -> Result<Self, Failure> {
         Ok(Self {
+            root: root.to_owned(),
+            ca: ClusterCa::generate(&layout.id)?,
             layout,
-            operator: operator_path(root)?,
-            ca_certificate: ca.certificates,
-            ca_key: ca.key,
-            cluster_secret: [secret::generate()?, secret::generate()?].concat(),
+            secret: SecretText::Single(generate_secret()?),
             operator_secret: secret::generate()?,
-            _lock: None,
+            record: Record::default(),
+            operator: operator_path(root)?,
+            lock: None,
         })
     }
 
@@ -84,13 +62,10 @@ impl ClusterDirectory {
             Failure::from_error(format!("failed to lock {}", operator.display()), &error)
                 .remedy("wait for the other `hotfire cluster` command")
         })?;
-        let layout: Layout =
-            serde_json::from_str(&files::read(&operator.join(LAYOUT))?).map_err(|error| {
-                Failure::from_error(format!("failed to read {LAYOUT}"), &error).usage_error()
-            })?;
-        for host in layout.nodes.values() {
-            let path = root.join(host.directory()).join(CLUSTER_ID);
-            if path.exists() && files::read(&path)?.trim() != layout.id {
+        let layout: Layout = files::read_json(&operator.join(LAYOUT))?;
+        for server in layout.servers() {
+            let path = root.join(server.directory()).join(CLUSTER_ID);
+            if files::read_optional(&path)?.is_some_and(|id| id.trim() != layout.id) {
                 return Err(Failure::new(format!(
                     "{} and {LAYOUT} name different clusters",
                     path.display()
@@ -99,88 +74,95 @@ impl ClusterDirectory {
                 .usage_error());
             }
         }
-        Ok(Self {
+        let record = operator.join(RECORD);
+        let mut cluster = Self {
+            root: root.to_owned(),
+            ca: ClusterCa::open(&operator, &layout.id)?,
             layout,
-            ca_certificate: files::read(&operator.join(CA_CERTIFICATE))?,
-            ca_key: files::read(&operator.join(CA_KEY))?,
-            cluster_secret: secret::read(&operator.join(CLUSTER_SECRET))?,
+            secret: SecretText::parse(&files::read(&operator.join(CLUSTER_SECRET))?),
             operator_secret: secret::read(&operator.join(OPERATOR_SECRET))?,
+            record: Record::default(),
             operator,
-            _lock: Some(lock),
+            lock: Some(lock),
+        };
+        cluster.cluster_secret()?;
+        if record.exists() {
+            cluster.record = files::read_json(&record)?;
+        } else {
+            // Version 0.3.0 kept no record, and had neither settings nor further groups.
+            let mut base = cluster.inputs();
+            base.layout.settings.clear();
+            base.layout.groups.clear();
+            cluster.record.base = Some(base);
+        }
+        Ok(cluster)
+    }
+
+    pub(super) fn path(&self, server: &Server) -> PathBuf {
+        self.root.join(server.directory())
+    }
+
+    pub(super) fn cluster_secret(&self) -> Result<ClusterSecret, Failure> {
+        self.secret.to_secret(AuthMode::Enforcing).map_err(|error| {
+            Failure::from_error(format!("failed to use {OPERATOR}/{CLUSTER_SECRET}"), &error)
+                .usage_error()
         })
     }
 
-    /// Returns a new certificate and key for `host`.
-    pub(super) fn issue(&self, host: &Host, validity: Validity) -> Result<String, Failure> {
-        let names = [host].into_iter().chain(&self.layout.aliases).map(Host::to_string).collect();
-        let ca = Authority::load(&ca_name(&self.layout), &self.ca_key).map_err(not_issued)?;
-        let identity = ca.issue(names, validity.period()).map_err(not_issued)?;
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        let verified =
-            identity.verify(&self.ca_certificate, &host.to_string(), TlsOptions::default(), now);
-        verified.map_err(|error| {
-            Failure::new(format!("{CA_KEY}, {CA_CERTIFICATE} and {LAYOUT} do not belong together"))
-                .because(error.to_string())
-                .remedy(RESTORE)
-                .usage_error()
-        })?;
-        Ok([identity.certificates, identity.key].concat())
+    /// Returns the membership that `host` had in the generator's last complete run.
+    pub(super) fn generated_member(&self, host: &Host) -> Option<Member> {
+        self.record.base.as_ref()?.layout.member(host)
     }
 
-    pub(super) fn node_files(
-        &self,
-        number: u32,
-        host: &Host,
-        validity: Validity,
-    ) -> Result<Contents, Failure> {
-        Ok(vec![
-            (BROKER_CONF, templates::broker(&self.layout, number, host)),
-            (NAMESRV_CONF, templates::namesrv(&self.layout, host)),
-            (files::ACCOUNTS, templates::accounts(&self.operator_secret)),
-            (CLUSTER_ID, format!("{}\n", self.layout.id)),
-            (CLUSTER_SECRET, format!("{}\n", self.cluster_secret)),
-            (CA_CERTIFICATE, self.ca_certificate.clone()),
-            (IDENTITY, self.issue(host, validity)?),
-        ])
+    /// Returns true if a CA was added, or began to sign, after the last complete run.
+    pub(super) fn has_new_ca(&self) -> bool {
+        self.record.base.as_ref().is_some_and(|base| {
+            base.issuer != self.ca.issuer
+                || merge::certificates(&base.trusted, "", &self.ca.trusted) != base.trusted
+        })
     }
 
-    pub(super) fn gateway_files(
-        &self,
-        host: &Host,
-        validity: Validity,
-    ) -> Result<Contents, Failure> {
-        Ok(vec![
-            (GATEWAY_CONF, templates::gateway(&self.layout, host)),
-            (CA_CERTIFICATE, self.ca_certificate.clone()),
-            (IDENTITY, self.issue(host, validity)?),
-        ])
+    fn inputs(&self) -> Inputs {
+        Inputs {
+            layout: self.layout.clone(),
+            secret: self.secret.to_string(),
+            trusted: self.ca.trusted.clone(),
+            issuer: self.ca.issuer.clone(),
+        }
     }
 
-    pub(super) fn operator_files(&self) -> Contents {
-        vec![
-            (LAYOUT, self.layout_text()),
-            (CA_CERTIFICATE, self.ca_certificate.clone()),
-            (CA_KEY, self.ca_key.clone()),
-            (CLUSTER_SECRET, format!("{}\n", self.cluster_secret)),
-            (OPERATOR_SECRET, format!("{}\n", self.operator_secret)),
-        ]
+    /// Writes the record, and then the inputs that have changed.
+    pub(super) fn save(&self) -> Result<(), Failure> {
+        let mut contents = vec![(RECORD, self.record.to_text())];
+        let saved = files::read_json::<Layout>(&self.operator.join(LAYOUT));
+        if !saved.is_ok_and(|layout| layout == self.layout) {
+            contents.push((LAYOUT, format!("{:#}\n", json!(self.layout))));
+        }
+        contents.push((CLUSTER_SECRET, self.secret.to_string()));
+        contents.extend(self.ca.files());
+        if self.lock.is_none() {
+            contents.push((OPERATOR_SECRET, format!("{}\n", self.operator_secret)));
+            return files::create_directory(&self.operator, &contents);
+        }
+        files::update_directory(&self.operator, &contents)?;
+        self.ca.remove_finished_rotation(&self.operator)
     }
 
-    pub(super) fn save_layout(&self) -> Result<(), Failure> {
-        files::write(&self.operator.join(LAYOUT), &self.layout_text())
-    }
-
-    fn layout_text(&self) -> String {
-        format!("{:#}\n", serde_json::json!(self.layout))
+    /// Records that all directories match the inputs, and that their changes have been reported.
+    pub(super) fn complete(&self) -> Result<(), Failure> {
+        let record = Record { base: Some(self.inputs()), ..Record::default() };
+        files::write(&self.operator.join(RECORD), &record.to_text())
     }
 
     /// Writes the tools' TLS settings for the directory's current path, and returns their context.
     pub(super) fn prepare_context(&self) -> Result<Context, Failure> {
         let path = self.operator.join(CLIENT_CONF);
-        files::write(
-            &path,
-            &templates::client(&self.operator.join(CA_CERTIFICATE).to_string_lossy()),
-        )?;
+        let saved = files::read_optional(&path)?;
+        let text = templates::client(
+            &self.operator.join(CA_CERTIFICATE).to_string_lossy(),
+            saved.as_deref(),
+        );
+        files::update_directory(&self.operator, &vec![(CLIENT_CONF, text)])?;
         Ok(Context {
             namesrv: self.layout.namesrv(),
             tls: true,
@@ -217,10 +199,6 @@ fn operator_path(root: &Path) -> Result<PathBuf, Failure> {
     }
 }
 
-fn ca_name(layout: &Layout) -> String {
-    format!("hotfire CA {}", layout.id)
-}
-
-fn not_issued(error: IssueError) -> Failure {
-    Failure::from_error(format!("failed to issue a certificate with {CA_KEY}"), &error)
+pub(super) fn generate_secret() -> Result<String, Failure> {
+    Ok([secret::generate()?, secret::generate()?].concat())
 }

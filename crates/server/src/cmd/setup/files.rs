@@ -1,9 +1,12 @@
 //! Writes files and directories atomically, and readable only by their owner.
 
-use std::fs::{DirBuilder, File, Permissions};
+use std::fs::{DirBuilder, DirEntry, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
+
+use serde::de::DeserializeOwned;
+use tls::CertificateNames;
 
 use crate::cmd::common::text_file;
 use crate::failure::Failure;
@@ -13,6 +16,8 @@ pub(crate) const NAMESRV_CONF: &str = "namesrv.conf";
 pub(crate) const GATEWAY_CONF: &str = "gateway.conf";
 pub(crate) const ACCOUNTS: &str = "plain_acl.yml";
 pub(crate) const CLUSTER_ID: &str = "cluster.id";
+pub(super) const CLUSTER_SECRET: &str = "cluster.secret";
+pub(super) const CA_CERTIFICATE: &str = "ca.pem";
 /// A host's certificate and key. One file prevents a mismatch during a renewal.
 pub(super) const IDENTITY: &str = "node.pem";
 
@@ -24,6 +29,42 @@ pub(super) type Contents = Vec<(&'static str, String)>;
 
 pub(crate) fn read(path: &Path) -> Result<String, Failure> {
     text_file::read(path, FILE_SIZE_MAX).map_err(Failure::usage_error)
+}
+
+/// Reads a file, or returns `None` if it does not exist.
+pub(super) fn read_optional(path: &Path) -> Result<Option<String>, Failure> {
+    if matches!(path.try_exists(), Ok(false)) { Ok(None) } else { read(path).map(Some) }
+}
+
+pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, Failure> {
+    serde_json::from_str(&read(path)?).map_err(|error| {
+        Failure::from_error(format!("failed to read {}", path.display()), &error).usage_error()
+    })
+}
+
+/// Returns the host and the aliases in the certificate of the node in the working directory.
+pub(crate) fn certificate_names() -> Vec<String> {
+    let pem = read(Path::new(IDENTITY)).unwrap_or_default();
+    CertificateNames::read(&pem).map(|names| names.hosts).unwrap_or_default()
+}
+
+/// Creates a directory with these files, or replaces those of its files that differ, in order.
+pub(super) fn update_directory(path: &Path, contents: &Contents) -> Result<(), Failure> {
+    if !path.exists() {
+        return create_directory(path, contents);
+    }
+    for (name, text) in contents {
+        let file = path.join(name);
+        if !read(&file).is_ok_and(|saved| saved == *text) {
+            write(&file, text)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns true for the staged files and directories that an interrupted command leaves.
+pub(super) fn is_staged(entry: &DirEntry) -> bool {
+    entry.file_name().to_string_lossy().starts_with(".tmp")
 }
 
 /// Creates or replaces a file.

@@ -3,21 +3,22 @@
 //! The layout is saved last, so an interrupted command can be repeated, and a mistyped host
 //! changes neither the layout nor the replica group.
 
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
 
-use super::directory::{ClusterDirectory, Validity};
-use super::files::{self, BROKER_CONF, CLUSTER_ID, GATEWAY_CONF, NAMESRV_CONF};
+use super::authority::Validity;
+use super::directory::ClusterDirectory;
 use super::host::Host;
-use super::layout::{BROKER_NAME, Layout, NAMESRV_PORT, PEER_PORT};
-use super::templates::with_values;
+use super::layout::{BROKER_NAME, BROKER_PORT, Layout, Member, NAMESRV_PORT, PEER_PORT, Server};
+use super::plan::{Planner, Purpose};
+use super::{files, generator, probe};
 use crate::cmd::common::contexts;
 use crate::cmd::common::tool::Tool;
 use crate::cmd::replica::{self, add_voter};
-use crate::config::{self, Role};
 use crate::failure::Failure;
 use crate::term::output;
 
@@ -34,6 +35,9 @@ pub(crate) struct AddHostArgs {
     /// Name or IP address of the new host
     #[arg(value_name = "HOST")]
     host: Host,
+    /// Add the host to the replica group with this broker name
+    #[arg(long, value_name = "NAME", default_value = BROKER_NAME)]
+    broker: String,
 }
 
 /// Arguments of `cluster replace-host`.
@@ -67,40 +71,52 @@ struct HostOptions {
 /// A change of the membership.
 struct Join {
     options: HostOptions,
-    number: u32,
+    member: Member,
     host: Host,
     replaced: Option<Host>,
 }
 
 /// Adds a host under the next member number.
 pub(crate) async fn add(args: AddHostArgs) -> Result<(), Failure> {
-    let cluster = ClusterDirectory::open(&args.options.directory)?;
-    let number = cluster.layout.nodes.last_key_value().map_or(0, |(last, _)| last + 1);
-    Join { options: args.options, number, host: args.host, replaced: None }.run(cluster).await
+    let mut cluster = ClusterDirectory::open(&args.options.directory)?;
+    // An interrupted command may have listed the host already.
+    let listed = cluster
+        .layout
+        .member(&args.host)
+        .filter(|_| cluster.generated_member(&args.host).is_none());
+    let nodes = cluster.layout.group_mut(&args.broker)?;
+    let number = nodes.last_key_value().map_or(0, |(last, _)| last + 1);
+    let member = listed.unwrap_or(Member { broker: args.broker, number });
+    Join { options: args.options, member, host: args.host, replaced: None }.run(cluster).await
 }
 
 /// Gives the member number of a stopped host to a new machine, which can have the same address.
 pub(crate) async fn replace(args: ReplaceHostArgs) -> Result<(), Failure> {
     let cluster = ClusterDirectory::open(&args.options.directory)?;
-    let Some((&number, _)) = cluster.layout.nodes.iter().find(|(_, host)| **host == args.old)
-    else {
+    let member = cluster.layout.member(&args.old).or_else(|| cluster.generated_member(&args.old));
+    let Some(member) = member else {
+        let peers =
+            Vec::from_iter(cluster.layout.all_groups().map(|(name, _)| cluster.layout.peers(name)));
         return Err(Failure::new(format!("{} is not a host of this cluster", args.old))
-            .because(format!("its members are {}", cluster.layout.peers()))
+            .because(format!("its members are {}", peers.join(" and ")))
             .usage_error());
     };
     let replaced = (args.old != args.new).then_some(args.old);
-    Join { options: args.options, number, host: args.new, replaced }.run(cluster).await
+    Join { options: args.options, member, host: args.new, replaced }.run(cluster).await
 }
 
 impl Join {
     async fn run(self, mut cluster: ClusterDirectory) -> Result<(), Failure> {
-        let Self { options, number, host, .. } = &self;
-        if cluster.layout.nodes.iter().any(|(other, known)| known == host && other != number) {
+        let Self { options, member, host, .. } = &self;
+        let Member { broker, number } = member;
+        if cluster.layout.member(host).is_some_and(|known| known != *member) {
             return Err(
                 Failure::new(format!("{host} is already a host of this cluster")).usage_error()
             );
         }
-        let previous = cluster.layout.nodes.insert(*number, host.clone());
+        let nodes = cluster.layout.group_mut(broker)?;
+        let previous = nodes.insert(*number, host.clone());
+        let voters = nodes.len();
         cluster.layout.check()?;
         contexts::select_with_tls(cluster.prepare_context()?)?;
         // The new host's name server has no routes yet.
@@ -112,41 +128,54 @@ impl Join {
         result.map_err(|failure| {
             failure.or_remedy("see `hotfire cluster check`, and repeat this command to continue")
         })?;
-        update_lists(&options.directory, &cluster.layout)?;
-        cluster.update_contexts()?;
-        cluster.save_layout()?;
-        let voters = cluster.layout.nodes.len();
         if previous.is_none() && voters.is_multiple_of(2) {
             output::warn(&format!(
                 "{voters} voters survive no more failures than {}; add another host",
                 voters - 1
             ));
         }
-        for gateway in &cluster.layout.gateways {
-            let path = options.directory.join(gateway.gateway_directory()).join(GATEWAY_CONF);
-            output::status(&format!(
-                "Copy {} to {gateway}, and restart that gateway.",
-                path.display()
-            ));
-        }
-        let namesrv = cluster.layout.namesrv();
-        let object = json!({ "host": host, "member": format!("n{number}"), "namesrv": namesrv });
-        let text = format!("{host} is the voter n{number}; the name servers are now {namesrv}");
-        output::write(output::result_line(options.json, &object, &text).as_bytes()).map(drop)
+        generator::run(&mut cluster, Purpose::Join, options.validity, |cluster, mut report| {
+            cluster.update_contexts()?;
+            report.changes.retain(|change| change.host != *host || change.role != "node");
+            report.instructions().iter().for_each(|line| output::status(line));
+            let namesrv = cluster.layout.namesrv();
+            let object = json!({
+                "host": host,
+                "broker": broker,
+                "member": format!("n{number}"),
+                "namesrv": namesrv,
+                "changes": report.changes,
+            });
+            let text = if broker == BROKER_NAME {
+                format!("{host} is the voter n{number}; the name servers are now {namesrv}")
+            } else {
+                format!("{host} is the voter n{number} of {broker}")
+            };
+            output::write(output::result_line(options.json, &object, &text).as_bytes()).map(drop)
+        })
     }
 
     async fn admit(&self, tool: &Tool, cluster: &ClusterDirectory) -> Result<(), Failure> {
         let host = &self.host;
+        let broker = self.member.broker.as_str();
+        // A firewall usually hides the replication port from the operator's machine.
+        let port = if broker == BROKER_NAME { NAMESRV_PORT } else { BROKER_PORT };
         let replaced = self.replaced.as_ref().map(|old| old.with_port(PEER_PORT));
         if let Some(old) = &self.replaced
-            && is_listening(tool, &old.with_port(NAMESRV_PORT)).await
+            && is_listening(tool, &old.with_port(port)).await
         {
             return Err(Failure::new(format!("the node on {old} is still running"))
                 .remedy("stop that node first, or check the order of the hosts"));
         }
-        check_layout(tool, &cluster.layout, replaced.as_deref()).await?;
-        let path = self.options.directory.join(host.directory());
-        self.write_directory(&path, cluster)?;
+        check_layout(tool, &cluster.layout, broker, replaced.as_deref()).await?;
+        probe::require_current_secret(tool, cluster).await?;
+        let server = Server { host: host.clone(), member: Some(self.member.clone()) };
+        let path = cluster.path(&server);
+        // Planning all directories reveals an invalid file before the membership changes.
+        let planner = Planner { cluster, purpose: Purpose::Join, validity: self.options.validity };
+        for plan in planner.plan()?.iter().filter(|plan| plan.server == server) {
+            files::update_directory(&path, &plan.contents)?;
+        }
         output::status(&format!(
             "Copy {} to {host}, and run it with `hotfire node`. Waiting for the node.",
             path.display()
@@ -154,17 +183,19 @@ impl Join {
         let address = host.with_port(PEER_PORT);
         let clock = &tool.runtime.clock;
         let began = clock.monotonic();
-        // A firewall usually hides the replication port from the operator's machine.
-        while !is_listening(tool, &host.with_port(NAMESRV_PORT)).await {
+        while !is_listening(tool, &host.with_port(port)).await {
             if clock.monotonic().since(began) >= self.options.timeout {
                 return Err(Failure::new(format!("the node on {host} has not started"))
                     .remedy("start the node, and repeat this command"));
             }
             clock.sleep(POLL_INTERVAL).await;
         }
-        let member = u64::from(self.number) + 1;
-        add_voter(tool, BROKER_NAME, member, &address, replaced.as_deref(), self.options.timeout)
+        let member = u64::from(self.member.number) + 1;
+        add_voter(tool, broker, member, &address, replaced.as_deref(), self.options.timeout)
             .await?;
+        if broker != BROKER_NAME {
+            return Ok(());
+        }
         let namesrv = cluster.layout.namesrv();
         for _ in 1..UPDATE_ATTEMPTS {
             if set_name_servers(tool, &namesrv).await.is_ok() {
@@ -174,53 +205,17 @@ impl Join {
         }
         set_name_servers(tool, &namesrv).await
     }
-
-    /// Writes the node's directory, unless an earlier run has. The settings come from another node's
-    /// directory if possible, so that they include the operator's edits.
-    fn write_directory(&self, path: &Path, cluster: &ClusterDirectory) -> Result<(), Failure> {
-        let layout = &cluster.layout;
-        let member = format!("n{}", self.number);
-        if path.exists() {
-            let settings = config::load(Role::Broker, Some(&path.join(BROKER_CONF)), &[]);
-            let is_current = settings.is_ok_and(|saved| {
-                saved.text("dLegerSelfId") == member && saved.text("dLegerPeers") == layout.peers()
-            });
-            if is_current && files::read(&path.join(CLUSTER_ID))?.trim() == layout.id {
-                return Ok(());
-            }
-            return Err(Failure::new(format!(
-                "{} exists, but does not match this change",
-                path.display()
-            ))
-            .remedy("move the directory aside, and repeat this command")
-            .usage_error());
-        }
-        let mut values = Vec::from(lists(layout));
-        values.extend(
-            ["bindAddress", "metricsPromExporterHost", "brokerIP1"]
-                .map(|key| (key, self.host.to_string())),
-        );
-        values.extend([("dLegerSelfId", member), ("zoneName", String::new())]);
-        let mut contents = cluster.node_files(self.number, &self.host, self.options.validity)?;
-        for (name, text) in
-            contents.iter_mut().filter(|(name, _)| [BROKER_CONF, NAMESRV_CONF].contains(name))
-        {
-            let mut models = layout
-                .nodes
-                .values()
-                .map(|other| self.options.directory.join(other.directory()).join(*name));
-            if let Some(model) = models.find(|model| model.exists()) {
-                *text = with_values(&files::read(&model)?, &values);
-            }
-        }
-        files::create_directory(path, &contents)
-    }
 }
 
 /// Refuses an outdated copy of the layout, which would remove name servers from the brokers' lists.
-async fn check_layout(tool: &Tool, layout: &Layout, replaced: Option<&str>) -> Result<(), Failure> {
-    for (number, address) in replica::voters(tool, BROKER_NAME).await? {
-        let is_listed = layout.nodes.values().any(|host| host.with_port(PEER_PORT) == address);
+async fn check_layout(
+    tool: &Tool,
+    layout: &Layout,
+    broker: &str,
+    replaced: Option<&str>,
+) -> Result<(), Failure> {
+    for (number, address) in replica::voters(tool, broker).await? {
+        let is_listed = layout.group(broker).any(|(_, host)| host.with_port(PEER_PORT) == address);
         if !is_listed && replaced != Some(address.as_str()) {
             let member = number.saturating_sub(1);
             return Err(Failure::new(format!(
@@ -252,22 +247,11 @@ async fn set_name_servers(tool: &Tool, namesrv: &str) -> Result<(), Failure> {
                 replica.label()
             ));
         } else {
-            admin.change_settings_at(&replica.address, &changes).await.map_err(failed)?;
-        }
-    }
-    Ok(())
-}
-
-fn lists(layout: &Layout) -> [(&'static str, String); 2] {
-    [("namesrvAddr", layout.namesrv()), ("dLegerPeers", layout.peers())]
-}
-
-/// Updates the address lists in the local directories of the hosts.
-fn update_lists(root: &Path, layout: &Layout) -> Result<(), Failure> {
-    for (_, directory) in layout.directories() {
-        let paths = [BROKER_CONF, GATEWAY_CONF].map(|name| root.join(&directory).join(name));
-        for path in paths.iter().filter(|path| path.exists()) {
-            files::write(path, &with_values(&files::read(path)?, &lists(layout)))?;
+            let settings = admin.settings_at(&replica.address).await.map_err(failed)?;
+            let current = settings.get("namesrvAddr").map_or("", String::as_str);
+            if BTreeSet::from_iter(current.split(';')) != BTreeSet::from_iter(namesrv.split(';')) {
+                admin.change_settings_at(&replica.address, &changes).await.map_err(failed)?;
+            }
         }
     }
     Ok(())

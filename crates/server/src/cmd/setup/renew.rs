@@ -1,13 +1,16 @@
 //! `hotfire cluster renew`: issues new certificates. It contacts no host, so it also works after
 //! the certificates have expired.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
 
-use super::directory::{ClusterDirectory, Validity};
-use super::files::{self, IDENTITY};
+use super::authority::Validity;
+use super::directory::ClusterDirectory;
+use super::files::IDENTITY;
+use super::generator;
+use super::plan::Purpose;
 use crate::failure::Failure;
 use crate::term::output;
 
@@ -26,18 +29,22 @@ pub(crate) struct RenewArgs {
 
 /// Replaces the certificate and key of every node and gateway.
 pub(crate) fn run(args: &RenewArgs) -> Result<(), Failure> {
-    let cluster = ClusterDirectory::open(&args.directory)?;
+    let mut cluster = ClusterDirectory::open(&args.directory)?;
     let days = args.validity.days;
-    for (host, name) in cluster.layout.directories() {
-        let path = args.directory.join(name).join(IDENTITY);
-        files::write(&path, &cluster.issue(host, args.validity)?)?;
-        let file = path.display().to_string();
-        let object = json!({ "host": host, "file": file, "days": days });
-        let text = format!("renewed {file} for {days} days");
-        output::write(output::result_line(args.json, &object, &text).as_bytes())?;
-    }
-    output::status(
-        "Next, copy only these files to their hosts. Running nodes load them within 5 s.",
-    );
-    Ok(())
+    generator::run(&mut cluster, Purpose::Renew, args.validity, |_, report| {
+        for change in &report.changes {
+            let file = Path::new(&change.directory).join(IDENTITY).display().to_string();
+            let object = json!({ "host": change.host, "file": file, "days": days });
+            let text = format!("renewed {file} for {days} days");
+            output::write(output::result_line(args.json, &object, &text).as_bytes())?;
+        }
+        if report.changes.iter().all(|change| change.files.len() == 1) {
+            output::status(
+                "Next, copy only these files to their hosts. Running nodes load them within 5 s.",
+            );
+        } else {
+            report.instructions().iter().for_each(|line| output::status(line));
+        }
+        Ok(())
+    })
 }

@@ -1,8 +1,10 @@
 //! The text of the generated configuration files.
 
-use super::files::IDENTITY;
+use server_config::properties::with_value;
+
+use super::files::{BROKER_CONF, Contents, GATEWAY_CONF, IDENTITY, NAMESRV_CONF};
 use super::host::Host;
-use super::layout::{BROKER_NAME, GATEWAY_PORT, Layout, OPERATOR};
+use super::layout::{BROKER_NAME, GATEWAY_PORT, Layout, Member, OPERATOR, Server};
 
 const AUTHENTICATION: &str = "
 # Clients need an account. Only servers with the secret can register, replicate and vote.
@@ -10,6 +12,21 @@ aclEnable=true
 aclFile=plain_acl.yml
 clusterSecretFile=cluster.secret
 ";
+
+/// Returns the configuration files of a server.
+pub(super) fn configuration(layout: &Layout, server: &Server) -> Contents {
+    let host = &server.host;
+    let Some(member) = &server.member else { return vec![(GATEWAY_CONF, gateway(layout, host))] };
+    let mut text = broker(layout, member, host);
+    for (key, value) in layout.settings() {
+        text = with_value(&text, key, Some(&value));
+    }
+    let mut contents = vec![(BROKER_CONF, text)];
+    if member.broker == BROKER_NAME {
+        contents.push((NAMESRV_CONF, namesrv(layout, host)));
+    }
+    contents
+}
 
 fn network(layout: &Layout, host: &Host) -> String {
     let mode = if layout.allow_plaintext { "permissive" } else { "enforcing" };
@@ -38,20 +55,21 @@ tls.client.trustCertPath=ca.pem
     )
 }
 
-pub(super) fn namesrv(layout: &Layout, host: &Host) -> String {
+fn namesrv(layout: &Layout, host: &Host) -> String {
     network(layout, host) + AUTHENTICATION
 }
 
 /// The replica group comes last, so that `hotfire node` refuses a truncated copy.
-pub(super) fn broker(layout: &Layout, number: u32, host: &Host) -> String {
+fn broker(layout: &Layout, member: &Member, host: &Host) -> String {
+    let Member { broker, number } = member;
     let network = network(layout, host);
     let namesrv = layout.namesrv();
-    let peers = layout.peers();
+    let peers = layout.peers(broker);
     let gateways = layout.gateway_sources.join(",");
     format!(
         "{network}{AUTHENTICATION}
 # The name and the address that clients receive from the name servers.
-brokerName={BROKER_NAME}
+brokerName={broker}
 brokerIP1={host}
 namesrvAddr={namesrv}
 grpcServerPort=8081
@@ -77,7 +95,7 @@ dLegerSelfId=n{number}
     )
 }
 
-pub(super) fn gateway(layout: &Layout, host: &Host) -> String {
+fn gateway(layout: &Layout, host: &Host) -> String {
     let network = network(layout, host);
     let namesrv = layout.namesrv();
     let address = host.with_port(GATEWAY_PORT);
@@ -107,20 +125,17 @@ accounts:
     )
 }
 
-/// Returns the TLS settings of the command-line tools as TOML, which can quote any path.
-pub(super) fn client(ca_path: &str) -> String {
-    let path = serde_json::Value::from(ca_path);
-    format!("[tls.client]\nauthServer = true\nverifyHostname = true\ntrustCertPath = {path}\n")
-}
-
-/// Replaces the values of the given keys wherever `text` sets them, and keeps all other lines.
-pub(super) fn with_values(text: &str, values: &[(&str, String)]) -> String {
-    let replace = |line: &str| {
-        let key = line.trim_start().split(['=', ':', ' ', '\t']).next();
-        match values.iter().find(|(name, _)| Some(*name) == key) {
-            Some((name, value)) => format!("{name}={value}\n"),
-            None => format!("{line}\n"),
-        }
+/// Returns the TLS settings of the command-line tools as TOML, which can quote any path. In a
+/// `saved` file, only the path of the CA changes, because the directory may have moved.
+pub(super) fn client(ca_path: &str, saved: Option<&str>) -> String {
+    let trust = format!("trustCertPath = {}", serde_json::Value::from(ca_path));
+    let Some(saved) = saved else {
+        return format!("[tls.client]\nauthServer = true\nverifyHostname = true\n{trust}\n");
     };
-    text.lines().map(replace).collect()
+    let is_generated =
+        |line: &&str| line.starts_with("trustCertPath") && line.contains("operator/ca.pem");
+    saved
+        .lines()
+        .find(is_generated)
+        .map_or_else(|| saved.to_owned(), |line| saved.replace(line, &trust))
 }

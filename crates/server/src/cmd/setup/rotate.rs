@@ -1,0 +1,131 @@
+//! `hotfire cluster rotate-ca` and `rotate-secret`.
+//!
+//! Hosts that are one step apart accept each other. A step therefore begins only after every host
+//! has applied the previous step. The operator names the step, so a repetition cannot advance.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use server_config::secret_text::SecretText;
+
+use super::directory::{ClusterDirectory, generate_secret};
+use super::files::CA_CERTIFICATE;
+use super::generator::{self, GeneratorOptions};
+use super::layout::OPERATOR;
+use super::plan::Purpose;
+use super::probe::{self, Requirement};
+use crate::failure::Failure;
+use crate::term::escape;
+
+/// Arguments of `cluster rotate-ca` and `rotate-secret`.
+#[derive(Debug, Args)]
+pub(crate) struct RotateArgs {
+    #[command(flatten)]
+    options: GeneratorOptions,
+    /// Step to perform. Apply its changes to all hosts before the next step
+    #[arg(value_name = "STEP")]
+    step: Step,
+    /// Wait this long for all hosts to apply the previous step
+    #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = text::duration)]
+    timeout: Duration,
+    /// Continue without contacting the hosts. A host that lacks the previous step loses its peers
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+enum Step {
+    /// Generate the new key, and accept both keys
+    Prepare,
+    /// Use the new key, and still accept the old key
+    Switch,
+    /// Stop accepting the old key
+    Finish,
+}
+
+impl Step {
+    fn next(self) -> Self {
+        match self {
+            Self::Prepare => Self::Switch,
+            Self::Switch => Self::Finish,
+            Self::Finish => Self::Prepare,
+        }
+    }
+}
+
+/// Performs one step of a rotation of the CA.
+pub(crate) async fn ca(args: RotateArgs) -> Result<(), Failure> {
+    let name = "rotate-ca";
+    let mut cluster = ClusterDirectory::open(&args.options.directory)?;
+    let last = match cluster.ca.is_switched() {
+        Some(false) => Step::Prepare,
+        Some(true) => Step::Switch,
+        None => Step::Finish,
+    };
+    if args.advances(name, last, cluster.has_new_ca())? {
+        if !args.force && args.step != Step::Prepare {
+            probe::require(&cluster, Requirement::Certificate, args.timeout).await?;
+        }
+        match args.step {
+            Step::Prepare => cluster.ca.prepare()?,
+            Step::Switch => cluster.ca.switch(),
+            Step::Finish => cluster.ca.finish(),
+        }
+    }
+    let trusted = cluster.root.join(OPERATOR).join(CA_CERTIFICATE);
+    let note = format!("Give {} to all applications and tools that verify TLS.", trusted.display());
+    args.generate(name, &mut cluster, (args.step != Step::Switch).then_some(note))
+}
+
+/// Performs one step of a rotation of the cluster secret.
+pub(crate) async fn secret(args: RotateArgs) -> Result<(), Failure> {
+    let name = "rotate-secret";
+    let mut cluster = ClusterDirectory::open(&args.options.directory)?;
+    let text = cluster.secret.to_string();
+    let (last, next) = match cluster.secret.clone() {
+        SecretText::Prepared(old, new) => (Step::Prepare, SecretText::Switched(new, old)),
+        SecretText::Switched(new, _) => (Step::Switch, SecretText::Single(new)),
+        _ => (Step::Finish, SecretText::Prepared(text.trim().to_owned(), generate_secret()?)),
+    };
+    let is_unwritten = cluster.record.base.as_ref().is_some_and(|base| base.secret != text);
+    if args.advances(name, last, is_unwritten)? {
+        cluster.secret = next;
+        if !args.force {
+            let requirement = Requirement::Secret(cluster.cluster_secret()?);
+            probe::require(&cluster, requirement, args.timeout).await?;
+        }
+    }
+    args.generate(name, &mut cluster, None)
+}
+
+impl RotateArgs {
+    /// Returns true if the requested step follows `last`, and false if it repeats `last`.
+    fn advances(&self, name: &str, last: Step, is_unwritten: bool) -> Result<bool, Failure> {
+        let expected = if is_unwritten { last } else { last.next() };
+        if self.step == last || self.step == expected {
+            return Ok(self.step != last);
+        }
+        Err(Failure::new("another step of the rotation must come first")
+            .remedy(format!("run `{}`", self.command(name, expected)))
+            .usage_error())
+    }
+
+    fn command(&self, name: &str, step: Step) -> String {
+        let directory = escape::shell_word(&self.options.directory.to_string_lossy());
+        let step = format!("{step:?}").to_lowercase();
+        format!("hotfire cluster {name} {directory} {step}")
+    }
+
+    fn generate(
+        &self,
+        name: &str,
+        cluster: &mut ClusterDirectory,
+        note: Option<String>,
+    ) -> Result<(), Failure> {
+        generator::run(cluster, Purpose::Change, self.options.validity, |_, mut report| {
+            report.notes.extend(note);
+            report.next = (self.step != Step::Finish).then(|| self.command(name, self.step.next()));
+            report.print(self.options.json)
+        })
+    }
+}
