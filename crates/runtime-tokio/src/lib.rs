@@ -33,6 +33,7 @@ mod sparse;
 mod sync_thread;
 mod task;
 mod task_group;
+mod urgent;
 mod write_pattern;
 
 use std::io;

@@ -15,6 +15,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 use tokio::time::{Instant, timeout_at};
 
+use crate::urgent;
+
 /// The maximum number of connections waiting to be accepted.
 const BACKLOG: u32 = 1024;
 /// The idle time before the first TCP keepalive probe. Further probes follow at
@@ -138,6 +140,8 @@ struct SocketStream {
     local: SocketAddr,
     peer: SocketAddr,
     resets_on_crash: bool,
+    /// True if the urgent thread receives the events of the socket.
+    is_urgent: bool,
 }
 
 impl SocketStream {
@@ -148,7 +152,15 @@ impl SocketStream {
             TcpKeepalive::new().with_time(KEEPALIVE_AFTER).with_interval(KEEPALIVE_INTERVAL);
         SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
         let (local, peer) = (canonical(stream.local_addr()?), canonical(stream.peer_addr()?));
-        Ok(Self { stream, local, peer, resets_on_crash: false })
+        Ok(Self { stream, local, peer, resets_on_crash: false, is_urgent: urgent::is_current() })
+    }
+
+    /// Registers the socket with the urgent thread, because busy workers deliver its events late.
+    #[cold]
+    fn move_to_urgent_thread(&mut self) -> io::Result<()> {
+        let duplicate = SockRef::from(&self.stream).try_clone()?;
+        self.stream = TcpStream::from_std(duplicate.into())?;
+        Ok(())
     }
 }
 
@@ -193,6 +205,10 @@ impl AsyncRead for SocketStream {
         context: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if urgent::is_current() && !self.is_urgent {
+            // Without a free file descriptor, the workers continue to deliver the events.
+            self.is_urgent = self.move_to_urgent_thread().is_ok();
+        }
         Pin::new(&mut self.stream).poll_read(context, into)
     }
 }

@@ -8,8 +8,8 @@ use std::task::Poll;
 use runtime::{Boxed, TaskBackend};
 use tokio::runtime::Handle;
 
-use crate::sync_thread;
 use crate::task_group::TaskGroup;
+use crate::{sync_thread, urgent};
 
 /// Spawns tasks on one tokio runtime. Shutting that runtime down ends all of the node's tasks.
 pub(crate) struct TokioTasks {
@@ -34,6 +34,10 @@ impl TaskBackend for TokioTasks {
 
     fn spawn_grouped(&self, name: &'static str, task: Boxed<'static, ()>) {
         self.handle.spawn(self.group.add(Box::pin(logging_panics(name, task))));
+    }
+
+    fn run_urgent(&self, work: Boxed<'static, ()>) -> Boxed<'static, ()> {
+        Box::pin(urgent::run(work, urgent::HANG_TIMEOUT))
     }
 
     fn has_ready(&self) -> bool {

@@ -21,6 +21,11 @@ pub trait TaskBackend: Send + Sync {
         self.spawn(name, task);
     }
 
+    /// See [`Tasks::run_urgent`].
+    fn run_urgent(&self, work: Boxed<'static, ()>) -> Boxed<'static, ()> {
+        work
+    }
+
     /// See [`Tasks::has_ready`].
     fn has_ready(&self) -> bool {
         false
@@ -70,6 +75,16 @@ impl Tasks {
     #[must_use]
     pub fn grouped(&self) -> Self {
         Self::new(Grouped(self.0.clone()))
+    }
+
+    /// Returns a future that runs `work`, possibly on a thread that busy tasks cannot delay. `work`
+    /// must need little CPU time, and must not pass its streams to other tasks. Dropping the future
+    /// cancels `work` at its next await point.
+    pub fn run_urgent(
+        &self,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> Boxed<'static, ()> {
+        self.0.run_urgent(Box::pin(work))
     }
 
     /// Returns true if [grouped](Tasks::grouped) tasks are known to be waiting for their thread.

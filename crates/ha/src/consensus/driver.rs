@@ -212,7 +212,7 @@ impl Driver {
             self.links.entry(id).or_insert_with(|| {
                 let (sender, queue) = unbounded_channel();
                 let writer = self.handle.clone().run_writer((id, address.clone()), queue);
-                self.handle.spawn("ha.election.write", writer);
+                self.handle.spawn_urgent("ha.election.write", writer);
                 (address, sender)
             });
         }

@@ -424,4 +424,17 @@ impl Election {
         let task = self.0.handles.tasks.spawn(name, task);
         self.0.tasks.lock().push(task);
     }
+
+    /// Spawns a task that client traffic must not delay, and that ends with the election.
+    pub(super) fn spawn_urgent(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let tasks = &self.0.handles.tasks;
+        let ended = self.0.ended.clone();
+        let urgent = tasks.run_urgent(async move { _ = race(ended.stopped(), task).await });
+        let task = tasks.spawn(name, urgent);
+        self.0.tasks.lock().push(task);
+    }
 }

@@ -199,9 +199,16 @@ impl Election {
             }
             return;
         };
+        let election = self.clone();
+        let reading = async move { election.read_messages(&text, stream).await };
+        self.0.handles.tasks.run_urgent(reading).await;
+    }
+
+    /// Reads an election link whose first message is `first`.
+    async fn read_messages(&self, first: &[u8], stream: runtime::Stream) {
         let from = stream.peer_addr();
         let mut stream = BufReader::new(stream);
-        let handshake = match serde_json::from_slice(&text) {
+        let handshake = match serde_json::from_slice(first) {
             Ok(PeerMessage::Handshake(handshake)) => Ok(handshake),
             _ => Err("the connection did not start with a valid handshake"),
         };

@@ -94,7 +94,7 @@ impl Election {
             provenance.identity.as_ref().is_some_and(|own| own.cluster != config.cluster);
         election.state().provenance = provenance;
         let driver = Driver::open(election.clone(), boot_id).await.map_err(ElectionError::File)?;
-        election.spawn("ha.election", driver.run(inbox));
+        election.spawn_urgent("ha.election", driver.run(inbox));
         election.spawn("ha.election.listen", election.clone().accept_links(listener));
         Ok(election)
     }
