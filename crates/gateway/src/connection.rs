@@ -153,6 +153,7 @@ impl Connection {
             let port = &self.shared.ports[self.index];
             self.target_change = Some(port.changes.wait(port.changes.reached() + 1));
             let target = port.target();
+            self.session.is_fallback = port.is_fallback.load(Relaxed);
             if target != self.target {
                 self.target = target;
                 self.connect_at = now;

@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select_ok};
 use protocol::leader::{STATUS_TIMEOUT, break_tie, status_request};
-use protocol::route::MASTER_ID;
+use protocol::route::{FORWARDS_TO_FIELD, MASTER_ID};
 use protocol::{RemotingCommand, RequestCode};
 use runtime::Monotonic;
 use runtime::sync::race;
@@ -16,6 +16,8 @@ use crate::shared::Shared;
 
 /// The interval between two selections while the name servers' lists are unchanged.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval between two probes of a working leader. A partition causes no connection error.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The time without a master after which a slave is used. An election usually ends sooner, so its
 /// clients switch only once.
 const SLAVE_DELAY: Duration = Duration::from_secs(3);
@@ -28,20 +30,33 @@ struct Selector<'a> {
     masterless_since: Option<Monotonic>,
     /// The port's number of failures before the last probe.
     probed_failures: u64,
+    probed_at: Monotonic,
+    /// The replica that should serve the port. It differs from the target during a fallback.
+    selected: Option<String>,
+    /// The result of the last probe of `selected`.
+    health: Option<Health>,
 }
 
 /// Keeps the target of the port at `index` current. This function never returns.
 pub(crate) async fn follow(shared: &Shared, index: usize) {
     let port = &shared.ports[index];
-    let mut selector =
-        Selector { shared, port, masters: Vec::new(), masterless_since: None, probed_failures: 0 };
+    let mut selector = Selector {
+        shared,
+        port,
+        masters: Vec::new(),
+        masterless_since: None,
+        probed_failures: 0,
+        probed_at: Monotonic::default(),
+        selected: None,
+        health: None,
+    };
     let changes = &shared.directory.changes;
     loop {
         let changed = changes.wait(changes.reached() + 1);
         let review = async {
             if let Some(name) = shared.broker_name(index) {
                 selector.select(name).await;
-                selector.probe().await;
+                selector.check(name).await;
             }
             shared.clock.sleep(REVIEW_INTERVAL).await;
         };
@@ -69,12 +84,25 @@ impl Selector<'_> {
         } else {
             self.find_leader(name).await
         };
-        if selected.is_some() && selected != self.port.target() {
-            tracing::info!(broker = name, address = selected.as_deref(), "selected a replica");
-            *self.port.target.lock() = selected;
-            *self.port.health.lock() = None;
-            self.port.changes.raise_to(self.port.changes.reached() + 1);
+        if selected != self.selected
+            && let Some(address) = selected
+        {
+            self.set_target(name, &address, false);
+            self.selected = Some(address);
+            self.health = None;
         }
+    }
+
+    fn set_target(&self, name: &str, address: &str, is_fallback: bool) {
+        let was_fallback = self.port.is_fallback.swap(is_fallback, Relaxed);
+        if was_fallback == is_fallback && self.port.target().as_deref() == Some(address) {
+            return;
+        }
+        tracing::info!(broker = name, address, is_fallback, "selected a replica");
+        runtime::sometimes!("gateway: a follower replaced an unreachable leader", is_fallback);
+        *self.port.target.lock() = Some(address.to_owned());
+        *self.port.health.lock() = None;
+        self.port.changes.raise_to(self.port.changes.reached() + 1);
     }
 
     /// Returns the leader, or `None` if the current target should stay selected.
@@ -116,19 +144,67 @@ impl Selector<'_> {
         slaves.get(next).or(slaves.first()).cloned()
     }
 
-    /// Probes the target, unless it is a registered master whose connections work.
-    async fn probe(&mut self) {
-        let Some(broker) = self.port.target() else { return };
-        let previous = self.port.health();
+    /// Probes the selected replica, and uses a follower from the second consecutive failure.
+    async fn check(&mut self, name: &str) {
+        let Some(selected) = self.selected.clone() else { return };
+        let now = self.shared.clock.monotonic();
         let failures = self.port.failures.load(Relaxed);
-        if previous == Some(Health::Reachable)
+        if self.health == Some(Health::Reachable)
             && failures == self.probed_failures
             && !self.masters.is_empty()
+            && now.since(self.probed_at) < PROBE_INTERVAL
         {
             return;
         }
-        let health = match self.shared.dialer.query(&broker, probe_request(), CONNECT_TIMEOUT).await
+        let mut health = self.probe(&selected).await;
+        let previous = self.health.replace(health);
+        self.probed_failures = failures;
+        self.probed_at = now;
+        let keeps_failing =
+            health != Health::Reachable && previous.is_some_and(|last| last != Health::Reachable);
+        if keeps_failing && let Some(follower) = self.find_follower(name, &selected).await {
+            self.set_target(name, &follower, true);
+            health = Health::Reachable;
+        } else {
+            self.set_target(name, &selected, false);
+        }
+        *self.port.health.lock() = Some(health);
+        if health == Health::Reachable && !self.shared.directory.reachable().is_empty() {
+            *self.port.served_at.lock() = Some(self.shared.clock.monotonic());
+        }
+    }
+
+    /// Returns a follower that is connected to `leader`, preferably the current target.
+    async fn find_follower(&self, name: &str, leader: &str) -> Option<String> {
+        let current = self.port.target().filter(|target| target != leader);
+        if let Some(current) = current
+            && self.forwards_to(&current, leader).await
         {
+            return Some(current);
+        }
+        let mut queries = Vec::new();
+        for (_, address) in self.shared.directory.replicas(name) {
+            if address != leader {
+                queries.push(Box::pin(async move {
+                    let is_usable = self.forwards_to(&address, leader).await;
+                    is_usable.then_some(address).ok_or(())
+                }));
+            }
+        }
+        if queries.is_empty() {
+            return None;
+        }
+        Some(select_ok(queries).await.ok()?.0)
+    }
+
+    async fn forwards_to(&self, follower: &str, leader: &str) -> bool {
+        let response = self.shared.dialer.query(follower, probe_request(), CONNECT_TIMEOUT).await;
+        response.is_ok_and(|response| response.ext_fields.get(FORWARDS_TO_FIELD) == Some(leader))
+    }
+
+    async fn probe(&self, broker: &str) -> Health {
+        let previous = self.health;
+        match self.shared.dialer.query(broker, probe_request(), CONNECT_TIMEOUT).await {
             Ok(_) => Health::Reachable,
             Err(QueryError::Unreachable(error)) => {
                 if previous != Some(Health::Unreachable) {
@@ -138,16 +214,13 @@ impl Selector<'_> {
             }
             Err(QueryError::Closed(error)) => match previous {
                 Some(Health::Closed) => {
-                    tracing::warn!(%error, "failed to relay requests: {}", rejection(&broker));
+                    tracing::warn!(%error, "failed to relay requests: {}", rejection(broker));
                     Health::Rejecting
                 }
                 Some(Health::Rejecting) => Health::Rejecting,
                 _ => Health::Closed,
             },
-        };
-        self.probed_failures = failures;
-        self.port.was_reachable.fetch_or(health == Health::Reachable, Relaxed);
-        *self.port.health.lock() = Some(health);
+        }
     }
 }
 

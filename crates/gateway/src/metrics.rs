@@ -1,11 +1,16 @@
 //! The gateway's Prometheus metrics and its readiness.
 
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use web::monitoring::{Monitored, write_sample};
 
 use crate::port::{Health, Port, rejection};
 use crate::shared::Shared;
+
+/// The time for which a gateway stays ready without serving. It exceeds an election, during which a
+/// load balancer would otherwise remove all gateways at once.
+const READINESS_GRACE: Duration = Duration::from_secs(10);
 
 /// The description of a metric family.
 #[derive(Clone, Copy)]
@@ -92,6 +97,11 @@ pub const METRICS: &[Metric] = &[
         help: "Broker connections that failed or could not be opened.",
         source: Source::Port(|port| Some(port.failures.load(Relaxed))),
     },
+    Metric {
+        name: "hotfire_gateway_uses_follower",
+        help: "1 if a follower replaces a leader that the gateway cannot reach, otherwise 0.",
+        source: Source::Port(|port| Some(u64::from(port.is_fallback.load(Relaxed)))),
+    },
 ];
 
 impl Monitored for Shared {
@@ -120,16 +130,17 @@ impl Monitored for Shared {
         page
     }
 
-    /// A missing leader is no reason, because a balancer would then remove all gateways at once.
+    /// One served broker name suffices, so that the outage of a name does not affect the others.
     fn not_ready_reason(&self) -> Option<String> {
         if self.stopping.is_stopped() {
             return Some("the gateway is stopping".to_owned());
         }
-        if let Some(port) = self.ports.iter().find(|port| port.health() == Some(Health::Rejecting))
-        {
+        let listed = &self.ports[..self.config.port_count()];
+        if let Some(port) = listed.iter().find(|port| port.health() == Some(Health::Rejecting)) {
             return port.target().as_deref().map(rejection);
         }
-        if self.ports.iter().any(|port| port.was_reachable.load(Relaxed)) {
+        let served_at = self.ports.iter().filter_map(|port| *port.served_at.lock()).max();
+        if served_at.is_some_and(|at| self.clock.monotonic().since(at) < READINESS_GRACE) {
             return None;
         }
         let reason = if self.directory.reachable().is_empty() {

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
+use runtime::Monotonic;
 use runtime::sync::{Mutex, Watermark};
 
 /// The result of the last probe of the selected replica.
@@ -23,8 +24,10 @@ pub(crate) struct Port {
     pub(crate) changes: Watermark,
     /// `None` until `target` has been probed.
     pub(crate) health: Mutex<Option<Health>>,
-    /// True if any probe has succeeded.
-    pub(crate) was_reachable: AtomicBool,
+    /// True if `target` is a follower that replaces an unreachable leader.
+    pub(crate) is_fallback: AtomicBool,
+    /// The last time at which both `target` and a name server were reachable.
+    pub(crate) served_at: Mutex<Option<Monotonic>>,
     /// Counts the upstream connections that failed.
     pub(crate) failures: AtomicU64,
 }

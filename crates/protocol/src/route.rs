@@ -10,6 +10,13 @@ use crate::body::{QueueData, TopicRouteData};
 /// The broker ID of a master.
 pub const MASTER_ID: i64 = 0;
 
+/// The remark of a consumer's request that a gateway sends to a follower, because it cannot reach the
+/// leader. A header field would invalidate the request's signature.
+pub const GATEWAY_FALLBACK: &str = "the gateway cannot reach the leader";
+
+/// The field of a follower's response to the forwarding handshake with its connected leader's address.
+pub const FORWARDS_TO_FIELD: &str = "forwardsTo";
+
 /// The remark with which a gateway rejects name server requests. Tools recognize a gateway by it.
 pub const GATEWAY_REJECTION: &str =
     "the gateway does not relay this request; connect admin tools directly to a name server";

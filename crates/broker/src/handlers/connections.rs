@@ -13,6 +13,7 @@ use protocol::header::{
     GetProducerConnectionListRequestHeader, QuerySubscriptionByConsumerRequestHeader,
     QueryTopicsByConsumerRequestHeader, TopicRequestHeader,
 };
+use protocol::route::GATEWAY_FALLBACK;
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::Reply;
 
@@ -86,9 +87,15 @@ pub(crate) fn subscription(cx: &Context, request: &RemotingCommand) -> HandlerRe
 ///
 /// A recently started member of a replica group has not received every heartbeat yet. Its own list
 /// would leave queues with two owners or none, so it adds the consumers of the other members.
+/// The lists are also incomplete while a gateway uses a follower.
 pub(crate) async fn consumer_list(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let header: GetConsumerListByGroupRequestHeader = request.header()?;
-    let is_recent = cx.clock.monotonic().since(cx.shared.startup.at) < CLIENT_REFRESH_MAX;
+    let now = cx.clock.monotonic();
+    if request.remark.as_deref() == Some(GATEWAY_FALLBACK) {
+        *cx.shared.gateway_fallback_at.lock() = Some(now);
+    }
+    let incomplete_at = cx.shared.gateway_fallback_at.lock().unwrap_or(cx.shared.startup.at);
+    let is_recent = now.since(incomplete_at) < CLIENT_REFRESH_MAX;
     let others = if is_recent { query_other_members(cx, request).await } else { Vec::new() };
     let mut clients = cx.clients.consumers().clients(&header.consumer_group);
     clients.extend(others);

@@ -66,6 +66,8 @@ pub(crate) struct Shared {
     /// Limits in-flight pulls and pops.
     pub(crate) pull_limiter: Limiter,
     pub(crate) forward_auth: ForwardAuth,
+    /// The time of the last query for consumers from a gateway that uses a follower.
+    pub(crate) gateway_fallback_at: Mutex<Option<Monotonic>>,
     /// The connections on which this broker forwards requests to its leader.
     pub(crate) forward_pool: remoting::Client,
     /// Runs the sends of envelopes that take the ordinary path.

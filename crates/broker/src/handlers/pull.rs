@@ -13,8 +13,8 @@ use crate::handlers::context::Context;
 use crate::handlers::mixed_pull::Read;
 use crate::services::consume::positions;
 use crate::services::consume::pull::{
-    admit, delay_redirect, has_leader, hold, leader_id_in_route, read_or_wait,
-    serves_as_former_leader, wait_for_heartbeat,
+    admit, delay_redirect, has_leader, hold, leader_id_in_route, read_or_wait, serves_for_leader,
+    wait_for_heartbeat,
 };
 use crate::services::pop::retry_relay;
 use crate::services::queues::{bytes_behind, find_current, find_queue};
@@ -37,7 +37,7 @@ pub(crate) async fn serve(
     if !cx.is_leader()
         && !cx.config().slave_read
         && has_leader(cx.ha.as_ref())
-        && !serves_as_former_leader(&cx.pulls, &header)
+        && !serves_for_leader(&cx.pulls, &header, request.remark.as_deref())
     {
         // A consumer that kept reading here would miss the messages that only the master has.
         delay_redirect(&cx.pulls, connection, &header, &permit).await;

@@ -584,6 +584,7 @@ async fn open_shared(
     let handshake: Arc<dyn remoting::Service> = Arc::new(forward_auth.clone());
     Ok(Shared {
         forward_auth,
+        gateway_fallback_at: Mutex::default(),
         forward_pool: Client::new(Handles::from(runtime), Some(handshake), ClientConfig::default()),
         tasks: runtime.tasks.clone(),
         health: Default::default(),

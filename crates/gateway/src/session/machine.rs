@@ -6,7 +6,7 @@ use std::net::SocketAddrV4;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use protocol::route::GATEWAY_REJECTION;
+use protocol::route::{GATEWAY_FALLBACK, GATEWAY_REJECTION};
 use protocol::{RequestCode, ResponseCode};
 use runtime::Monotonic;
 
@@ -67,6 +67,8 @@ pub(crate) struct Session {
     /// The requests for a name server, with their topics.
     pub(crate) lookups: Vec<(Head, Option<String>)>,
     pub(crate) counts: Counts,
+    /// True if the upstream is a follower that replaces an unreachable leader.
+    pub(crate) is_fallback: bool,
     link: Link,
     /// The requests that the current upstream has received, by `opaque`.
     pending: BTreeMap<i32, Request>,
@@ -303,7 +305,14 @@ impl Session {
 
     fn forward(&mut self, mut request: Request, frame: &[u8]) {
         let head = request.head;
-        self.to_broker.extend_from_slice(frame);
+        if self.is_fallback
+            && policy::needs_fallback_remark(head.code)
+            && let Some(command) = decode(frame)
+        {
+            command.with_remark(GATEWAY_FALLBACK).encode(&mut self.to_broker);
+        } else {
+            self.to_broker.extend_from_slice(frame);
+        }
         match request.was_forwarded {
             true => self.counts.repeated += 1,
             false => {

@@ -79,3 +79,13 @@ pub(super) fn undone_by(code: RequestCode) -> Option<RequestCode> {
 pub(super) fn is_transient(code: ResponseCode) -> bool {
     matches!(code, ResponseCode::SYSTEM_BUSY | ResponseCode::SERVICE_NOT_AVAILABLE)
 }
+
+/// Returns true if a follower must know that it receives the request instead of its leader.
+pub(super) fn needs_fallback_remark(code: RequestCode) -> bool {
+    matches!(
+        code,
+        RequestCode::PULL_MESSAGE
+            | RequestCode::LITE_PULL_MESSAGE
+            | RequestCode::GET_CONSUMER_LIST_BY_GROUP
+    )
+}

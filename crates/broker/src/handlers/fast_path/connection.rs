@@ -5,6 +5,7 @@ use std::task::{self, Poll, Waker};
 use std::time::Duration;
 
 use protocol::frame::Frame;
+use protocol::route::FORWARDS_TO_FIELD;
 use remoting::{Connection, FastPath, Outbox};
 use runtime::Boxed;
 
@@ -106,10 +107,18 @@ impl ConnectionPath {
     fn continue_handshake(&mut self, frames: &mut Vec<Frame>, out: &mut Outbox) {
         let Some(frame) = frames.first() else { return };
         let auth = &self.cx.shared.forward_auth;
-        let Some(response) = auth.respond(&mut self.handshake, &self.connection, frame) else {
+        let Some(mut response) = auth.respond(&mut self.handshake, &self.connection, frame) else {
             return;
         };
         frames.remove(0);
+        if let Some(ha) = &self.cx.ha
+            && self.cx.upstream().is_some()
+            && !ha.is_catching_up()
+            && ha.defect().is_none()
+            && let Some(leader) = ha.master_for_clients()
+        {
+            response.ext_fields.insert(FORWARDS_TO_FIELD, leader);
+        }
         response.encode(out.buffer());
         self.hosts.born = self.connection.client_addr();
         if let Some(sends) = &mut self.sends {

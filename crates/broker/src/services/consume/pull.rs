@@ -65,11 +65,17 @@ pub(crate) fn leader_id_in_route(pulls: &Pulls, header: &PullMessageRequestHeade
     leader.filter(|_| header.sys_flag & COMMIT_OFFSET != 0).map_or(0, |id| id as i64)
 }
 
-/// Returns true if this follower serves the pull, because routes may still list it as the leader.
-pub(crate) fn serves_as_former_leader(pulls: &Pulls, header: &PullMessageRequestHeader) -> bool {
+/// Returns true if this follower serves the pull, because routes may still list it as the leader, or
+/// because the `remark` shows that a gateway cannot reach the leader.
+pub(crate) fn serves_for_leader(
+    pulls: &Pulls,
+    header: &PullMessageRequestHeader,
+    remark: Option<&str>,
+) -> bool {
     let Some(ha) = &pulls.ha else { return false };
     let (topic, group) = (&header.topic, &header.consumer_group);
-    ha.election().is_some_and(|election| election.was_deposed_within(CLIENT_REFRESH_MAX))
+    let is_fallback = remark == Some(protocol::route::GATEWAY_FALLBACK);
+    ha.election().is_some_and(|election| is_fallback || election.was_deposed_within(CLIENT_REFRESH_MAX))
         && !ha.is_catching_up()
         && ha.defect().is_none()
         && knows_subscription(pulls, header)
