@@ -9,6 +9,8 @@ use crate::error::GatewayError;
 
 /// The entry of [`GatewayConfig::brokers`] that reserves the port of a retired name.
 pub(crate) const RESERVED: &str = "-";
+/// The default of [`GatewayConfig::response_bytes_max`].
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
 /// The source of the address that routes contain for the first broker name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,6 +42,8 @@ pub struct GatewayConfig {
     pub tls: Option<Tls>,
     /// The limits on connections, idle time, partial frames and queued responses.
     pub limits: ServerConfig,
+    /// The total memory of responses above which they are streamed instead of buffered, in bytes.
+    pub response_bytes_max: usize,
 }
 
 impl GatewayConfig {
@@ -52,6 +56,7 @@ impl GatewayConfig {
             brokers: Vec::new(),
             tls: None,
             limits: ServerConfig::default(),
+            response_bytes_max: RESPONSE_BYTES_MAX,
         }
     }
 

@@ -29,6 +29,10 @@ const RETAINED_TOTAL_LEN_MAX: usize = 256 << 20;
 const RETAINED_FREE_LEN: usize = 16 << 10;
 /// The unwritten bytes for one socket at which reads from the other socket stop.
 const BACKLOG_LEN_MAX: usize = 256 << 10;
+/// If responses exceed their budget by this many bytes, stalled clients are disconnected.
+const RESPONSE_EXCESS_LEN_MAX: usize = 128 << 20;
+/// A client is stalled if it has had unwritten responses for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A longer request needs a reservation, and must arrive within [`LARGE_FRAME_TIMEOUT`].
 const LARGE_FRAME_LEN: usize = 256 << 10;
 const LARGE_FRAME_TIMEOUT: Duration = Duration::from_secs(60);
@@ -50,6 +54,13 @@ enum Upstream {
     Open { socket: Socket, is_half_closed: bool },
 }
 
+/// The responses that a client's socket has not accepted.
+struct Backlog {
+    since: Monotonic,
+    /// The highest length of the buffer, whose memory is freed only when it is empty.
+    peak_len: usize,
+}
+
 struct Connection {
     shared: Arc<Shared>,
     /// The index of the port.
@@ -68,6 +79,9 @@ struct Connection {
     lookups: FuturesUnordered<Boxed<'static, RemotingCommand>>,
     own_address: OwnAddress,
     retained: Share,
+    responses: Share,
+    /// Set while the client's socket is full.
+    backlog: Option<Backlog>,
     /// The reservation and the deadline of a large, incomplete request.
     large_frame: Option<(Share, Monotonic)>,
     /// The time of the last transfer from or to the client.
@@ -96,6 +110,8 @@ pub(crate) async fn serve(shared: Arc<Shared>, index: usize, stream: Stream) {
         lookups: FuturesUnordered::new(),
         own_address: OwnAddress::default(),
         retained: shared.retained.take(0),
+        responses: shared.responses.take(0),
+        backlog: None,
         large_frame: None,
         active_at: now,
         close_at: None,
@@ -122,6 +138,11 @@ impl Connection {
             has_progress |= self.read_client(context, now);
             has_progress |= self.poll_lookups(context);
             self.session.advance(now);
+            if self.session.is_truncated() || self.must_evict(now) {
+                self.publish_counts();
+                self.client.half_close(context);
+                return Poll::Ready(());
+            }
             has_progress |= self.connect(context, now);
             has_progress |= self.write_broker(context, now);
             has_progress |= self.write_client(context, now);
@@ -172,16 +193,27 @@ impl Connection {
             };
             self.session.set_store_host(address);
         }
-        let Upstream::Open { socket, .. } = &mut self.upstream else { return false };
-        let session = &mut self.session;
-        if session.to_client.len() >= BACKLOG_LEN_MAX {
+        let backlog_len = self.session.client_output().len();
+        if backlog_len >= BACKLOG_LEN_MAX
+            || (backlog_len > 0 && self.shared.lacks_response_memory())
+        {
             return false;
         }
+        let Upstream::Open { socket, .. } = &mut self.upstream else { return false };
+        let session = &mut self.session;
+        let shared = &self.shared;
         let read = socket.poll_read(context, |splitter, bytes| {
+            let bytes = session.continue_streaming(bytes, now);
             session.to_client.reserve(bytes.len() + splitter.buffered_len().min(bytes.len()));
             splitter
                 .split(bytes, |frame| session.on_broker_frame(frame, now))
-                .map_err(io::Error::other)
+                .map_err(io::Error::other)?;
+            // Buffering is preferred, because only a buffered response can be repeated after a
+            // failover. Waiting for memory would let stalled clients block the others.
+            splitter.offer_partial(|start, len| {
+                shared.lacks_response_memory() && session.start_streaming(start, len)
+            });
+            Ok(())
         });
         match read {
             Poll::Pending => return false,
@@ -231,6 +263,22 @@ impl Connection {
         self.session.to_broker.len() >= BACKLOG_LEN_MAX
             || self.session.to_client.len() >= self.shared.config.limits.outbound_bytes_max
             || self.lookups.len() >= LOOKUPS_MAX
+    }
+
+    /// Returns true if this client is stalled, and streaming has not kept responses near their budget.
+    fn must_evict(&mut self, now: Monotonic) -> bool {
+        let Some(backlog) = &self.backlog else { return false };
+        self.wake_at = self.wake_at.min(now + STALL_TIMEOUT);
+        let excess_len =
+            self.shared.responses.used().saturating_sub(self.shared.config.response_bytes_max);
+        if now.since(backlog.since) < STALL_TIMEOUT || excess_len < RESPONSE_EXCESS_LEN_MAX {
+            return false;
+        }
+        tracing::warn!(
+            peer = %self.client.stream.peer_addr(),
+            "failed to buffer responses: the memory limit is reached; disconnecting a slow client"
+        );
+        true
     }
 
     /// Returns true if the memory limits allow another read from the client.
@@ -331,10 +379,20 @@ impl Connection {
     }
 
     fn write_client(&mut self, context: &mut Context<'_>, now: Monotonic) -> bool {
+        let output = self.session.client_output();
         if self.has_write_failed {
-            return !take(&mut self.session.to_client).is_empty();
+            self.backlog = None;
+            return !take(output).is_empty();
         }
-        match self.client.write(context, &mut self.session.to_client) {
+        let len = output.len();
+        let written = self.client.write(context, output);
+        if output.is_empty() {
+            self.backlog = None;
+        } else {
+            let backlog = self.backlog.get_or_insert(Backlog { since: now, peak_len: 0 });
+            backlog.peak_len = backlog.peak_len.max(len);
+        }
+        match written {
             Ok(false) => return false,
             Ok(true) => self.active_at = now,
             // The client's last requests may still be unread.
@@ -348,6 +406,12 @@ impl Connection {
 
     fn publish_counts(&mut self) {
         self.retained.resize(self.session.retained_len());
+        let incomplete_len = match &self.upstream {
+            Upstream::Open { socket, .. } => socket.splitter.buffered_len(),
+            _ => 0,
+        };
+        let backlog_len = self.backlog.as_ref().map_or(0, |backlog| backlog.peak_len);
+        self.responses.resize(incomplete_len + backlog_len + self.session.deferred_len());
         let counts = take(&mut self.session.counts);
         let totals = &self.shared.totals;
         for (total, count) in [

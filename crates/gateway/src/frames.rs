@@ -52,6 +52,14 @@ impl Splitter {
         self.partial.len()
     }
 
+    /// Passes the start and the full length of the incomplete frame to `accept`. If that returns
+    /// true, the caller must consume the rest of the frame itself.
+    pub(crate) fn offer_partial(&mut self, accept: impl FnOnce(&[u8], usize) -> bool) {
+        if self.announced_len().is_some_and(|len| accept(&self.partial, len)) {
+            self.partial = Vec::new();
+        }
+    }
+
     /// Returns the full length of the incomplete frame, if its prefix has arrived.
     pub(crate) fn announced_len(&self) -> Option<usize> {
         frame_size(&self.partial).ok().flatten()

@@ -83,6 +83,11 @@ pub const METRICS: &[Metric] = &[
         source: Source::Gateway(|shared| shared.totals.repeated.load(Relaxed)),
     },
     Metric {
+        name: "hotfire_gateway_response_bytes",
+        help: "Memory of the responses that clients have not yet read.",
+        source: Source::Gateway(|shared| shared.responses.used() as u64),
+    },
+    Metric {
         name: "hotfire_gateway_retained_bytes",
         help: "Memory of the requests that may still be forwarded or repeated.",
         source: Source::Gateway(|shared| shared.retained.used() as u64),

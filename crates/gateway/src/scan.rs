@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use protocol::fast::peek;
 use protocol::frame::split_frame;
-use protocol::{RemotingCommand, RequestCode, ResponseCode, SerializeType, limits};
+use protocol::{Frame, RemotingCommand, RequestCode, ResponseCode, SerializeType, limits};
 
 use crate::frames::PREFIX_LEN;
 
@@ -20,12 +20,12 @@ pub(crate) struct Head {
 }
 
 impl Head {
-    /// Scans a complete frame. Returns `None` if its header is malformed.
+    /// Scans a frame. Returns `None` if its header is malformed or incomplete.
     pub(crate) fn scan(frame: &[u8]) -> Option<Self> {
         let (&[.., kind, high, middle, low], rest) = frame.split_first_chunk::<PREFIX_LEN>()?;
         let header = rest.get(..u32::from_be_bytes([0, high, middle, low]) as usize)?;
         let (serialize_type, [code, opaque, flag]) = match kind {
-            0 => (SerializeType::Json, scan_json(header).or_else(|| parse_json(frame))?),
+            0 => (SerializeType::Json, scan_json(header).or_else(|| parse_json(header))?),
             _ => (SerializeType::RocketMq, scan_binary(header)?),
         };
         Some(Self { code: RequestCode(code), opaque, flag, serialize_type })
@@ -105,8 +105,9 @@ fn take_number(rest: &mut &[u8]) -> Option<i32> {
     std::str::from_utf8(digits).ok()?.parse().ok()
 }
 
-fn parse_json(frame: &[u8]) -> Option<[i32; 3]> {
-    let frame = split_frame(&mut Bytes::copy_from_slice(frame))?;
+fn parse_json(header: &[u8]) -> Option<[i32; 3]> {
+    let header = Bytes::copy_from_slice(header);
+    let frame = Frame { serialize_type: SerializeType::Json, header, body: Bytes::new() };
     if frame.header.len() > limits::HEADER_LEN_MAX {
         return peek(&frame).map(|head| [head.code, head.opaque, head.flag]);
     }
@@ -116,7 +117,6 @@ fn parse_json(frame: &[u8]) -> Option<[i32; 3]> {
 #[cfg(test)]
 mod tests {
     use bytes::BytesMut;
-    use protocol::Frame;
 
     use super::*;
 

@@ -59,6 +59,7 @@ impl Gateway {
             connections: Budget::default(),
             retained: Budget::default(),
             partial: Budget::default(),
+            responses: Budget::default(),
             totals: Totals::default(),
             stopping: Stop::new(),
         });

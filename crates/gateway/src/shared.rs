@@ -34,11 +34,17 @@ pub(crate) struct Shared {
     pub(crate) retained: Budget,
     /// The bytes that are reserved for large, incomplete requests.
     pub(crate) partial: Budget,
+    /// The memory of incomplete and unwritten responses, in bytes.
+    pub(crate) responses: Budget,
     pub(crate) totals: Totals,
     pub(crate) stopping: Stop,
 }
 
 impl Shared {
+    pub(crate) fn lacks_response_memory(&self) -> bool {
+        self.responses.used() >= self.config.response_bytes_max
+    }
+
     /// Returns the broker name of a port, unless the port is reserved or the name is not yet known.
     pub(crate) fn broker_name(&self, index: usize) -> Option<&str> {
         let name = self.config.brokers.get(index).or(self.directory.only_name.get())?;

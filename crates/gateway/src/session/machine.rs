@@ -49,6 +49,14 @@ enum Link {
     Draining(Monotonic),
 }
 
+/// A response that is written to the client before it has arrived completely.
+struct Streamed {
+    head: Head,
+    missing_len: usize,
+    /// The unwritten data up to the last received byte. It precedes [`Session::to_client`].
+    output: BytesMut,
+}
+
 /// The numbers of requests since the caller last took them.
 #[derive(Default)]
 pub(crate) struct Counts {
@@ -70,6 +78,7 @@ pub(crate) struct Session {
     /// True if the upstream is a follower that replaces an unreachable leader.
     pub(crate) is_fallback: bool,
     link: Link,
+    streamed: Option<Box<Streamed>>,
     /// The requests that the current upstream has received, by `opaque`.
     pending: BTreeMap<i32, Request>,
     /// The `opaque` of each long poll that the gateway has ended before the broker's response.
@@ -164,17 +173,64 @@ impl Session {
             }
             Link::Up | Link::Draining(_) => {
                 self.relay_response(head, frame);
-                let freed = match head.is_continued() {
-                    // The client would append a repeated response to the parts that it has.
-                    true => self.pending.get_mut(&head.opaque).map(Request::discard_frame),
-                    false => {
-                        self.pending.remove(&head.opaque).map(|request| request.retained_len())
-                    }
-                };
-                self.requests_len -= freed.unwrap_or(0);
+                self.record_response(head, head.is_continued());
             }
         }
         Ok(())
+    }
+
+    /// Starts to stream the broker's frame of `len` bytes that begins with `start`. Returns false if
+    /// the session needs more of the frame.
+    pub(crate) fn start_streaming(&mut self, start: &[u8], len: usize) -> bool {
+        let Some(head) = Head::scan(start) else { return false };
+        if self.link != Link::Up
+            || !head.is_response()
+            || self.ended.contains(&head.opaque)
+            || self.uses_store_host()
+        {
+            return false;
+        }
+        runtime::sometimes!("gateway: a response was streamed");
+        self.record_response(head, true);
+        let mut output = take(&mut self.to_client);
+        output.extend_from_slice(start);
+        self.streamed = Some(Box::new(Streamed { head, missing_len: len - start.len(), output }));
+        true
+    }
+
+    /// Consumes the broker's bytes that belong to a streamed response, and returns the others.
+    pub(crate) fn continue_streaming<'a>(&mut self, bytes: &'a [u8], now: Monotonic) -> &'a [u8] {
+        let Some(mut streamed) = self.streamed.take() else { return bytes };
+        let (own, rest) = bytes.split_at(streamed.missing_len.min(bytes.len()));
+        self.received_at = now;
+        streamed.output.extend_from_slice(own);
+        streamed.missing_len -= own.len();
+        if streamed.missing_len > 0 {
+            self.streamed = Some(streamed);
+        } else {
+            self.record_response(streamed.head, streamed.head.is_continued());
+            streamed.output.extend_from_slice(&self.to_client);
+            self.to_client = streamed.output;
+        }
+        rest
+    }
+
+    /// Returns true if the client's connection must close, because it has a part of a lost response.
+    pub(crate) fn is_truncated(&self) -> bool {
+        self.streamed.is_some() && self.link == Link::Down
+    }
+
+    /// Returns the data that can be written to the client now.
+    pub(crate) fn client_output(&mut self) -> &mut BytesMut {
+        match &mut self.streamed {
+            Some(streamed) => &mut streamed.output,
+            None => &mut self.to_client,
+        }
+    }
+
+    /// Returns the length of the frames that wait for the end of a streamed response.
+    pub(crate) fn deferred_len(&self) -> usize {
+        if self.streamed.is_some() { self.to_client.len() } else { 0 }
     }
 
     /// Starts to use a new upstream connection.
@@ -291,6 +347,16 @@ impl Session {
         self.store_host = host;
     }
 
+    fn record_response(&mut self, head: Head, is_partial: bool) {
+        let freed = if is_partial {
+            // The client would append a repeated response to the parts that it has.
+            self.pending.get_mut(&head.opaque).map(Request::discard_frame)
+        } else {
+            self.pending.remove(&head.opaque).map(|request| request.retained_len())
+        };
+        self.requests_len -= freed.unwrap_or(0);
+    }
+
     fn relay_response(&mut self, head: Head, frame: &[u8]) {
         if let Some(host) = self.store_host
             && let Some(request) = self.pending.get(&head.opaque)
@@ -347,7 +413,7 @@ impl Session {
     /// cannot detect the silence, because its route queries still succeed.
     fn review_pending(&mut self, now: Monotonic) {
         self.review_at = None;
-        if !self.to_client.is_empty() {
+        if !self.client_output().is_empty() {
             // A slow client suspends the reads from the broker.
             self.received_at = now;
         }
@@ -439,6 +505,7 @@ impl Session {
 
     fn is_drained(&self) -> bool {
         self.to_broker.is_empty()
+            && self.streamed.is_none()
             && !self.pending.values().any(|request| policy::is_write(request.head.code))
     }
 

@@ -401,3 +401,33 @@ fn only_old_cpp_clients_use_the_store_host() {
         assert_eq!(harness.session.uses_store_host(), expected, "{language:?} {version}");
     }
 }
+
+#[test]
+fn no_frame_interrupts_a_streamed_response() {
+    let mut harness = Harness::with_pending(&[pull(1), send(2)]);
+    harness.broker_sends(&success(2));
+    let response = encode(&success(1).with_body(vec![7_u8; 1_000]));
+    assert!(!harness.session.start_streaming(&response[..10], response.len()));
+    assert!(harness.session.start_streaming(&response[..500], response.len()));
+    harness.client_sends(&request(3, RequestCode::PUT_KV_CONFIG));
+    assert!(harness.session.client_output().ends_with(&response[..500]));
+    let rest = [&response[500..], &b"next"[..]].concat();
+    assert_eq!(harness.session.continue_streaming(&rest, harness.now), b"next");
+    harness.reconnect();
+    let unsupported = ResponseCode::REQUEST_CODE_NOT_SUPPORTED.0;
+    let received = harness.assert_received(&[(2, OK), (1, OK), (3, unsupported)]);
+    assert_eq!(received[1].body, vec![7_u8; 1_000]);
+    assert!(harness.forwarded().is_empty());
+}
+
+#[test]
+fn a_leader_change_waits_briefly_for_a_streamed_response() {
+    let mut harness = Harness::with_pending(&[pull(1)]);
+    let response = encode(&success(1).with_body(vec![7_u8; 1_000]));
+    assert!(harness.session.start_streaming(&response[..500], response.len()));
+    harness.session.on_leader_changed(harness.now);
+    harness.wait(499);
+    assert!(!harness.session.is_truncated());
+    harness.wait(1);
+    assert!(harness.session.is_truncated());
+}

@@ -140,7 +140,7 @@ impl Decoder {
         });
     }
 
-    fn is_incoming(&self) -> bool {
+    pub(super) fn is_incoming(&self) -> bool {
         self.session == Some(self.number)
     }
 

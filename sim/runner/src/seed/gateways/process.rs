@@ -33,6 +33,10 @@ impl GatewayNode {
         if self.brokers.len() > 1 || !stage.incarnation.is_multiple_of(2) {
             config.brokers.clone_from(&self.brokers);
         }
+        // A run cannot fill the default budget.
+        if stage.incarnation > 0 {
+            config.response_bytes_max = 0;
+        }
         let tap = Tap::new(control, &self.node, stage, self.brokers.clone());
         let net = Net::new(TappedNet { inner: stage.runtime.net.clone(), tap });
         let runtime = Runtime { net, ..stage.runtime.clone() };

@@ -133,6 +133,9 @@ impl AsyncWrite for TappedStream {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.decoder.is_incoming() {
+            self.decoder.on_close();
+        }
         Pin::new(&mut self.inner).poll_shutdown(context)
     }
 }
