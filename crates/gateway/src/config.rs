@@ -36,7 +36,8 @@ pub struct GatewayConfig {
     /// The address in routes.
     pub advertise: Advertise,
     /// The broker names in port order, with `-` for a reserved port. An empty list selects the
-    /// cluster's only name.
+    /// cluster's only name. Names that continue a series, such as `broker-b` after `broker-a`, get
+    /// their ports when they register.
     pub brokers: Vec<String>,
     /// The TLS context for clients, brokers and name servers.
     pub tls: Option<Tls>,

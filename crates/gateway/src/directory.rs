@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use protocol::leader::{self, Candidate, Listing};
-use protocol::{RemotingCommand, ResponseCode};
+use protocol::{RemotingCommand, RequestCode, ResponseCode, known_brokers};
 use remoting::{Client, ClientConfig, Handles, RemotingError, resolve_servers};
 use runtime::sync::{Either, Mutex, Watermark, race};
+
+use crate::series;
 
 /// The interval between two queries of a name server.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -24,8 +26,8 @@ pub(crate) struct Directory {
     client: Client,
     /// The brokers by name server, or `None` if its last query failed.
     views: Mutex<BTreeMap<String, Option<Listing>>>,
-    /// The first broker name that a name server has listed alone.
-    pub(crate) only_name: OnceLock<String>,
+    /// The broker name of the first port, if the configuration lists no names.
+    pub(crate) first_name: OnceLock<String>,
     /// Counts the changes of the lists.
     pub(crate) changes: Watermark,
     /// Rises when an upstream connection fails.
@@ -38,7 +40,7 @@ impl Directory {
             client: Client::new(handles.clone(), None, ClientConfig::default()),
             handles,
             views: Mutex::default(),
-            only_name: OnceLock::new(),
+            first_name: OnceLock::new(),
             changes: Watermark::default(),
             failures: Watermark::default(),
         }
@@ -83,18 +85,42 @@ impl Directory {
         }
     }
 
-    /// Queries the brokers of one name server, and sets `only_name` if it has one broker name.
+    /// Queries the brokers of one name server, and sets `first_name` if they determine it.
     pub(crate) async fn fetch(&self, server: &str) -> Result<Listing, FetchError> {
         let response = self.request(server, Listing::request()).await?;
         if response.response_code() != ResponseCode::SUCCESS {
             return Err(FetchError::Rejected(response.remark.unwrap_or_default()));
         }
         let view = Listing::decode(&response)?;
-        let mut names = view.brokers.broker_addr_table.keys();
-        if let (Some(name), None) = (names.next(), names.next()) {
-            self.only_name.get_or_init(|| name.clone());
+        if self.first_name.get().is_none()
+            && let Some(name) = self.find_first_name(server, &view).await?
+        {
+            self.first_name.get_or_init(|| name);
         }
         Ok(view)
+    }
+
+    /// Returns the cluster's only broker name, or the start of the series that its names belong to.
+    async fn find_first_name(
+        &self,
+        server: &str,
+        view: &Listing,
+    ) -> Result<Option<String>, RemotingError> {
+        let names: Vec<&String> = view.brokers.broker_addr_table.keys().collect();
+        let mut starts: BTreeSet<String> =
+            names.iter().filter_map(|name| series::name_at(name, 0)).collect();
+        let start = starts.pop_first().filter(|_| starts.is_empty());
+        let [only] = names[..] else { return Ok(start) };
+        let Some(start) = start.filter(|start| start != only) else {
+            return Ok(Some(only.clone()));
+        };
+        // The first broker may only be down, and clients may still have its route.
+        let mut request = RemotingCommand::request_without_header(RequestCode::GET_KV_CONFIG);
+        request.ext_fields.insert("namespace", known_brokers::NAMES);
+        request.ext_fields.insert("key", start.clone());
+        let is_known =
+            self.request(server, request).await?.response_code() == ResponseCode::SUCCESS;
+        Ok(Some(if is_known { start } else { only.clone() }))
     }
 
     fn record(&self, server: &str, view: Result<Listing, FetchError>) {
@@ -134,6 +160,17 @@ impl Directory {
         let views = self.views.lock();
         let all: Vec<&Listing> = views.values().flatten().collect();
         leader::select(&all, name)
+    }
+
+    /// Returns each broker name that any name server lists.
+    pub(crate) fn names(&self) -> BTreeSet<String> {
+        let views = self.views.lock();
+        views
+            .values()
+            .flatten()
+            .flat_map(|view| view.brokers.broker_addr_table.keys())
+            .cloned()
+            .collect()
     }
 
     /// Returns each broker id and address that any name server lists for `name`.

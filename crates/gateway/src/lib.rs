@@ -21,6 +21,7 @@ mod own_address;
 mod port;
 mod routes;
 mod scan;
+mod series;
 mod server;
 mod session;
 mod shared;

@@ -1,9 +1,10 @@
 //! The state of one broker name, which the connections on its port share.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use runtime::Monotonic;
-use runtime::sync::{Mutex, Watermark};
+use runtime::sync::{Mutex, Stop, Watermark};
 
 /// The result of the last probe of the selected replica.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -18,6 +19,12 @@ pub(crate) enum Health {
 
 #[derive(Default)]
 pub(crate) struct Port {
+    /// The unlisted broker name for which the port was opened after startup.
+    pub(crate) added_name: OnceLock<String>,
+    /// Signaled when a route needs this unlisted port.
+    pub(crate) requested: Stop,
+    /// Signaled after the first attempt to open this unlisted port.
+    pub(crate) attempted: Stop,
     /// The address of the replica that serves this port's clients.
     pub(crate) target: Mutex<Option<String>>,
     /// Counts the changes of `target`. It is closed when the gateway stops.

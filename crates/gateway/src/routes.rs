@@ -65,16 +65,35 @@ async fn look_up(
         return Ok(response.with_remark(found.remark.unwrap_or_default()));
     }
     let range = advertised(shared, local).await?;
-    let names = (0..shared.ports.len()).map(|index| shared.broker_name(index)).collect();
-    let ports = PortMap { range, names };
     if head.code == RequestCode::GET_ROUTEINFO_BY_TOPIC {
         let mut route = TopicRouteData::decode(&found.body)?;
-        ports.rewrite_route(&mut route)?;
+        for broker in &route.broker_datas {
+            open_port(shared, &broker.broker_name).await;
+        }
+        PortMap::new(shared, range).rewrite_route(&mut route)?;
         return Ok(response.with_body(route.encode()));
     }
     let mut cluster = ClusterInfo::decode(&found.body)?;
-    cluster.broker_addr_table.values_mut().try_for_each(|broker| ports.rewrite_broker(broker))?;
+    let ports = PortMap::new(shared, range);
+    cluster.broker_addr_table.retain(|_, broker| ports.rewrite_broker(broker));
+    for names in cluster.cluster_addr_table.values_mut() {
+        names.retain(|name| ports.index(name).is_some());
+    }
     Ok(response.with_body(cluster.encode()))
+}
+
+/// Opens the port of a broker that has registered since the last poll, because clients cache routes.
+async fn open_port(shared: &Shared, name: &str) {
+    if name.contains('#') || shared.serves(name) {
+        return;
+    }
+    for index in shared.config.port_count()..shared.ports.len() {
+        if shared.expected_name(index).as_deref() == Some(name) {
+            let port = &shared.ports[index];
+            port.requested.stop();
+            port.attempted.stopped().await;
+        }
+    }
 }
 
 /// Returns the first successful response, because a restarted name server lacks topics.
@@ -88,7 +107,7 @@ async fn query(shared: &Shared, request: &RemotingCommand) -> Result<RemotingCom
     for server in servers {
         let Ok(response) = directory.request(&server, request.clone()).await else { continue };
         if response.response_code() == ResponseCode::SUCCESS {
-            if shared.config.brokers.is_empty() && directory.only_name.get().is_none() {
+            if shared.config.brokers.is_empty() && directory.first_name.get().is_none() {
                 // The first broker may have registered since the last poll.
                 directory.fetch(&server).await?;
             }
@@ -101,7 +120,7 @@ async fn query(shared: &Shared, request: &RemotingCommand) -> Result<RemotingCom
 
 /// Returns the advertised ports for a client that has connected to `local`.
 pub(crate) async fn advertised(shared: &Shared, local: IpAddr) -> Result<PortRange, RouteError> {
-    let count = shared.ports.len();
+    let count = shared.config.port_count();
     match &shared.config.advertise {
         Advertise::Local => Ok(SocketAddr::new(local, shared.local_addr.port()).into()),
         Advertise::Address(address) => Ok(PortRange::parse_advertised(address, count)?),
@@ -120,28 +139,46 @@ struct PortMap<'a> {
     names: Vec<Option<&'a str>>,
 }
 
-impl PortMap<'_> {
+impl<'a> PortMap<'a> {
+    fn new(shared: &'a Shared, range: PortRange) -> Self {
+        let names = (0..shared.ports.len()).map(|index| shared.broker_name(index)).collect();
+        Self { range, names }
+    }
+
+    /// Replaces the addresses, and removes the brokers without a port. Their readable queues remain,
+    /// so that all consumers of a group divide the same queues.
     fn rewrite_route(&self, route: &mut TopicRouteData) -> Result<(), RouteError> {
-        for broker in &mut route.broker_datas {
+        let mut unlisted = None;
+        for mut broker in std::mem::take(&mut route.broker_datas) {
+            let has_master = broker.broker_addrs.contains_key(&MASTER_ID);
+            let has_port = self.rewrite_broker(&mut broker);
             // Direct clients do not send to a pair without a master either.
-            if !broker.broker_addrs.contains_key(&MASTER_ID) {
+            if !has_master || !has_port {
                 let own = route
                     .queue_datas
                     .iter_mut()
                     .filter(|queues| queues.broker_name == broker.broker_name);
                 own.for_each(|queues| queues.perm &= !permission::WRITE);
             }
-            self.rewrite_broker(broker)?;
+            if has_port {
+                route.broker_datas.push(broker);
+            } else {
+                unlisted.get_or_insert(broker.broker_name);
+            }
         }
-        Ok(())
+        match unlisted {
+            Some(name) if route.broker_datas.is_empty() => Err(RouteError::Unlisted(name)),
+            _ => Ok(()),
+        }
     }
 
-    fn rewrite_broker(&self, broker: &mut BrokerData) -> Result<(), RouteError> {
+    /// Replaces the addresses of `broker`. Returns false if it has no port.
+    fn rewrite_broker(&self, broker: &mut BrokerData) -> bool {
         let name = broker.broker_name.as_str();
         let index = self.index(name).or_else(|| self.index(name.rsplit_once('#')?.0));
-        let index = index.ok_or_else(|| RouteError::Unlisted(name.to_owned()))?;
+        let Some(index) = index else { return false };
         broker.broker_addrs = [(MASTER_ID, self.range.address(index))].into();
-        Ok(())
+        true
     }
 
     fn index(&self, name: &str) -> Option<usize> {
@@ -157,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_route_keeps_its_queues_and_needs_a_port_for_each_broker() {
+    fn a_route_keeps_its_queues_and_needs_a_port_for_one_broker() {
         let mut route = TopicRouteData::default();
         for (name, id) in [("a", 1), ("b", 0), ("b#1", 0)] {
             route.broker_datas.push(BrokerData {
@@ -181,6 +218,11 @@ mod tests {
         assert_eq!(relayed.addresses().collect::<Vec<_>>(), ["mq:80", "mq:82", "mq:82"]);
         assert_eq!((relayed.publish, relayed.subscribe), (direct.publish, direct.subscribe));
         ports.names.pop();
+        ports.rewrite_route(&mut route).unwrap();
+        let partial = Route::new("Orders", &route);
+        assert_eq!(partial.addresses().collect::<Vec<_>>(), ["mq:80"]);
+        assert_eq!(partial.subscribe.len(), 6);
+        ports.names.clear();
         assert!(ports.rewrite_route(&mut route).unwrap_err().to_string().contains("--brokers"));
     }
 }

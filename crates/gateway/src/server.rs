@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use remoting::Handles;
-use runtime::sync::Stop;
+use runtime::sync::{Stop, race};
 use runtime::{Listener, Runtime, Task};
 use web::monitoring::Monitored;
 
@@ -17,10 +17,12 @@ use crate::directory::Directory;
 use crate::error::GatewayError;
 use crate::port::Port;
 use crate::shared::{Shared, Totals};
-use crate::{connection, leader};
+use crate::{connection, leader, series};
 
 /// The interval at which a shutdown checks for open connections.
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The interval between two attempts to open the port of an unlisted broker name.
+const LISTEN_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A running gateway. Dropping it does not stop the gateway; call [`Gateway::shutdown`].
 pub struct Gateway {
@@ -55,7 +57,7 @@ impl Gateway {
             clock: runtime.clock.clone(),
             dialer,
             directory: Directory::new(Handles { net, ..Handles::from(runtime) }),
-            ports: listeners.iter().map(|_| Port::default()).collect(),
+            ports: (0..listeners.len().max(series::LEN_MAX)).map(|_| Port::default()).collect(),
             connections: Budget::default(),
             retained: Budget::default(),
             partial: Budget::default(),
@@ -68,6 +70,9 @@ impl Gateway {
             let shared = shared.clone();
             let watching = async move { shared.directory.watch(&address).await };
             tasks.push(runtime.tasks.spawn("gateway.namesrv", watching));
+        }
+        for index in listeners.len()..shared.ports.len() {
+            tasks.push(runtime.tasks.spawn("gateway.port", serve_unlisted(shared.clone(), index)));
         }
         for (index, listener) in listeners.into_iter().enumerate() {
             let shared = shared.clone();
@@ -126,6 +131,37 @@ impl Gateway {
         self.shared.directory.shutdown().await;
         self.stopped.stop();
     }
+}
+
+/// Opens and serves the port at `index` once its broker name has registered.
+async fn serve_unlisted(shared: Arc<Shared>, index: usize) {
+    let port = &shared.ports[index];
+    let changes = &shared.directory.changes;
+    let name = loop {
+        let changed = changes.wait(changes.reached() + 1);
+        if let Some(name) = shared.expected_name(index)
+            && (port.requested.is_stopped() || !shared.directory.replicas(&name).is_empty())
+        {
+            break name;
+        }
+        race(changed, port.requested.stopped()).await;
+    };
+    let net = shared.dialer.with_tls(shared.dialer.runtime.net.clone());
+    let address = PortRange::from(shared.local_addr).address(index);
+    let listener = loop {
+        match net.listen(&address).await {
+            Ok(listener) => break listener,
+            Err(_) if port.attempted.is_stopped() => {}
+            Err(error) => tracing::warn!("failed to open the port of {name}: {error}; retrying"),
+        }
+        port.attempted.stop();
+        shared.clock.sleep(LISTEN_RETRY_INTERVAL).await;
+    };
+    tracing::info!(broker = name, address, "opened the port of an unlisted broker name");
+    runtime::sometimes!("gateway: an unlisted broker name got a port");
+    port.added_name.get_or_init(|| name);
+    port.attempted.stop();
+    race(leader::follow(&shared, index), accept(shared.clone(), index, listener)).await;
 }
 
 async fn accept(shared: Arc<Shared>, index: usize, listener: Listener) {

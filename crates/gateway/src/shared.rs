@@ -11,6 +11,7 @@ use crate::config::{GatewayConfig, RESERVED};
 use crate::dial::Dialer;
 use crate::directory::Directory;
 use crate::port::Port;
+use crate::series;
 
 /// The numbers of requests since startup.
 #[derive(Default)]
@@ -28,6 +29,7 @@ pub(crate) struct Shared {
     pub(crate) clock: Clock,
     pub(crate) dialer: Dialer,
     pub(crate) directory: Directory,
+    /// The listed ports, followed by the ports that may open later.
     pub(crate) ports: Vec<Port>,
     pub(crate) connections: Budget,
     /// The bytes of retained requests.
@@ -47,7 +49,29 @@ impl Shared {
 
     /// Returns the broker name of a port, unless the port is reserved or the name is not yet known.
     pub(crate) fn broker_name(&self, index: usize) -> Option<&str> {
-        let name = self.config.brokers.get(index).or(self.directory.only_name.get())?;
+        let name = self.listed_names().get(index).or(self.ports[index].added_name.get())?;
         (name != RESERVED).then_some(name.as_str())
+    }
+
+    /// Returns the broker name for which the unlisted port at `index` can be opened.
+    pub(crate) fn expected_name(&self, index: usize) -> Option<String> {
+        series::continuation(self.listed_names(), index)
+    }
+
+    /// Returns true if the broker `name` has an open port.
+    pub(crate) fn serves(&self, name: &str) -> bool {
+        (0..self.ports.len()).any(|index| self.broker_name(index) == Some(name))
+    }
+
+    /// Returns the registered broker names without a port.
+    pub(crate) fn unserved_names(&self) -> Vec<String> {
+        self.directory.names().into_iter().filter(|name| !self.serves(name)).collect()
+    }
+
+    fn listed_names(&self) -> &[String] {
+        match self.directory.first_name.get() {
+            Some(name) if self.config.brokers.is_empty() => std::slice::from_ref(name),
+            _ => &self.config.brokers,
+        }
     }
 }

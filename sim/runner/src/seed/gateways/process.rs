@@ -33,6 +33,13 @@ impl GatewayNode {
         if self.brokers.len() > 1 || !stage.incarnation.is_multiple_of(2) {
             config.brokers.clone_from(&self.brokers);
         }
+        // The later names of a series need no entry.
+        let mut names = self.brokers.iter().enumerate();
+        if stage.incarnation.is_multiple_of(2)
+            && names.all(|(index, name)| *name == format!("broker-{index}"))
+        {
+            config.brokers.truncate(1);
+        }
         // A run cannot fill the default budget.
         if stage.incarnation > 0 {
             config.response_bytes_max = 0;
