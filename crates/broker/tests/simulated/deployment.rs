@@ -125,6 +125,12 @@ impl Deployment {
 
     /// Returns the body of a broker's HTTP endpoint as an error unless the status is 200.
     pub(crate) async fn probe(&self, at: usize, path: &'static str) -> Result<(), String> {
+        let (head, body) = self.get(at, path).await;
+        if head.starts_with("HTTP/1.1 200") { Ok(()) } else { Err(body) }
+    }
+
+    /// Returns the head and the body of the response of an HTTP endpoint.
+    pub(crate) async fn get(&self, at: usize, path: &'static str) -> (String, String) {
         let (client, address) = (self.control.node("client"), self.address(at, 5557));
         let net = self.control.runtime(&client).net;
         let response = self.control.on(&client, async move {
@@ -138,7 +144,7 @@ impl Deployment {
         });
         let response = response.await.expect("the client is running");
         let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
-        if head.starts_with("HTTP/1.1 200") { Ok(()) } else { Err(body.to_owned()) }
+        (head.to_owned(), body.to_owned())
     }
 
     /// Asserts that a broker is not ready, and that the reason contains `expected`.

@@ -30,6 +30,7 @@ mod failover;
 mod flow;
 mod forward;
 mod forwarded_addresses;
+mod gateway_availability;
 mod gateway_retries;
 mod grpc;
 mod grpc_cluster;
