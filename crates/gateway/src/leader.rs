@@ -226,7 +226,7 @@ impl Selector<'_> {
 
 /// Returns the first request of an unauthenticated forwarding connection. Unlike other requests, it
 /// causes no ACL denial. Any response suffices.
-fn probe_request() -> RemotingCommand {
+pub(crate) fn probe_request() -> RemotingCommand {
     let mut request = RemotingCommand::request_without_header(RequestCode::CLUSTER_AUTH_CHALLENGE);
     request.ext_fields.insert("forwarding", "1");
     request

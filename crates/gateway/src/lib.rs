@@ -19,6 +19,7 @@ mod leader;
 mod metrics;
 mod own_address;
 mod port;
+mod report;
 mod routes;
 mod scan;
 mod series;

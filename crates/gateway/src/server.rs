@@ -17,7 +17,7 @@ use crate::directory::Directory;
 use crate::error::GatewayError;
 use crate::port::Port;
 use crate::shared::{Shared, Totals};
-use crate::{connection, leader, series};
+use crate::{connection, leader, report, series};
 
 /// The interval at which a shutdown checks for open connections.
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -82,6 +82,9 @@ impl Gateway {
             let following = async move { leader::follow(&shared, index).await };
             tasks.push(runtime.tasks.spawn("gateway.leader", following));
         }
+        let reporter = shared.clone();
+        let reporting = async move { report::keep_reporting(&reporter).await };
+        tasks.push(runtime.tasks.spawn("gateway.report", reporting));
         Ok(Gateway { shared, tasks, stopped: Stop::new() })
     }
 
@@ -124,6 +127,7 @@ impl Gateway {
         for port in &self.shared.ports {
             port.changes.close("the gateway is stopping");
         }
+        report::report_shutdown(&self.shared).await;
         // Each connection enforces `drain_max` itself.
         while self.shared.connections.used() > 0 {
             self.shared.clock.sleep(CLOSE_POLL_INTERVAL).await;

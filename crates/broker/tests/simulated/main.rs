@@ -31,6 +31,7 @@ mod flow;
 mod forward;
 mod forwarded_addresses;
 mod gateway_availability;
+mod gateway_reports;
 mod gateway_retries;
 mod grpc;
 mod grpc_cluster;

@@ -278,7 +278,8 @@ impl Finding {
                  check that the TLS settings match".to_owned()
             }
             Kind::GatewayLacksBroker => {
-                format!("append {broker} to gatewayBrokerNames or --brokers, and restart the gateway")
+                format!("list the gateway's current names and then {broker} in gatewayBrokerNames or --brokers, \
+                     and restart the gateway")
             }
             // Brokers report the other kinds together with their fix.
             _ => format!("see the log of {broker}"),

@@ -188,7 +188,7 @@ pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<Chi
         ),
         Kind::GatewayLacksBroker => advice(
             "网关的客户端无法使用这个 Broker 上的队列。",
-            "请将该名称追加到 `gatewayBrokerNames` 或 `--brokers`，然后重启网关。",
+            "请在 `gatewayBrokerNames` 或 `--brokers` 中依次列出现有名称和该名称，然后重启网关。",
         ),
         Kind::CertificateExpiring => advice(
             "TLS 证书将在 30 天内过期或已经过期。过期后，校验证书的连接会失败。",

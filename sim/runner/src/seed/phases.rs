@@ -366,6 +366,8 @@ async fn read_back(
     if !director.run_for(LEAVE_MAX, |director| director.busy().is_empty()).await {
         stalls.push(verdict::stall("clients did not shut down", director));
     }
+    let settler = director.control.node(SETTLER);
+    stalls.extend(director.check_gateway_reports(&settler).await.map(health::violation));
     director.remove_gateways();
     // This precedes the final read, so only the scrub finds the corruption of consumed messages.
     director.wait_for_repairs().await;

@@ -7,17 +7,19 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use invariants::ledger::Fault;
-use runtime::sync::Stop;
+use runtime::sync::{Either, Stop, race};
 use sim::Node;
 use sim_capsule::{Plan, Strike};
 use workloads::scenario::NemesisKind;
 
 use super::{Director, Step};
-use crate::seed::gateways::{GatewayNode, watch_registration};
+use crate::seed::gateways::{GatewayNode, find_wrong_reports, watch_registration};
 use crate::seed::inject;
 
 /// The time from SIGTERM to the end of a gateway's process.
 const GRACE_PERIOD: Duration = Duration::from_secs(4);
+/// The time limit for the check of the reports, which has its own shorter limit.
+const REPORT_CHECK_MAX: Duration = Duration::from_secs(300);
 
 impl Director {
     /// Adds the gateways of `plan` and starts them.
@@ -34,6 +36,21 @@ impl Director {
             };
             gateway.start(&self.control, &self.stage(&node));
             self.gateways.insert(node, gateway);
+        }
+    }
+
+    /// Reads the gateways' reports from `node`, and returns a description if they stay wrong.
+    pub(crate) async fn check_gateway_reports(&mut self, node: &Node) -> Option<String> {
+        if self.gateways.is_empty() {
+            return None;
+        }
+        self.health_checks += 1;
+        let addresses = self.gateways.values().map(GatewayNode::address).collect();
+        let control = self.control.clone();
+        let check = control.on(node, find_wrong_reports(self.stage(node), addresses));
+        match race(self.run_for(REPORT_CHECK_MAX, |_| false), check).await {
+            Either::Right(Some(problem)) => problem,
+            _ => Some("the query of the gateways did not complete".to_owned()),
         }
     }
 

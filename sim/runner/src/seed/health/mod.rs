@@ -37,12 +37,17 @@ pub(super) async fn check(director: &mut Director) -> Option<BrokenInvariant> {
     let rng = control.stream("health");
     let cluster = Cluster::start(&control, &rng.stream("cluster"));
     let problem = run(director, &cluster, &rng).await.err()?;
-    Some(BrokenInvariant {
+    Some(violation(format!("{problem}\n{:?} with {:?} flush", cluster.replication, cluster.flush)))
+}
+
+/// Returns a violation of `HEALTH`.
+pub(super) fn violation(details: String) -> BrokenInvariant {
+    BrokenInvariant {
         id: CLAIM.0.to_owned(),
         sentence: CLAIM.1.to_owned(),
-        details: format!("{problem}\n{:?} with {:?} flush", cluster.replication, cluster.flush),
+        details,
         events: Vec::new(),
-    })
+    }
 }
 
 async fn run(director: &mut Director, cluster: &Cluster, rng: &Rng) -> Step {
