@@ -13,6 +13,7 @@ use crate::explanation::{Cause, Explanation};
 use crate::file::AclError;
 use crate::files::AclFiles;
 use crate::grpc::Authorization;
+use crate::monitor::{self, MONITOR_ACCOUNT};
 use crate::principal::{Denial, Login, Principal};
 use crate::signature::{claimed_access_key, is_signed};
 use crate::subject::{Subject, Verdict};
@@ -35,6 +36,8 @@ pub struct Enforcement {
 pub struct Authorizer {
     pub(crate) trusted: Addresses,
     subjects: BTreeMap<Arc<str>, Subject>,
+    /// The monitoring account, once for each of its keys.
+    monitors: Vec<(Arc<str>, Subject)>,
     cluster: String,
     enforcement: Enforcement,
 }
@@ -56,7 +59,14 @@ impl Authorizer {
             (name.into(), subject)
         });
         let (subjects, cluster) = (subjects.collect(), cluster.to_owned());
-        Ok(Self { trusted: acl.trusted, subjects, cluster, enforcement })
+        Ok(Self { trusted: acl.trusted, subjects, monitors: Vec::new(), cluster, enforcement })
+    }
+
+    /// Accepts the read-only [`MONITOR_ACCOUNT`] with any of these secret keys.
+    #[must_use]
+    pub fn with_monitor_keys(self, keys: &[String]) -> Self {
+        let monitors = keys.iter().map(|key| (Arc::from(MONITOR_ACCOUNT), monitor::subject(key)));
+        Self { monitors: monitors.collect(), ..self }
     }
 
     /// Iterates over the access keys.
@@ -110,7 +120,7 @@ impl Authorizer {
     pub(crate) fn admit(
         &self,
         access_key: Option<&str>,
-        verify: impl FnOnce(&str) -> bool,
+        mut verify: impl FnMut(&str) -> bool,
         peer: IpAddr,
         code: Option<RequestCode>,
         is_delegated: bool,
@@ -122,6 +132,11 @@ impl Authorizer {
         let needs_no_rule = enforcement.skips_authorization || is_listed(&enforcement.unauthorized);
 
         let found = access_key.and_then(|name| self.subjects.get_key_value(name));
+        let found = found.or_else(|| {
+            let mut monitors = self.monitors.iter().filter(|_| access_key == Some(MONITOR_ACCOUNT));
+            let (name, subject) = monitors.find(|(_, subject)| verify(&subject.secret_key))?;
+            Some((name, subject))
+        });
         let found = found.filter(|(_, subject)| !subject.is_disabled);
         // Compute a signature even for an unknown account, so that timing does not reveal which
         // accounts exist.

@@ -13,6 +13,7 @@ use crate::action::{Action, Actions, Kind, Target};
 use crate::caller::{destination, text};
 use crate::grant_command::grant_command;
 use crate::index::Origin;
+use crate::monitor::MONITOR_ACCOUNT;
 use crate::requirements::{
     Requirement, access_actions, administrative, describe_topic, requirements,
     requires_administrator,
@@ -80,7 +81,11 @@ impl Denial {
                 *target == Target::topic(topic::TRACE)
             }
             Self::NoPermission { action, .. } => matches!(action, Action::Get | Action::List),
-            Self::WrongKey(_) | Self::NotAdministrator(_) => false,
+            // The health check compares the secret keys only if its account may read them.
+            Self::NotAdministrator(name) => {
+                name == MONITOR_ACCOUNT && code == RequestCode::GET_BROKER_CLUSTER_ACL_CONFIG
+            }
+            Self::WrongKey(_) => false,
         }
     }
 

@@ -16,6 +16,7 @@
 
 mod challenge;
 mod failure;
+mod monitor;
 mod secret;
 mod throttle;
 

@@ -49,13 +49,18 @@ pub(crate) struct App {
     /// The CSRF token for users who are not logged in.
     token: String,
     flash: Arc<FlashMessages>,
-    history: Arc<History>,
+    pub(crate) history: Arc<History>,
     namesrv: String,
     clock: Clock,
 }
 
 impl App {
-    pub(crate) fn new(runtime: &Runtime, hosts: AllowedHosts, config: ClientConfig) -> Self {
+    pub(crate) fn new(
+        runtime: &Runtime,
+        hosts: AllowedHosts,
+        config: ClientConfig,
+        history: Arc<History>,
+    ) -> Self {
         let rng = runtime.rng.stream("console");
         let anonymous_config = ClientConfig { credentials: None, ..config.clone() };
         let configured =
@@ -70,7 +75,7 @@ impl App {
             forms: FormReader::new(),
             token: random_secret(&rng),
             flash: Arc::new(FlashMessages::new(rng)),
-            history: Arc::default(),
+            history,
             namesrv: config.namesrv.join(";"),
             clock: runtime.clock.clone(),
         }

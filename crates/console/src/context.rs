@@ -10,7 +10,7 @@ use text::Position;
 use crate::cluster::Cluster;
 use crate::error::Result;
 use crate::fields::{Fields, invalid};
-use crate::history::History;
+use crate::history::{History, Series};
 use crate::locale::{Locale, Text};
 
 /// The maximum number of flash messages waiting to be displayed.
@@ -54,6 +54,12 @@ impl Context {
     /// Returns true if pages offer the changes that affect the whole cluster.
     pub(crate) fn offers_cluster_changes(&self) -> bool {
         self.can_change && !self.is_team_view
+    }
+
+    /// Returns `series` unless the user's permission is unproven, because another account has
+    /// collected it. `is_readable` is true if a broker has returned the same data to the user.
+    pub(crate) fn visible_series(&self, series: Series, is_readable: bool) -> Series {
+        if is_readable || self.account.is_none() { series } else { Series::new() }
     }
 
     /// Parses a field as a position in a topic: a time, `first` or `last`. A time without a zone is

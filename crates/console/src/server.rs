@@ -12,6 +12,7 @@ use web::Limits;
 
 use crate::app::App;
 use crate::guard::AllowedHosts;
+use crate::history::History;
 
 /// The connection limits. Each browser opens up to six connections.
 const LIMITS: Limits =
@@ -47,15 +48,31 @@ impl Console {
     /// Returns an error if the listen address cannot be bound.
     pub async fn start(runtime: &Runtime, config: ConsoleConfig) -> io::Result<Self> {
         let listener = runtime.net.listen(&config.listen).await?;
-        Ok(Self::spawn(runtime, config, listener))
+        Ok(Self::spawn(runtime, config, listener, Arc::default()))
+    }
+
+    /// Restarts the console with another configuration. Logins end, and the charts are kept.
+    ///
+    /// # Errors
+    /// Returns an error if the listen address cannot be bound.
+    pub async fn restart(self, runtime: &Runtime, config: ConsoleConfig) -> io::Result<Self> {
+        let history = self.app.history.clone();
+        self.shutdown().await;
+        let listener = runtime.net.listen(&config.listen).await?;
+        Ok(Self::spawn(runtime, config, listener, history))
     }
 
     /// Starts the console's tasks. Inside an `async fn`, they would be compiled again in each
     /// calling crate, with every page.
-    fn spawn(runtime: &Runtime, config: ConsoleConfig, listener: Listener) -> Self {
+    fn spawn(
+        runtime: &Runtime,
+        config: ConsoleConfig,
+        listener: Listener,
+        history: Arc<History>,
+    ) -> Self {
         let address = listener.local_addr();
         let hosts = AllowedHosts { local: address, configured: config.names };
-        let app = Arc::new(App::new(runtime, hosts, config.client));
+        let app = Arc::new(App::new(runtime, hosts, config.client, history));
         let stop = Stop::new();
         let (sampler, until) = (app.clone(), stop.clone());
         runtime.tasks.detach("console.watch", async move {

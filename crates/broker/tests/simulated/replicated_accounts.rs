@@ -1,6 +1,6 @@
 //! Replication of the accounts and settings that administrators change at runtime.
 
-use broker::BrokerConfig;
+use broker::{AuthMode, BrokerConfig, ClusterSecret};
 use hotfire_client::Credentials;
 use namesrv::NamesrvConfig;
 use protocol::body::AclConfig;
@@ -484,6 +484,32 @@ fn a_lagging_replica_that_shares_the_leaders_file_does_not_revive_a_key() {
         assert!(outdated.contains(SECRET));
         for at in 0..3 {
             assert_eq!(group.try_key(at, SECRET).await, Status::NO_PERMISSION);
+        }
+    });
+}
+
+#[test]
+fn the_monitoring_account_needs_a_cluster_secret_and_only_reads_statistics() {
+    run(3340, async |on| {
+        let group = Secured { on, size: 2 };
+        let secret = |text| ClusterSecret::new(text, AuthMode::Permissive).expect("a long secret");
+        let with = |secret| BrokerConfig { cluster_secret: Some(secret), ..group.config(0) };
+        let rotating = secret("the-current-secret").also_accepting("the-following-secret");
+        group.write_file(0, ROOT_ONLY);
+        group.restart(0, with(rotating.expect("a long secret"))).await;
+        for (text, code, expected) in [
+            ("the-current-secret", Code::GET_ALL_TOPIC_CONFIG, Status::SUCCESS),
+            ("the-following-secret", Code::AUTH_LIST_USER, Status::SUCCESS),
+            ("an-unrelated-secret", Code::GET_ALL_TOPIC_CONFIG, Status::NO_PERMISSION),
+            ("the-current-secret", Code::GET_BROKER_CLUSTER_ACL_CONFIG, Status::NO_PERMISSION),
+            ("the-current-secret", Code::UPDATE_BROKER_CONFIG, Status::NO_PERMISSION),
+            ("the-current-secret", Code::QUERY_MESSAGE, Status::NO_PERMISSION),
+        ] {
+            let mut query = request(code, &[("topic", "Orders")]);
+            with(secret(text)).monitor_credentials().expect("it has a secret").sign(&mut query);
+            let response = group.on.request(&group.on.address(0, 10911), query).await;
+            assert_eq!(response.response_code(), expected, "{text} {code}");
+            assert!(!String::from_utf8_lossy(&response.body).contains("12345678"));
         }
     });
 }

@@ -194,6 +194,7 @@ pub(crate) async fn show(cx: &Context) -> Result<GroupDetails> {
     let gathered = gathered.permitted()?;
     let warnings = gathered.warnings();
     let is_complete = warnings.is_empty();
+    let is_readable = !gathered.found.is_empty() || groups.get(name).is_some();
     let dead_letters: Option<i64> = gathered.found.iter().map(|(_, (.., dead))| *dead).sum();
     let (mut offsets, mut rate, mut broadcasting) = (BTreeMap::new(), 0.0, false);
     let (mut connections, mut subscriptions) = (BTreeMap::new(), BTreeMap::new());
@@ -267,7 +268,7 @@ pub(crate) async fn show(cx: &Context) -> Result<GroupDetails> {
         consumers: consumers.collect(),
         subscriptions,
         range,
-        lag_history: range.clip(cx.history.group_lag(name)),
+        lag_history: range.clip(cx.visible_series(cx.history.group_lag(name), is_readable)),
     })
 }
 

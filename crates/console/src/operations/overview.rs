@@ -110,7 +110,7 @@ pub(crate) async fn show(cx: &Context) -> Result<Overview> {
         range,
         produced_history: range.clip(cx.history.produced()),
         consumed_history: range.clip(cx.history.consumed()),
-        lag_history: range.clip(cx.history.total_lag()),
+        lag_history: range.clip(cx.visible_series(cx.history.total_lag(), !groups.list.is_empty())),
     })
 }
 

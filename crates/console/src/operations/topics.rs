@@ -223,6 +223,7 @@ pub(crate) async fn show(cx: &Context) -> Result<TopicDetails> {
     if let Some(activity) = activity.topics.get(name).filter(|_| warnings.is_empty()) {
         cx.history.record_topic(range.to_ms, name, Some(*activity));
     }
+    let is_readable = !queues.is_empty() || activity.topics.contains_key(name);
     let (messages, rates) = cx.history.topic(name);
     Ok(TopicDetails {
         warnings,
@@ -232,7 +233,7 @@ pub(crate) async fn show(cx: &Context) -> Result<TopicDetails> {
         other_brokers,
         estimated_bytes,
         range,
-        messages_history: range.clip(messages),
-        rate_history: range.clip(rates),
+        messages_history: range.clip(cx.visible_series(messages, is_readable)),
+        rate_history: range.clip(cx.visible_series(rates, is_readable)),
     })
 }

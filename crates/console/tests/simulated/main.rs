@@ -4,6 +4,7 @@
 mod access_table;
 mod accounts;
 mod administration;
+mod charts;
 mod escaping;
 mod findings;
 mod fixture;

@@ -4,6 +4,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use broker::BrokerConfig;
 use clap::Args;
 use hotfire_client::{ClientConfig, Credentials};
 use hotfire_console::{Console, ConsoleConfig};
@@ -13,6 +14,7 @@ use tokio::sync::watch;
 
 use super::common::args::NameServers;
 use super::common::tool::{credentials, name_servers};
+use super::setup::files::certificate_names;
 use crate::config::address;
 use crate::failure::Failure;
 use crate::node::control::Control;
@@ -92,57 +94,81 @@ pub(crate) async fn start_standalone(
     }
 }
 
-/// The console of `hotfire node`, which has no account of its own.
+/// The console of `hotfire node`.
 pub(crate) struct NodeConsole {
     runtime: Runtime,
-    listen: String,
     host: String,
-    namesrv: Vec<String>,
+    config: ConsoleConfig,
     running: Option<Console>,
 }
 
 impl NodeConsole {
-    pub(crate) fn new(runtime: &Runtime, listen: String, host: String) -> Self {
-        Self { runtime: runtime.clone(), listen, host, namesrv: Vec::new(), running: None }
+    pub(crate) fn new(
+        runtime: &Runtime,
+        listen: String,
+        host: String,
+        broker: &BrokerConfig,
+    ) -> Self {
+        let config = config(
+            listen,
+            vec![host.clone()],
+            broker.namesrv.clone(),
+            broker.monitor_credentials(),
+        );
+        Self { runtime: runtime.clone(), host, config, running: None }
     }
 
     /// Starts the console. Returns its URL, or the reason why it does not run.
-    pub(crate) async fn start(&mut self, namesrv: Vec<String>) -> String {
-        if self.listen == OFF {
+    pub(crate) async fn start(&mut self) -> String {
+        if self.config.listen == OFF {
             return "none".to_owned();
         }
-        match self.restart(namesrv).await {
-            Ok(()) => format!("https://{}/", self.listen),
+        self.config.names = self.read_names().await;
+        match Console::start(&self.runtime, self.config.clone()).await {
+            Ok(console) => {
+                self.running = Some(console);
+                format!("https://{}/", self.config.listen)
+            }
             Err(error) => format!("none: {error}; pass another address with --console"),
         }
     }
 
-    /// Restarts the console whenever the broker's name servers change, until the broker stops.
+    /// Restarts the console whenever the name servers or the aliases change, until the broker stops.
     pub(crate) async fn follow(&mut self, mut published: watch::Receiver<Vec<String>>) {
-        while self.running.is_some() && published.changed().await.is_ok() {
+        while published.changed().await.is_ok() {
             let namesrv = published.borrow_and_update().clone();
-            if namesrv == self.namesrv {
+            let names = self.read_names().await;
+            if namesrv == self.config.client.namesrv && names == self.config.names {
                 continue;
             }
-            tracing::info!("the name servers have changed; restarting the console");
-            if let Err(error) = self.restart(namesrv).await {
-                tracing::warn!(%error, "failed to restart the console; restart the node");
+            let Some(console) = self.running.take() else { return };
+            tracing::info!("the name servers or the aliases have changed; restarting the console");
+            self.config.client.namesrv = namesrv;
+            self.config.names = names;
+            match console.restart(&self.runtime, self.config.clone()).await {
+                Ok(console) => self.running = Some(console),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to restart the console; restart the node");
+                }
             }
         }
     }
 
-    pub(crate) async fn shutdown(&mut self) {
-        if let Some(console) = self.running.take() {
+    pub(crate) async fn shutdown(self) {
+        if let Some(console) = self.running {
             console.shutdown().await;
         }
     }
 
-    async fn restart(&mut self, namesrv: Vec<String>) -> std::io::Result<()> {
-        self.shutdown().await;
-        self.namesrv.clone_from(&namesrv);
-        let config = config(self.listen.clone(), vec![self.host.clone()], namesrv, None);
-        self.running = Some(Console::start(&self.runtime, config).await?);
-        Ok(())
+    /// Returns the host and its aliases, or the current names while the certificate is unreadable.
+    async fn read_names(&self) -> Vec<String> {
+        // This task also supervises the broker, so a stalled disk must not block it.
+        let mut names = tokio::task::spawn_blocking(certificate_names).await.unwrap_or_default();
+        if names.is_empty() {
+            return self.config.names.clone();
+        }
+        names.push(self.host.clone());
+        names
     }
 }
 

@@ -98,8 +98,8 @@ pub(crate) async fn run(args: NodeArgs, control: &Control) -> Result<(), Failure
     .await?;
     let PreparedBroker { runtime, config, data } = prepared;
     let host = settings.text("brokerIP1");
-    let mut console = console::NodeConsole::new(&runtime, console_listen, host);
-    let console_url = console.start(config.namesrv.clone()).await;
+    let mut console = console::NodeConsole::new(&runtime, console_listen, host, &config);
+    let console_url = console.start().await;
     let (publisher, name_servers) = tokio::sync::watch::channel(config.namesrv.clone());
     let result = match RunningBroker::start(runtime, config, control).await {
         Ok(Some(running)) => {

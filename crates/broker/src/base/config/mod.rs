@@ -283,6 +283,12 @@ impl BrokerConfig {
         self.number("metricsSeriesPerMetricMax").filter(|max| *max > 0).map(|max| max as usize)
     }
 
+    /// Returns the read-only account that every broker with this cluster secret accepts.
+    pub fn monitor_credentials(&self) -> Option<acl::Credentials> {
+        let secret_key = self.cluster_secret.as_ref()?.monitor_key();
+        Some(acl::Credentials { access_key: acl::MONITOR_ACCOUNT.to_owned(), secret_key })
+    }
+
     /// Returns `shutdownDrainTime`.
     pub(crate) fn drain_time(&self) -> Duration {
         Duration::from_millis(self.number("shutdownDrainTime").unwrap_or(0))

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use acl::{AclError, AclFile, AclFiles, Authorizer, EditError, Enforcement};
 use bytes::Bytes;
+use cluster_auth::ClusterSecret;
 use runtime::sync::{Mutex, Stop, Watermark};
 use runtime::{Clock, Disk, EntryKind};
 use state::Override;
@@ -27,6 +28,7 @@ pub(crate) struct Access {
     path: String,
     cluster: String,
     enforcement: Enforcement,
+    monitor_keys: Vec<String>,
     current: Mutex<LoadedAcl>,
     /// Serializes edits and reloads.
     changing: tokio::sync::Mutex<()>,
@@ -85,8 +87,11 @@ impl Access {
         let (cluster, enforcement) = (config.cluster.clone(), config.enforcement.clone());
         let texts = read(disk, path).await;
         let texts = texts.map_err(StartError::disk(path))?;
+        let secret = config.cluster_secret.as_ref();
+        let monitor_keys = secret.map(ClusterSecret::accepted_monitor_keys).unwrap_or_default();
         let parsed = AclFiles::parse(&texts).and_then(|files| {
-            Ok((Authorizer::new(&files, &cluster, enforcement.clone())?.into(), files.into()))
+            let acl = Authorizer::new(&files, &cluster, enforcement.clone())?;
+            Ok((acl.with_monitor_keys(&monitor_keys).into(), files.into()))
         });
         let (acl, files) = parsed.map_err(|error| StartError::Config {
             setting: "aclFile",
@@ -109,6 +114,7 @@ impl Access {
             path,
             cluster,
             enforcement,
+            monitor_keys,
             current,
             changing,
             recipients,
@@ -255,7 +261,8 @@ impl Access {
     /// Makes the accounts of `files` current, and returns their number.
     fn publish(&self, files: Arc<AclFiles>) -> Result<usize, AclError> {
         let enforced = self.with_enforced(AclFiles::clone(&files));
-        let acl = Arc::new(Authorizer::new(&enforced, &self.cluster, self.enforcement.clone())?);
+        let acl = Authorizer::new(&enforced, &self.cluster, self.enforcement.clone())?;
+        let acl = Arc::new(acl.with_monitor_keys(&self.monitor_keys));
         let count = acl.access_keys().count();
         {
             let current = &mut *self.current.lock();
