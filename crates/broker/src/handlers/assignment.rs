@@ -19,6 +19,7 @@ use state::Change;
 
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::{Context, Leader};
+use crate::services::cluster::member_name_servers;
 
 /// The timeout for a route query to a name server.
 const ROUTE_WAIT_MAX: Duration = Duration::from_secs(3);
@@ -92,7 +93,7 @@ pub(crate) async fn set_mode(
 async fn queues(cx: &Context, topic: &str) -> Result<Vec<MessageQueue>, Refusal> {
     let header = GetRouteInfoRequestHeader { topic: topic.to_owned(), ..Default::default() };
     let query = RemotingCommand::request(RequestCode::GET_ROUTEINFO_BY_TOPIC, &header);
-    for address in &cx.config().namesrv {
+    for address in &member_name_servers::entries(cx) {
         let Some(outbound) = cx.outbound.get() else { break };
         let response = match outbound.request(address, query.clone(), ROUTE_WAIT_MAX).await {
             Ok(response) => response,

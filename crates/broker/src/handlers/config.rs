@@ -7,17 +7,22 @@ use protocol::body::DecommissionState;
 use protocol::settings::{CHANGED_AT_RUNTIME, UNSET};
 use store::FlushMode;
 
-use crate::base::config::settings;
+use crate::base::config::{namesrv_list, settings};
 use crate::base::{BrokerConfig, HandlerResult, success};
 use crate::handlers::context::Context;
 use crate::handlers::retention;
+use crate::services::cluster::member_name_servers;
 use crate::services::overrides::name_servers::OVERRIDDEN;
 
 /// Returns the settings as `name=value` lines.
 pub(crate) async fn serve(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let state = format!("{}={}\n", DecommissionState::SETTING, cx.decommission_state().name());
     let state = state + &runtime_changes(cx).unwrap_or_default();
-    let mut reply = success(request).with_body(text(&cx.config(), cx.role.id) + &state);
+    let config = BrokerConfig {
+        namesrv: member_name_servers::entries(cx),
+        ..BrokerConfig::clone(&cx.config())
+    };
+    let mut reply = success(request).with_body(text(&config, cx.role.id) + &state);
     let version = cx.state().topics.data_version().encode();
     reply.ext_fields.insert("version", String::from_utf8_lossy(&version));
     retention::add_preview(cx, None, request, &mut reply).await?;
@@ -53,6 +58,7 @@ fn text(config: &BrokerConfig, id: i64) -> String {
     let mut all: BTreeMap<String, String> = config.properties.iter().cloned().collect();
     let current = fixed.into_iter().chain(settings::all(config));
     all.extend(current.map(|(name, value)| (name.to_owned(), value)));
+    all.remove(namesrv_list::MEMBER_PORT);
     all.retain(|name, _| !is_secret(name));
     all.iter().map(|(name, value)| format!("{name}={value}\n")).collect()
 }

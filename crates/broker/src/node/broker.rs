@@ -28,6 +28,7 @@ use crate::node::role::{RoleConfig, RunningRole};
 use crate::node::service::BrokerService;
 use crate::node::{drain, endpoint, jobs, replication};
 use crate::services::cluster::forward_auth::ForwardAuth;
+use crate::services::cluster::member_name_servers;
 use crate::services::security::access::Access;
 use crate::services::security::audit::Audit;
 use crate::services::takeover;
@@ -247,9 +248,9 @@ impl Broker {
         self.grpc.as_ref().map(grpc::Server::local_addr)
     }
 
-    /// Returns the entries of `namesrvAddr`, including a change that was made at runtime.
+    /// Returns the entries of `namesrvAddr`, including the changes since startup.
     pub fn name_servers(&self) -> Vec<String> {
-        self.role.cx.config().namesrv.clone()
+        member_name_servers::entries(&self.role.cx)
     }
 
     /// Returns the message store, for tools that inspect it.

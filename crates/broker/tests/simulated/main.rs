@@ -44,6 +44,7 @@ mod limits;
 mod loading;
 mod log_start;
 mod lost_tail;
+mod member_name_servers;
 mod members;
 mod metrics;
 mod mixed_groups;

@@ -79,6 +79,8 @@ pub(super) struct State {
     pub(super) restored_peers: BTreeSet<u64>,
     /// When each peer last sent a message from the address at which this member knows it.
     pub(super) seen_at: BTreeMap<u64, Monotonic>,
+    /// The address that each peer in `seen_at` last used.
+    pub(super) seen_addresses: BTreeMap<u64, String>,
     /// The origin of this member's store while there is no `candidate`.
     pub(super) provenance: Provenance,
     /// The reason for which this member last rejected a peer.
@@ -157,6 +159,11 @@ impl Election {
             standing: Some(peer.standing),
         };
         others.map(member).collect()
+    }
+
+    /// Returns true if `member` has connected from its address since this member started.
+    pub fn has_connected(&self, member: &Member) -> bool {
+        self.state().seen_addresses.get(&member.id) == Some(&member.address)
     }
 
     /// Returns the reason why the peers reject this member, if too few accept it to form a quorum.

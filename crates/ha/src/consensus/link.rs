@@ -183,6 +183,7 @@ impl Election {
         let mut state = self.state();
         if handshake.is_at_named_address(config, &state.decision.members) {
             state.seen_at.insert(id, now);
+            state.seen_addresses.entry(id).or_default().clone_from(&handshake.address);
             return None;
         }
         let seen_at = state.seen_at.get(&id);

@@ -58,8 +58,7 @@ pub(crate) fn enter(args: &mut NodeArgs) -> Result<Option<Vec<OsString>>, Failur
         let overrides = args.set.iter().map(|pair| format!("--set={pair}"));
         return Ok(Some(command.into_iter().chain(overrides).map(OsString::from).collect()));
     }
-    match [BROKER_CONF, NAMESRV_CONF, CLUSTER_ID].into_iter().find(|name| !Path::new(name).exists())
-    {
+    match [BROKER_CONF, CLUSTER_ID].into_iter().find(|name| !Path::new(name).exists()) {
         None => Ok(None),
         Some(name) => Err(Failure::new(what)
             .because(format!("{name} is missing"))
@@ -72,14 +71,17 @@ pub(crate) fn enter(args: &mut NodeArgs) -> Result<Option<Vec<OsString>>, Failur
 pub(crate) async fn run(args: NodeArgs, control: &Control) -> Result<(), Failure> {
     let sources = ConfigArgs { file: Some(BROKER_CONF.into()), set: args.set };
     let settings = config::load(Role::Broker, sources.file.as_deref(), &sources.set)?;
-    let namesrv_settings = config::load(Role::Namesrv, Some(Path::new(NAMESRV_CONF)), &[])?;
-    check_complete(&settings, &namesrv_settings)?;
+    // Only the nodes of the first replica group run name servers.
+    let namesrv_file = Some(Path::new(NAMESRV_CONF)).filter(|file| file.exists());
+    let namesrv_settings =
+        namesrv_file.map(|file| config::load(Role::Namesrv, Some(file), &[])).transpose()?;
+    check_complete(&settings, namesrv_settings.as_ref())?;
     require_certificate_for(settings.text("brokerIP1"));
     let default_console = Address::new(&settings.bind_host("0.0.0.0"), "8082");
     let console_listen =
         console::check(&args.console.unwrap_or_else(|| default_console.to_string()))?;
     check_host(&default_console.host)?;
-    for server in [&settings, &namesrv_settings] {
+    for server in [&settings].into_iter().chain(&namesrv_settings) {
         let port = server.number("listenPort").to_string();
         let address = Address::new(&server.bind_host("0.0.0.0"), &port).to_string();
         let remedy = "check whether this node or another server is already running";
@@ -88,15 +90,24 @@ pub(crate) async fn run(args: NodeArgs, control: &Control) -> Result<(), Failure
     let data =
         args.data.or_else(|| settings.text("storePathRootDir").is_empty().then(|| "data".into()));
     let broker_args = BrokerArgs { data, config: sources, ..BrokerArgs::default() };
-    let prepared = broker::prepare(broker_args, Some(&console_listen)).await?;
-    claim_store(&prepared.data, &settings.text("dLegerSelfId"))?;
-    let (namesrv, _) = namesrv::start(NamesrvArgs {
-        data: (!namesrv_settings.is_set("kvConfigPath")).then(|| prepared.data.join("namesrv")),
-        config: ConfigArgs { file: Some(NAMESRV_CONF.into()), set: Vec::new() },
-        ..NamesrvArgs::default()
-    })
-    .await?;
-    let PreparedBroker { runtime, config, data } = prepared;
+    let PreparedBroker { runtime, mut config, data } =
+        broker::prepare(broker_args, Some(&console_listen)).await?;
+    let member = settings.text("dLegerSelfId");
+    let namesrv = if let Some(namesrv_settings) = &namesrv_settings {
+        claim_store(&data, &member)?;
+        let (namesrv, _) = namesrv::start(NamesrvArgs {
+            data: (!namesrv_settings.is_set("kvConfigPath")).then(|| data.join("namesrv")),
+            config: ConfigArgs { file: Some(NAMESRV_CONF.into()), set: Vec::new() },
+            ..NamesrvArgs::default()
+        })
+        .await?;
+        config.follow_member_name_servers(namesrv.local_addr().port());
+        Some(namesrv)
+    } else {
+        claim_store(&data, &format!("{member} of {}", config.name))?;
+        None
+    };
+    let namesrv_address = namesrv.as_ref().map(|namesrv| namesrv.local_addr().to_string());
     let host = settings.text("brokerIP1");
     let mut console = console::NodeConsole::new(&runtime, console_listen, host, &config);
     let console_url = console.start().await;
@@ -104,7 +115,7 @@ pub(crate) async fn run(args: NodeArgs, control: &Control) -> Result<(), Failure
     let result = match RunningBroker::start(runtime, config, control).await {
         Ok(Some(running)) => {
             announce_server(&[
-                format!("name server  {}", namesrv.local_addr()),
+                format!("name server  {}", namesrv_address.as_deref().unwrap_or("none")),
                 format!("broker       {}", running.broker().local_addr()),
                 format!("  gRPC       {}", grpc_address(running.broker())),
                 format!("  metrics    {}", metrics_url(running.broker())),
@@ -118,19 +129,27 @@ pub(crate) async fn run(args: NodeArgs, control: &Control) -> Result<(), Failure
         aborted => aborted.map(drop),
     };
     console.shutdown().await;
-    namesrv.shutdown().await;
+    if let Some(namesrv) = namesrv {
+        namesrv.shutdown().await;
+    }
     result
 }
 
 /// Refuses an incomplete copy, whose defaults would start a second master or an open name server.
-fn check_complete(broker: &Settings, namesrv: &Settings) -> Result<(), Failure> {
+fn check_complete(broker: &Settings, namesrv: Option<&Settings>) -> Result<(), Failure> {
     let is_empty = |name: &&str| std::fs::metadata(name).is_ok_and(|file| file.len() == 0);
     let is_unset = |key: &&str| broker.text(key).is_empty();
+    let own_prefix = Address::new(&broker.text("brokerIP1"), "").to_string();
+    let is_own = |entry: &str| entry.trim().starts_with(&own_prefix);
     let cause = if let Some(name) = [CLUSTER_ID, ACCOUNTS].into_iter().find(is_empty) {
         format!("{name} is empty")
     } else if let Some(key) = ["brokerIP1", "dLegerSelfId"].into_iter().find(is_unset) {
         format!("{BROKER_CONF} does not set {key}")
-    } else if broker.is_set("clusterSecretFile") && !namesrv.is_set("clusterSecretFile") {
+    } else if namesrv.is_none() && broker.text("namesrvAddr").split(';').any(is_own) {
+        format!("{NAMESRV_CONF} is missing")
+    } else if broker.is_set("clusterSecretFile")
+        && namesrv.is_some_and(|namesrv| !namesrv.is_set("clusterSecretFile"))
+    {
         format!("{NAMESRV_CONF} does not set clusterSecretFile")
     } else {
         return Ok(());

@@ -210,6 +210,8 @@ fn incomplete_and_mixed_directories_are_refused() {
     ] {
         assert_refused(&format!("node prod/{own}"), &format!("prod/{own}/{name}"), &text, cause);
     }
+    fs::remove_file(operator.path(&format!("other/{own}/namesrv.conf"))).unwrap();
+    operator.assert_fails(&format!("node other/{own}"), 2, "namesrv.conf is missing");
     let certificate = operator.read(&format!("prod/{own}/node.pem"));
     for (name, cause) in
         [("ca.key", "do not belong together"), ("cluster.json", "different clusters")]

@@ -289,6 +289,23 @@ impl BrokerConfig {
         Some(acl::Credentials { access_key: acl::MONITOR_ACCOUNT.to_owned(), secret_key })
     }
 
+    /// Makes the name servers follow the membership of the replica group. Has no effect unless
+    /// `namesrv` lists this `port` of every configured member's host.
+    pub fn follow_member_name_servers(&mut self, port: u16) {
+        let is_listed = |peer: &String| {
+            namesrv_list::beside(peer, port.into())
+                .is_some_and(|entry| self.namesrv.contains(&entry))
+        };
+        if self.peers.as_ref().is_some_and(|peers| peers.addresses.values().all(is_listed)) {
+            self.properties.push((namesrv_list::MEMBER_PORT.to_owned(), port.to_string()));
+        }
+    }
+
+    /// Returns the port of the members' name servers, if the name servers follow the membership.
+    pub(crate) fn member_namesrv_port(&self) -> Option<u64> {
+        self.number(namesrv_list::MEMBER_PORT)
+    }
+
     /// Returns `shutdownDrainTime`.
     pub(crate) fn drain_time(&self) -> Duration {
         Duration::from_millis(self.number("shutdownDrainTime").unwrap_or(0))

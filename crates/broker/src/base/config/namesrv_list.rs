@@ -1,4 +1,4 @@
-//! Parses a value of `namesrvAddr` that an operator sets at runtime.
+//! The entries that `namesrvAddr` receives at runtime, from an operator or from the membership.
 
 use std::net::{Ipv6Addr, SocketAddr};
 
@@ -6,6 +6,14 @@ use std::net::{Ipv6Addr, SocketAddr};
 const ADDRESSES_MAX: usize = 32;
 /// The maximum length of a host name in DNS.
 const HOST_LEN_MAX: usize = 253;
+
+/// The internal property with the port of the name server on each member's host.
+pub(crate) const MEMBER_PORT: &str = "memberNamesrvPort";
+
+/// Returns the name server on the host of the member at `peer`, unless that address is empty.
+pub(crate) fn beside(peer: &str, port: u64) -> Option<String> {
+    address(&format!("{}:{port}", peer.rsplit_once(':')?.0))
+}
 
 /// Parses `HOST:PORT` addresses that are separated by semicolons.
 ///

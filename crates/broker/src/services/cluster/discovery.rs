@@ -1,7 +1,7 @@
 //! Resolves `namesrvAddr` to name servers, and runs one registration task for each.
 //!
-//! The list changes when an operator updates the setting, and when a host name resolves to other
-//! addresses. A list of IP addresses needs no timer.
+//! The list changes when an operator updates the setting, when a host name resolves to other
+//! addresses, and when a node's group changes its members.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,12 +12,15 @@ use remoting::Client;
 use runtime::sync::{Either, race};
 use runtime::{Runtime, Task};
 
+use crate::services::cluster::member_name_servers;
 use crate::services::cluster::registration::{self, Registrar};
 
 /// The timeout for resolving one host name.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The minimum interval between two periodic lookups of a host name.
 const RESOLVE_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// The interval at which a node compares its name servers with the membership.
+const MEMBERSHIP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The name servers of each entry of `namesrvAddr`, in the configured order.
 type Resolved = Vec<(String, Vec<String>)>;
@@ -26,7 +29,7 @@ type Resolved = Vec<(String, Vec<String>)>;
 pub(crate) async fn run(runtime: Runtime, service: Arc<Registrar>, client: Client) {
     let (mut resolved, mut tasks) = (Resolved::new(), BTreeMap::new());
     loop {
-        let entries = service.config().namesrv.clone();
+        let entries = member_name_servers::entries(&service);
         let resolving = resolve(&runtime, &entries, &resolved);
         let Either::Right(next) = race(service.draining.stopped(), resolving).await else { break };
         resolved = next;
@@ -47,7 +50,8 @@ pub(crate) async fn run(runtime: Runtime, service: Arc<Registrar>, client: Clien
                 })
             });
         }
-        race(service.draining.stopped(), refresh_is_due(&service)).await;
+        let changed = race(refresh_is_due(&service, &entries), members_changed(&service, &entries));
+        race(service.draining.stopped(), changed).await;
     }
     for task in tasks.values() {
         task.join().await;
@@ -87,13 +91,23 @@ async fn stop_removed(tasks: &mut BTreeMap<String, Task>, addresses: &[String], 
 }
 
 /// Waits until the configuration changes, or until its host names should be resolved again.
-async fn refresh_is_due(service: &Registrar) {
+async fn refresh_is_due(service: &Registrar, entries: &[String]) {
     let requested = service.servers.refresh_requested();
-    if !service.config().namesrv.iter().any(|entry| is_host_name(entry)) {
+    if !entries.iter().any(|entry| is_host_name(entry)) {
         return requested.await;
     }
     let interval = Duration::from_millis(service.config().register_interval_ms);
     race(requested, service.clock.sleep(interval.max(RESOLVE_INTERVAL_MIN))).await;
+}
+
+/// Waits until the membership no longer results in `entries`.
+async fn members_changed(service: &Registrar, entries: &[String]) {
+    if service.config().member_namesrv_port().is_none() {
+        return std::future::pending().await;
+    }
+    while member_name_servers::entries(service) == entries {
+        service.clock.sleep(MEMBERSHIP_INTERVAL).await;
+    }
 }
 
 fn is_host_name(entry: &str) -> bool {

@@ -6,6 +6,7 @@ pub(crate) mod forward;
 pub(crate) mod forward_auth;
 pub(crate) mod forwarder;
 pub(crate) mod log_reports;
+pub(crate) mod member_name_servers;
 pub(crate) mod name_servers;
 pub(crate) mod namesrv_auth;
 mod probe;
