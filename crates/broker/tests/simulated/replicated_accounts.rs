@@ -1,7 +1,8 @@
 //! Replication of the accounts and settings that administrators change at runtime.
 
 use broker::{AuthMode, BrokerConfig, ClusterSecret};
-use hotfire_client::Credentials;
+use hotfire_client::plan::{AccountSettings, Current, Placement, Planner};
+use hotfire_client::{Client, ClientConfig, Credentials};
 use namesrv::NamesrvConfig;
 use protocol::body::AclConfig;
 use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
@@ -512,4 +513,43 @@ fn the_monitoring_account_needs_a_cluster_secret_and_only_reads_statistics() {
             assert!(!String::from_utf8_lossy(&response.body).contains("12345678"));
         }
     });
+}
+
+#[test]
+fn a_change_of_the_callers_own_key_succeeds_on_every_replica() {
+    for size in [2, 3] {
+        run(3341, async |on| {
+            let brokers = Secured::start(on, size).await;
+            let node = brokers.on.control.node("client");
+            let runtime = brokers.on.control.runtime(&node);
+            let root =
+                |key: &str| Credentials { access_key: "the-root".into(), secret_key: key.into() };
+            let config = ClientConfig {
+                credentials: Some(root("12345678")),
+                ..ClientConfig::from("namesrv:9876")
+            };
+            let rotating = brokers.on.control.on(&node, async move {
+                let admin = Client::start(&runtime, config).admin();
+                let survey = admin.survey().await.expect("the name server responds");
+                let mut current = Current::default();
+                current.read_accounts(&admin, &survey).await;
+                let mut settings = AccountSettings::default();
+                settings.change.secret = Some(SECRET.to_owned());
+                let mut planner = Planner::rewriting(&current);
+                planner.put_account("the-root", &settings, Placement::Existing).expect("it exists");
+                let plan = planner.finish(&admin).await;
+                let authorized = plan.authorize(&admin).await.expect("the change is permitted");
+                authorized.execute(false, |_| {}).await.results
+            });
+            let results = rotating.await.expect("the client is running");
+            assert!(results.len() == size && results.iter().all(Result::is_ok), "{results:?}");
+            brokers.on.sleep(1).await;
+            for at in 0..size {
+                let mut query = request(Code::GET_ALL_TOPIC_CONFIG, &[]);
+                root(SECRET).sign(&mut query);
+                let response = brokers.on.request(&brokers.on.address(at, 10911), query).await;
+                assert_eq!(response.response_code(), Status::SUCCESS);
+            }
+        });
+    }
 }

@@ -1,8 +1,10 @@
 //! Executes the steps of one account on all replicas.
 
+use std::collections::BTreeSet;
+
 use super::report::Note;
 use super::step::{Change, Step};
-use crate::admin::Admin;
+use crate::admin::{Admin, Master};
 use crate::error::ClientError;
 
 /// Returns the result of each step. `is_new` is true if no replica had the account.
@@ -49,4 +51,23 @@ pub(super) async fn execute(
         }
     }
     results
+}
+
+/// Corrects the `results` of a change to the caller's own account. If a replica permitted its step in
+/// advance, and denies it after another replica has accepted it, the change has been replicated.
+pub(super) fn accept_replicated(
+    steps: &[&Step],
+    results: &mut [Result<(), ClientError>],
+    unchecked: &BTreeSet<Master>,
+) {
+    let mut changed = BTreeSet::new();
+    for (step, result) in steps.iter().zip(results) {
+        let is_denied = result.as_ref().is_err_and(ClientError::is_denied);
+        if is_denied && changed.contains(&step.target.name) && !unchecked.contains(&step.target) {
+            *result = Ok(());
+        }
+        if result.is_ok() {
+            changed.insert(&step.target.name);
+        }
+    }
 }

@@ -334,7 +334,11 @@ impl<'a> Authorized<'a> {
     async fn change_account(&mut self, name: &str, batch: &[usize]) {
         let steps: Vec<&Step> = batch.iter().map(|index| self.step(*index)).collect();
         let is_new = self.plan.new_accounts.contains(name);
-        let results = account_steps::execute(&self.admin, &steps, is_new, &mut self.notes).await;
+        let mut results =
+            account_steps::execute(&self.admin, &steps, is_new, &mut self.notes).await;
+        if self.admin.0.0.access_key.as_deref() == Some(name) {
+            account_steps::accept_replicated(&steps, &mut results, &self.unchecked);
+        }
         self.record_each(batch, results);
     }
 
