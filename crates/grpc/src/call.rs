@@ -347,6 +347,10 @@ pub(crate) fn deny(
         request.ext_fields.insert("consumerGroup", group);
     }
     link.endpoint.host.record_denial(link.peer, &request, denied);
+    if !link.endpoint.host.has_current_accounts() {
+        let cause = "this replica has not received the current accounts yet";
+        return Failure::Unavailable(cause.to_owned()).into();
+    }
     let code = if denied.is_unauthenticated() { Code::UNAUTHORIZED } else { Code::FORBIDDEN };
     Status::new(code, denied.remark())
 }

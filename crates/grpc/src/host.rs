@@ -47,6 +47,11 @@ pub trait Host: Send + Sync + 'static {
     /// Returns the current accounts, or `None` if access control is disabled.
     fn acl(&self) -> Option<Arc<Authorizer>>;
 
+    /// Returns false while a starting replica may lack accounts or permissions.
+    fn has_current_accounts(&self) -> bool {
+        true
+    }
+
     /// Returns a watermark that rises after each change of the accounts.
     fn acl_version(&self) -> Watermark;
 

@@ -7,7 +7,7 @@
 //!
 //! A request that waits for messages is checked again whenever the accounts change.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,7 +68,7 @@ pub(crate) async fn authorize<'a>(
 ) -> Result<Option<Grant<'a>>, Refusal> {
     let Some(access) = &cx.shared.access else { return Ok(None) };
     if !access.confirmed.is_stopped() {
-        Box::pin(wait_for_accounts(cx, access, request.request_code())).await?;
+        Box::pin(wait_for_accounts(cx, access, connection, request)).await?;
     }
     let (version, acl, code) = (access.version.reached(), access.acl(), request.request_code());
     let deny = |denied| deny(cx, connection, request, &denied);
@@ -133,27 +133,54 @@ fn returns_messages(code: RequestCode) -> bool {
     )
 }
 
-/// Waits briefly until the accounts are current, except for the requests with which an operator
-/// inspects and repairs a replica group that has no leader.
+/// Waits briefly until the accounts are current. The requests with which an operator inspects and
+/// repairs a replica group that has no leader wait only if the outdated accounts deny them.
 async fn wait_for_accounts(
     cx: &Context,
     access: &Access,
-    code: RequestCode,
+    connection: &Connection,
+    request: &RemotingCommand,
 ) -> Result<(), Refusal> {
+    let peer = connection.client_addr();
+    let mut denial = None;
     if matches!(
-        code,
+        request.request_code(),
         RequestCode::GET_BROKER_CONFIG
             | RequestCode::GET_BROKER_RUNTIME_INFO
             | RequestCode::GET_BROKER_HA_STATUS
             | RequestCode::PROMOTE_BROKER
             | RequestCode::CHANGE_MEMBERS
     ) {
-        return Ok(());
+        let acl = access.acl();
+        denial =
+            acl.authenticate(request, peer.ip()).and_then(|caller| caller.check(request)).err();
+        // The console learns from an anonymous denial that its visitors must log in.
+        if matches!(denial, None | Some(Denial::Anonymous)) {
+            return Ok(());
+        }
     }
     let deadline =
         (cx.clock.monotonic() + CONFIRMATION_WAIT_MAX).min(cx.shared.startup.at + STARTUP_PERIOD);
-    let confirmed = cx.clock.timeout_at(deadline, access.confirmed.stopped()).await;
-    confirmed.map_err(|_| Refusal::unavailable(UNCONFIRMED))
+    if cx.clock.timeout_at(deadline, access.confirmed.stopped()).await.is_ok() {
+        return Ok(());
+    }
+    let Some(denied) = denial else { return Err(Refusal::unavailable(UNCONFIRMED)) };
+    audit_denial(cx, peer, request, &denied);
+    Err(Refusal::unavailable(format!("{UNCONFIRMED}; they do not permit this request")))
+}
+
+/// Records a denial, unless a replica that has just started may still receive the account. Later
+/// denials are recorded, so that guessed keys are also audited in a group without a leader.
+pub(crate) fn audit_denial(
+    cx: &Context,
+    peer: SocketAddr,
+    request: &RemotingCommand,
+    denied: &Denial,
+) {
+    let is_current = cx.shared.access.as_ref().is_none_or(|access| access.confirmed.is_stopped());
+    if is_current || cx.clock.monotonic() >= cx.shared.startup.at + STARTUP_PERIOD {
+        cx.record_denial(peer, request, denied);
+    }
 }
 
 impl Grant<'_> {

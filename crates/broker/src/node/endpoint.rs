@@ -13,6 +13,7 @@ use runtime::sync::Watermark;
 use runtime::{Boxed, Runtime, Stream, Tasks};
 
 use crate::base::{Limits, StartError};
+use crate::handlers::authorize::audit_denial;
 use crate::handlers::context::{ActiveRole, GrpcStatus};
 use crate::node::service::BrokerService;
 
@@ -87,6 +88,11 @@ impl<A: Fn(Stream, &Tasks) + Send + Sync + 'static> Host for BrokerHost<A> {
         self.service.0.lock().shared.access.as_ref().map(|access| access.acl())
     }
 
+    fn has_current_accounts(&self) -> bool {
+        let cx = self.service.context();
+        cx.shared.access.as_ref().is_none_or(|access| access.confirmed.is_stopped())
+    }
+
     fn acl_version(&self) -> Watermark {
         let cx = self.service.context();
         cx.shared.access.as_ref().map(|access| access.version.clone()).unwrap_or_default()
@@ -109,7 +115,7 @@ impl<A: Fn(Stream, &Tasks) + Send + Sync + 'static> Host for BrokerHost<A> {
     }
 
     fn record_denial(&self, peer: SocketAddr, request: &RemotingCommand, denied: &Denial) {
-        self.service.context().record_denial(peer, request, denied);
+        audit_denial(&self.service.context(), peer, request, denied);
     }
 
     fn record_call(&self, method: Method, status: &'static str, took: Duration) {

@@ -1,6 +1,7 @@
 //! Replication of the accounts and settings that administrators change at runtime.
 
 use broker::{AuthMode, BrokerConfig, ClusterSecret};
+use grpc::proto::Code as GrpcCode;
 use hotfire_client::plan::{AccountSettings, Current, Placement, Planner};
 use hotfire_client::{Client, ClientConfig, Credentials};
 use namesrv::NamesrvConfig;
@@ -10,6 +11,7 @@ use sim::fault::{lost_files, slow_disk, wiped_disk};
 
 use crate::deployment::{Deployment, run};
 use crate::scene::SECOND;
+use crate::sdk::{Sdk, message};
 
 const FILE: &str = "accounts.yml";
 const ROOT_ONLY: &str = "accounts: [{accessKey: the-root, secretKey: 12345678, admin: true}]";
@@ -552,4 +554,36 @@ fn a_change_of_the_callers_own_key_succeeds_on_every_replica() {
             }
         });
     }
+}
+
+#[test]
+fn a_new_member_denies_no_key_until_it_has_the_accounts() {
+    run(3342, async |on| {
+        let group = Secured::start(on, 3).await;
+        group.ok(0, create_user("the-shop")).await;
+        group.on.sleep(5).await;
+        (0..3).for_each(|at| group.kill(at));
+        group.replace_disk(2, ROOT_ONLY).await;
+        group.kill(2);
+        let endpoint = group.on.address(2, 8081);
+        group
+            .restart(2, BrokerConfig { grpc_listen: Some(endpoint.clone()), ..group.config(2) })
+            .await;
+        let try_both = async |key: &str| {
+            let shop = Credentials { access_key: "the-shop".into(), secret_key: key.into() };
+            let mut query = request(Code::GET_BROKER_RUNTIME_INFO, &[]);
+            shop.sign(&mut query);
+            let response = group.on.request(&group.on.address(2, 10911), query).await;
+            let sdk = Sdk::connect(&group.on.control, &endpoint, Some(shop)).await;
+            (response.response_code(), sdk.try_send(message("body", |_| {})).await)
+        };
+        assert_eq!(
+            try_both(SECRET).await,
+            (Status::SERVICE_NOT_AVAILABLE, GrpcCode::PROXY_TIMEOUT)
+        );
+        (0..2).for_each(|at| group.on.start(at, group.config(at)));
+        group.on.sleep(30).await;
+        assert_eq!(try_both(SECRET).await.0, Status::SUCCESS);
+        assert_eq!(try_both("wrong-key").await, (Status::NO_PERMISSION, GrpcCode::UNAUTHORIZED));
+    });
 }
