@@ -131,10 +131,7 @@ pub(crate) fn add_alias(args: &AddAliasArgs) -> Result<(), Failure> {
     if !cluster.layout.aliases.contains(alias) {
         cluster.layout.aliases.push(alias.clone());
     }
-    generator::run(&mut cluster, Purpose::Change, options.validity, |_, mut report| {
-        if alias.ip().is_none() {
-            report.notes.push(format!("A node's console accepts {alias} after its next restart."));
-        }
+    generator::run(&mut cluster, Purpose::Change, options.validity, |_, report| {
         report.print(options.json)
     })
 }
