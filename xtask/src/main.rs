@@ -36,8 +36,9 @@ The reference cluster (three secured nodes, a gateway, a bucket and two teams):
                         Run a command as the operator of an idle cluster. HOTFIRE_REFERENCE names a
                         JSON file with the addresses and accounts
   guide FILE            Run the `sh` code blocks of a Markdown page, starting as the operator
-  lifecycle [PROCEDURE...]
+  lifecycle [--from OLD_BINARY] [PROCEDURE...]
                         Perform the manual's procedures under Java applications [all, shuffled]
+                          --from   starts with that release, and upgrades each host first
                           SEED     selects the order, the hosts and the teams [random]
 
 Tests with real processes:
@@ -102,7 +103,10 @@ fn run(arguments: &[&str]) -> Result<()> {
     match *arguments {
         ["reference", ref arguments @ ..] => reference::run(arguments),
         ["guide", page] => tutorial::run_guide(Path::new(page)),
-        ["lifecycle", ref procedures @ ..] => lifecycle::run(procedures),
+        ["lifecycle", "--from", old_binary, ref procedures @ ..] => {
+            lifecycle::run(Some(Path::new(old_binary)), procedures)
+        }
+        ["lifecycle", ref procedures @ ..] => lifecycle::run(None, procedures),
         ["kill9"] => kill9::run(10),
         ["kill9", rounds] => kill9::run(positive(rounds)?),
         ["failover"] => failover::run(10),

@@ -1,5 +1,7 @@
 //! The reference cluster with its applications, and the checks that follow each procedure.
 
+use std::path::Path;
+
 use anyhow::{Context, Result, ensure};
 
 use super::application::{Application, Protocol};
@@ -23,24 +25,55 @@ pub(super) struct Deployment<'a> {
     pub(super) cluster: Reference<'a>,
     /// Selects the hosts and teams that the procedures affect.
     pub(super) rng: fastrand::Rng,
+    /// True if the log contains the operator's key, which then also applies to a restored copy.
+    pub(super) has_changed_operator_key: bool,
     logs: Logs,
     /// The applications' histories at the end of the last disruption.
     recovered: Vec<History>,
 }
 
 impl<'a> Deployment<'a> {
-    pub(super) fn start(harness: &'a Harness, rng: fastrand::Rng) -> Result<Self> {
+    /// Starts the cluster and its applications. A cluster of `old_binary` is then upgraded.
+    pub(super) fn start(
+        harness: &'a Harness,
+        rng: fastrand::Rng,
+        old_binary: Option<&Path>,
+    ) -> Result<Self> {
         let build = workspace::build("ci/interop/build", &["lifecycle"])?;
-        let cluster = Reference::start(harness, &SETTINGS)?;
+        let cluster = Reference::start_release(harness, &SETTINGS, old_binary)?;
         let applications = [
             Application::start(&cluster, &build, SHOP, Protocol::Remoting)?,
             Application::start(&cluster, &build, TRAVEL, Protocol::Grpc)?,
         ];
-        let mut deployment =
-            Self { applications, cluster, rng, logs: Logs::default(), recovered: Vec::new() };
-        // The first node has started without its peers.
-        deployment.recover_from(Disruption::Outage)?;
+        let mut deployment = Self {
+            applications,
+            cluster,
+            rng,
+            has_changed_operator_key: false,
+            logs: Logs::default(),
+            recovered: Vec::new(),
+        };
+        if old_binary.is_some() {
+            deployment.upgrade().context("the upgrade failed")?;
+            println!("upgrade: passed");
+        } else {
+            // The first node has started without its peers.
+            deployment.recover_from(Disruption::Outage)?;
+        }
         Ok(deployment)
+    }
+
+    /// Upgrades the hosts in a random order. Each mixture of releases must deliver all messages.
+    fn upgrade(&mut self) -> Result<()> {
+        self.cluster.cli.host_binary.clone_from(&self.cluster.cli.binary);
+        let mut ips = Vec::from_iter(self.cluster.hosts().map(|host| host.ip.clone()));
+        self.rng.shuffle(&mut ips);
+        for ip in ips {
+            self.await_traffic()?;
+            self.cluster.restart(|host| host.ip == ip)?;
+        }
+        self.recover_from(Disruption::Upgrade)?;
+        self.verify()
     }
 
     /// Waits until a disruption has ended. No later send may fail, and no later warning is permitted.
@@ -96,6 +129,7 @@ impl<'a> Deployment<'a> {
             })?;
         }
         wait::until_ok("the views to agree", || {
+            views::check_gateways(&self.cluster)?;
             let findings = views::agreed_findings(&self.cluster)?;
             ensure!(findings.is_empty(), "the findings are {findings:?}");
             Ok(())

@@ -10,6 +10,7 @@ use crate::reference::cluster::Reference;
 use crate::reference::teams::Account;
 
 const DENIAL: &str = "ACL denied";
+const CONSOLE_ACCOUNTS: [&str; 2] = ["(anonymous)", "hotfire-node-monitor"];
 
 /// The effect of a procedure on the cluster, which determines the permitted log lines.
 #[derive(Clone, Copy)]
@@ -18,6 +19,8 @@ pub(super) enum Disruption {
     None,
     /// A server or the leader was unavailable. That explains warnings, but no denial.
     Outage,
+    /// Like an outage, but an older release also denies the background requests of consoles.
+    Upgrade,
     /// The account lacked a permission or its key, which explains only its own denials.
     Denied(Account),
 }
@@ -35,6 +38,7 @@ impl Disruption {
         match self {
             Self::None => false,
             Self::Outage => !is_denial,
+            Self::Upgrade => !is_denial || CONSOLE_ACCOUNTS.iter().any(|name| line.contains(name)),
             Self::Denied(account) => is_denial && line.contains(&account.name()),
         }
     }
@@ -47,7 +51,7 @@ pub(super) struct Logs(BTreeMap<PathBuf, usize>);
 impl Logs {
     /// Checks the lines since the previous call, including those of replaced hosts.
     pub(super) fn check(&mut self, cluster: &Reference<'_>, disruption: Disruption) -> Result<()> {
-        for host in cluster.nodes.iter().chain([&cluster.gateway]) {
+        for host in cluster.hosts() {
             self.0.entry(host.log_path()).or_default();
         }
         let mut unexpected = String::new();

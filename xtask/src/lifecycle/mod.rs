@@ -12,22 +12,25 @@
 mod advice;
 mod application;
 mod deployment;
+mod generated;
 mod history;
 mod logs;
 mod procedures;
 mod rehearsal;
 mod views;
 
+use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
 
 use self::deployment::Deployment;
-use self::procedures::{KNOWN_TO_FAIL, PROCEDURES, Procedure};
+use self::procedures::{PROCEDURES, Procedure};
 use crate::harness::Harness;
 
 /// Runs the named procedures in the given order, or all of them in the order that `SEED` selects.
-pub(crate) fn run(names: &[&str]) -> Result<()> {
+/// With `old_binary`, the cluster starts with that release and is upgraded first.
+pub(crate) fn run(old_binary: Option<&Path>, names: &[&str]) -> Result<()> {
     let seed = match std::env::var("SEED") {
         Ok(text) => text.parse().context("SEED is not a number")?,
         Err(_) => fastrand::u64(..1_000_000),
@@ -37,12 +40,10 @@ pub(crate) fn run(names: &[&str]) -> Result<()> {
     if steps.is_empty() {
         steps = PROCEDURES.to_vec();
         rng.shuffle(&mut steps);
-        steps.retain(|(name, _)| !KNOWN_TO_FAIL.contains(name));
-        println!("lifecycle: omitting {}, which has known faults", KNOWN_TO_FAIL.join(", "));
     }
     println!("lifecycle: SEED={seed}");
     Harness::run(|harness| {
-        let mut deployment = Deployment::start(harness, rng)?;
+        let mut deployment = Deployment::start(harness, rng, old_binary)?;
         for (name, procedure) in steps {
             let start = Instant::now();
             let result = procedure(&mut deployment).and_then(|()| deployment.verify());

@@ -3,17 +3,15 @@
 //! A procedure that disrupts the cluster calls [`Deployment::recover_from`]. Otherwise, any warning
 //! or failed send during the procedure fails the test.
 
-use std::fs;
-
 use anyhow::{Context, Result, ensure};
 
 use super::deployment::Deployment;
 use super::logs::Disruption;
-use super::{advice, rehearsal};
+use super::{advice, generated, rehearsal};
 use crate::harness::wait;
 use crate::reference::cli::{SETUP, capture};
-use crate::reference::cluster::{BROKER_NAME, DEFINITION_FILE, Reference, random_secret};
-use crate::reference::host;
+use crate::reference::cluster::{BROKER_NAME, DEFINITION_FILE, random_secret};
+use crate::reference::host::{self, Host};
 use crate::reference::teams::{Account, SHOP, TEAMS, TRAVEL};
 
 pub(super) type Procedure = (&'static str, fn(&mut Deployment<'_>) -> Result<()>);
@@ -25,20 +23,19 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     ("replace-host", replace_host),
     ("renew-certificates", renew_certificates),
     ("rotate-key", rotate_key),
-    ("rotate-secret", rotate_secret),
+    ("rotate-operator-key", rotate_operator_key),
+    ("rotate-secret", generated::rotate_secret),
+    ("rotate-ca", generated::rotate_ca),
+    ("add-group", generated::add_group),
+    ("add-gateway", generated::add_gateway),
+    ("add-alias", generated::add_alias),
     ("grant-permission", grant_permission),
     ("pause-group", pause_group),
     ("rehearse-restore", rehearsal::run),
 ];
 
-/// The procedures that run only by name, because they expose known faults. After `replace-host`, the
-/// new node rejects valid keys until it has replicated the accounts.
-pub(super) const KNOWN_TO_FAIL: [&str; 1] = ["replace-host"];
-
 fn restart(deployment: &mut Deployment<'_>) -> Result<()> {
-    let cluster = &mut deployment.cluster;
-    restart_nodes(cluster)?;
-    cluster.gateway.restart(&cluster.cli)?;
+    deployment.cluster.restart(|_| true)?;
     deployment.recover_from(Disruption::Outage)
 }
 
@@ -78,21 +75,18 @@ fn replace_host(deployment: &mut Deployment<'_>) -> Result<()> {
     for alternative in &mut commands[1..] {
         capture(alternative)?;
     }
-    cluster.gateway.copy_again("gateway.conf")?;
-    cluster.gateway.restart(&cluster.cli)?;
+    // The nodes keep their outdated files, because they must follow the membership without them.
+    for gateway in cluster.hosts().filter(|host| host.is_gateway()) {
+        gateway.copy_again("gateway.conf")?;
+    }
+    cluster.restart(Host::is_gateway)?;
     deployment.recover_from(Disruption::Outage)
 }
 
 /// Installs certificates that expire soon, and renews them as the finding recommends.
 fn renew_certificates(deployment: &mut Deployment<'_>) -> Result<()> {
     let cluster = &deployment.cluster;
-    let distribute = || {
-        cluster
-            .nodes
-            .iter()
-            .chain([&cluster.gateway])
-            .try_for_each(|host| host.copy_again("node.pem"))
-    };
+    let distribute = || cluster.hosts().try_for_each(|host| host.copy_again("node.pem"));
     cluster.cli.run(&["cluster", "renew", SETUP, "--days", "10"])?;
     distribute()?;
     let fix = deployment.await_finding("certificate-expiring")?;
@@ -106,7 +100,7 @@ fn rotate_key(deployment: &mut Deployment<'_>) -> Result<()> {
     let application = &mut deployment.applications[deployment.rng.usize(..TEAMS.len())];
     let account = application.account();
     let failures = application.history()?.failures.len();
-    cluster.generate_key(account)?;
+    cluster.save_key(account, &random_secret())?;
     cluster.cli.run(&["apply", DEFINITION_FILE, "--yes"])?;
     wait::until("the old key to be rejected", wait::TIMEOUT, || {
         Ok(application.history()?.failures.len() > failures)
@@ -115,19 +109,22 @@ fn rotate_key(deployment: &mut Deployment<'_>) -> Result<()> {
     deployment.recover_from(Disruption::Denied(account))
 }
 
-/// Replaces the cluster secret in three rolling restarts.
-fn rotate_secret(deployment: &mut Deployment<'_>) -> Result<()> {
-    let cluster = &mut deployment.cluster;
-    reconfigure_nodes(cluster, "clusterAuthMode=permissive")?;
-    let secret = random_secret();
-    fs::write(cluster.cli.setup_path("operator/cluster.secret"), &secret)?;
-    for node in &cluster.nodes {
-        fs::write(node.source.join("cluster.secret"), &secret)?;
-        node.copy_again("cluster.secret")?;
-    }
-    restart_nodes(cluster)?;
-    reconfigure_nodes(cluster, "clusterAuthMode=enforcing")?;
-    deployment.recover_from(Disruption::Outage)
+/// Replaces the only administrator's key, with a command that signs with the old key.
+fn rotate_operator_key(deployment: &mut Deployment<'_>) -> Result<()> {
+    let cluster = &deployment.cluster;
+    let key = random_secret();
+    host::write_private(&cluster.cli.directory.join("next.key"), &key)?;
+    cluster.cli.run(&[
+        "account",
+        "update",
+        &Account::Operator.name(),
+        "--secret-file",
+        "next.key",
+    ])?;
+    ensure!(cluster.cli.run(&["account", "list"]).is_err(), "the old key still works");
+    cluster.save_key(Account::Operator, &key)?;
+    deployment.has_changed_operator_key = true;
+    deployment.recover_from(Disruption::Denied(Account::Operator))
 }
 
 /// Lets a lead read another team's topic as the denial recommends, and revokes that with `apply`.
@@ -151,23 +148,4 @@ fn pause_group(deployment: &mut Deployment<'_>) -> Result<()> {
     let pause = ["group", "update", &team.ordered_group(), "--enabled=false"];
     capture(&mut cli.command(Account::Lead(team), &pause))?;
     advice::follow(cli, &deployment.await_finding("group-paused")?, &[])
-}
-
-/// Changes a setting of all brokers and name servers with a rolling restart.
-fn reconfigure_nodes(cluster: &mut Reference<'_>, setting: &str) -> Result<()> {
-    for node in &cluster.nodes {
-        for file in ["broker.conf", "namesrv.conf"] {
-            host::configure(&node.directory.join(file), setting)?;
-        }
-    }
-    restart_nodes(cluster)
-}
-
-/// Restarts one node at a time, and continues as soon as `cluster check` passes.
-fn restart_nodes(cluster: &mut Reference<'_>) -> Result<()> {
-    for node in &mut cluster.nodes {
-        node.restart(&cluster.cli)?;
-        wait::until_ok("the node to rejoin", || cluster.cli.run(&["cluster", "check"]))?;
-    }
-    Ok(())
 }

@@ -13,7 +13,7 @@ use crate::reference::bucket::Bucket;
 use crate::reference::cli::capture;
 use crate::reference::cluster::{self, BROKER_NAME, Reference};
 use crate::reference::host::Host;
-use crate::reference::teams::{SHOP, TEAMS};
+use crate::reference::teams::{Account, SHOP, TEAMS};
 
 /// The manual's command that removes a backup's references to its node.
 const DETACH: &str =
@@ -32,6 +32,14 @@ pub(super) fn run(deployment: &mut Deployment<'_>) -> Result<()> {
     let name = format!("rehearsal-{}", ips[0]);
     let bucket = cluster.bucket.copy(cluster.harness)?;
     let _nodes = restore(cluster, &name, &ips, &backup, &bucket)?;
+    if deployment.has_changed_operator_key {
+        let namesrv = ips.map(|ip| format!("{ip}:9876")).join(";");
+        let mut add =
+            cluster.cli.command(Account::Operator, &["context", "add", &name, "-n", &namesrv]);
+        add.args(["--tls-config", &format!("{name}/operator/client.toml")]);
+        add.args(["--access-key", &Account::Operator.name(), "--secret-file"]);
+        capture(add.arg(cluster.cli.secret_file(Account::Operator)))?;
+    }
     let on_copy =
         |arguments: &[&str]| cluster.cli.run(&[&["--context", &name], arguments].concat());
     wait::until_ok("the restored group", || on_copy(&["cluster", "check"]))?;

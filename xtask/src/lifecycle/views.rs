@@ -1,6 +1,7 @@
 //! Compares the operator's views of the cluster: the command line, the consoles and the metrics.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -20,7 +21,10 @@ pub(super) fn agreed_findings(cluster: &Reference<'_>) -> Result<Vec<Value>> {
     let leader = &cluster.nodes[cluster.leader()?];
     let running = Vec::from_iter(cluster.nodes.iter().filter(|node| node.is_running()));
     let mut exported = BTreeSet::new();
-    for node in &running {
+    let kinds = BTreeSet::from_iter(findings.iter().filter_map(|finding| finding["kind"].as_str()));
+    let is_original =
+        |address: &&str| cluster.added.iter().all(|host| host.broker_address() != *address);
+    for node in cluster.hosts().filter(|host| host.is_running() && !host.is_gateway()) {
         let ip = &node.ip;
         let overview = console(cluster, node, Account::Operator, "overview")?;
         ensure!(overview["complete"] == true, "the overview of {ip} is incomplete");
@@ -32,12 +36,23 @@ pub(super) fn agreed_findings(cluster: &Reference<'_>) -> Result<Vec<Value>> {
             overview["alerts"]
         );
         let leaders = items(&overview["brokers"])?.iter().filter(|row| row["role"] == "leader");
-        let leaders = Vec::from_iter(leaders.filter_map(|row| row["address"].as_str()));
+        let leaders =
+            Vec::from_iter(leaders.filter_map(|row| row["address"].as_str()).filter(is_original));
         ensure!(
             leaders == [leader.broker_address()],
             "the console of {ip} shows the leaders {leaders:?}"
         );
 
+        let checked = Metrics(capture(&mut console_request(cluster, node, "metrics"))?);
+        let alerting = checked.finding_kinds("hotfire_cluster_findings");
+        ensure!(
+            checked.0.contains("\nhotfire_cluster_check_complete 1\n") && alerting == kinds,
+            "`cluster check` reports {kinds:?}, but the console of {ip} exports {}",
+            checked.0
+        );
+    }
+    for node in &running {
+        let ip = &node.ip;
         let metrics = Metrics::scrape(node)?;
         let is_leader = *ip == leader.ip;
         ensure!(
@@ -48,12 +63,13 @@ pub(super) fn agreed_findings(cluster: &Reference<'_>) -> Result<Vec<Value>> {
             let in_sync = metrics.sum("hotfire_replica_in_sync", "")?;
             ensure!(in_sync + 1 == running.len(), "{ip} exports {in_sync} followers in sync");
         }
-        exported.extend(metrics.finding_kinds());
+        for name in ["hotfire_findings", "hotfire_group_findings"] {
+            exported.extend(metrics.finding_kinds(name).into_iter().map(str::to_owned));
+        }
     }
     // A replica exports only the findings about itself and its consumer groups.
-    let is_reported = |kind: &String| findings.iter().any(|finding| finding["kind"] == **kind);
     ensure!(
-        exported.iter().all(is_reported),
+        exported.iter().all(|kind| kinds.contains(kind.as_str())),
         "`cluster check` reports {expected:?}, but the metrics have {exported:?}"
     );
     Ok(findings)
@@ -69,7 +85,7 @@ pub(super) fn check_application(
     let minimum = application.history()?.ordered_bodies().len();
     let metrics = Metrics::scrape(leader)?;
     let topic = team.ordered_topic();
-    let stored = metrics.sum("rocketmq_producer_offset", &format!("topic=\"{topic}\""))?;
+    let stored = metrics.stored(&topic)?;
     ensure!(stored >= minimum, "the metrics count {stored} of the {minimum} messages of {topic}");
 
     let groups = console(cluster, leader, Account::Lead(team), "groups")?;
@@ -86,6 +102,22 @@ pub(super) fn check_application(
     Ok(())
 }
 
+/// Fails unless `hotfire cluster` lists each gateway once.
+pub(super) fn check_gateways(cluster: &Reference<'_>) -> Result<()> {
+    let listed = cluster.cli.run(&["cluster", "--gateways", "--json"])?;
+    for address in cluster.hosts().filter(|host| host.is_gateway()).map(Host::gateway_address) {
+        let count = listed.lines().filter(|line| line.contains(&address)).count();
+        ensure!(count == 1, "expected the gateway {address} once in: {listed}");
+    }
+    Ok(())
+}
+
+/// Fails unless `node` has stored a message of `topic`.
+pub(super) fn check_stored(node: &Host<'_>, topic: &str) -> Result<()> {
+    ensure!(Metrics::scrape(node)?.stored(topic)? > 0, "{} has no message of {topic}", node.ip);
+    Ok(())
+}
+
 /// Returns the leader's epoch, which every election changes.
 pub(super) fn epoch(cluster: &Reference<'_>) -> Result<usize> {
     Metrics::scrape(&cluster.nodes[cluster.leader()?])?.sum("hotfire_epoch", "")
@@ -95,7 +127,7 @@ fn identify(finding: &Value) -> String {
     ["kind", "broker", "name"].map(|field| finding[field].as_str().unwrap_or("-")).join(" ")
 }
 
-fn items(list: &Value) -> Result<&Vec<Value>> {
+pub(super) fn items(list: &Value) -> Result<&Vec<Value>> {
     list.as_array().with_context(|| format!("expected a list, but got {list}"))
 }
 
@@ -106,9 +138,14 @@ fn console(
     page: &str,
 ) -> Result<Value> {
     let login = format!("{}:{}", account.name(), cluster.cli.secret(account)?);
-    let mut curl = http::curl(&format!("{}/api/v1/{page}", node.console_url()));
-    curl.args(["--user", &login, "--cacert"]).arg(cluster.cli.ca_file());
-    Ok(serde_json::from_str(&capture(&mut curl)?)?)
+    let mut curl = console_request(cluster, node, &format!("api/v1/{page}"));
+    Ok(serde_json::from_str(&capture(curl.args(["--user", &login]))?)?)
+}
+
+fn console_request(cluster: &Reference<'_>, node: &Host<'_>, path: &str) -> Command {
+    let mut curl = http::curl(&format!("{}/{path}", node.console_url()));
+    curl.arg("--cacert").arg(cluster.cli.ca_file());
+    curl
 }
 
 /// One scrape in Prometheus's text format.
@@ -133,11 +170,12 @@ impl Metrics {
         series.iter().map(|(_, value)| Ok(value.parse::<usize>()?)).sum()
     }
 
-    fn finding_kinds(&self) -> Vec<String> {
-        let series = self.series("hotfire_findings").chain(self.series("hotfire_group_findings"));
-        let active = series.filter(|(_, value)| *value != "0");
-        let kinds =
-            active.filter_map(|(labels, _)| labels.split_once("kind=\"")?.1.split('"').next());
-        kinds.map(str::to_owned).collect()
+    fn stored(&self, topic: &str) -> Result<usize> {
+        self.sum("rocketmq_producer_offset", &format!("topic=\"{topic}\""))
+    }
+
+    fn finding_kinds<'a>(&'a self, name: &'a str) -> BTreeSet<&'a str> {
+        let active = self.series(name).filter(|(_, value)| *value != "0");
+        active.filter_map(|(labels, _)| labels.split_once("kind=\"")?.1.split('"').next()).collect()
     }
 }

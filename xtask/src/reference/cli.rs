@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
@@ -17,6 +17,8 @@ pub(crate) const SETUP: &str = "prod";
 /// Runs `hotfire` commands with the cluster's contexts instead of the developer's.
 pub(crate) struct Cli {
     pub(crate) binary: PathBuf,
+    /// The binary with which hosts start. It differs from `binary` before an upgrade.
+    pub(crate) host_binary: PathBuf,
     /// The working directory of all commands.
     pub(crate) directory: PathBuf,
     search_path: OsString,
@@ -28,7 +30,7 @@ impl Cli {
         let directory = harness.scratch().join("workstation");
         fs::create_dir(&directory)?;
         let search_path = hotfire::install(&binary, &directory)?;
-        Ok(Self { binary, directory, search_path })
+        Ok(Self { host_binary: binary.clone(), binary, directory, search_path })
     }
 
     pub(super) fn config_home(&self) -> PathBuf {
@@ -70,7 +72,17 @@ impl Cli {
 
     /// Returns the command `hotfire ARGUMENTS`.
     pub(crate) fn command(&self, account: Account, arguments: &[&str]) -> Command {
-        let mut command = Command::new(&self.binary);
+        self.command_of(&self.binary, account, arguments)
+    }
+
+    /// Returns [`Cli::command`] for another release.
+    pub(super) fn command_of(
+        &self,
+        binary: &Path,
+        account: Account,
+        arguments: &[&str],
+    ) -> Command {
+        let mut command = Command::new(binary);
         command.args(arguments).current_dir(&self.directory).stdin(Stdio::null());
         self.set_environment(&mut command, account);
         command

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::bucket::{self, Bucket};
 use super::cli::{Cli, SETUP, capture};
-use super::host::{self, GATEWAY_PORT, Host};
+use super::host::{self, Host};
 use super::teams::{self, Account};
 use crate::harness::{Harness, wait};
 
@@ -32,6 +32,8 @@ pub(crate) struct Reference<'a> {
     /// The nodes, in the order of their member ids.
     pub(crate) nodes: Vec<Host<'a>>,
     pub(crate) gateway: Host<'a>,
+    /// The further gateways, and the nodes of further replica groups.
+    pub(crate) added: Vec<Host<'a>>,
     pub(crate) subnet: Subnet,
     pub(crate) bucket: Bucket<'a>,
 }
@@ -39,20 +41,37 @@ pub(crate) struct Reference<'a> {
 impl<'a> Reference<'a> {
     /// Starts the cluster with additional broker settings, and waits until it is healthy.
     pub(crate) fn start(harness: &'a Harness, settings: &[&str]) -> Result<Self> {
-        let cli = Cli::new(harness)?;
+        Self::start_release(harness, settings, None)
+    }
+
+    /// Like [`Reference::start`], but `old_binary` writes the directories and runs the hosts.
+    pub(crate) fn start_release(
+        harness: &'a Harness,
+        settings: &[&str],
+        old_binary: Option<&Path>,
+    ) -> Result<Self> {
+        let mut cli = Cli::new(harness)?;
+        if let Some(binary) = old_binary {
+            cli.host_binary = std::path::absolute(binary)?;
+        }
         let bucket = Bucket::start(harness)?;
         let mut subnet = Subnet::reserve()?;
         let gateway_ip = subnet.next_ip();
         let ips = [(); 3].map(|()| subnet.next_ip());
 
-        let mut init = cli.command(Account::Operator, &["cluster", "init", "--out", SETUP]);
+        let mut init = cli.command_of(
+            &cli.host_binary,
+            Account::Operator,
+            &["cluster", "init", "--out", SETUP],
+        );
         init.args(&ips).args(["--name", &Account::Operator.name(), "--gateway", &gateway_ip]);
         // Linux gives every outgoing loopback connection this source address.
         capture(init.args(["--gateway-source", "127.0.0.1"]).env_remove("HOTFIRE_CONTEXT"))?;
 
         let source = cli.setup_path(&format!("gateway-{gateway_ip}"));
         let gateway = Host::install(harness, &gateway_ip, &source)?;
-        let mut cluster = Self { harness, cli, nodes: Vec::new(), gateway, subnet, bucket };
+        let mut cluster =
+            Self { harness, cli, nodes: Vec::new(), gateway, added: Vec::new(), subnet, bucket };
         for ip in &ips {
             let source = cluster.cli.setup_path(ip);
             add_settings(&source, &cluster.bucket, settings)?;
@@ -73,19 +92,34 @@ impl<'a> Reference<'a> {
         Ok(node)
     }
 
+    /// Returns all nodes and gateways.
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = &Host<'a>> {
+        self.nodes.iter().chain([&self.gateway]).chain(&self.added)
+    }
+
+    /// Restarts the selected hosts one at a time, and continues as soon as `cluster check` passes.
+    pub(crate) fn restart(&mut self, is_selected: impl Fn(&Host<'a>) -> bool) -> Result<()> {
+        let hosts = self.nodes.iter_mut().chain([&mut self.gateway]).chain(&mut self.added);
+        for host in hosts.filter(|host| is_selected(host)) {
+            host.restart(&self.cli)?;
+            wait::until_ok("the host to rejoin", || self.cli.run(&["cluster", "check"]))?;
+        }
+        Ok(())
+    }
+
     fn create_teams(&self) -> Result<()> {
         for account in Account::of_teams() {
-            self.generate_key(account)?;
+            self.save_key(account, &random_secret())?;
         }
         fs::write(self.cli.directory.join(DEFINITION_FILE), teams::DEFINITION)?;
         self.cli.run(&["apply", DEFINITION_FILE]).map(drop)
     }
 
-    /// Writes a new key to the account's secret file and context. `apply` sends it to the cluster.
-    pub(crate) fn generate_key(&self, account: Account) -> Result<()> {
+    /// Writes a key to the account's secret file and context, without sending it to the cluster.
+    pub(crate) fn save_key(&self, account: Account, key: &str) -> Result<()> {
         let name = account.name();
         let file = self.cli.secret_file(account);
-        host::write_private(&file, &random_secret())?;
+        host::write_private(&file, key)?;
         let mut command = self.cli.command(Account::Operator, &["context", "add", &name]);
         command.args(["-n", &self.namesrv(), "--access-key", &name]);
         command.arg("--secret-file").arg(file).arg("--tls-config").arg(self.cli.tls_config());
@@ -104,7 +138,9 @@ impl<'a> Reference<'a> {
     /// Returns the index of the node that `hotfire cluster` shows as the leader.
     pub(crate) fn leader(&self) -> Result<usize> {
         let brokers = self.cli.query(&["cluster"])?;
-        let leader = brokers.iter().find(|broker| broker["role"] == "leader");
+        let leader = brokers
+            .iter()
+            .find(|broker| broker["broker"] == BROKER_NAME && broker["role"] == "leader");
         let address = &leader.context("the cluster has no leader")?["address"];
         let index = self.nodes.iter().position(|node| *address == node.broker_address());
         index.with_context(|| format!("the leader {address} is not a node of this cluster"))
@@ -119,7 +155,7 @@ impl<'a> Reference<'a> {
     }
 
     pub(crate) fn gateway_address(&self) -> String {
-        format!("{}:{GATEWAY_PORT}", self.gateway.ip)
+        self.gateway.gateway_address()
     }
 }
 

@@ -13,8 +13,8 @@ use super::cli::{Cli, capture};
 use crate::harness::Harness;
 use crate::harness::process::Process;
 
-pub(super) const GATEWAY_PORT: u16 = 9880;
-const CONSOLE_PORT: u16 = 8082;
+const GATEWAY_PORT: u16 = 9880;
+pub(crate) const CONSOLE_PORT: u16 = 8082;
 
 /// A node or a gateway, which uses the default ports of its own address.
 pub(crate) struct Host<'a> {
@@ -36,11 +36,10 @@ impl<'a> Host<'a> {
 
     /// Starts `hotfire node`, and waits until it has opened its console's or gateway's port.
     pub(crate) fn start(&mut self, cli: &Cli) -> Result<()> {
-        let mut command = Command::new(&cli.binary);
+        let mut command = Command::new(&cli.host_binary);
         command.arg("node").arg(&self.directory).env_remove("NAMESRV_ADDR");
+        let port = if self.is_gateway() { GATEWAY_PORT } else { CONSOLE_PORT };
         let process = self.process.insert(self.harness.spawn(&self.ip, &mut command)?);
-        let is_gateway = self.directory.join("gateway.conf").exists();
-        let port = if is_gateway { GATEWAY_PORT } else { CONSOLE_PORT };
         process.await_ready(|| Ok(TcpStream::connect((self.ip.as_str(), port)).is_ok()))
     }
 
@@ -55,6 +54,10 @@ impl<'a> Host<'a> {
     pub(crate) fn restart(&mut self, cli: &Cli) -> Result<()> {
         self.stop()?;
         self.start(cli)
+    }
+
+    pub(crate) fn is_gateway(&self) -> bool {
+        self.directory.join("gateway.conf").exists()
     }
 
     /// Returns true if the host was started, and neither stopped nor killed.
@@ -85,6 +88,10 @@ impl<'a> Host<'a> {
         format!("{}:10911", self.ip)
     }
 
+    pub(crate) fn gateway_address(&self) -> String {
+        format!("{}:{GATEWAY_PORT}", self.ip)
+    }
+
     pub(crate) fn grpc_address(&self) -> String {
         format!("{}:8081", self.ip)
     }
@@ -99,7 +106,7 @@ impl<'a> Host<'a> {
 }
 
 /// Writes `setting`, which has the form `KEY=VALUE`, to a properties file, in place of the key's line.
-pub(crate) fn configure(file: &Path, setting: &str) -> Result<()> {
+pub(super) fn configure(file: &Path, setting: &str) -> Result<()> {
     let (key, _) =
         setting.split_once('=').with_context(|| format!("{setting:?} is not KEY=VALUE"))?;
     let text = fs::read_to_string(file)?;
