@@ -32,7 +32,7 @@ const PER_MACHINE: &[&[&str]] = &[
         "vipPortEnable",
     ],
     // Paths.
-    &["*File", "*Path", "rocketmqHome", "storeCheckpoint", "storePath*", "tls.config.file"],
+    &["*File", "*Path", "rocketmqHome", "storeCheckpoint", "storePath*"],
     // Memory and processors.
     &[
         "*Thread*",
@@ -57,8 +57,8 @@ const PER_MACHINE: &[&[&str]] = &[
         "maxHashSlotNum",
         "maxIndexNum",
     ],
-    // Keys whose effective default depends on other keys.
-    &["tls.enable", "tls.test.mode.enable", "useTLS"],
+    // A broker reloads its TLS settings, but reports their values from its startup.
+    &["tls.*", "useTLS"],
     // Secrets, which a finding must not show even if a broker reports them.
     &["*Credentials*", "*Password*", "*Secret*", "initAuthenticationUser", "socksProxyConfig"],
     // State that brokers report among their settings.
