@@ -23,7 +23,7 @@ pub struct Handshake {
     pub(crate) since: u64,
     /// The sender's peer address. It is empty if the sender does not report it.
     #[serde(default)]
-    pub(crate) address: String,
+    pub address: String,
     /// True if an operator set that address through a membership change.
     #[serde(default, rename = "is_given", skip_serializing_if = "std::ops::Not::not")]
     pub is_assigned: bool,
