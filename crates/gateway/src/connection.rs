@@ -29,8 +29,8 @@ const RETAINED_TOTAL_LEN_MAX: usize = 256 << 20;
 const RETAINED_FREE_LEN: usize = 16 << 10;
 /// The unwritten bytes for one socket at which reads from the other socket stop.
 const BACKLOG_LEN_MAX: usize = 256 << 10;
-/// If responses exceed their budget by this many bytes, stalled clients are disconnected.
-const RESPONSE_EXCESS_LEN_MAX: usize = 128 << 20;
+/// Stalled clients are disconnected when responses take twice their budget, but at least this many bytes.
+const EVICTION_LEN_MIN: usize = 8 << 20;
 /// A client is stalled if it has had unwritten responses for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A longer request needs a reservation, and must arrive within [`LARGE_FRAME_TIMEOUT`].
@@ -269,9 +269,8 @@ impl Connection {
     fn must_evict(&mut self, now: Monotonic) -> bool {
         let Some(backlog) = &self.backlog else { return false };
         self.wake_at = self.wake_at.min(now + STALL_TIMEOUT);
-        let excess_len =
-            self.shared.responses.used().saturating_sub(self.shared.config.response_bytes_max);
-        if now.since(backlog.since) < STALL_TIMEOUT || excess_len < RESPONSE_EXCESS_LEN_MAX {
+        let limit = self.shared.config.response_bytes_max.saturating_mul(2).max(EVICTION_LEN_MIN);
+        if now.since(backlog.since) < STALL_TIMEOUT || self.shared.responses.used() < limit {
             return false;
         }
         tracing::warn!(

@@ -15,8 +15,8 @@ use crate::deployment::{Deployment, run};
 use crate::scene::{SECOND, config, pull_header, send_header, send_request};
 
 const GATEWAY: usize = 4;
-const RESPONSE_BYTES_MAX: usize = 8 << 20;
-const BODY_LEN: usize = 4_000_000;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
+const BODY_LEN: usize = 2_000_000;
 
 fn start_broker(on: &Deployment, at: usize, settings: BrokerConfig) {
     let gateway_ip = on.node(GATEWAY).ip();
@@ -161,9 +161,9 @@ async fn stall_readers(on: &Deployment, count: usize, language: Language) -> usi
 #[test]
 fn stalled_readers_share_a_budget_and_block_no_other_client() {
     run(3, async |on| {
-        let used = stall_readers(&on, 12, Language::JAVA).await;
+        let used = stall_readers(&on, 6, Language::JAVA).await;
         assert!((1..2 * RESPONSE_BYTES_MAX).contains(&used), "{used}");
-        assert_eq!(metric(&on, "hotfire_gateway_connections").await, 13);
+        assert_eq!(metric(&on, "hotfire_gateway_connections").await, 7);
         on.control.kill(&on.node(1));
         on.sleep(5).await;
         assert_eq!(metric(&on, "hotfire_gateway_response_bytes").await, 0);
@@ -173,8 +173,8 @@ fn stalled_readers_share_a_budget_and_block_no_other_client() {
 #[test]
 fn stalled_readers_whose_responses_cannot_be_streamed_are_disconnected() {
     run(4, async |on| {
-        let used = stall_readers(&on, 40, Language::CPP).await;
-        assert!((1..RESPONSE_BYTES_MAX + (128 << 20)).contains(&used), "{used}");
+        let used = stall_readers(&on, 6, Language::CPP).await;
+        assert!((1..2 * RESPONSE_BYTES_MAX).contains(&used), "{used}");
     });
 }
 
