@@ -14,8 +14,9 @@ use runtime::sync::Mutex;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::{JoinError, JoinSet};
 
-/// Urgent work pauses if no worker has polled its caller for this long.
-pub(crate) const HANG_TIMEOUT: Duration = Duration::from_secs(10);
+/// Urgent work pauses if no worker has polled its caller for this long. By then, a leader has lost
+/// its replication connections, and must not be elected again.
+pub(crate) const HANG_TIMEOUT: Duration = Duration::from_secs(4);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
 thread_local! {

@@ -96,6 +96,8 @@ pub(crate) struct CommitLog {
     pub(crate) timings: Timings,
     /// The log start that the minimum offsets of the queues have followed.
     pub(crate) queues_start: Mutex<u64>,
+    /// The queue of large reads that wait to verify their records.
+    pub(crate) large_reads: tokio::sync::Mutex<()>,
     pub(crate) tag_codes: crate::tag_codes::TagCodes,
 }
 
@@ -175,6 +177,7 @@ impl CommitLog {
         let cold = ColdReads::new(clock.clone(), &config, end);
         Self {
             queues_start: Mutex::default(),
+            large_reads: tokio::sync::Mutex::default(),
             tag_codes: Default::default(),
             disk,
             clock,
