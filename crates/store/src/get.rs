@@ -124,8 +124,12 @@ pub(crate) async fn get(
 /// Admits one large read in each round of the scheduler. Otherwise, replication would wait for the
 /// checksums of a whole burst of pulls, and the leader could lose its quorum.
 async fn admit_large_read(log: &CommitLog) {
-    let _turn = log.large_reads.lock().await;
+    let turn = log.large_reads.lock().await;
+    // The first yield leaves a batch of grouped tasks. The second also polls sockets and timers.
     runtime::sync::yield_now().await;
+    if let Some(tasks) = turn.as_ref() {
+        tasks.yield_to_ready().await;
+    }
 }
 
 /// Reads up to the first corrupt message. If the read starts at that message, requests a repair
