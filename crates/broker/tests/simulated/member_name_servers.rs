@@ -38,6 +38,8 @@ async fn start_and_extend(on: &Deployment) {
 }
 
 async fn change_members(on: &Deployment, change: &str, member: u8, host: Option<usize>) {
+    // A change is dropped if the coordinator has just failed.
+    on.sleep(5).await;
     let address = host.map(|at| on.address(at, 10912));
     let header =
         ChangeMembersRequestHeader { change: change.into(), member: member.into(), address };
