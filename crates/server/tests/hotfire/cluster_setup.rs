@@ -242,7 +242,7 @@ fn a_cluster_renews_its_certificates_and_replaces_and_adds_hosts() {
         [&first, &second, &lost].map(|host| operator.start(&format!("prod/{host}")));
     operator.until("cluster check", |text| text.matches("certificate-expiring").count() == 3);
     operator.assert_fails(&format!("node prod/{first}"), 1, "already running");
-    operator.text("cluster renew prod --days 31");
+    assert!(!error_of(&operator.run("cluster renew prod --days 31")).contains("lacks"));
     operator.until("cluster check", |text| !text.contains("certificate-expiring"));
     operator.until("produce -t Orders kept", |_| true);
     operator.assert_fails(&format!("--tls -n {first}:9876 produce -t Orders anonymous"), 1, "ACL");
@@ -325,7 +325,7 @@ fn the_generator_extends_a_directory_without_a_record_and_keeps_its_edits() {
     for (arguments, expected) in [
         ("generate prod", each("b c", "restart broker.conf")),
         ("add-gateway prod 10.0.0.9", gateway.concat()),
-        ("add-group prod d e f", each("d e f", "start")),
+        ("add-group prod d e f --offline", each("d e f", "start")),
         ("add-alias prod mq.test", each(all, "copy node.pem")),
         ("rotate-ca prod prepare", each(all, "copy ca.pem node.pem")),
         ("rotate-secret prod prepare --force", each("a b c d e f", "restart cluster.secret")),
@@ -351,12 +351,13 @@ fn the_generator_extends_a_directory_without_a_record_and_keeps_its_edits() {
         assert!(added.lines().any(|found| found == line), "{line}: {added}");
     }
     assert!(!added.contains("east") && !operator.path("prod/e/namesrv.conf").exists());
-    assert_eq!(operator.text("cluster renew prod").lines().count(), 7);
+    assert_eq!(operator.text("cluster renew prod --offline").lines().count(), 7);
 
     operator.set_field("settings", json!({}));
     operator.set_field("aliases", json!([]));
     operator.set_field("groups", json!({}));
     assert!(error_of(&operator.run("cluster generate prod")).contains("prod/e is not in"));
+    operator.assert_fails("cluster add-group prod x y z --offline", 1, "broker-b already exists");
     assert!(!operator.read("prod/b/broker.conf").contains("fileReservedTime"));
     assert_eq!(
         tls::CertificateNames::read(&operator.read("prod/b/node.pem")).unwrap().hosts,
@@ -434,7 +435,7 @@ fn a_rotation_keeps_the_certificates_of_another_ca() {
     assert!(!new.contains(&old));
     assert_eq!(operator.read("prod/a/ca.pem"), format!("{foreign}{new}"));
     assert_eq!(operator.read("prod/a/node.pem"), identity);
-    operator.text("cluster renew prod");
+    operator.text("cluster renew prod --offline");
     assert_eq!(operator.read("prod/a/node.pem.replaced"), identity);
 }
 
@@ -485,4 +486,51 @@ fn a_rotation_waits_for_a_host_that_lacks_the_previous_step() {
         operator.until("cluster check", |_| true);
     }
     assert!(!operator.read("prod/operator/cluster.secret").contains(old_secret.trim()));
+}
+
+#[test]
+fn servers_that_the_description_lacks_are_reported_until_they_are_listed() {
+    let operator = Operator::new();
+    let [.., high, low] = std::process::id().to_be_bytes();
+    let hosts = [131, 132, 133, 134, 135, 136, 137].map(|last| format!("127.{high}.{low}.{last}"));
+    let [first, second, third, manual, unused @ ..] = &hosts;
+    operator.text(&format!("cluster init {first} {second} {third} --gateway {first} --out prod"));
+    let add_group = format!("cluster add-group prod {}", unused.join(" "));
+    operator.assert_fails(&add_group, 1, "pass --offline");
+    let renewed = operator.run("cluster renew prod");
+    assert!(renewed.status.success() && error_of(&renewed).contains("only the listed hosts"));
+
+    let groups = json!({ "broker-b": { "0": manual } });
+    operator.set_field("groups", groups.clone());
+    operator.set_field("settings", json!({ "mappedFileSizeCommitLog": 4_194_304 }));
+    operator.text("cluster generate prod");
+    operator.text("cluster rotate-ca prod prepare");
+    let _nodes = [first, second, third, manual, &format!("gateway-{first}")].map(|host| {
+        operator.deploy(host);
+        operator.start(&format!("hosts/{host}"))
+    });
+    operator.until("cluster", |text| text.contains(manual) && text.matches("follower").count() == 2);
+    operator.until("cluster --gateways", |text| text.contains(":9880"));
+
+    let directory = operator.path("prod").join(manual);
+    fs::rename(&directory, operator.path("elsewhere")).unwrap();
+    operator.set_field("groups", json!({}));
+    operator.set_field("gateways", json!([]));
+    operator.text("cluster generate prod");
+    operator.set_field("nodes", json!({ "0": first, "1": second }));
+    let before = operator.snapshot();
+    operator.assert_fails(&add_group, 1, "broker-b already exists");
+    let unlisted = format!("lacks the replica {third}:10911 of broker-a and the broker broker-b;");
+    operator.assert_fails("cluster rotate-secret prod prepare", 1, &unlisted);
+    operator.assert_fails("cluster rotate-ca prod switch", 1, "1 of the running gateways");
+    assert!(operator.snapshot() == before);
+    operator.set_field("nodes", json!({ "0": first, "1": second, "2": third }));
+    operator.text("cluster rotate-ca prod switch --ignore-unlisted");
+    assert!(error_of(&operator.run("cluster renew prod")).contains("lacks the broker broker-b"));
+
+    fs::rename(operator.path("elsewhere"), directory).unwrap();
+    operator.set_field("groups", groups);
+    operator.text("cluster generate prod");
+    assert!(operator.text("cluster rotate-secret prod prepare").contains(manual));
+    assert!(operator.text(&add_group).contains("join broker-c"));
 }

@@ -1,4 +1,4 @@
-//! `hotfire cluster generate`, `add-group`, `add-gateway` and `add-alias`, which contact no host.
+//! `hotfire cluster generate`, `add-group`, `add-gateway` and `add-alias`.
 
 use clap::Args;
 
@@ -8,6 +8,7 @@ use super::host::Host;
 use super::layout::{self, GATEWAY_PORT};
 use super::plan::{Planner, Purpose};
 use super::report::Report;
+use super::unlisted;
 use crate::cmd::common::contexts::Contexts;
 use crate::failure::Failure;
 use crate::term::{escape, output};
@@ -30,6 +31,9 @@ pub(crate) struct AddGroupArgs {
     /// Names or IP addresses of the new hosts, usually three or five
     #[arg(value_name = "HOST", required = true)]
     hosts: Vec<Host>,
+    /// Continue without verifying at the name servers that the new broker name is unused
+    #[arg(long)]
+    offline: bool,
 }
 
 /// Arguments of `cluster add-gateway`.
@@ -83,7 +87,7 @@ pub(crate) fn generate(args: &GenerateArgs) -> Result<(), Failure> {
 
 /// Adds a replica group under the first unused name from `broker-b` to `broker-z`. Running gateways
 /// open the ports of those names by themselves.
-pub(crate) fn add_group(args: &AddGroupArgs) -> Result<(), Failure> {
+pub(crate) async fn add_group(args: &AddGroupArgs) -> Result<(), Failure> {
     let options = &args.options;
     let group = layout::new_group(&args.hosts)?;
     let mut cluster = ClusterDirectory::open(&options.directory)?;
@@ -94,7 +98,10 @@ pub(crate) fn add_group(args: &AddGroupArgs) -> Result<(), Failure> {
     let (name, port) = repeated
         .or_else(|| ports.find(|(name, _)| !groups.contains_key(name)))
         .ok_or_else(|| Failure::new("all names up to broker-z are in use").usage_error())?;
-    groups.insert(name.clone(), group);
+    if groups.insert(name.clone(), group).is_none() {
+        cluster.layout.check()?;
+        unlisted::require_unused_name(&cluster, &name, args.offline).await?;
+    }
     let mut join = format!("hotfire broker join {name}");
     let contexts = Contexts::load()?;
     let context = &cluster.layout.name;

@@ -20,3 +20,4 @@ pub(crate) mod renew;
 mod report;
 pub(crate) mod rotate;
 mod templates;
+mod unlisted;

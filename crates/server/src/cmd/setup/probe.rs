@@ -15,7 +15,8 @@ use tokio::io::AsyncWriteExt;
 
 use super::directory::ClusterDirectory;
 use super::files::{self, BROKER_CONF, CLUSTER_SECRET, GATEWAY_CONF, IDENTITY};
-use super::layout::{BROKER_PORT, GATEWAY_PORT, OPERATOR, Server};
+use super::layout::{BROKER_PORT, GATEWAY_PORT, LAYOUT, OPERATOR, Server};
+use super::unlisted::{Inventory, REMEDY};
 use crate::cmd::common::contexts;
 use crate::cmd::common::tool::Tool;
 use crate::failure::Failure;
@@ -54,10 +55,30 @@ pub(super) async fn require_current_secret(
     Ok(())
 }
 
-/// Waits until all servers meet the requirement.
+/// Fails if the requirement also concerns a server that the layout lacks.
+pub(super) async fn require_complete_layout(
+    cluster: &ClusterDirectory,
+    requirement: &Requirement,
+) -> Result<(), Failure> {
+    let inventory = Inventory::query(cluster)
+        .await
+        .map_err(|failure| failure.or_remedy("repeat this command, or pass --ignore-unlisted"))?;
+    let mut unlisted = inventory.unlisted_brokers(&cluster.layout);
+    if matches!(requirement, Requirement::Certificate) {
+        unlisted.extend(inventory.unlisted_gateways(&cluster.layout));
+    }
+    if unlisted.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(format!("{LAYOUT} lacks {}; nothing was changed", unlisted.join(" and ")))
+        .because("a server that misses a rotation loses its peers")
+        .remedy(format!("{REMEDY}; pass --ignore-unlisted if you update those servers yourself")))
+}
+
+/// Waits until all listed servers meet the requirement.
 pub(super) async fn require(
     cluster: &ClusterDirectory,
-    requirement: Requirement,
+    requirement: &Requirement,
     timeout: Duration,
 ) -> Result<(), Failure> {
     cluster.layout.check()?;
@@ -72,7 +93,7 @@ pub(super) async fn require(
     let began = runtime.clock.monotonic();
     loop {
         let probes = Vec::from_iter(
-            waiting.iter().map(|server| probe(&runtime, cluster, server, &requirement)),
+            waiting.iter().map(|server| probe(&runtime, cluster, server, requirement)),
         );
         let results = join_all(probes).await;
         let mut failure =

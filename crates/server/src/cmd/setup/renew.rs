@@ -1,4 +1,4 @@
-//! `hotfire cluster renew`: issues new certificates. It contacts no host, so it also works after
+//! `hotfire cluster renew`: issues new certificates. It needs no running host, so it also works after
 //! the certificates have expired.
 
 use std::path::{Path, PathBuf};
@@ -10,7 +10,9 @@ use super::authority::Validity;
 use super::directory::ClusterDirectory;
 use super::files::IDENTITY;
 use super::generator;
+use super::layout::LAYOUT;
 use super::plan::Purpose;
+use super::unlisted::{Inventory, REMEDY};
 use crate::failure::Failure;
 use crate::term::output;
 
@@ -22,13 +24,16 @@ pub(crate) struct RenewArgs {
     directory: PathBuf,
     #[command(flatten)]
     validity: Validity,
+    /// Do not query the name servers for servers that cluster.json lacks
+    #[arg(long)]
+    offline: bool,
     /// Print one JSON object per certificate
     #[arg(long)]
     json: bool,
 }
 
 /// Replaces the certificate and key of every node and gateway.
-pub(crate) fn run(args: &RenewArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: &RenewArgs) -> Result<(), Failure> {
     let mut cluster = ClusterDirectory::open(&args.directory)?;
     let days = args.validity.days;
     generator::run(&mut cluster, Purpose::Renew, args.validity, |_, report| {
@@ -46,5 +51,29 @@ pub(crate) fn run(args: &RenewArgs) -> Result<(), Failure> {
             report.instructions().iter().for_each(|line| output::status(line));
         }
         Ok(())
-    })
+    })?;
+    if !args.offline {
+        warn_about_unlisted(&cluster).await;
+    }
+    Ok(())
+}
+
+async fn warn_about_unlisted(cluster: &ClusterDirectory) {
+    match Inventory::query(cluster).await {
+        Ok(inventory) => {
+            let mut unlisted = inventory.unlisted_brokers(&cluster.layout);
+            unlisted.extend(inventory.unlisted_gateways(&cluster.layout));
+            for server in unlisted {
+                output::warn(&format!(
+                    "{LAYOUT} lacks {server}, which got no certificate; {REMEDY}"
+                ));
+            }
+        }
+        Err(failure) => {
+            output::warn(&format!(
+                "{}; only the listed hosts got a certificate",
+                failure.summary()
+            ));
+        }
+    }
 }

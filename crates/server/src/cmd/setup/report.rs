@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::directory::ClusterDirectory;
-use super::files::{self, IDENTITY};
 use super::host::Host;
 use super::layout::LAYOUT;
 use super::plan::Plan;
 use super::record::{Action, Update};
+use super::unlisted;
 use crate::failure::Failure;
 use crate::term::{escape, output};
 
@@ -52,16 +52,12 @@ impl Report {
                 report.changes.push(Change { host, role, directory, files, action });
             }
         }
-        let entries = std::fs::read_dir(&cluster.root).into_iter().flatten().flatten();
-        let paths = entries.filter(|entry| !files::is_staged(entry)).map(|entry| entry.path());
-        for path in BTreeSet::from_iter(paths) {
-            if path.join(IDENTITY).exists() && plans.iter().all(|plan| plan.path != path) {
-                report.warnings.push(format!(
-                    "{} is not in {LAYOUT}, so it gets no updates; move it aside if its host is \
-                     retired",
-                    path.display()
-                ));
-            }
+        for path in unlisted::directories(cluster) {
+            report.warnings.push(format!(
+                "{} is not in {LAYOUT}, so it gets no updates; list its host there, or move it \
+                 aside if the host is retired",
+                path.display()
+            ));
         }
         report
     }

@@ -31,6 +31,9 @@ pub(crate) struct RotateArgs {
     /// Continue without contacting the hosts. A host that lacks the previous step loses its peers
     #[arg(long)]
     force: bool,
+    /// Continue although the cluster has servers that cluster.json lacks, and that get no files
+    #[arg(long)]
+    ignore_unlisted: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
@@ -63,8 +66,8 @@ pub(crate) async fn ca(args: RotateArgs) -> Result<(), Failure> {
         None => Step::Finish,
     };
     if args.advances(name, last, cluster.has_new_ca())? {
-        if !args.force && args.step != Step::Prepare {
-            probe::require(&cluster, Requirement::Certificate, args.timeout).await?;
+        if args.step != Step::Prepare {
+            args.verify(&cluster, Requirement::Certificate).await?;
         }
         match args.step {
             Step::Prepare => cluster.ca.prepare()?,
@@ -90,10 +93,7 @@ pub(crate) async fn secret(args: RotateArgs) -> Result<(), Failure> {
     let is_unwritten = cluster.record.base.as_ref().is_some_and(|base| base.secret != text);
     if args.advances(name, last, is_unwritten)? {
         cluster.secret = next;
-        if !args.force {
-            let requirement = Requirement::Secret(cluster.cluster_secret()?);
-            probe::require(&cluster, requirement, args.timeout).await?;
-        }
+        args.verify(&cluster, Requirement::Secret(cluster.cluster_secret()?)).await?;
     }
     args.generate(name, &mut cluster, None)
 }
@@ -108,6 +108,17 @@ impl RotateArgs {
         Err(Failure::new("another step of the rotation must come first")
             .remedy(format!("run `{}`", self.command(name, expected)))
             .usage_error())
+    }
+
+    async fn verify(&self, cluster: &ClusterDirectory, requirement: Requirement) -> Result<(), Failure> {
+        if self.force {
+            return Ok(());
+        }
+        probe::require(cluster, &requirement, self.timeout).await?;
+        if !self.ignore_unlisted {
+            probe::require_complete_layout(cluster, &requirement).await?;
+        }
+        Ok(())
     }
 
     fn command(&self, name: &str, step: Step) -> String {
