@@ -376,6 +376,8 @@ fn invalid_changes_write_nothing() {
         ("add-host prod d --broker broker-x", json!({}), "no replica group"),
         ("rotate-ca prod switch --force", json!({}), "rotate-ca prod prepare"),
         ("rotate-secret prod switch --force", json!({}), "rotate-secret prod prepare"),
+        ("rotate-ca prod finish --force", json!({}), "no rotation is in progress"),
+        ("rotate-secret prod finish --force", json!({}), "no rotation is in progress"),
         ("generate prod", json!({ "flushDiskTyp": "x" }), "unknown setting"),
         ("generate prod", json!({ "brokerName": "x" }), "depends on the hosts"),
         ("generate prod", json!({ "regionId": "x\naclEnable=false" }), "one line"),
@@ -404,17 +406,23 @@ fn an_interrupted_command_is_repeated_with_all_of_its_changes() {
     assert_eq!(operator.read("prod/a/node.pem"), certificate);
     assert!(operator.read("prod/a/broker.conf").contains("autoCreateTopicEnable=false\n"));
 
-    for (step, files) in
-        [("prepare", "ca.pem node.pem"), ("switch", "node.pem"), ("finish", "ca.pem")]
-    {
-        let arguments = format!("rotate-ca prod {step} --force");
+    for (kind, step, change) in [
+        ("ca", "prepare", "copy ca.pem node.pem"),
+        ("ca", "switch", "copy node.pem"),
+        ("ca", "finish", "copy ca.pem"),
+        ("secret", "prepare", "restart cluster.secret"),
+        ("secret", "switch", "restart cluster.secret"),
+        ("secret", "finish", "restart cluster.secret"),
+    ] {
+        let arguments = format!("rotate-{kind} prod {step} --force");
         fs::rename(operator.path("prod/c"), operator.path("aside")).unwrap();
         interrupt(&format!("cluster {arguments}"), "prod/c");
         fs::rename(operator.path("aside"), operator.path("prod/c")).unwrap();
-        if step == "prepare" {
-            operator.assert_fails("cluster rotate-ca prod switch --force", 2, "prod prepare");
+        for other in ["prepare", "switch", "finish"].into_iter().filter(|other| *other != step) {
+            let line = format!("cluster rotate-{kind} prod {other} --force");
+            operator.assert_fails(&line, 2, &format!("prod {step}"));
         }
-        assert_eq!(operator.changes(&arguments)[..2], each("a b", &format!("copy {files}")));
+        assert_eq!(operator.changes(&arguments)[..2], each("a b", change));
         assert_eq!(operator.read("prod/c/ca.pem"), operator.read("prod/operator/ca.pem"));
     }
 }

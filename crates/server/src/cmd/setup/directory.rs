@@ -122,6 +122,14 @@ impl ClusterDirectory {
         })
     }
 
+    /// Returns true if a CA of this cluster was removed after the last complete run.
+    pub(super) fn has_removed_ca(&self) -> bool {
+        let count = |trusted: &str| {
+            merge::pem_blocks(trusted).filter_map(|block| self.ca.own_issuer(block)).count()
+        };
+        self.record.base.as_ref().is_some_and(|base| count(&base.trusted) > count(&self.ca.trusted))
+    }
+
     fn inputs(&self) -> Inputs {
         Inputs {
             layout: self.layout.clone(),

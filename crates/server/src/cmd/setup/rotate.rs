@@ -61,9 +61,9 @@ pub(crate) async fn ca(args: RotateArgs) -> Result<(), Failure> {
     let name = "rotate-ca";
     let mut cluster = ClusterDirectory::open(&args.options.directory)?;
     let last = match cluster.ca.is_switched() {
-        Some(false) => Step::Prepare,
-        Some(true) => Step::Switch,
-        None => Step::Finish,
+        Some(false) => Some(Step::Prepare),
+        Some(true) => Some(Step::Switch),
+        None => cluster.has_removed_ca().then_some(Step::Finish),
     };
     if args.advances(name, last, cluster.has_new_ca())? {
         if args.step != Step::Prepare {
@@ -85,12 +85,17 @@ pub(crate) async fn secret(args: RotateArgs) -> Result<(), Failure> {
     let name = "rotate-secret";
     let mut cluster = ClusterDirectory::open(&args.options.directory)?;
     let text = cluster.secret.to_string();
+    let generated = cluster.record.base.as_ref().map_or(&text, |base| &base.secret);
+    let is_unwritten = *generated != text;
+    let was_switched = matches!(SecretText::parse(generated), SecretText::Switched(..));
     let (last, next) = match cluster.secret.clone() {
-        SecretText::Prepared(old, new) => (Step::Prepare, SecretText::Switched(new, old)),
-        SecretText::Switched(new, _) => (Step::Switch, SecretText::Single(new)),
-        _ => (Step::Finish, SecretText::Prepared(text.trim().to_owned(), generate_secret()?)),
+        SecretText::Prepared(old, new) => (Some(Step::Prepare), SecretText::Switched(new, old)),
+        SecretText::Switched(new, _) => (Some(Step::Switch), SecretText::Single(new)),
+        _ => (
+            was_switched.then_some(Step::Finish),
+            SecretText::Prepared(text.trim().to_owned(), generate_secret()?),
+        ),
     };
-    let is_unwritten = cluster.record.base.as_ref().is_some_and(|base| base.secret != text);
     if args.advances(name, last, is_unwritten)? {
         cluster.secret = next;
         args.verify(&cluster, Requirement::Secret(cluster.cluster_secret()?)).await?;
@@ -100,8 +105,30 @@ pub(crate) async fn secret(args: RotateArgs) -> Result<(), Failure> {
 
 impl RotateArgs {
     /// Returns true if the requested step follows `last`, and false if it repeats `last`.
-    fn advances(&self, name: &str, last: Step, is_unwritten: bool) -> Result<bool, Failure> {
-        let expected = if is_unwritten { last } else { last.next() };
+    /// `last` is `None` if no rotation is in progress, and `Finish` if that step was interrupted.
+    fn advances(
+        &self,
+        name: &str,
+        last: Option<Step>,
+        is_unwritten: bool,
+    ) -> Result<bool, Failure> {
+        let Some(last) = last else {
+            if self.step != Step::Prepare {
+                return Err(Failure::new("no rotation is in progress")
+                    .remedy(format!(
+                        "to start a rotation, run `{}`",
+                        self.command(name, Step::Prepare)
+                    ))
+                    .usage_error());
+            }
+            if is_unwritten {
+                return Err(Failure::new(format!("the hosts' files lack an edit in {OPERATOR}/"))
+                    .remedy("run `hotfire cluster generate` first")
+                    .usage_error());
+            }
+            return Ok(true);
+        };
+        let expected = if is_unwritten || last == Step::Finish { last } else { last.next() };
         if self.step == last || self.step == expected {
             return Ok(self.step != last);
         }
@@ -110,7 +137,11 @@ impl RotateArgs {
             .usage_error())
     }
 
-    async fn verify(&self, cluster: &ClusterDirectory, requirement: Requirement) -> Result<(), Failure> {
+    async fn verify(
+        &self,
+        cluster: &ClusterDirectory,
+        requirement: Requirement,
+    ) -> Result<(), Failure> {
         if self.force {
             return Ok(());
         }
