@@ -3,11 +3,12 @@
 //! The layout is saved last, so an interrupted command can be repeated, and a mistyped host
 //! changes neither the layout nor the replica group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use protocol::settings::CHANGED_AT_RUNTIME;
 use serde_json::json;
 
 use super::authority::Validity;
@@ -248,11 +249,37 @@ async fn set_name_servers(tool: &Tool, namesrv: &str) -> Result<(), Failure> {
             ));
         } else {
             let settings = admin.settings_at(&replica.address).await.map_err(failed)?;
-            let current = settings.get("namesrvAddr").map_or("", String::as_str);
-            if BTreeSet::from_iter(current.split(';')) != BTreeSet::from_iter(namesrv.split(';')) {
+            if needs_update(&settings, namesrv) {
                 admin.change_settings_at(&replica.address, &changes).await.map_err(failed)?;
             }
         }
     }
     Ok(())
+}
+
+/// Returns true if a broker with these settings may use other name servers, now or after a restart.
+/// A node reports the list that it derives from the membership, which hides an outdated override.
+fn needs_update(settings: &BTreeMap<String, String>, namesrv: &str) -> bool {
+    let entries = |key: &str| settings.get(key).map(|list| BTreeSet::from_iter(list.split(';')));
+    entries("namesrvAddr") != Some(namesrv.split(';').collect())
+        || entries(CHANGED_AT_RUNTIME).is_none_or(|keys| keys.contains("namesrvAddr"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_saved_list_of_name_servers_is_always_replaced() {
+        for (reported, changed, expected) in [
+            ("b:1;a:1", Some("traceOn"), false),
+            ("a:1;c:1", Some(""), true),
+            ("a:1;b:1", Some("namesrvAddr;traceOn"), true),
+            ("a:1;b:1", None, true),
+        ] {
+            let mut settings = BTreeMap::from([("namesrvAddr".to_owned(), reported.to_owned())]);
+            settings.extend(changed.map(|keys| (CHANGED_AT_RUNTIME.to_owned(), keys.to_owned())));
+            assert_eq!(needs_update(&settings, "a:1;b:1"), expected, "{settings:?}");
+        }
+    }
 }
