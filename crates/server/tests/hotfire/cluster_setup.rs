@@ -542,3 +542,22 @@ fn servers_that_the_description_lacks_are_reported_until_they_are_listed() {
     assert!(operator.text("cluster rotate-secret prod prepare").contains(manual));
     assert!(operator.text(&add_group).contains("join broker-c"));
 }
+
+#[test]
+fn an_inherited_address_of_another_gateway_causes_a_warning() {
+    let operator = Operator::new();
+    operator.text("cluster init a b c --gateway 10.0.0.7 --out prod");
+    assert_eq!(error_of(&operator.run("cluster add-gateway prod 10.0.0.8")), "");
+    let file = "prod/gateway-10.0.0.7/gateway.conf";
+    operator.write(file, &operator.read(file).replace("10.0.0.7:9880", "nat.test:9880"));
+    let warnings = error_of(&operator.run("cluster add-gateway prod 10.0.0.9"));
+    assert!(warnings.contains("inherits gatewayAdvertiseAddress"), "{warnings}");
+}
+
+#[test]
+fn an_alias_needs_no_restart() {
+    let operator = Operator::new();
+    operator.text("cluster init a b c --out prod");
+    let steps = operator.text("cluster add-alias prod mq.test");
+    assert!(steps.contains("node.pem") && !steps.contains("restart"), "{steps}");
+}

@@ -119,7 +119,7 @@ impl Planner<'_> {
         let generated = generated.as_deref().unwrap_or(wanted);
         if !path.exists() {
             let changed = merge::configuration(name, generated, generated, wanted)?.changed;
-            let text = self.inherit(&plan.server, name, wanted)?;
+            let text = self.inherit(plan, name, wanted)?;
             plan.write(name, text, self.action(name, &changed));
             if base.is_some() {
                 plan.warn(name, "was missing; compare the new file with the host's before a copy");
@@ -160,17 +160,24 @@ impl Planner<'_> {
     }
 
     /// Returns a new file with the edits of another server, preferably of the same replica group.
-    fn inherit(&self, server: &Server, name: &str, wanted: &str) -> Result<String, Failure> {
+    fn inherit(&self, plan: &mut Plan, name: &str, wanted: &str) -> Result<String, Failure> {
         let Some(base) = &self.cluster.record.base else { return Ok(wanted.to_owned()) };
         let current = self.cluster.layout.servers();
         let mut models = base.layout.servers();
-        models.sort_by_key(|model| (model.broker() != server.broker(), !current.contains(model)));
+        models.sort_by_key(|model| {
+            (model.broker() != plan.server.broker(), !current.contains(model))
+        });
         for model in models {
             let path = self.cluster.path(&model).join(name);
             let Some(generated) = template(&base.layout, &model, name) else { continue };
             let Some(saved) = files::read_optional(&path)? else { continue };
-            let mut text =
-                merge::configuration(&path.to_string_lossy(), &saved, &generated, wanted)?.text;
+            let shown = path.display().to_string();
+            let merged = merge::configuration(&shown, &saved, &generated, wanted)?;
+            for key in merged.conflicts.iter().filter(|key| !HOST_KEYS.contains(&key.as_str())) {
+                let advice = "edit that value unless both hosts share it";
+                plan.warn(name, &format!("inherits {key} from {shown}; {advice}"));
+            }
+            let mut text = merged.text;
             let own = values(name, wanted)?;
             for key in HOST_KEYS {
                 text = with_value(&text, key, own.get(key).map(String::as_str));
