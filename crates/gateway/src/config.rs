@@ -36,9 +36,11 @@ pub struct GatewayConfig {
     /// The address in routes.
     pub advertise: Advertise,
     /// The broker names in port order, with `-` for a reserved port. An empty list selects the
-    /// cluster's only name. Names that continue a series, such as `broker-b` after `broker-a`, get
-    /// their ports when they register.
+    /// cluster's only name.
     pub brokers: Vec<String>,
+    /// Whether names that continue the series in `brokers`, such as `broker-b` after `broker-a`, get
+    /// their ports when they register.
+    pub auto_add_brokers: bool,
     /// The TLS context for clients, brokers and name servers.
     pub tls: Option<Tls>,
     /// The limits on connections, idle time, partial frames and queued responses.
@@ -55,6 +57,7 @@ impl GatewayConfig {
             namesrv,
             advertise: Advertise::Local,
             brokers: Vec::new(),
+            auto_add_brokers: false,
             tls: None,
             limits: ServerConfig::default(),
             response_bytes_max: RESPONSE_BYTES_MAX,
@@ -79,6 +82,9 @@ impl GatewayConfig {
         }
         if !self.brokers.is_empty() && self.brokers.iter().all(|name| name == RESERVED) {
             return Err(GatewayError::NoBroker);
+        }
+        if self.auto_add_brokers && self.brokers.is_empty() {
+            return Err(GatewayError::NoSeries);
         }
         PortRange::parse(&self.listen, self.port_count())?;
         if let Advertise::Address(address) = &self.advertise {

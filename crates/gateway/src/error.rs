@@ -40,4 +40,7 @@ pub enum GatewayError {
         /// The I/O error.
         source: io::Error,
     },
+    /// Broker names are added automatically, but the first name is not configured.
+    #[error("gatewayAutoAddBrokers requires the first name in gatewayBrokerNames or --brokers")]
+    NoSeries,
 }

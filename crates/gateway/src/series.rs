@@ -1,7 +1,7 @@
 //! Derives the ports of unlisted broker names.
 //!
 //! The names `broker-a`, `broker-b` and so on form a *series*, as do `broker-0` to `broker-9`. If the
-//! names in `gatewayBrokerNames` start a series, a running gateway opens the port of each later name
+//! names in `gatewayBrokerNames` start a series, `gatewayAutoAddBrokers` opens the port of each later name
 //! when that name registers. The port depends only on the name, so it is equal on all gateways and
 //! after a restart. Otherwise, a cached route could apply one broker's offsets to another broker.
 

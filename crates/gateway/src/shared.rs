@@ -55,7 +55,8 @@ impl Shared {
 
     /// Returns the broker name for which the unlisted port at `index` can be opened.
     pub(crate) fn expected_name(&self, index: usize) -> Option<String> {
-        series::continuation(self.listed_names(), index)
+        // `first_name` depends on the brokers that run at startup, so gateways can disagree on it.
+        series::continuation(&self.config.brokers, index).filter(|_| self.config.auto_add_brokers)
     }
 
     /// Returns true if the broker `name` has an open port.

@@ -36,6 +36,10 @@ fn single(on: &Deployment, at: usize, name: &str) -> BrokerConfig {
 
 /// Starts or restarts the gateway, and returns its address.
 async fn start_gateway(on: &Deployment) -> String {
+    start_gateway_for(on, Some("broker-a"), true).await
+}
+
+async fn start_gateway_for(on: &Deployment, broker: Option<&str>, adds_brokers: bool) -> String {
     let node = on.node(GATEWAY);
     on.control.restart(&node);
     let runtime = on.control.runtime(&node);
@@ -43,6 +47,8 @@ async fn start_gateway(on: &Deployment) -> String {
     let metrics = on.address(GATEWAY, 5557);
     let mut settings = GatewayConfig::new(address.clone(), vec!["namesrv:9876".to_owned()]);
     settings.response_bytes_max = RESPONSE_BYTES_MAX;
+    settings.brokers.extend(broker.map(str::to_owned));
+    settings.auto_add_brokers = adds_brokers;
     on.control.spawn_on(&node, async move {
         let gateway = Gateway::start(&runtime, settings).await.unwrap();
         gateway.serve_metrics(&runtime, &metrics).await.unwrap();
@@ -58,7 +64,7 @@ async fn start_group(on: &Deployment) -> String {
     // Members serve some requests differently during their first minute.
     on.sleep(70).await;
     assert!(on.status(0).await.leads);
-    start_gateway(on).await
+    start_gateway_for(on, None, false).await
 }
 
 async fn metric(on: &Deployment, name: &str) -> usize {
@@ -212,5 +218,23 @@ fn a_new_broker_name_gets_a_port_that_survives_restarts() {
         start_gateway(&on).await;
         assert_eq!(routed_ports(&on).await, ["broker-c:9882"]);
         assert_eq!(on.readiness(GATEWAY).await, Ok(()));
+    });
+}
+
+#[test]
+fn a_gateway_opens_no_unlisted_port_by_default() {
+    run(6, async |on| {
+        on.start_namesrv("namesrv", NamesrvConfig::default()).await;
+        start_broker(&on, 0, single(&on, 0, "broker-a"));
+        start_broker(&on, 1, single(&on, 1, "broker-b"));
+        on.sleep(10).await;
+        for listed in [None, Some("broker-a")] {
+            start_gateway_for(&on, listed, false).await;
+            assert_eq!(routed_ports(&on).await, ["broker-a:9880"]);
+        }
+        on.control.kill(&on.node(0));
+        on.sleep(2).await;
+        start_gateway_for(&on, None, false).await;
+        on.assert_not_ready(GATEWAY, "--brokers").await;
     });
 }

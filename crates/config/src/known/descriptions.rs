@@ -76,6 +76,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "Broker names in the order of their ports, separated by commas. A - reserves a port. \
          Default: the cluster's only name.",
     ),
+    (
+        "gatewayAutoAddBrokers",
+        "Whether a name that continues the series in gatewayBrokerNames, such as broker-b after \
+         broker-a, gets its port when it registers.",
+    ),
     ("listenPort", "TCP port to listen on."),
     (
         "vipPortEnable",

@@ -561,3 +561,19 @@ fn an_alias_needs_no_restart() {
     let steps = operator.text("cluster add-alias prod mq.test");
     assert!(steps.contains("node.pem") && !steps.contains("restart"), "{steps}");
 }
+
+#[test]
+fn only_a_gateway_of_version_0_3_restarts_for_a_second_group() {
+    let operator = Operator::new();
+    operator.text("cluster init a b c --gateway 10.0.0.9 --out prod");
+    let file = "prod/gateway-10.0.0.9/gateway.conf";
+    let line = "gatewayAutoAddBrokers=true\n";
+    assert!(operator.read(file).contains(line));
+    operator.write(file, &operator.read(file).replace(line, ""));
+    operator.set_field("gatewayAutoAddBrokers", json!(false));
+    fs::remove_file(operator.path("prod/operator/generated.json")).unwrap();
+    assert!(operator.changes("generate prod").is_empty());
+    let expected = [each("gateway-10.0.0.9", "restart gateway.conf"), each("d e f", "start")];
+    assert_eq!(operator.changes("add-group prod d e f --offline"), expected.concat());
+    assert!(operator.read(file).contains(line));
+}

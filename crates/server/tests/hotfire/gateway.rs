@@ -126,6 +126,7 @@ fn invalid_gateway_options_exit_with_their_cause() {
         ("gateway", "namesrvAddr"),
         ("gateway -n 127.0.0.1:0 --brokers -,a,a", "listed twice"),
         ("gateway -n 127.0.0.1:0 --set gatewayAdvertiseAddress=0.0.0.0:1", "wildcard"),
+        ("gateway -n 127.0.0.1:0 --set gatewayAutoAddBrokers=true", "requires the first name"),
         ("standalone --advertise 127.0.0.1:1", "--gateway"),
     ] {
         let output = run(&line.split(' ').collect::<Vec<_>>(), "");

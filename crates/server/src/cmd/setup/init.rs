@@ -101,6 +101,7 @@ fn plan(args: &InitArgs) -> Result<Layout, Failure> {
         name,
         id: secret::generate()?,
         nodes: layout::new_group(&args.hosts)?,
+        gateway_auto_add_brokers: true,
         aliases: args.alias.clone(),
         allow_plaintext: args.allow_plaintext,
         ..Layout::default()

@@ -50,6 +50,9 @@ pub(super) struct Layout {
     pub(super) gateways: Vec<Host>,
     /// The addresses from which the gateways connect.
     pub(super) gateway_sources: Vec<String>,
+    /// Whether the gateways are prepared for further groups. Those of version 0.3.0 are not.
+    #[serde(default)]
+    pub(super) gateway_auto_add_brokers: bool,
     /// The additional names in every certificate.
     pub(super) aliases: Vec<Host>,
     pub(super) allow_plaintext: bool,

@@ -52,6 +52,8 @@ impl Report {
                 report.changes.push(Change { host, role, directory, files, action });
             }
         }
+        // The check that follows a restart fails while a new group has not joined.
+        report.changes.sort_by_key(|change| change.action == Action::Start);
         for path in unlisted::directories(cluster) {
             report.warnings.push(format!(
                 "{} is not in {LAYOUT}, so it gets no updates; list its host there, or move it \

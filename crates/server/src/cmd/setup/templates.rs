@@ -99,11 +99,13 @@ fn gateway(layout: &Layout, host: &Host) -> String {
     let network = network(layout, host);
     let namesrv = layout.namesrv();
     let address = host.with_port(GATEWAY_PORT);
+    let adds_brokers = layout.gateway_auto_add_brokers || !layout.groups.is_empty();
+    let auto_add = if adds_brokers { "gatewayAutoAddBrokers=true\n" } else { "" };
     format!(
         "{network}
 namesrvAddr={namesrv}
 gatewayBrokerNames={BROKER_NAME}
-
+{auto_add}
 # The address that applications use. With a load balancer, enter its address.
 gatewayAdvertiseAddress={address}
 "

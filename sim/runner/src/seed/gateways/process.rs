@@ -39,6 +39,7 @@ impl GatewayNode {
             && names.all(|(index, name)| *name == format!("broker-{index}"))
         {
             config.brokers.truncate(1);
+            config.auto_add_brokers = !config.brokers.is_empty();
         }
         // A run cannot fill the default budget.
         if stage.incarnation > 0 {
