@@ -31,7 +31,7 @@ const RETAINED_FREE_LEN: usize = 16 << 10;
 const BACKLOG_LEN_MAX: usize = 256 << 10;
 /// Stalled clients are disconnected when responses take twice their budget, but at least this many bytes.
 const EVICTION_LEN_MIN: usize = 8 << 20;
-/// A client is stalled if it has had unwritten responses for this long.
+/// A client is stalled if its socket has accepted no data for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// A longer request needs a reservation, and must arrive within [`LARGE_FRAME_TIMEOUT`].
 const LARGE_FRAME_LEN: usize = 256 << 10;
@@ -57,6 +57,8 @@ enum Upstream {
 /// The responses that a client's socket has not accepted.
 struct Backlog {
     since: Monotonic,
+    /// The last time at which the socket accepted data, or else `since`.
+    progress_at: Monotonic,
     /// The highest length of the buffer, whose memory is freed only when it is empty.
     peak_len: usize,
 }
@@ -138,14 +140,16 @@ impl Connection {
             has_progress |= self.read_client(context, now);
             has_progress |= self.poll_lookups(context);
             self.session.advance(now);
-            if self.session.is_truncated() || self.must_evict(now) {
-                self.publish_counts();
-                self.client.half_close(context);
-                return Poll::Ready(());
+            if self.session.is_truncated() {
+                return self.disconnect(context);
             }
             has_progress |= self.connect(context, now);
             has_progress |= self.write_broker(context, now);
             has_progress |= self.write_client(context, now);
+            // The write comes first, because the client may have read while this task was delayed.
+            if self.must_evict(now) {
+                return self.disconnect(context);
+            }
             self.publish_counts();
             if now >= self.end_time() || (!has_progress && self.is_complete()) {
                 return Poll::Ready(());
@@ -157,6 +161,12 @@ impl Connection {
         }
         context.waker().wake_by_ref();
         Poll::Pending
+    }
+
+    fn disconnect(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        self.publish_counts();
+        self.client.half_close(context);
+        Poll::Ready(())
     }
 
     fn follow_target(&mut self, context: &mut Context<'_>, now: Monotonic) {
@@ -266,10 +276,13 @@ impl Connection {
     }
 
     /// Returns true if this client is stalled, and streaming has not kept responses near their budget.
+    /// A slow client that still reads is evicted only at twice that limit, which bounds the total.
     fn must_evict(&mut self, now: Monotonic) -> bool {
         let Some(backlog) = &self.backlog else { return false };
         self.wake_at = self.wake_at.min(now + STALL_TIMEOUT);
         let limit = self.shared.config.response_bytes_max.saturating_mul(2).max(EVICTION_LEN_MIN);
+        let is_reading = now.since(backlog.progress_at) < STALL_TIMEOUT;
+        let limit = if is_reading { limit.saturating_mul(2) } else { limit };
         if now.since(backlog.since) < STALL_TIMEOUT || self.shared.responses.used() < limit {
             return false;
         }
@@ -388,8 +401,12 @@ impl Connection {
         if output.is_empty() {
             self.backlog = None;
         } else {
-            let backlog = self.backlog.get_or_insert(Backlog { since: now, peak_len: 0 });
+            let backlog =
+                self.backlog.get_or_insert(Backlog { since: now, progress_at: now, peak_len: 0 });
             backlog.peak_len = backlog.peak_len.max(len);
+            if output.len() < len {
+                backlog.progress_at = now;
+            }
         }
         match written {
             Ok(false) => return false,

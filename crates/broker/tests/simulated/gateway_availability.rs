@@ -9,7 +9,7 @@ use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
 use remoting::proxy_protocol::accepting;
 use sim::fault::partition;
 use store::FlushMode;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::deployment::{Deployment, run};
 use crate::scene::{SECOND, config, pull_header, send_header, send_request};
@@ -137,9 +137,9 @@ fn a_gateway_is_ready_during_an_election_but_not_during_a_partition() {
     });
 }
 
-/// Starts `count` clients that pull a large message and never read it. Checks that another client
-/// receives the message, and returns the memory of the responses.
-async fn stall_readers(on: &Deployment, count: usize, language: Language) -> usize {
+/// Starts `count` clients that pull a large message and read `rate` bytes per second. Checks that
+/// another client receives the message, and returns the memory of the responses.
+async fn stall_readers(on: &Deployment, count: usize, language: Language, rate: usize) -> usize {
     on.start_namesrv("namesrv", NamesrvConfig::default()).await;
     start_broker(on, 0, single(on, 0, "broker-a"));
     let address = start_gateway(on).await;
@@ -147,14 +147,17 @@ async fn stall_readers(on: &Deployment, count: usize, language: Language) -> usi
     assert_eq!(on.request(&address, send).await.code, 0);
     on.sleep(1).await;
     for _ in 0..count {
-        let net = on.control.runtime(&on.node(1)).net;
+        let runtime = on.control.runtime(&on.node(1));
         let address = address.clone();
         let mut bytes = BytesMut::new();
         RemotingCommand { language, version: 63, ..pull() }.encode(&mut bytes);
         on.control.spawn_on(&on.node(1), async move {
-            let mut stream = net.connect(&address, SECOND).await.unwrap();
+            let mut stream = runtime.net.connect(&address, SECOND).await.unwrap();
             stream.write_all(&bytes).await.unwrap();
-            std::future::pending::<()>().await;
+            let mut buffer = vec![0; rate];
+            while stream.read_exact(&mut buffer).await.is_ok() {
+                runtime.clock.sleep(SECOND).await;
+            }
         });
     }
     on.sleep(10).await;
@@ -167,7 +170,7 @@ async fn stall_readers(on: &Deployment, count: usize, language: Language) -> usi
 #[test]
 fn stalled_readers_share_a_budget_and_block_no_other_client() {
     run(3, async |on| {
-        let used = stall_readers(&on, 6, Language::JAVA).await;
+        let used = stall_readers(&on, 6, Language::JAVA, 0).await;
         assert!((1..2 * RESPONSE_BYTES_MAX).contains(&used), "{used}");
         assert_eq!(metric(&on, "hotfire_gateway_connections").await, 7);
         on.control.kill(&on.node(1));
@@ -179,8 +182,16 @@ fn stalled_readers_share_a_budget_and_block_no_other_client() {
 #[test]
 fn stalled_readers_whose_responses_cannot_be_streamed_are_disconnected() {
     run(4, async |on| {
-        let used = stall_readers(&on, 6, Language::CPP).await;
+        let used = stall_readers(&on, 6, Language::CPP, 0).await;
         assert!((1..2 * RESPONSE_BYTES_MAX).contains(&used), "{used}");
+    });
+}
+
+#[test]
+fn slow_readers_are_disconnected_only_at_a_higher_limit() {
+    run(7, async |on| {
+        let used = stall_readers(&on, 10, Language::CPP, 32 << 10).await;
+        assert!((3 * RESPONSE_BYTES_MAX..4 * RESPONSE_BYTES_MAX).contains(&used), "{used}");
     });
 }
 
