@@ -21,6 +21,9 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The time without a master after which a slave is used. An election usually ends sooner, so its
 /// clients switch only once.
 const SLAVE_DELAY: Duration = Duration::from_secs(3);
+/// The time for which a follower stays in use after the leader has rejected the gateway. A leader at
+/// its connection limit accepts a probe as soon as the sessions have left.
+const RETURN_DELAY: Duration = Duration::from_secs(30);
 
 struct Selector<'a> {
     shared: &'a Shared,
@@ -35,6 +38,8 @@ struct Selector<'a> {
     selected: Option<String>,
     /// The result of the last probe of `selected`.
     health: Option<Health>,
+    /// The last time at which `selected` rejected the gateway, unless it may have restarted since.
+    rejected_at: Option<Monotonic>,
 }
 
 /// Keeps the target of the port at `index` current. This function never returns.
@@ -49,6 +54,7 @@ pub(crate) async fn follow(shared: &Shared, index: usize) {
         probed_at: Monotonic::default(),
         selected: None,
         health: None,
+        rejected_at: None,
     };
     let changes = &shared.directory.changes;
     loop {
@@ -80,6 +86,7 @@ impl Selector<'_> {
             self.masterless_since = None;
         }
         let selected = if self.masters.is_empty() {
+            self.rejected_at = None;
             self.next_slave(&slaves)
         } else {
             self.find_leader(name).await
@@ -90,6 +97,7 @@ impl Selector<'_> {
             self.set_target(name, &address, false);
             self.selected = Some(address);
             self.health = None;
+            self.rejected_at = None;
         }
     }
 
@@ -162,7 +170,15 @@ impl Selector<'_> {
         self.probed_at = now;
         let keeps_failing =
             health != Health::Reachable && previous.is_some_and(|last| last != Health::Reachable);
-        if keeps_failing && let Some(follower) = self.find_follower(name, &selected).await {
+        match health {
+            Health::Rejecting => self.rejected_at = Some(now),
+            Health::Unreachable => self.rejected_at = None,
+            Health::Reachable | Health::Closed => {}
+        }
+        let delays_return = self.port.is_fallback.load(Relaxed)
+            && self.rejected_at.is_some_and(|at| now.since(at) < RETURN_DELAY);
+        let needs_follower = keeps_failing || delays_return;
+        if needs_follower && let Some(follower) = self.find_follower(name, &selected).await {
             self.set_target(name, &follower, true);
             health = Health::Reachable;
         } else {

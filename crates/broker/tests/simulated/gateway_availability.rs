@@ -1,5 +1,9 @@
 //! A gateway keeps serving despite partitions, stalled clients and new broker names.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
 use broker::BrokerConfig;
 use bytes::BytesMut;
 use gateway::{Gateway, GatewayConfig};
@@ -18,12 +22,16 @@ const GATEWAY: usize = 4;
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
 const BODY_LEN: usize = 2_000_000;
 
-fn start_broker(on: &Deployment, at: usize, settings: BrokerConfig) {
+/// Starts a broker, and returns a flag that makes it close the gateway's new connections.
+fn start_broker(on: &Deployment, at: usize, settings: BrokerConfig) -> Arc<AtomicBool> {
+    let is_rejecting = Arc::new(AtomicBool::new(false));
+    let flag = is_rejecting.clone();
     let gateway_ip = on.node(GATEWAY).ip();
-    let runtime = accepting(on.control.runtime(&on.node(at)), move |peer| peer == gateway_ip);
+    let runtime = accepting(on.control.runtime(&on.node(at)), move |peer| peer == gateway_ip && !flag.load(Relaxed));
     on.control.spawn_on(&on.node(at), async move {
         broker::Broker::run(&runtime, &settings, &()).await.unwrap();
     });
+    is_rejecting
 }
 
 fn single(on: &Deployment, at: usize, name: &str) -> BrokerConfig {
@@ -58,13 +66,14 @@ async fn start_gateway_for(on: &Deployment, broker: Option<&str>, adds_brokers: 
     address
 }
 
-async fn start_group(on: &Deployment) -> String {
+/// Returns the gateway's address, and the leader's flag from [`start_broker`].
+async fn start_group(on: &Deployment) -> (String, Arc<AtomicBool>) {
     on.start_namesrv("namesrv", NamesrvConfig::default()).await;
-    (0..3).for_each(|at| start_broker(on, at, on.member(at, 3)));
+    let [is_rejecting, ..] = [0, 1, 2].map(|at| start_broker(on, at, on.member(at, 3)));
     // Members serve some requests differently during their first minute.
     on.sleep(70).await;
     assert!(on.status(0).await.leads);
-    start_gateway_for(on, None, false).await
+    (start_gateway_for(on, None, false).await, is_rejecting)
 }
 
 async fn metric(on: &Deployment, name: &str) -> usize {
@@ -80,7 +89,7 @@ fn pull() -> RemotingCommand {
 #[test]
 fn a_gateway_uses_a_follower_until_it_reaches_the_leader_again() {
     run(1, async |on| {
-        let address = start_group(&on).await;
+        let (address, _) = start_group(&on).await;
         partition::both_ways(&on.control, &on.node(GATEWAY), &on.node(0));
         on.sleep(15).await;
         assert_eq!(on.readiness(GATEWAY).await, Ok(()));
@@ -109,6 +118,21 @@ fn a_gateway_uses_a_follower_until_it_reaches_the_leader_again() {
         on.sleep(6).await;
         assert_eq!(metric(&on, "hotfire_gateway_uses_follower").await, 0);
         assert_eq!(on.send_to(&address).await, ResponseCode::SUCCESS);
+    });
+}
+
+#[test]
+fn a_gateway_delays_its_return_to_a_leader_that_has_rejected_it() {
+    run(8, async |on| {
+        let (address, is_rejecting) = start_group(&on).await;
+        is_rejecting.store(true, Relaxed);
+        on.sleep(6).await;
+        is_rejecting.store(false, Relaxed);
+        for uses_follower in [1, 0] {
+            on.sleep(20).await;
+            assert_eq!(metric(&on, "hotfire_gateway_uses_follower").await, uses_follower);
+            assert_eq!(on.send_to(&address).await, ResponseCode::SUCCESS);
+        }
     });
 }
 
