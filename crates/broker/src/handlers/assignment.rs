@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use message::{MessageQueue, topic};
 use protocol::body::{
-    AssignedQueue, MessageModel, MessageQueueAssignment, QueryAssignmentRequestBody,
-    QueryAssignmentResponseBody, SetMessageRequestModeRequestBody, TopicRouteData,
+    AssignedQueue, GetConsumerListByGroupResponseBody, MessageModel, MessageQueueAssignment,
+    QueryAssignmentRequestBody, QueryAssignmentResponseBody, SetMessageRequestModeRequestBody,
+    TopicRouteData,
 };
 use protocol::header::GetRouteInfoRequestHeader;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
@@ -18,6 +19,7 @@ use remoting::Reply;
 use state::Change;
 
 use crate::base::{HandlerResult, Refusal, success};
+use crate::handlers::connections;
 use crate::handlers::context::{Context, Leader};
 use crate::services::cluster::member_name_servers;
 
@@ -27,8 +29,15 @@ const ROUTE_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Returns the queues that are assigned to a client.
 pub(crate) async fn query(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let body = QueryAssignmentRequestBody::decode(&request.body)?;
+    let members = connections::group_clients(cx, request, &body.consumer_group, false);
+    // A member cannot sign a query for consumers, so it relays the client's own request.
+    if connections::is_relayed(request) {
+        let consumer_id_list = members.await.into_iter().collect();
+        let list = GetConsumerListByGroupResponseBody { consumer_id_list };
+        return Ok(success(request).with_body(list.encode()).into());
+    }
     let queues = queues(cx, &body.topic).await?;
-    let members = cx.clients.consumers().clients(&body.consumer_group);
+    let members = members.await;
 
     let shared_by = cx.state().request_modes.shared_by(&body.topic, &body.consumer_group);
     let (strategy, client) = (body.strategy_name.as_str(), body.client_id.as_str());

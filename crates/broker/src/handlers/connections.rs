@@ -3,6 +3,7 @@
 //! GET_ALL_PRODUCER_INFO (328), QUERY_TOPICS_BY_CONSUMER (343) and QUERY_SUBSCRIPTION_BY_CONSUMER
 //! (345).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use protocol::body::{
@@ -14,7 +15,7 @@ use protocol::header::{
     QueryTopicsByConsumerRequestHeader, TopicRequestHeader,
 };
 use protocol::route::GATEWAY_FALLBACK;
-use protocol::{RemotingCommand, ResponseCode};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::Reply;
 
 use crate::base::{HandlerResult, Refusal, success};
@@ -26,6 +27,8 @@ const MEMBER_QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 /// The remark of a query that must not be relayed again. A header field would invalidate the
 /// request's signature.
 const RELAYED_BY_LEADER: &str = "relayed by the leader";
+/// The remark of a query for an assignment that a follower relays while a gateway uses it.
+const RELAYED_BY_FOLLOWER: &str = "relayed by a follower";
 
 /// Returns a group's consumers and subscriptions.
 pub(crate) fn consumers(cx: &Context, request: &RemotingCommand) -> HandlerResult {
@@ -90,15 +93,8 @@ pub(crate) fn subscription(cx: &Context, request: &RemotingCommand) -> HandlerRe
 /// The lists are also incomplete while a gateway uses a follower.
 pub(crate) async fn consumer_list(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let header: GetConsumerListByGroupRequestHeader = request.header()?;
-    let now = cx.clock.monotonic();
-    if request.remark.as_deref() == Some(GATEWAY_FALLBACK) {
-        *cx.shared.gateway_fallback_at.lock() = Some(now);
-    }
-    let incomplete_at = cx.shared.gateway_fallback_at.lock().unwrap_or(cx.shared.startup.at);
-    let is_recent = now.since(incomplete_at) < CLIENT_REFRESH_MAX;
-    let others = if is_recent { query_other_members(cx, request).await } else { Vec::new() };
-    let mut clients = cx.clients.consumers().clients(&header.consumer_group);
-    clients.extend(others);
+    let is_recent = cx.clock.monotonic().since(cx.shared.startup.at) < CLIENT_REFRESH_MAX;
+    let clients = group_clients(cx, request, &header.consumer_group, is_recent).await;
     if clients.is_empty() {
         let remark = format!("no consumer for this group, {}", header.consumer_group);
         return Err(Refusal::system(remark));
@@ -106,6 +102,32 @@ pub(crate) async fn consumer_list(cx: &Context, request: &RemotingCommand) -> Ha
     let body =
         GetConsumerListByGroupResponseBody { consumer_id_list: clients.into_iter().collect() };
     Ok(success(request).with_body(body.encode()).into())
+}
+
+/// Returns true if another member has relayed a client's query to obtain the list of consumers.
+pub(crate) fn is_relayed(request: &RemotingCommand) -> bool {
+    matches!(request.remark.as_deref(), Some(RELAYED_BY_LEADER | RELAYED_BY_FOLLOWER))
+}
+
+/// Returns the client IDs of `group`. Adds those of the other members if this member's list
+/// `is_incomplete`, or if a gateway has recently used a follower.
+pub(crate) async fn group_clients(
+    cx: &Context,
+    request: &RemotingCommand,
+    group: &str,
+    is_incomplete: bool,
+) -> BTreeSet<String> {
+    let now = cx.clock.monotonic();
+    if matches!(request.remark.as_deref(), Some(GATEWAY_FALLBACK | RELAYED_BY_FOLLOWER)) {
+        *cx.shared.gateway_fallback_at.lock() = Some(now);
+    }
+    let fallback_at = *cx.shared.gateway_fallback_at.lock();
+    let must_merge =
+        is_incomplete || fallback_at.is_some_and(|at| now.since(at) < CLIENT_REFRESH_MAX);
+    let others = if must_merge { query_other_members(cx, request).await } else { Vec::new() };
+    let mut clients = cx.clients.consumers().clients(group);
+    clients.extend(others);
+    clients
 }
 
 /// Relays a query for consumers from a follower to its leader, or from a leader to its followers.
@@ -121,6 +143,9 @@ async fn query_other_members(cx: &Context, request: &RemotingCommand) -> Vec<Str
         request.remark = Some(RELAYED_BY_LEADER.to_owned());
         ha.status().replicas.into_iter().filter(|it| it.in_sync).map(|it| it.address).collect()
     } else {
+        if request.request_code() == RequestCode::QUERY_ASSIGNMENT {
+            request.remark = Some(RELAYED_BY_FOLLOWER.to_owned());
+        }
         ha.master_for_clients().into_iter().collect()
     };
     for address in members {

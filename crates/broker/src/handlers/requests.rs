@@ -392,7 +392,9 @@ async fn execute(
     let is_audited = auditing == Auditing::Audited;
     let account = grant.filter(|_| is_audited).and_then(Grant::account);
     // The other members verify the signature of a relayed query for consumers.
-    if served_by != ServedBy::AnyOrLeader && code != RequestCode::GET_CONSUMER_LIST_BY_GROUP {
+    let is_relayable =
+        matches!(code, RequestCode::GET_CONSUMER_LIST_BY_GROUP | RequestCode::QUERY_ASSIGNMENT);
+    if served_by != ServedBy::AnyOrLeader && !is_relayable {
         // Some handlers relay the request's fields to a consumer.
         acl::remove_signature(request);
     }

@@ -8,7 +8,9 @@ use broker::BrokerConfig;
 use bytes::BytesMut;
 use gateway::{Gateway, GatewayConfig};
 use namesrv::NamesrvConfig;
-use protocol::body::{GetConsumerListByGroupResponseBody, TopicRouteData};
+use protocol::body::{
+    GetConsumerListByGroupResponseBody, QueryAssignmentResponseBody, TopicRouteData,
+};
 use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
 use remoting::proxy_protocol::accepting;
 use sim::fault::partition;
@@ -16,7 +18,7 @@ use store::FlushMode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::deployment::{Deployment, run};
-use crate::scene::{SECOND, config, pull_header, send_header, send_request};
+use crate::scene::{SECOND, TOPIC, config, pull_header, send_header, send_request};
 
 const GATEWAY: usize = 4;
 const RESPONSE_BYTES_MAX: usize = 4 << 20;
@@ -27,7 +29,9 @@ fn start_broker(on: &Deployment, at: usize, settings: BrokerConfig) -> Arc<Atomi
     let is_rejecting = Arc::new(AtomicBool::new(false));
     let flag = is_rejecting.clone();
     let gateway_ip = on.node(GATEWAY).ip();
-    let runtime = accepting(on.control.runtime(&on.node(at)), move |peer| peer == gateway_ip && !flag.load(Relaxed));
+    let runtime = accepting(on.control.runtime(&on.node(at)), move |peer| {
+        peer == gateway_ip && !flag.load(Relaxed)
+    });
     on.control.spawn_on(&on.node(at), async move {
         broker::Broker::run(&runtime, &settings, &()).await.unwrap();
     });
@@ -86,6 +90,18 @@ fn pull() -> RemotingCommand {
     RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(0))
 }
 
+/// Returns the queues that `server` assigns to the consumer whose ID is that address.
+async fn assigned_queues(on: &Deployment, server: &str) -> Vec<i32> {
+    let body = format!(
+        r#"{{"clientId":"{server}","consumerGroup":"CG","topic":"{TOPIC}","strategyName":"AVG"}}"#
+    );
+    let query = RemotingCommand::request_without_header(RequestCode::QUERY_ASSIGNMENT);
+    let response = on.request(server, query.with_body(body)).await;
+    let body = QueryAssignmentResponseBody::decode(&response.body).unwrap();
+    let assignments = body.message_queue_assignments.unwrap();
+    assignments.iter().map(|assignment| assignment.message_queue.queue_id).collect()
+}
+
 #[test]
 fn a_gateway_uses_a_follower_until_it_reaches_the_leader_again() {
     run(1, async |on| {
@@ -105,6 +121,12 @@ fn a_gateway_uses_a_follower_until_it_reaches_the_leader_again() {
             let heartbeat = RemotingCommand::request_without_header(RequestCode::HEART_BEAT);
             assert_eq!(on.request(server, heartbeat.with_body(body)).await.code, 0);
         }
+        let relayed = assigned_queues(&on, &servers[0]).await;
+        let direct = assigned_queues(&on, &servers[1]).await;
+        assert!(!relayed.is_empty() && !direct.is_empty());
+        assert!(relayed.iter().all(|queue| !direct.contains(queue)), "{relayed:?} {direct:?}");
+        // Each kind of query must start the merge by itself.
+        on.sleep(65).await;
         for server in &servers {
             let mut query =
                 RemotingCommand::request_without_header(RequestCode::GET_CONSUMER_LIST_BY_GROUP);

@@ -87,5 +87,6 @@ pub(super) fn needs_fallback_remark(code: RequestCode) -> bool {
         RequestCode::PULL_MESSAGE
             | RequestCode::LITE_PULL_MESSAGE
             | RequestCode::GET_CONSUMER_LIST_BY_GROUP
+            | RequestCode::QUERY_ASSIGNMENT
     )
 }
