@@ -101,6 +101,11 @@ impl Tls {
         self.ready().expires_at_ms
     }
 
+    /// Returns the kinds of connection that the server currently accepts.
+    pub fn mode(&self) -> Mode {
+        self.ready().mode
+    }
+
     fn ready(&self) -> Arc<Prepared> {
         self.0.read().clone()
     }

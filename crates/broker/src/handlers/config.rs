@@ -58,6 +58,9 @@ fn text(config: &BrokerConfig, id: i64) -> String {
     let mut all: BTreeMap<String, String> = config.properties.iter().cloned().collect();
     let current = fixed.into_iter().chain(settings::all(config));
     all.extend(current.map(|(name, value)| (name.to_owned(), value)));
+    if let Some(mode) = config.certificate_expiry.as_ref().and_then(|source| source.tls_mode()) {
+        all.insert("tls.server.mode".to_owned(), mode.to_owned());
+    }
     all.remove(namesrv_list::MEMBER_PORT);
     all.retain(|name, _| !is_secret(name));
     all.iter().map(|(name, value)| format!("{name}={value}\n")).collect()

@@ -8,6 +8,9 @@ use protocol::settings::{CHANGED_AT_RUNTIME, REPLICATED};
 
 use super::survey::Replica;
 
+/// The only TLS key that is compared.
+const TLS_MODE: &str = "tls.server.mode";
+
 /// The keys that are never compared.
 const PER_MACHINE: &[&[&str]] = &[
     // Identity and location. The replicated membership supersedes `dLegerPeers`.
@@ -57,7 +60,8 @@ const PER_MACHINE: &[&[&str]] = &[
         "maxHashSlotNum",
         "maxIndexNum",
     ],
-    // A broker reloads its TLS settings, but reports their values from its startup.
+    // A broker reloads its TLS settings, but reports their values from its startup. The
+    // exception is `TLS_MODE`.
     &["tls.*", "useTLS"],
     // Secrets, which a finding must not show even if a broker reports them.
     &["*Credentials*", "*Password*", "*Secret*", "initAuthenticationUser", "socksProxyConfig"],
@@ -141,7 +145,7 @@ pub(super) fn differing_keys<'a>(
     }
     keys.retain(|key| {
         let is_comparable = is_one_build || scope == Scope::Replicas && is_listed(&[PORTABLE], key);
-        let is_own = is_listed(PER_MACHINE, key)
+        let is_own = is_listed(PER_MACHINE, key) && *key != TLS_MODE
             || scope == Scope::Leaders && is_listed(PER_BROKER_NAME, key);
         is_comparable && !is_own && !is_listed(&[REPLICATED], key)
     });

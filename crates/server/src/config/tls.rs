@@ -7,7 +7,7 @@ use tls::{ClientAuth, ClientTls, Identity, Mode, ServerTls, TlsOptions};
 use super::{ConfigError, Role, Settings, defaults, unknown};
 
 /// The values of `tls.server.mode`, from the weakest to the strictest.
-const MODES: [(&str, Mode); 3] = [
+pub(crate) const MODES: [(&str, Mode); 3] = [
     ("disabled", Mode::Disabled),
     ("permissive", Mode::Permissive),
     ("enforcing", Mode::Enforcing),

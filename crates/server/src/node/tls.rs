@@ -9,7 +9,7 @@ use broker::{BrokerConfig, CertificateExpiry};
 use runtime::Runtime;
 use tls::{ClientTls, Mode, Tls, TlsOptions};
 
-use crate::config::tls::{TlsSettings, TlsSources};
+use crate::config::tls::{MODES, TlsSettings, TlsSources};
 use crate::config::tool_tls::ToolTls;
 use crate::config::{self, ConfigArgs, Role, Settings};
 use crate::failure::Failure;
@@ -89,7 +89,12 @@ pub(crate) fn over_broker(
         return Err(failure.remedy("set grpcServerPort").usage_error());
     }
     let current = tls.clone();
-    config.certificate_expiry = Some(CertificateExpiry::new(move || current.expires_at_ms()));
+    let expiry = CertificateExpiry::new(move || current.expires_at_ms());
+    let current = tls.clone();
+    config.certificate_expiry = Some(expiry.with_tls_mode(move || {
+        let active = current.mode();
+        MODES.into_iter().find(|(_, mode)| *mode == active).map(|(name, _)| name)
+    }));
     let open = config.metrics_listen.as_deref().into_iter().chain(console).map(str::to_owned);
     let net = tls.over_with_grpc(runtime.net.clone(), open.collect(), grpc);
     Ok(Runtime { net, ..runtime })

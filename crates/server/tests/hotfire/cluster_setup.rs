@@ -244,6 +244,12 @@ fn a_cluster_renews_its_certificates_and_replaces_and_adds_hosts() {
     operator.assert_fails(&format!("node prod/{first}"), 1, "already running");
     assert!(!error_of(&operator.run("cluster renew prod --days 31")).contains("lacks"));
     operator.until("cluster check", |text| !text.contains("certificate-expiring"));
+    let file = format!("prod/{second}/broker.conf");
+    let enforcing = operator.read(&file);
+    operator.write(&file, &enforcing.replace("mode=enforcing", "mode=permissive"));
+    operator.until("cluster check", |text| text.contains("permissive on n1"));
+    operator.write(&file, &enforcing);
+    operator.until("cluster check", |text| !text.contains("tls.server.mode"));
     operator.until("produce -t Orders kept", |_| true);
     operator.assert_fails(&format!("--tls -n {first}:9876 produce -t Orders anonymous"), 1, "ACL");
 
@@ -500,28 +506,34 @@ fn a_rotation_waits_for_a_host_that_lacks_the_previous_step() {
 fn servers_that_the_description_lacks_are_reported_until_they_are_listed() {
     let operator = Operator::new();
     let [.., high, low] = std::process::id().to_be_bytes();
-    let hosts = [131, 132, 133, 134, 135, 136, 137].map(|last| format!("127.{high}.{low}.{last}"));
-    let [first, second, third, manual, unused @ ..] = &hosts;
+    let hosts: [String; 9] = std::array::from_fn(|index| format!("127.{high}.{low}.13{index}"));
+    let [first, second, third, ..] = &hosts;
+    let (manual, unused) = hosts[3..].split_at(3);
     operator.text(&format!("cluster init {first} {second} {third} --gateway {first} --out prod"));
     let add_group = format!("cluster add-group prod {}", unused.join(" "));
     operator.assert_fails(&add_group, 1, "pass --offline");
     let renewed = operator.run("cluster renew prod");
     assert!(renewed.status.success() && error_of(&renewed).contains("only the listed hosts"));
 
-    let groups = json!({ "broker-b": { "0": manual } });
+    let groups = json!({ "broker-b": { "0": manual[0], "1": manual[1], "2": manual[2] } });
     operator.set_field("groups", groups.clone());
     operator.set_field("settings", json!({ "mappedFileSizeCommitLog": 4_194_304 }));
     operator.text("cluster generate prod");
     operator.text("cluster rotate-ca prod prepare");
-    let _nodes = [first, second, third, manual, &format!("gateway-{first}")].map(|host| {
+    let gateway = format!("gateway-{first}");
+    let _nodes = Vec::from_iter(hosts[..6].iter().chain([&gateway]).map(|host| {
         operator.deploy(host);
         operator.start(&format!("hosts/{host}"))
-    });
-    operator.until("cluster", |text| text.contains(manual) && text.matches("follower").count() == 2);
+    }));
+    operator.until("cluster", |text| text.matches("follower").count() == 4);
     operator.until("cluster --gateways", |text| text.contains(":9880"));
 
-    let directory = operator.path("prod").join(manual);
-    fs::rename(&directory, operator.path("elsewhere")).unwrap();
+    let move_group = |from: &str, to: &str| {
+        for host in manual {
+            fs::rename(operator.path(from).join(host), operator.path(to).join(host)).unwrap();
+        }
+    };
+    move_group("prod", ".");
     operator.set_field("groups", json!({}));
     operator.set_field("gateways", json!([]));
     operator.text("cluster generate prod");
@@ -536,10 +548,10 @@ fn servers_that_the_description_lacks_are_reported_until_they_are_listed() {
     operator.text("cluster rotate-ca prod switch --ignore-unlisted");
     assert!(error_of(&operator.run("cluster renew prod")).contains("lacks the broker broker-b"));
 
-    fs::rename(operator.path("elsewhere"), directory).unwrap();
+    move_group(".", "prod");
     operator.set_field("groups", groups);
     operator.text("cluster generate prod");
-    assert!(operator.text("cluster rotate-secret prod prepare").contains(manual));
+    assert!(operator.text("cluster rotate-secret prod prepare").contains(&manual[0]));
     assert!(operator.text(&add_group).contains("join broker-c"));
 }
 
