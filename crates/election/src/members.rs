@@ -167,14 +167,28 @@ impl Members {
                 all.remove(id);
             }
         }
-        if let Some((id, _)) = all.iter().find(|(_, peer)| peer.address.is_empty()) {
-            return Err(format!(
-                "the group has moved, and n{} has no address; list it in the dLegerPeers of all \
-                 members, or remove it first",
-                id - 1
-            ));
+        if all.values().any(|peer| peer.address.is_empty()) {
+            return Err(self.describe_missing_addresses());
         }
         Ok((all != self.all).then_some(all))
+    }
+
+    /// Names the members without an address. A removal must leave none, so it helps only with one.
+    fn describe_missing_addresses(&self) -> String {
+        let missing = self.all.iter().filter(|(_, peer)| peer.address.is_empty());
+        let names = Vec::from_iter(missing.map(|(id, _)| format!("n{}", id - 1)));
+        match &names[..] {
+            [] => "a member needs an address".to_owned(),
+            [name] => format!(
+                "the group has moved, and {name} has no address; list it in the dLegerPeers of all \
+                 members, or remove it first"
+            ),
+            _ => format!(
+                "the group has moved, and {} have no address; list them in the dLegerPeers of all \
+                 members, even if you then remove them",
+                names.join(" and ")
+            ),
+        }
     }
 
     /// Returns the membership with `id` promoted to a voter.
@@ -230,6 +244,17 @@ mod tests {
             Peer { address: "10.0.0.9:1".into(), standing: Standing::Member, is_assigned: true };
         assert_eq!(moved[&2], expected);
         assert!(three().with(&add(2, "10.0.0.3:1", false)).unwrap_err().contains("n2"));
+    }
+
+    #[test]
+    fn a_removal_is_recommended_only_for_the_last_member_without_an_address() {
+        let mut members = three();
+        members.all.extend(Members::configured(&[4, 5].map(|id| (id, String::new())).into()).all);
+        let refusal = members.with(&Change::Remove { id: 4 }).unwrap_err();
+        assert!(refusal.contains("n3 and n4") && !refusal.contains("first"), "{refusal}");
+        members.all.remove(&5);
+        assert!(members.with(&add(6, "x:1", true)).unwrap_err().contains("remove it first"));
+        assert_eq!(members.with(&Change::Remove { id: 4 }), Ok(Some(three().all)));
     }
 
     #[test]
