@@ -190,12 +190,12 @@ groups:
           runbook: docs/operate/monitoring.md#hotfirecertificateexpiring
 
       - alert: HotfireGatewayFailing
-        expr: max by (job, kind) (hotfire_cluster_findings{kind=~"gateway-.*"}) > 0
+        expr: max by (job, kind) (hotfire_cluster_findings{kind=~"gateway-.*", kind!="gateway-silent"}) > 0
           or hotfire_gateway_reachable_name_servers == 0
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "A gateway is down, or cannot use a part of the cluster."
+          summary: "A gateway cannot use a part of the cluster."
           runbook: docs/operate/monitoring.md#hotfiregatewayfailing
 
       - alert: HotfireCheckError
@@ -208,6 +208,7 @@ groups:
 
       - alert: HotfireCheckWarning
         expr: max by (job, kind) (hotfire_cluster_findings{severity="warning", kind!~"certificate-expiring|gateway-.*"}) > 0
+          or max by (job, kind) (hotfire_cluster_findings{kind="gateway-silent"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
