@@ -145,15 +145,15 @@ impl<'a> PortMap<'a> {
         Self { range, names }
     }
 
-    /// Replaces the addresses, and removes the brokers without a port. Their queues are removed too,
-    /// because a consumer would be assigned queues that it cannot read.
+    /// Replaces the addresses, and removes the brokers without a port. Their readable queues remain,
+    /// so that all consumers of a group divide the same queues.
     fn rewrite_route(&self, route: &mut TopicRouteData) -> Result<(), RouteError> {
         let mut unlisted = None;
         for mut broker in std::mem::take(&mut route.broker_datas) {
             let has_master = broker.broker_addrs.contains_key(&MASTER_ID);
             let has_port = self.rewrite_broker(&mut broker);
             // Direct clients do not send to a pair without a master either.
-            if !has_master {
+            if !has_master || !has_port {
                 let own = route
                     .queue_datas
                     .iter_mut()
@@ -163,7 +163,6 @@ impl<'a> PortMap<'a> {
             if has_port {
                 route.broker_datas.push(broker);
             } else {
-                route.queue_datas.retain(|queues| queues.broker_name != broker.broker_name);
                 unlisted.get_or_insert(broker.broker_name);
             }
         }
@@ -195,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_route_has_only_the_queues_of_brokers_with_a_port() {
+    fn a_route_keeps_its_queues_and_needs_a_port_for_one_broker() {
         let mut route = TopicRouteData::default();
         for (name, id) in [("a", 1), ("b", 0), ("b#1", 0)] {
             route.broker_datas.push(BrokerData {
@@ -222,7 +221,7 @@ mod tests {
         ports.rewrite_route(&mut route).unwrap();
         let partial = Route::new("Orders", &route);
         assert_eq!(partial.addresses().collect::<Vec<_>>(), ["mq:80"]);
-        assert_eq!(partial.subscribe.len(), 2);
+        assert_eq!(partial.subscribe.len(), 6);
         ports.names.clear();
         assert!(ports.rewrite_route(&mut route).unwrap_err().to_string().contains("--brokers"));
     }
