@@ -80,7 +80,11 @@ impl<'a> Deployment<'a> {
     pub(super) fn recover_from(&mut self, disruption: Disruption) -> Result<()> {
         self.await_healthy_views()?;
         self.await_traffic()?;
-        self.recovered = self.histories()?;
+        if matches!(disruption, Disruption::Graceful) {
+            self.check_sends()?;
+        } else {
+            self.recovered = self.histories()?;
+        }
         self.logs.check(&self.cluster, disruption)
     }
 
@@ -89,6 +93,10 @@ impl<'a> Deployment<'a> {
         self.await_traffic()?;
         self.await_healthy_views()?;
         self.logs.check(&self.cluster, Disruption::None)?;
+        self.check_sends()
+    }
+
+    fn check_sends(&self) -> Result<()> {
         for (history, recovered) in self.histories()?.iter().zip(&self.recovered) {
             let failures = &history.failures[recovered.failures.len()..];
             ensure!(failures.is_empty(), "sends failed on a healthy cluster: {failures:#?}");

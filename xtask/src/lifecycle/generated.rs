@@ -19,31 +19,32 @@ use crate::reference::teams::{Account, SHOP, TEAMS};
 /// Adds a replica group, which the running applications must start to use.
 pub(super) fn add_group(deployment: &mut Deployment<'_>) -> Result<()> {
     let ips = [(); 3].map(|()| deployment.cluster.subnet.next_ip());
-    let report = change(&mut deployment.cluster, "add-group", &[&ips[0], &ips[1], &ips[2]])?;
+    let report = change(deployment, "add-group", &[&ips[0], &ips[1], &ips[2]])?;
     deployment.await_finding("broker-not-joined")?;
     let cluster = &deployment.cluster;
     advice::follow(&cluster.cli, &format!("`{} --yes`", text(&report["next"])?), &[])?;
-    let node = find(cluster, &ips[0])?;
     for team in TEAMS {
         wait::until_ok("a send to the new group", || {
-            views::check_stored(node, &team.plain_topic())
+            let leader = cluster.leader_address(text(&report["broker"])?)?;
+            let node = cluster.hosts().find(|host| host.broker_address() == leader);
+            views::check_stored(node.context("the leader is not a host")?, &team.plain_topic())
         })?;
     }
-    deployment.recover_from(Disruption::Outage)
+    deployment.recover_from(Disruption::Graceful)
 }
 
 pub(super) fn add_gateway(deployment: &mut Deployment<'_>) -> Result<()> {
     let ip = deployment.cluster.subnet.next_ip();
     // Linux gives every outgoing loopback connection this source address.
-    change(&mut deployment.cluster, "add-gateway", &[&ip, "--source", "127.0.0.1"])?;
+    change(deployment, "add-gateway", &[&ip, "--source", "127.0.0.1"])?;
     read_through_gateways(&deployment.cluster)
 }
 
 /// Adds a name, under which every console must present a valid certificate and serve its page.
 pub(super) fn add_alias(deployment: &mut Deployment<'_>) -> Result<()> {
-    let cluster = &mut deployment.cluster;
     let alias = "mq.example";
-    change(cluster, "add-alias", &[alias])?;
+    change(deployment, "add-alias", &[alias])?;
+    let cluster = &deployment.cluster;
     for node in cluster.hosts().filter(|host| !host.is_gateway()) {
         let mut curl = http::curl(&format!("https://{alias}:{CONSOLE_PORT}/login"));
         curl.args(["--resolve", &format!("{alias}:{CONSOLE_PORT}:{}", node.ip)]);
@@ -55,7 +56,7 @@ pub(super) fn add_alias(deployment: &mut Deployment<'_>) -> Result<()> {
 
 pub(super) fn rotate_secret(deployment: &mut Deployment<'_>) -> Result<()> {
     rotate(deployment, "rotate-secret", "cluster.secret", |_| Ok(()))?;
-    deployment.recover_from(Disruption::Outage)
+    deployment.recover_from(Disruption::Graceful)
 }
 
 /// Replaces the CA. Only the applications restart, to trust the new CA.
@@ -77,11 +78,11 @@ fn rotate(
     let read = |host: &Host<'_>| fs::read_to_string(host.directory.join(file));
     let old = read(&deployment.cluster.nodes[0])?;
     let timeout = format!("--timeout={}s", wait::TIMEOUT.as_secs());
-    change(&mut deployment.cluster, command, &["prepare", &timeout])?;
+    change(deployment, command, &["prepare", &timeout])?;
     after_preparing(deployment)?;
     for step in ["switch", "finish"] {
         deployment.await_traffic()?;
-        change(&mut deployment.cluster, command, &[step, &timeout])?;
+        change(deployment, command, &[step, &timeout])?;
     }
     for node in deployment.cluster.hosts().filter(|host| !host.is_gateway()) {
         ensure!(!read(node)?.contains(old.trim()), "{} still has the old {file}", node.ip);
@@ -90,10 +91,14 @@ fn rotate(
 }
 
 /// Runs `hotfire cluster COMMAND DIR ARGUMENTS`, performs the listed changes, and returns its report.
-fn change(cluster: &mut Reference<'_>, command: &str, arguments: &[&str]) -> Result<Value> {
-    let output = cluster.cli.run(&[&["cluster", command, SETUP, "--json"], arguments].concat())?;
+fn change(deployment: &mut Deployment<'_>, command: &str, arguments: &[&str]) -> Result<Value> {
+    let output = deployment
+        .cluster
+        .cli
+        .run(&[&["cluster", command, SETUP, "--json"], arguments].concat())?;
     let report: Value = serde_json::from_str(&output)?;
     for change in views::items(&report["changes"])? {
+        let cluster = &mut deployment.cluster;
         let ip = text(&change["host"])?;
         let action = text(&change["action"])?;
         if action == "start" {
@@ -109,6 +114,10 @@ fn change(cluster: &mut Reference<'_>, command: &str, arguments: &[&str]) -> Res
             "copy" => {}
             "restart" => cluster.restart(|host| host.ip == ip)?,
             _ => bail!("unknown action in {change}"),
+        }
+        // The application has the address of only this gateway.
+        if action == "restart" && ip == cluster.gateway.ip {
+            deployment.recover_from(Disruption::Outage)?;
         }
     }
     Ok(report)

@@ -11,12 +11,17 @@ use crate::reference::teams::Account;
 
 const DENIAL: &str = "ACL denied";
 const CONSOLE_ACCOUNTS: [&str; 2] = ["(anonymous)", "hotfire-node-monitor"];
+/// The words that identify a warning about a rejected secret or certificate.
+const REJECTIONS: [&str; 3] = ["secret", "authenticat", "certificate"];
 
 /// The effect of a procedure on the cluster, which determines the permitted log lines.
 #[derive(Clone, Copy)]
 pub(super) enum Disruption {
     /// The servers log no warning.
     None,
+    /// Nodes started or stopped gracefully. That explains warnings about their connections, but
+    /// neither a rejected peer nor a failed send.
+    Graceful,
     /// A server or the leader was unavailable. That explains warnings, but no denial.
     Outage,
     /// Like an outage, but an older release also denies the background requests of consoles.
@@ -37,6 +42,7 @@ impl Disruption {
         }
         match self {
             Self::None => false,
+            Self::Graceful => !is_denial && !REJECTIONS.iter().any(|word| line.contains(word)),
             Self::Outage => !is_denial,
             Self::Upgrade => !is_denial || CONSOLE_ACCOUNTS.iter().any(|name| line.contains(name)),
             Self::Denied(account) => is_denial && line.contains(&account.name()),
@@ -76,15 +82,23 @@ mod tests {
 
     #[test]
     fn a_disruption_permits_only_its_own_effects() {
-        let disruptions =
-            [Disruption::None, Disruption::Outage, Disruption::Denied(Account::Lead(SHOP))];
+        let disruptions = [
+            Disruption::None,
+            Disruption::Graceful,
+            Disruption::Outage,
+            Disruption::Denied(Account::Lead(SHOP)),
+        ];
         for (line, expected) in [
-            ("TIME  INFO ha: elected", [true, true, true]),
-            ("TIME  WARN ha: failed to replicate", [false, true, false]),
-            ("TIME  WARN audit: ACL denied a request account=shop-lead", [false, false, true]),
-            ("TIME  WARN audit: ACL denied a request account=(anonymous)", [false; 3]),
-            ("TIME ERROR store: failed to flush", [false; 3]),
-            ("thread 'main' panicked", [false; 3]),
+            ("TIME  INFO ha: elected", [true; 4]),
+            ("TIME  WARN ha: failed to replicate", [false, true, true, false]),
+            ("TIME  WARN ha: the peer has another secret", [false, false, true, false]),
+            (
+                "TIME  WARN audit: ACL denied a request account=shop-lead",
+                [false, false, false, true],
+            ),
+            ("TIME  WARN audit: ACL denied a request account=(anonymous)", [false; 4]),
+            ("TIME ERROR store: failed to flush", [false; 4]),
+            ("thread 'main' panicked", [false; 4]),
         ] {
             assert_eq!(disruptions.map(|disruption| disruption.permits(line)), expected, "{line}");
         }

@@ -35,7 +35,10 @@ pub(super) const PROCEDURES: &[Procedure] = &[
 ];
 
 fn restart(deployment: &mut Deployment<'_>) -> Result<()> {
-    deployment.cluster.restart(|_| true)?;
+    deployment.cluster.restart(|host| !host.is_gateway())?;
+    deployment.recover_from(Disruption::Graceful)?;
+    // The application has the address of only one gateway.
+    deployment.cluster.restart(Host::is_gateway)?;
     deployment.recover_from(Disruption::Outage)
 }
 

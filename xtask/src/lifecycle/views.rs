@@ -112,7 +112,7 @@ pub(super) fn check_gateways(cluster: &Reference<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Fails unless `node` has stored a message of `topic`.
+/// Fails unless the leader `node` has stored a message of `topic`.
 pub(super) fn check_stored(node: &Host<'_>, topic: &str) -> Result<()> {
     ensure!(Metrics::scrape(node)?.stored(topic)? > 0, "{} has no message of {topic}", node.ip);
     Ok(())

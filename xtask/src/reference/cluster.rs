@@ -137,13 +137,18 @@ impl<'a> Reference<'a> {
 
     /// Returns the index of the node that `hotfire cluster` shows as the leader.
     pub(crate) fn leader(&self) -> Result<usize> {
-        let brokers = self.cli.query(&["cluster"])?;
-        let leader = brokers
-            .iter()
-            .find(|broker| broker["broker"] == BROKER_NAME && broker["role"] == "leader");
-        let address = &leader.context("the cluster has no leader")?["address"];
-        let index = self.nodes.iter().position(|node| *address == node.broker_address());
+        let address = self.leader_address(BROKER_NAME)?;
+        let index = self.nodes.iter().position(|node| address == node.broker_address());
         index.with_context(|| format!("the leader {address} is not a node of this cluster"))
+    }
+
+    /// Returns the address that `hotfire cluster` shows for the leader of the broker `name`.
+    pub(crate) fn leader_address(&self, name: &str) -> Result<String> {
+        let brokers = self.cli.query(&["cluster"])?;
+        let leader =
+            brokers.iter().find(|broker| broker["broker"] == name && broker["role"] == "leader");
+        let address = leader.and_then(|leader| leader["address"].as_str());
+        address.map(str::to_owned).with_context(|| format!("{name} has no leader"))
     }
 
     pub(crate) fn namesrv(&self) -> String {
