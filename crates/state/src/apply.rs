@@ -3,9 +3,9 @@
 use protocol::body::TopicConfig;
 
 use crate::{
-    Change, DeadLetters, Delays, Effect, Effects, Filters, Groups, LockOwners, LostTails, Offsets,
-    Overrides, Quotas, Record, RequestModes, Retention, Scope, Skips, Table, Tier, Topics,
-    queue_key,
+    Change, DeadLetters, Deferrals, Delays, Effect, Effects, Filters, Groups, LockOwners,
+    LostTails, Offsets, Overrides, Quotas, Record, RequestModes, Retention, Scope, Skips, Table,
+    Tier, Topics, queue_key,
 };
 
 /// The replicated state at one position of the log. Cloning it takes constant time.
@@ -28,6 +28,7 @@ pub struct State {
     pub retention: Retention,
     pub filters: Filters,
     pub skips: Skips,
+    pub deferrals: Deferrals,
     pub dead_letters: DeadLetters,
     /// The log offset before which replicas may delete segments. `None` before the first release.
     pub log_start: Option<u64>,
@@ -164,6 +165,9 @@ impl State {
             }
             Change::SetSkip { topic, group, queue, skip } => {
                 self.skips.set(&queue_key(topic, group, *queue), *skip)
+            }
+            Change::SetDeferred { topic, group, queue, ranges } => {
+                self.deferrals.set(&queue_key(topic, group, *queue), ranges)
             }
             Change::MarkDeadLetter { topic, queue, offset, mark, first } => {
                 self.dead_letters.set(topic, *queue, *offset, *mark);

@@ -9,14 +9,15 @@ use protocol::body::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    DefaultRetention, Hold, Override, PopChange, QueueKey, Skip, TailChange, TierSegment, queue_key,
+    DefaultRetention, DeferredRange, Hold, Override, PopChange, QueueKey, Skip, TailChange,
+    TierSegment, queue_key,
 };
 
 /// The version of a body whose changes every release understands or can ignore.
 const FIRST_VERSION: u32 = 1;
 /// The newest record version that this build understands, which replicas report to each other.
 /// Version 2 adds only optional fields, so its bodies still have version 1.
-pub const NEWEST_VERSION: u32 = 4;
+pub const NEWEST_VERSION: u32 = 5;
 /// The end of a record's body.
 const SUFFIX: &[u8] = b"]}";
 
@@ -153,6 +154,8 @@ pub enum Change {
     SetSkip { topic: String, group: String, queue: i32, skip: Option<Skip> },
     /// Marks a dead letter, and removes the marks before the `first` offset of its queue.
     MarkDeadLetter { topic: String, queue: u32, offset: u64, mark: DeadLetterMark, first: u64 },
+    /// Replaces the deferred ranges of a group in a queue.
+    SetDeferred { topic: String, group: String, queue: i32, ranges: Vec<DeferredRange> },
 }
 
 impl Change {
@@ -170,6 +173,7 @@ impl Change {
             Self::PutQuota(_) | Self::DeleteQuota { .. } => 3,
             Self::SetRetention(_) | Self::SetHold { .. } | Self::SetFilter { .. } => 4,
             Self::SetSkip { .. } | Self::MarkDeadLetter { .. } => 4,
+            Self::SetDeferred { .. } => 5,
             _ => FIRST_VERSION,
         }
     }

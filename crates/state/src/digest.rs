@@ -43,6 +43,8 @@ impl State {
         let parts = parts.chain((!self.filters.is_empty()).then_some(filters));
         let skips: (&str, &dyn Fn() -> u64) = ("skips", &|| self.skips.hashed());
         let parts = parts.chain((!self.skips.is_empty()).then_some(skips));
+        let deferrals: (&str, &dyn Fn() -> u64) = ("deferrals", &|| self.deferrals.hashed());
+        let parts = parts.chain((!self.deferrals.is_empty()).then_some(deferrals));
         let marks: (&str, &dyn Fn() -> u64) = ("deadLetters", &|| self.dead_letters.hashed());
         let parts = parts.chain((!self.dead_letters.is_empty()).then_some(marks));
         let selected = parts.filter(|(name, _)| includes(name));

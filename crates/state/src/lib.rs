@@ -7,6 +7,7 @@
 mod apply;
 pub mod change;
 mod dead_letters;
+mod deferrals;
 mod delays;
 mod digest;
 mod effect;
@@ -36,6 +37,7 @@ pub mod topics;
 pub use apply::State;
 pub use change::{Change, Digest, GroupOffset, LockedQueue, QueueEnds};
 pub use dead_letters::DeadLetters;
+pub use deferrals::{Deferrals, DeferredRange};
 pub use delays::Delays;
 pub use effect::{Effect, Effects};
 pub use fences::Fences;

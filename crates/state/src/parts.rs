@@ -38,6 +38,7 @@ fn visit(state: &mut State, visitor: &mut dyn FnMut(&'static str, &mut dyn Field
         retention,
         filters,
         skips,
+        deferrals,
         dead_letters,
         log_start,
         record_version,
@@ -61,6 +62,7 @@ fn visit(state: &mut State, visitor: &mut dyn FnMut(&'static str, &mut dyn Field
     visitor("retention", retention);
     visitor("filters", filters);
     visitor("skips", skips);
+    visitor("deferrals", deferrals);
     visitor("deadLetters", dead_letters);
     visitor("logStart", log_start);
     visitor("recordVersion", record_version);

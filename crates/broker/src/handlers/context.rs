@@ -24,7 +24,8 @@ use crate::services::consume::new_groups::NewGroups;
 use crate::services::consume::queue_locks::QueueLocks;
 use crate::services::decommission::Decommission;
 use crate::services::diagnosis::service::Diagnoses;
-use crate::services::foreign::direct::DirectDeliveries;
+use crate::services::foreign::dispatch::Dispatcher;
+use crate::services::foreign::transfer::Transfers;
 use crate::services::health::watch::Health;
 use crate::services::metadata::Tables;
 use crate::services::overrides::reconcile::{Reconciler, WrittenOverrides};
@@ -109,8 +110,9 @@ pub(crate) struct Leader {
     pub(crate) sends: Arc<Sends>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) pops: Arc<Pops>,
-    pub(crate) send_backs: SendBacks,
-    pub(crate) direct: DirectDeliveries,
+    pub(crate) send_backs: Arc<SendBacks>,
+    pub(crate) transfers: Transfers,
+    pub(crate) dispatcher: Arc<Dispatcher>,
     pub(crate) queue_locks: Mutex<QueueLocks>,
     pub(crate) decommission: Decommission,
 }

@@ -168,6 +168,7 @@ pub(crate) fn unregister(
         cx.clients.producers().unregister(&group, id, client);
     }
     if let Some(group) = named(header.consumer_group) {
+        cx.pulls.filters.poppers.lock().remove(&group, client, id);
         let changed = cx.clients.consumers().unregister(&group, id, client);
         if changed {
             cx.notify_changed(&group);

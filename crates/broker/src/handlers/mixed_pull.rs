@@ -12,7 +12,8 @@ use store::{GetResult, GetStatus};
 
 use crate::base::{Permit, Refusal};
 use crate::handlers::context::Context;
-use crate::services::consume::pull::{Pull, admit, delay_redirect, has_leader, hold};
+use crate::services::consume::deferral_log::ReadQueue;
+use crate::services::consume::pull::{Pull, admit, delay_redirect, has_leader, hold, sender_of};
 use crate::services::foreign::routing::Reader;
 
 /// How long a pull waits at a foreign message. Clients repeat a pull without a backoff.
@@ -119,12 +120,18 @@ impl Read<'_> {
             *code = self.discard(result, GetStatus::NoMatchedMessage);
             return Ok(0);
         }
+        if let Some((mixed, log)) = pull.mixed.as_ref().zip(cx.pulls.tables.log.as_ref())
+            && let Some(range) = mixed.deferral(self.from().0..result.next_begin.0)
+        {
+            let queue = ReadQueue::new(&header.consumer_group, &pull.queue);
+            let ticket =
+                cx.pulls.filters.deferrals.add(log, &queue, range, self.has_filtered(result))?;
+            log.wait(ticket).await?;
+        }
         let group = cx.pulls.tables.group_for_reading(&header.consumer_group).await?;
         let Some(group) = group.filter(|_| self.needs_routing(result)) else { return Ok(0) };
-        let member = cx.clients.consumers().group(&header.consumer_group).and_then(|members| {
-            members.identify(&header.topic, connection.id(), header.sub_version)
-        });
-        let leader = cx.as_leader().map(|leader| (&leader.send_backs, &leader.direct));
+        let member = sender_of(&cx.pulls, connection, header);
+        let leader = cx.as_leader().map(|leader| (&*leader.pops, &leader.transfers));
         let reader = Reader {
             pulls: &cx.pulls,
             leader,
@@ -136,9 +143,10 @@ impl Read<'_> {
         let omitted = reader.route(pull.mixed.as_ref(), result).await;
         if omitted > 0
             && pull.mixed.is_some()
-            && let Some(log) = &cx.pulls.tables.log
+            && let Some(leader) = cx.as_leader()
         {
-            cx.pulls.filters.skips.commit(log, &header.consumer_group, &pull.queue).await?;
+            leader.dispatcher.start(&header.consumer_group, &header.topic);
+            cx.pulls.filters.skips.commit(&leader.log, &header.consumer_group, &pull.queue).await?;
         }
         if result.count == 0 {
             *code = ResponseCode::PULL_RETRY_IMMEDIATELY;

@@ -30,7 +30,8 @@ pub(crate) async fn serve(
     request: &RemotingCommand,
 ) -> HandlerResult {
     if let Some(leader) = cx.as_leader() {
-        retry_relay::before_pull(&leader.pops, request).await;
+        let dispatch = |group: &str, origin: &str| leader.dispatcher.start(group, origin);
+        retry_relay::before_pull(&leader.pops, request, dispatch).await;
     }
     let permit = cx.acquire_pull_permit()?;
     let mut header: PullMessageRequestHeader = request.header()?;

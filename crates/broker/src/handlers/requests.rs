@@ -152,7 +152,8 @@ request_table! {
     PEEK_MESSAGE => Any, Unaudited, Other, Err(unsupported(request));
 
     // Retries and delayed messages
-    CONSUMER_SEND_MSG_BACK => Leader, Unaudited, Other, send::back(cx.leader()?, request).await;
+    CONSUMER_SEND_MSG_BACK => Leader, Unaudited, Other,
+        send::back(cx.leader()?, connection, request).await;
     RECALL_MESSAGE => Leader, Unaudited, Other, delayed::recall(cx, request).await;
     LIST_DELAYED => Any, Unaudited, Other, delayed::list(cx, request, grant).await;
 

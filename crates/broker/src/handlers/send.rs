@@ -141,7 +141,11 @@ pub(crate) fn must_suppress_errors(request: &RemotingCommand) -> bool {
 }
 
 /// Serves one send-back. With the field `retryDeadLetter`, it redelivers a dead letter.
-pub(crate) async fn back(leader: &Leader, request: &RemotingCommand) -> HandlerResult {
+pub(crate) async fn back(
+    leader: &Leader,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> HandlerResult {
     if request.ext_fields.get(DeadLetterMarks::RESENT_FIELD).is_some() {
         send_back::mark(&leader.send_backs, request.header()?, DeadLetterMark::Resent).await?;
         return Ok(success(request).into());
@@ -150,8 +154,12 @@ pub(crate) async fn back(leader: &Leader, request: &RemotingCommand) -> HandlerR
     let is_redelivery = flag == Some("true");
     let allows_any =
         request.ext_fields.get(ConsumerSendMsgBackRequestHeader::ANY_MESSAGE).is_some();
+    let header: ConsumerSendMsgBackRequestHeader = request.header()?;
+    if let Some(limit) = header.max_reconsume_times.filter(|_| !is_redelivery) {
+        leader.dispatcher.record_retry_limit(&header.group, connection.id(), limit);
+    }
     let is_repeated =
-        send_back::store(&leader.send_backs, request.header()?, is_redelivery, allows_any).await?;
+        send_back::store(&leader.send_backs, header, is_redelivery, allows_any).await?;
     if is_redelivery {
         // The copy is durable, so an error would only make the operator redeliver it twice.
         let marked =

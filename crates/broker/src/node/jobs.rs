@@ -12,6 +12,7 @@ use crate::handlers::context::{Context, Leader};
 use crate::log::digest_writer;
 use crate::services::cluster::registration;
 use crate::services::consume::lost_tail_lifetime;
+use crate::services::foreign::catch_up::CatchUp;
 use crate::services::retention::Retention;
 use crate::services::{expiry, holds, transactions};
 use crate::snapshot::gaps;
@@ -43,6 +44,14 @@ pub(crate) async fn write_changes(leader: Arc<Leader>) {
         }
     };
     tokio::join!(merging, leader.log.keep_writing());
+}
+
+/// Transfers the messages that a filter has missed during its absence, until the role ends.
+pub(crate) async fn transfer_deferred(leader: Arc<Leader>) {
+    if becomes_ready(&leader).await {
+        let Leader { pops, transfers, dispatcher, .. } = &*leader;
+        race(leader.draining.stopped(), CatchUp { pops, transfers, dispatcher }.run()).await;
+    }
 }
 
 /// Moves the evidence of a lost tail from this replica's disk to the log.

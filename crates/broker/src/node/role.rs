@@ -34,7 +34,7 @@ use crate::services::consume::active_filters::ActiveFilters;
 use crate::services::consume::queue_locks::QueueLocks;
 use crate::services::consume::rewinds::Rewinds;
 use crate::services::decommission::Decommission;
-use crate::services::foreign::direct::DirectDeliveries;
+use crate::services::foreign::dispatch::Dispatcher;
 use crate::services::later_names::LaterNames;
 use crate::services::metadata::Tables;
 use crate::services::overrides::reconcile::Reconciler;
@@ -186,6 +186,7 @@ impl RunningRole {
             jobs.push(tasks.spawn("broker.delay", jobs::deliver_delayed(leader.clone())));
             jobs.push(tasks.spawn("broker.transactions", jobs::check_transactions(leader.clone())));
             jobs.push(tasks.spawn("broker.retention", jobs::lead_retention(leader.clone())));
+            jobs.push(tasks.spawn("broker.catch_up", jobs::transfer_deferred(leader.clone())));
             let progress = jobs::record_delay_progress(leader.clone());
             jobs.push(tasks.spawn("broker.delay_progress", progress));
         }
@@ -364,7 +365,10 @@ async fn new_leader(
         limiter,
         throttle: throttle.clone(),
     };
-    let send_backs = SendBacks { tables: tables(), writer: writer(), pops: pops.clone(), recent };
+    let send_backs =
+        Arc::new(SendBacks { tables: tables(), writer: writer(), pops: pops.clone(), recent });
+    let dispatcher =
+        Dispatcher::new(runtime.tasks.clone(), shared.access.clone(), send_backs.clone());
     let lease = Duration::from_millis(log.config().queue_lock_lease_ms);
     let promotions = log.ha.as_ref().map_or(0, Ha::promotions);
     let queue_locks = Mutex::new(QueueLocks::new(lease, log.clock.monotonic(), promotions));
@@ -375,7 +379,8 @@ async fn new_leader(
         transactions,
         pops,
         send_backs,
-        direct: DirectDeliveries::new(runtime.tasks.clone(), shared.access.clone()),
+        transfers: Default::default(),
+        dispatcher: Arc::new(dispatcher),
         queue_locks,
         decommission,
     })

@@ -64,6 +64,23 @@ impl Filter {
         }
     }
 
+    /// Returns true if `others` are known to match every message that this filter matches.
+    pub(crate) fn is_covered_by(&self, others: &[Self]) -> bool {
+        if others.contains(self) || others.contains(&Self::Tags(TagFilter::All)) {
+            return true;
+        }
+        let is_listed =
+            |tag: &String| others.iter().filter_map(Self::tags).any(|tags| tags.contains(tag));
+        self.tags().is_some_and(|tags| tags.iter().all(is_listed))
+    }
+
+    fn tags(&self) -> Option<&BTreeSet<String>> {
+        match self {
+            Self::Tags(TagFilter::Tags { tags, .. }) if !tags.is_empty() => Some(tags),
+            _ => None,
+        }
+    }
+
     /// Returns the form in which the replicated state stores a consumer's filter.
     pub(crate) fn encode(&self) -> String {
         let text = self.to_string();

@@ -27,6 +27,7 @@ mod drain;
 mod durability;
 mod equal_replicas;
 mod failover;
+mod filter_changes;
 mod flow;
 mod forward;
 mod forwarded_addresses;

@@ -41,18 +41,18 @@ async fn join(scene: &Scene, tags: &str, data: ConsumerData) -> Scene {
     client
 }
 
-async fn send_tags(scene: &Scene, tags: &str) {
+pub(crate) async fn send_tags(scene: &Scene, tags: &str) {
     for tag in tags.chars() {
         scene.send_as(&send_header(&format!("TAGS\u{1}{tag}")), &tag.to_string()).await;
     }
     scene.control.sleep(SECOND).await;
 }
 
-async fn pull(client: &Scene, from: i64) -> Pulled {
+pub(crate) async fn pull(client: &Scene, from: i64) -> Pulled {
     client.pull_as(PullMessageRequestHeader { sys_flag: 0, ..pull_header(from) }).await
 }
 
-async fn diagnose(scene: &Scene) -> GroupDiagnosis {
+pub(crate) async fn diagnose(scene: &Scene) -> GroupDiagnosis {
     let mut request = RemotingCommand::request_without_header(RequestCode::GET_CONSUME_STATS);
     request.ext_fields.insert("consumerGroup", "CG");
     request.ext_fields.insert(Diagnosis::FIELD, "true");
@@ -243,6 +243,7 @@ fn rust_consumer_replays_its_retry_topic_after_a_reset_without_a_notification() 
         for expected in 1..=2 {
             scene.control.sleep(SECOND).await;
             old.pull_as(PullMessageRequestHeader { topic: RETRY.into(), ..pull_header(0) }).await;
+            scene.control.sleep(6 * SECOND).await;
             assert_eq!(calls.0.load(Ordering::Relaxed), expected, "direct deliveries");
             succeed(&scene, request(RequestCode::CLONE_GROUP_OFFSET, &clone)).await;
         }

@@ -80,7 +80,7 @@ fn status(member: &Member, request: &RemotingCommand) -> Result<Bytes, String> {
 fn running_info(member: &Member) -> Bytes {
     let property = |name: &str, value: String| (name.to_owned(), value);
     let concurrency = member.config.concurrency_max.to_string();
-    let info = ConsumerRunningInfo {
+    let mut info = ConsumerRunningInfo {
         jstack: None,
         mq_table: member.owned().iter().filter_map(|at| queue_info(at)).collect(),
         properties: BTreeMap::from([
@@ -95,6 +95,10 @@ fn running_info(member: &Member) -> Bytes {
         status_table: BTreeMap::new(),
         subscription_set: member.subscriptions.iter().map(|at| at.data(member.version)).collect(),
     };
+    let retry_limit =
+        member.config.retries_max.map(|limit| i32::try_from(limit).unwrap_or(i32::MAX));
+    info.properties
+        .extend(retry_limit.map(|limit| property("maxReconsumeTimes", limit.to_string())));
     info.encode()
 }
 

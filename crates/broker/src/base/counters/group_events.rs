@@ -32,8 +32,8 @@ pub(crate) struct Events {
     pub(crate) throttled: Option<Hindrance>,
     /// The latest drop of a waiting message, and the earliest born time of the dropped messages.
     pub(crate) dropped: Option<(Monotonic, u64)>,
-    /// The retry queue offset and the consumer of the latest direct delivery.
-    pub(crate) direct: Option<(u64, String)>,
+    /// The start of each direct delivery in flight, by connection.
+    pub(crate) direct: BTreeMap<u64, Monotonic>,
     pub(crate) client_retry_limit: Option<i32>,
     /// The offset of the foreign message at which a read of each queue last ended.
     pub(crate) blocked: BTreeMap<QueueName, u64>,

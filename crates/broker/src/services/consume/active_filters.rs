@@ -19,7 +19,8 @@ use state::{Change, Hashed};
 use crate::base::Refusal;
 use crate::log::{StateLog, Ticket};
 use crate::services::clients::registry::ClientRegistry;
-use crate::services::consume::mixed::{FilterSet, Mixed};
+use crate::services::consume::deferral_log::{DEFERRAL_VERSION, DeferralLog};
+use crate::services::consume::mixed::{FilterSet, Mixed, Policy};
 use crate::services::consume::poppers::Poppers;
 use crate::services::consume::skip_log::SkipLog;
 use crate::services::metadata::Tables;
@@ -33,6 +34,9 @@ const FILTERS_MAX: usize = 16;
 
 /// The time in which a consumer sends two heartbeats.
 const HEARTBEAT_WAIT_MAX: Duration = Duration::from_secs(65);
+
+/// The total length of a group's filters up to which reads defer messages. Each record repeats them.
+const DEFERRED_LEN_MAX: usize = 8 << 10;
 
 const RECORD_VERSION: u32 = 4;
 
@@ -57,6 +61,7 @@ pub(crate) struct ActiveFilters {
     pub(crate) poppers: Mutex<Poppers>,
     /// Its lock precedes that of the poppers.
     pub(crate) skips: SkipLog,
+    pub(crate) deferrals: DeferralLog,
     entries: Mutex<BTreeMap<(String, String), Entry>>,
     /// The first and the latest mixed read on each connection that has sent no heartbeat.
     unidentified: Mutex<BTreeMap<u64, (Monotonic, Monotonic)>>,
@@ -71,6 +76,7 @@ impl ActiveFilters {
             clients,
             poppers: Mutex::default(),
             skips: SkipLog::default(),
+            deferrals: DeferralLog::default(),
             entries: Mutex::default(),
             unidentified: Mutex::default(),
             alone_since: Mutex::default(),
@@ -110,6 +116,7 @@ impl ActiveFilters {
         group: &SubscriptionGroupConfig,
         topic: &str,
         own: &Filter,
+        policy: impl FnOnce() -> Policy,
     ) -> Result<Option<Mixed>, Refusal> {
         let Some(set) = self.activate(group, topic).await? else { return Ok(None) };
         if set.filters.len() >= FILTERS_MAX && !set.filters.contains(own) {
@@ -119,7 +126,25 @@ impl ActiveFilters {
                 group.group_name
             )));
         }
-        Ok(Some(Mixed { set, own: own.clone(), on_mismatch: OnMismatch::of(group) }))
+        let policy = policy();
+        let mut absent = Vec::new();
+        if policy != Policy::Wait && self.can_defer(&group.group_name, topic) {
+            let connected = self.connected(&group.group_name, topic, 1);
+            let mut present = Vec::from_iter(connected.into_iter().map(|(filter, _)| filter));
+            present.retain(|filter| set.filters.contains(filter));
+            present.push(own.clone());
+            absent
+                .extend(set.filters.iter().filter(|known| !known.is_covered_by(&present)).cloned());
+        }
+        Ok(Some(Mixed { set, own: own.clone(), policy, absent }))
+    }
+
+    /// Returns false if reads must treat an absent filter like a connected filter.
+    fn can_defer(&self, group: &str, topic: &str) -> bool {
+        let len: usize =
+            self.tables.state().filters.get(group, topic).iter().map(String::len).sum();
+        len <= DEFERRED_LEN_MAX
+            && self.tables.log.as_ref().is_some_and(|log| log.supports_version(DEFERRAL_VERSION))
     }
 
     /// Commits the filters of the connected consumers if the group is mixed, and returns the active filters.
@@ -139,6 +164,9 @@ impl ActiveFilters {
             log.wait_until_ready().await?;
             while let Some(ticket) = self.queue_missing(log, name, topic)? {
                 log.wait(ticket).await?;
+            }
+            if !log.state().deferrals.is_empty() {
+                self.deferrals.returned.notify_one();
             }
             Ok(self.stored(name, topic))
         })
@@ -368,7 +396,12 @@ impl ActiveFilters {
         // The last filter must remain while its consumers restart, because another filter may connect first.
         let is_uniform = stored.len() == expired.len() + 1
             && entry.unused_since.values().filter(|since| **since < now).count() == expired.len();
-        for filter in if is_uniform { stored } else { expired } {
+        let has_deferred = stored
+            .iter()
+            .filter(|filter| !expired.contains(filter))
+            .filter_map(|filter| Filter::decode(filter))
+            .any(|filter| self.deferrals.awaits(log, group, topic, &filter));
+        for filter in if is_uniform && !has_deferred { stored } else { expired } {
             entry.unused_since.remove(&filter);
             entry.ticket = log.queue(Change::SetFilter {
                 group: group.to_owned(),

@@ -1,14 +1,15 @@
 //! One reader's view of a group whose consumers have different filters.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use message::record::View;
-use protocol::body::OnMismatch;
 use state::{Hashed, Skip, queue_key};
 use store::QueueHandle;
 
 use crate::base::counters::group_events::Skipped;
 use crate::log::Replica;
+use crate::services::consume::deferral_log::Deferral;
 use crate::services::consume::filtered_read::matches;
 use crate::services::subscription::Filter;
 
@@ -46,20 +47,46 @@ impl Readers {
     }
 }
 
+/// The treatment of a reader's foreign messages.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Policy {
+    Transfer,
+    Wait,
+    Skip,
+}
+
 #[derive(Clone, PartialEq)]
 pub(crate) struct Mixed {
     pub(crate) set: FilterSet,
     pub(crate) own: Filter,
-    pub(crate) on_mismatch: OnMismatch,
+    pub(crate) policy: Policy,
+    /// The active filters without a consumer, for which the read only records its range.
+    pub(crate) absent: Vec<Filter>,
 }
 
 impl Mixed {
-    /// Returns the filter for the reader's own messages and the foreign messages.
+    /// Returns the filter for the reader's own messages and the foreign messages that are not deferred.
     pub(crate) fn union(&self) -> Filter {
-        if self.set.filters.contains(&self.own) {
-            return Filter::Any(self.set.filters.clone());
+        Filter::Any(self.served().into())
+    }
+
+    fn served(&self) -> Vec<Filter> {
+        let mut served = self.set.filters.to_vec();
+        served.retain(|filter| !self.absent.contains(filter));
+        if !served.contains(&self.own) {
+            served.push(self.own.clone());
         }
-        Filter::Any(self.set.filters.iter().chain([&self.own]).cloned().collect())
+        served
+    }
+
+    /// Returns the range that a read of `offsets` must record, if any.
+    pub(crate) fn deferral(&self, offsets: Range<u64>) -> Option<Deferral> {
+        (!self.absent.is_empty() && !offsets.is_empty()).then(|| Deferral {
+            offsets,
+            served: self.served(),
+            absent: self.absent.clone(),
+            is_skipped: self.policy == Policy::Skip,
+        })
     }
 
     /// Returns the reader's own filter, if it is active.

@@ -57,6 +57,19 @@ impl Poppers {
         poppers.by_name.insert(consumer.to_owned(), popper);
     }
 
+    /// Removes a consumer that has unregistered on `connection`.
+    pub(crate) fn remove(&mut self, group: &str, consumer: &str, connection: u64) {
+        for poppers in self.0.get_mut(group).into_iter().flat_map(BTreeMap::values_mut) {
+            if poppers
+                .by_name
+                .get(consumer)
+                .is_some_and(|known| known.connection.id() == connection)
+            {
+                poppers.by_name.remove(consumer);
+            }
+        }
+    }
+
     pub(crate) fn expire(&mut self, now: Monotonic) {
         self.0.retain(|_, topics| {
             topics.retain(|_, poppers| {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ha::Ha;
 use message::{QueueOffset, permission};
 use protocol::ResponseCode;
-use protocol::body::{SubscriptionGroupConfig, TopicConfig};
+use protocol::body::{ConsumeType, OnMismatch, SubscriptionGroupConfig, TopicConfig};
 use protocol::header::PullMessageRequestHeader;
 use remoting::Connection;
 use runtime::Monotonic;
@@ -17,7 +17,7 @@ use crate::base::counters::statistics::Statistics;
 use crate::base::{BrokerConfig, Permit, Refusal};
 use crate::services::admission::{DELIVERABLE_LEN_MAX, SEE_FAQ};
 use crate::services::clients::subscribers::LastPull;
-use crate::services::consume::mixed::Mixed;
+use crate::services::consume::mixed::{Mixed, Policy};
 use crate::services::consume::positions::COMMIT_OFFSET;
 use crate::services::consume::{Pulls, filtered_read};
 use crate::services::queues::{
@@ -310,7 +310,9 @@ pub(crate) async fn admit(
     );
     let mut mixed = None;
     if differs || pulls.filters.is_stored(&header.consumer_group, &header.topic) {
-        mixed = Box::pin(pulls.filters.for_reader(&group, &header.topic, &filter)).await?;
+        let policy =
+            || policy_of(pulls, &group, sender_of(pulls, connection, header), connection.id());
+        mixed = Box::pin(pulls.filters.for_reader(&group, &header.topic, &filter, policy)).await?;
     }
     let config = pulls.config();
     let requested = |number: i32| u64::try_from(number).unwrap_or(0).max(1);
@@ -327,6 +329,45 @@ pub(crate) async fn admit(
             .min(DELIVERABLE_LEN_MAX as u64),
         hold: hold(&config, header),
     })
+}
+
+/// Returns the connection of the heartbeats of a pull's sender, if it has sent any.
+pub(crate) fn sender_of(
+    pulls: &Pulls,
+    connection: &Connection,
+    header: &PullMessageRequestHeader,
+) -> Option<u64> {
+    let consumers = pulls.clients.consumers();
+    let members = consumers.group(&header.consumer_group)?;
+    members.identify(&header.topic, connection.id(), header.sub_version)
+}
+
+/// Returns the policy for a pull on `connection`, whose [sender](sender_of) is `member`.
+pub(crate) fn policy_of(
+    pulls: &Pulls,
+    group: &SubscriptionGroupConfig,
+    member: Option<u64>,
+    connection: u64,
+) -> Policy {
+    let name = &group.group_name;
+    let is_push = pulls.clients.consumers().group(name).and_then(|members| {
+        Some(members.all().get(&member?)?.consume_type == ConsumeType::Passively)
+    });
+    // The next heartbeat identifies a consumer that has reconnected.
+    if is_push.is_none() && pulls.filters.awaits_heartbeat(connection) {
+        return Policy::Wait;
+    }
+    let is_concurrent = is_push == Some(true)
+        && group.retry_queue_nums > 0
+        && pulls.state().locks.of(name).next().is_none();
+    match &pulls.tables.log {
+        Some(_) if is_concurrent => Policy::Transfer,
+        None if is_concurrent || has_leader(pulls.ha.as_ref()) => Policy::Wait,
+        // The next leader records the skip.
+        None if pulls.config().peers.is_some() => Policy::Wait,
+        _ if OnMismatch::of(group) == OnMismatch::Wait => Policy::Wait,
+        _ => Policy::Skip,
+    }
 }
 
 fn readable_queue(topic: &TopicConfig, header: &PullMessageRequestHeader) -> Result<u32, Refusal> {

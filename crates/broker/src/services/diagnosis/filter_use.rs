@@ -41,6 +41,11 @@ pub(super) async fn collect(subject: &Subject<'_>, pops: &Pops) -> Vec<FilterUse
             used.expression = filter.to_string();
             used.consumers = consumers.into_iter().collect();
             used.waiting = waiting.as_ref().map(|counts| index.map_or(0, |index| counts[index]));
+            // Deferred messages are not read, so their number is unknown.
+            used.waiting = used.waiting.filter(|_| {
+                index.is_none()
+                    || !pops.filters.deferrals.awaits(&pops.log, subject.name, name, &filter)
+            });
             uses.push(used);
         }
     }
@@ -58,7 +63,10 @@ async fn count_waiting(
     if !pops.is_ready() || is_blocked && OnMismatch::of(&subject.config) == OnMismatch::Wait {
         return None;
     }
-    let mut counts = count_transferred(pops, subject.name, name, set).await?;
+    let mut counts = vec![0; set.filters.len()];
+    for source in [topic::retry(subject.name), topic::pop_retry(subject.name, name)] {
+        count_transferred(pops, subject.name, &source, name, set, &mut counts).await?;
+    }
     let group_leases = pops.table.of(name, subject.name);
     let mut all = group_leases.queues.lock().await;
     for queue_id in 0..pops.tables.topic(name)?.read_queue_nums {
@@ -72,14 +80,22 @@ async fn count_waiting(
     Some(counts)
 }
 
+/// Adds the pending transfers in the retry topic `source` to `counts`.
 async fn count_transferred(
     pops: &Pops,
     group: &str,
+    source: &str,
     origin: &str,
     set: &FilterSet,
-) -> Option<Vec<u64>> {
-    let mut counts = vec![0; set.filters.len()];
-    let Some(queue) = pops.store.find_queue(&topic::retry(group), 0) else { return Some(counts) };
+    counts: &mut [u64],
+) -> Option<()> {
+    let Some(queue) = pops.store.find_queue(source, 0) else { return Some(()) };
+    let popped = pops.state().offsets.pop_state(source, group, 0).cloned();
+    let is_pending = |offset: u64| {
+        popped
+            .as_ref()
+            .is_none_or(|state| offset >= state.next || state.leases.get(offset).is_some())
+    };
     let mut from =
         QueueOffset(pops.machine.offset(queue.topic(), group, 0).unwrap_or(0).max(0) as u64);
     let mut bytes_max = COUNTED_LEN_MAX;
@@ -89,6 +105,7 @@ async fn count_transferred(
         let read = pops.history().get(&request, None, OnLoss::Stop).await.ok()?;
         for (view, _) in records(&read.messages) {
             if view.property(TRANSFERRED).is_some()
+                && is_pending(view.queue_offset.0)
                 && text_of(&view, property::RETRY_TOPIC) == Some(origin)
             {
                 let mask = set.matching(&view);
@@ -101,5 +118,5 @@ async fn count_transferred(
         bytes_max = bytes_max.checked_sub(read.bytes)?;
         from = Some(read.next_begin).filter(|next| *next > from)?;
     }
-    Some(counts)
+    Some(())
 }

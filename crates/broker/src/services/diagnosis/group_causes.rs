@@ -141,6 +141,22 @@ pub(super) fn drops(subject: &Subject<'_>) -> Option<GroupFinding> {
     Some(finding("messages-dropped", detail.to_owned(), fix))
 }
 
+/// Returns a finding for a consumer that does not complete a direct delivery.
+pub(super) fn hung_delivery(subject: &Subject<'_>) -> Option<GroupFinding> {
+    let consumers = subject.pulls.clients.consumers();
+    let calls = subject.events.direct.iter();
+    let client = calls
+        .filter(|(_, sent)| subject.now.since(**sent) >= subject.stall_time)
+        .find_map(|(connection, _)| consumers.client_on(subject.name, *connection))?;
+    let detail = format!(
+        "{client} has received a transferred message, but has neither completed nor failed it"
+    );
+    let fix = "take a thread dump of that consumer, and restart it".to_owned();
+    let mut found = finding("listener-hung", detail, fix);
+    found.owner = Some(client);
+    Some(found)
+}
+
 pub(super) fn duplicates(subject: &Subject<'_>) -> Vec<GroupFinding> {
     let clients = &subject.pulls.clients;
     let duplicates = clients.consumers().group(subject.name).map(|members| members.duplicates());

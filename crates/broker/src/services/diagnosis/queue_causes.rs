@@ -49,11 +49,9 @@ pub(super) fn collect(
     let locks: BTreeMap<QueueName, String> = locks.collect();
     let mut by_cause = BTreeMap::<Cause, Vec<Stall<'_>>>::new();
     for (queue, position) in positions {
-        let direct = direct_consumer(subject, queue, position.head);
         let found = match state.offsets.pop_state(&queue.0, subject.name, queue.1) {
             _ if is_offline => Some((Cause::Offline, None)),
             _ if subject.now.since(position.since) < subject.stall_time => None,
-            _ if direct.is_some() => Some((Cause::Listener, direct)),
             _ if subject.events.blocked.get(queue) == Some(&position.head)
                 && position.delivered == position.head =>
             {
@@ -82,16 +80,6 @@ pub(super) fn collect(
         }
     }
     findings
-}
-
-/// Returns the connected client to which the retry at `offset` was sent directly.
-fn direct_consumer(subject: &Subject<'_>, (topic, _): &QueueName, offset: u64) -> Option<String> {
-    let (_, client) = subject
-        .events
-        .direct
-        .as_ref()
-        .filter(|(sent, _)| *sent == offset && message::topic::is_retry(topic))?;
-    subject.pulls.clients.consumers().group(subject.name)?.of_client(client).map(|_| client.clone())
 }
 
 /// Returns the connected client that last pulled the queue, and the time since then.

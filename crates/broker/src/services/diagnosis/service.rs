@@ -137,6 +137,7 @@ fn evaluate(subject: &Subject<'_>, positions: &Positions, is_offline: bool) -> V
     if !subject.is_broadcasting {
         findings.extend(group_causes::duplicates(subject));
         findings.extend(group_causes::differences(subject));
+        findings.extend(group_causes::hung_delivery(subject));
     }
     findings.extend(queue_causes::collect(subject, &unexplained, is_offline));
     findings

@@ -1,11 +1,18 @@
-//! Routes the foreign messages of a pull to the consumers that subscribe to them.
+//! Routes foreign messages to the consumers that subscribe to them.
 //!
 //! ```text
-//! queue ── reader rejects it ──► %RETRY%GROUP ── reader rejects it ──► CONSUME_MESSAGE_DIRECTLY
+//! queue ──► routing ─────────────────────► transfer ──► %RETRY%GROUP ──► pull
+//!   │                                       ▲    │         │     ▲
+//!   └─ filter is absent ──► catch_up ───────┘    │      routing  dispatch ──► direct
+//!                                                │         ▼     │
+//!                                                └────► %RETRY%GROUP_TOPIC ──► pop
 //! ```
 //!
-//! The detour keeps a slow consumer with the new filter from delaying the original queue.
+//! A message waits only in the POP retry topic, whose leases let later messages overtake it.
 
-pub(crate) mod direct;
+pub(crate) mod catch_up;
+mod direct;
+pub(crate) mod dispatch;
+mod receivers;
 pub(crate) mod routing;
-mod transfer;
+pub(crate) mod transfer;

@@ -20,6 +20,7 @@ use crate::base::response::RETRY_AFTER_OVERLOAD_MS;
 use crate::base::{Limits, Refusal};
 use crate::log::Ticket;
 use crate::log::history::{History, READ_WAIT_MAX};
+use crate::services::consume::deferral_log::ReadQueue;
 use crate::services::consume::filtered_read;
 use crate::services::consume::lost_tail::consumed_offset;
 use crate::services::consume::mixed::{
@@ -31,7 +32,7 @@ use crate::services::pop::budget::Budget;
 use crate::services::pop::foreign;
 use crate::services::pop::leases::{Leases, Mode};
 use crate::services::pop::priority::Scan;
-use crate::services::pop::request::{COUNT_MAX, PopRequest};
+use crate::services::pop::request::{COUNT_MAX, PopRequest, Purpose};
 use crate::services::pop::service::{GroupQueue, Pops};
 use crate::services::pop::table::GroupLeases;
 use crate::services::queues::{explain_failed_read, find_recovered_within, first_offset};
@@ -456,6 +457,7 @@ impl Selection<'_> {
         );
         let read = read_leased(pops, self.history, &self.queue, offset).await?;
         let earlier = lease.deliveries.saturating_sub(1);
+        let earlier = if matches!(pop.purpose, Purpose::Relay) { 0 } else { earlier };
         let Some(record) = redelivered_record(&read, offset, earlier) else {
             runtime::sim_assert!(
                 offset < self.queue.max_offset().0 || self.queue.is_caught_up(),
@@ -471,7 +473,9 @@ impl Selection<'_> {
                 self.foreign.push((offset, readers));
                 return Ok(());
             }
-            if foreign::is_unclaimed(&lease) && !filtered_read::matches(&pop.filter, &view) {
+            if foreign::is_unclaimed(&lease) && !filtered_read::matches(&pop.filter, &view)
+                || foreign::is_abandoned(pop, &view)
+            {
                 record_dropped(pops, pop.group, &view);
                 self.update.remove.push(offset);
                 return Ok(());
@@ -533,8 +537,16 @@ impl Selection<'_> {
             return Ok(());
         }
         if let Some((mixed, left)) = left {
+            if let Purpose::Topic = pop.purpose
+                && let Some(range) = mixed.deferral(next..new.next_begin.0)
+            {
+                let queue = ReadQueue::new(pop.group, &self.queue);
+                let has_filtered = new.next_begin.0 > next + new.count;
+                pops.filters.deferrals.add(&pops.log, &queue, range, has_filtered)?;
+            }
             self.leave_foreign(pops, pop, mixed, left)?;
         }
+        foreign::drop_abandoned(pops, pop, &mut new);
         for (view, _) in new.messages.iter().flat_map(|it| views(it).map_while(Result::ok)) {
             self.delivered.push((view.queue_offset.0, Lease { deliveries: 1, ..Lease::default() }));
             next = next.max(view.queue_offset.0 + 1);

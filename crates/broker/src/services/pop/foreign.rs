@@ -1,17 +1,21 @@
 //! Leaves the foreign messages of a pop to the consumers that subscribe to them.
 
 use message::QueueOffset;
+use message::record::View;
 use protocol::body::{OnMismatch, SubscriptionGroupConfig};
 use remoting::Connection;
 use state::{Hashed, Lease};
 use store::GetResult;
 
 use crate::base::Refusal;
-use crate::services::consume::filtered_read::records;
-use crate::services::consume::mixed::{Mixed, Readers};
+use crate::services::consume::filtered_read::{matches, records};
+use crate::services::consume::mixed::{Mixed, Policy, Readers, record_dropped};
 use crate::services::consume::poppers::Popper;
 use crate::services::pop::leases::Mode;
+use crate::services::pop::request::{PopRequest, Purpose};
+use crate::services::pop::retry_topic;
 use crate::services::pop::service::Pops;
+use crate::services::retry::TRANSFERRED;
 use crate::services::subscription::{Filter, TagFilter};
 
 /// The sender of a pop or a notification.
@@ -37,7 +41,16 @@ impl Consumer<'_> {
             at: pops.clock.monotonic(),
         };
         pops.filters.poppers.lock().record(&group.group_name, topic, self.name, popper);
-        pops.filters.for_reader(group, topic, self.filter).await
+        let policy = || match OnMismatch::of(group) {
+            OnMismatch::Wait if self.is_ordered => Policy::Wait,
+            _ if self.is_ordered => Policy::Skip,
+            _ if retry_topic::is_available(&pops.tables, &group.group_name, topic) => {
+                Policy::Transfer
+            }
+            // The messages of an absent filter then wait in their leases.
+            _ => Policy::Wait,
+        };
+        pops.filters.for_reader(group, topic, self.filter, policy).await
     }
 }
 
@@ -47,7 +60,7 @@ pub(super) fn with_reader<'a>(mode: Mode<'a>, mixed: Option<&Mixed>) -> Mode<'a>
 }
 
 pub(super) fn skips(mode: Mode<'_>, mixed: &Mixed) -> bool {
-    mode.is_ordered && mixed.on_mismatch != OnMismatch::Wait
+    mode.is_ordered && mixed.policy == Policy::Skip
 }
 
 /// Returns the key of the filter's pool of waiting requests.
@@ -85,4 +98,23 @@ pub(super) fn extract(read: &mut GetResult, mode: Mode<'_>, mixed: &Mixed) -> Ve
     }
     read.bytes = read.messages.iter().map(|record| record.len() as u64).sum();
     foreign
+}
+
+/// Returns true if a message that is not foreign was transferred for a filter that has expired.
+pub(super) fn is_abandoned(pop: &PopRequest<'_>, view: &View<'_>) -> bool {
+    let Purpose::Retries(filter) = pop.purpose else { return false };
+    view.property(TRANSFERRED).is_some() && !matches(filter, view)
+}
+
+/// Removes the [abandoned](is_abandoned) messages from a read, and reports them.
+pub(super) fn drop_abandoned(pops: &Pops, pop: &PopRequest<'_>, read: &mut GetResult) {
+    let Purpose::Retries(_) = pop.purpose else { return };
+    let runs = std::mem::take(&mut read.messages);
+    for (view, record) in records(&runs) {
+        if is_abandoned(pop, &view) {
+            record_dropped(pops, pop.group, &view);
+        } else {
+            read.messages.push(record);
+        }
+    }
 }

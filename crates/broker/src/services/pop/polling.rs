@@ -20,7 +20,7 @@ use crate::services::pop::delivery::{Found, Wakeups, lease_messages, return_unde
 use crate::services::pop::foreign::{Consumer, pool_of, with_reader};
 use crate::services::pop::leases::{Leases, Mode};
 use crate::services::pop::priority::{self, Scan};
-use crate::services::pop::request::{COUNT_MAX, PopRequest, resolve};
+use crate::services::pop::request::{COUNT_MAX, PopRequest, Purpose, resolve};
 use crate::services::pop::service::Pops;
 use crate::services::pop::waiters::{Interest, POP_GRACE, Waiter};
 use crate::services::pop::{retry_relay, retry_topic};
@@ -218,7 +218,8 @@ async fn lease_retried(
         return Ok(Found::default());
     };
     let filter = retry_topic::filter(pop.topic)?;
-    let retry = PopRequest { topic: &topic, filter, from_first: true, ..*pop };
+    let purpose = Purpose::Retries(&pop.filter);
+    let retry = PopRequest { topic: &topic, filter, purpose, from_first: true, ..*pop };
     let leases = pops.table.of(&topic, pop.group);
     let found =
         lease_messages(pops, &retry, group, &leases, &retry_topic::QUEUES, Scan::Plain).await?;
@@ -265,7 +266,7 @@ async fn optional<F: Future>(future: Option<F>) -> Option<F::Output> {
 }
 
 /// Waits until one of the queues has a new message. Returns false if a queue is closed.
-async fn arrival(ends: &[(QueueHandle, u64)]) -> bool {
+pub(crate) async fn arrival(ends: &[(QueueHandle, u64)]) -> bool {
     let mut waits: Vec<Wait> =
         ends.iter().map(|(queue, end)| queue.dispatched().wait(end + 1)).collect();
     std::future::poll_fn(|context| {

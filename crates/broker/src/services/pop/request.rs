@@ -24,6 +24,17 @@ const ATTEMPT_ID_LEN_MAX: usize = 256;
 /// The `initMode` with which a new group starts at the first message.
 const FROM_FIRST: i32 = 0;
 
+/// The reason for leasing messages.
+#[derive(Clone, Copy)]
+pub(crate) enum Purpose<'a> {
+    /// A consumer reads its topic.
+    Topic,
+    /// A consumer reads its POP retry topic. It reads the original topic with this filter.
+    Retries(&'a Filter),
+    /// The broker forwards retries, so an expired lease is not an attempt.
+    Relay,
+}
+
 /// The parameters of a pop request.
 pub(crate) struct PopRequest<'a> {
     pub(crate) topic: &'a str,
@@ -38,6 +49,7 @@ pub(crate) struct PopRequest<'a> {
     pub(crate) filter: Filter,
     /// The group's filters if it is mixed. `filter` then also selects the foreign messages.
     pub(crate) mixed: Option<&'a Mixed>,
+    pub(crate) purpose: Purpose<'a>,
     /// The consumer's client ID or address.
     pub(crate) consumer: &'a str,
     /// The value of [`PopMessageRequestHeader::AUTO_RENEW`].
@@ -69,6 +81,7 @@ impl<'a> PopRequest<'a> {
             from_first: header.init_mode == FROM_FIRST,
             mode: Mode { is_ordered: header.order, attempt_id, reader: None },
             mixed: None,
+            purpose: Purpose::Topic,
             filter: parse_filter(tables, header.exp_type.as_deref(), header.exp.as_deref())?,
             consumer: "",
             auto_renew: None,

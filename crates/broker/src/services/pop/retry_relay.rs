@@ -17,10 +17,10 @@ use state::Update;
 use crate::base::Refusal;
 use crate::base::properties::{self, text_of};
 use crate::log::append::{self, copy_of};
-use crate::services::pop::delivery::{Wakeups, lease_messages, return_undelivered};
+use crate::services::pop::delivery::{Found, Wakeups, lease_messages, return_undelivered};
 use crate::services::pop::leases::Mode;
 use crate::services::pop::priority::Scan;
-use crate::services::pop::request::{COUNT_MAX, PopRequest};
+use crate::services::pop::request::{COUNT_MAX, PopRequest, Purpose};
 use crate::services::pop::retry_topic;
 use crate::services::pop::service::{GroupQueue, Pops};
 use crate::services::queues::await_acknowledged;
@@ -59,7 +59,12 @@ pub(super) async fn before_pop(
 }
 
 /// Moves a batch from each POP retry topic if `pull` is a group's pull of its own retry topic.
-pub(crate) async fn before_pull(pops: &Pops, pull: &RemotingCommand) {
+/// Leaves a topic to `dispatch` if that returns true for the group and the original topic.
+pub(crate) async fn before_pull(
+    pops: &Pops,
+    pull: &RemotingCommand,
+    dispatch: impl Fn(&str, &str) -> bool,
+) {
     let field = |name| pull.ext_fields.get(name);
     let owner = field("topic").and_then(|name| name.strip_prefix(topic::RETRY_PREFIX));
     let Some(name) = owner.filter(|_| owner == field("consumerGroup")) else { return };
@@ -72,7 +77,10 @@ pub(crate) async fn before_pull(pops: &Pops, pull: &RemotingCommand) {
         let is_wanted = !queues.is_empty()
             && retry_topic::find(&pops.tables, name, origin).is_some()
             && !pops.clients.consumers().has_unsubscribed(name, origin);
-        if is_wanted && let Ok(filter) = retry_topic::filter(origin) {
+        if is_wanted
+            && !dispatch(name, origin)
+            && let Ok(filter) = retry_topic::filter(origin)
+        {
             Box::pin(relay(pops, &group, &source, &queues, filter)).await;
         }
     }
@@ -80,7 +88,7 @@ pub(crate) async fn before_pull(pops: &Pops, pull: &RemotingCommand) {
 
 /// Returns the queues of a retry topic that have messages for the group, if this broker can move
 /// messages now.
-fn pending_queues(pops: &Pops, topic: &str, group: &str) -> Vec<u32> {
+pub(crate) fn pending_queues(pops: &Pops, topic: &str, group: &str) -> Vec<u32> {
     if pops.store.disk_full().is_some() {
         return Vec::new();
     }
@@ -91,6 +99,38 @@ fn pending_queues(pops: &Pops, topic: &str, group: &str) -> Vec<u32> {
         })
     };
     (0..pops.tables.topic(topic).map_or(0, |it| it.read_queue_nums)).filter(is_pending).collect()
+}
+
+/// Leases a batch of the retries of the group `name` to this broker.
+pub(crate) async fn lease(
+    pops: &Pops,
+    name: &str,
+    source: &str,
+    queues: &[u32],
+    filter: Filter,
+) -> Result<Found, Refusal> {
+    let pop = PopRequest {
+        bytes_max: u64::MAX,
+        topic: source,
+        group: name,
+        count_max: COUNT_MAX,
+        invisible_time: BACKOFF,
+        from_first: true,
+        mode: MODE,
+        consumer: &pops.tables.name,
+        auto_renew: None,
+        mixed: None,
+        purpose: Purpose::Relay,
+        filter,
+    };
+    // These leases are not deliveries, so neither the retry limit nor the retry policy applies.
+    let unlimited = SubscriptionGroupConfig {
+        group_name: name.to_owned(),
+        retry_max_times: i32::MAX,
+        ..Default::default()
+    };
+    let leases = pops.table.of(source, name);
+    lease_messages(pops, &pop, &unlimited, &leases, queues, Scan::Plain).await
 }
 
 /// Moves a batch of retries out of `source`. A failure only delays them.
@@ -110,27 +150,7 @@ async fn relay(
             refusal.remark
         );
     };
-    let pop = PopRequest {
-        bytes_max: u64::MAX,
-        topic: source,
-        group: name,
-        count_max: COUNT_MAX,
-        invisible_time: BACKOFF,
-        from_first: true,
-        mode: MODE,
-        consumer: &pops.tables.name,
-        auto_renew: None,
-        mixed: None,
-        filter,
-    };
-    // These leases are not deliveries, so neither the retry limit nor the retry policy applies.
-    let unlimited = SubscriptionGroupConfig {
-        group_name: name.to_owned(),
-        retry_max_times: i32::MAX,
-        ..Default::default()
-    };
-    let leases = pops.table.of(source, name);
-    let leased = lease_messages(pops, &pop, &unlimited, &leases, queues, Scan::Plain).await;
+    let leased = lease(pops, name, source, queues, filter).await;
     let Ok(found) = leased.map_err(warn) else { return Wakeups::default() };
     let (mut moved_to, mut failure) = (Vec::new(), None);
     for record in &found.records {
@@ -158,7 +178,7 @@ async fn relay(
 }
 
 /// Copies a leased retry to the other kind of retry topic, and acknowledges the original.
-async fn move_one(
+pub(crate) async fn move_one(
     pops: &Pops,
     group: &SubscriptionGroupConfig,
     view: &View<'_>,

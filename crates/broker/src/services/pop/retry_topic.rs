@@ -1,5 +1,5 @@
 //! The POP retry topic, `%RETRY%GROUP_TOPIC`, which contains the dead letters that an operator has
-//! retried. A group that pops `TOPIC` also receives the messages of this topic.
+//! retried, and transferred messages. A group that pops `TOPIC` also receives the messages of this topic.
 //!
 //! The name is RocketMQ's, because clients derive it from a receipt handle when they acknowledge a
 //! message. It is ambiguous if a group or topic name contains `_`.
@@ -19,6 +19,12 @@ pub(crate) const QUEUES: [u32; 1] = [0];
 pub(crate) fn find(tables: &Tables, group: &str, origin: &str) -> Option<String> {
     let name = topic::pop_retry(group, origin);
     (tables.topic(&name).is_some() && !tables.is_retry_topic_of_a_group(&name)).then_some(name)
+}
+
+/// Returns true if the group's POP retry topic for `origin` exists or can be created.
+pub(crate) fn is_available(tables: &Tables, group: &str, origin: &str) -> bool {
+    let name = topic::pop_retry(group, origin);
+    topic::validate(&name).is_ok() && !tables.is_retry_topic_of_a_group(&name)
 }
 
 /// Returns the POP retry topics of all groups for `origin`, except for those that another group

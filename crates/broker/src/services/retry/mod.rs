@@ -52,13 +52,13 @@ pub(crate) async fn dead_letters(
     made.ok_or_else(|| admission::unknown_topic(&name))
 }
 
-/// The property of a message that is in a retry topic only because its first reader had another filter.
+/// The property of a message whose first reader had another filter. Its retries keep the property, so
+/// that they never reach a consumer that rejects the message.
 pub(crate) const TRANSFERRED: &str = "HOTFIRE_TRANSFERRED";
 
 /// The properties that a retry message does not inherit, because it is not part of a transaction
 /// and is not dispatched to additional queues.
-const NOT_INHERITED: [&str; 7] = [
-    TRANSFERRED,
+const NOT_INHERITED: [&str; 6] = [
     property::TRAN_MSG,
     property::TRAN_PREPARED_QUEUE_OFFSET,
     property::TRANSACTION_CHECK_TIMES,
@@ -76,6 +76,9 @@ pub(crate) fn retry_properties(view: &View<'_>, is_dead: bool) -> Vec<u8> {
     if !topic::is_retry(view.topic) && !topic::is_dead_letter(view.topic) {
         // ACL authorizes a retry message by its original topic, so a producer must not choose it.
         properties::remove(&mut properties, &[property::RETRY_TOPIC, property::DLQ_ORIGIN_TOPIC]);
+    }
+    if is_dead || !topic::is_retry(view.topic) {
+        properties::remove(&mut properties, &[TRANSFERRED]);
     }
     let mut keep_first = |name: &str, value: &str| {
         if property::find(&properties, name).is_none() {

@@ -79,13 +79,6 @@ impl Entries {
 }
 
 impl RecentSendBacks {
-    /// Returns the log offset that a recent claim has stored.
-    pub(crate) fn end(&self, group: &str, physical: u64, now: Monotonic) -> Option<u64> {
-        let entries = self.0.lock();
-        let known = entries.ends.get(&(physical, group.to_owned()))?;
-        Some(known.end.reached()).filter(|end| *end > 0 && now.since(known.at) <= REMEMBERED_FOR)
-    }
-
     /// Claims the send-back of the message at `physical` for this group.
     pub(crate) fn claim(&self, group: &str, physical: u64, now: Monotonic) -> Claimed<'_> {
         let mut entries = self.0.lock();

@@ -152,6 +152,7 @@ impl Exports {
             retention: state.retention,
             filters: state.filters,
             skips: state.skips,
+            deferrals: state.deferrals,
             dead_letters: state.dead_letters,
             record_version: Some(state.record_version).filter(|version| *version > 0),
             tier_version: Some(state.tier.version).filter(|version| *version > 0),

@@ -93,6 +93,8 @@ pub(super) struct Extras {
     pub(super) filters: state::Filters,
     #[serde(skip_serializing_if = "state::Skips::is_empty")]
     pub(super) skips: state::Skips,
+    #[serde(skip_serializing_if = "state::Deferrals::is_empty")]
+    pub(super) deferrals: state::Deferrals,
     #[serde(skip_serializing_if = "state::DeadLetters::is_empty")]
     pub(super) dead_letters: state::DeadLetters,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -181,6 +183,7 @@ impl Source<'_> {
         state.retention = manifest.extras.retention.clone();
         state.filters = manifest.extras.filters.clone();
         state.skips = manifest.extras.skips.clone();
+        state.deferrals = manifest.extras.deferrals.clone();
         state.dead_letters = manifest.extras.dead_letters.clone();
         state.quotas = manifest.extras.quotas.clone();
         // RocketMQ always rewrites the offsets, so a mark there shows that only an operator has written.

@@ -1,0 +1,227 @@
+//! Releases that add or remove a tag, with push consumers that the broker can call directly.
+
+use std::sync::Arc;
+
+use protocol::body::{ConsumeType, ConsumerData, HeartbeatData, SubscriptionData};
+use protocol::header::{PopMessageRequestHeader, PullMessageRequestHeader};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use remoting::{Connection, Reply, Service};
+use runtime::Boxed;
+use runtime::sync::Mutex;
+use serde_json::{Value, json};
+use store::FlushMode;
+
+use crate::access_scene::{request, succeed};
+use crate::mixed_groups::{diagnose, heartbeat, pull, send_tags};
+use crate::pop::{deliveries, header, pop_with};
+use crate::scene::{SECOND, Scene, TOPIC, config, pull_header, run, send_header};
+
+const RETRY: &str = "%RETRY%CG";
+
+/// A Java listener that fails the body `F`.
+struct Listener {
+    settings: Value,
+    calls: Mutex<Vec<String>>,
+}
+
+impl Service for Listener {
+    fn serve(&self, _: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
+        let mut body = json!({ "properties": self.settings });
+        if request.request_code() == RequestCode::CONSUME_MESSAGE_DIRECTLY {
+            let received = message::record::decode_all(request.body.clone()).unwrap().remove(0);
+            assert_eq!(received.message.topic, RETRY);
+            let text = String::from_utf8_lossy(&received.message.body).into_owned();
+            let result = if text == "F" { "CR_LATER" } else { "CR_SUCCESS" };
+            body = json!({ "consumeResult": result });
+            self.calls.lock().push(text);
+        }
+        let response = RemotingCommand::response_to(&request, ResponseCode::SUCCESS);
+        Box::pin(std::future::ready(Some(response.with_body(body.to_string()).into())))
+    }
+}
+
+async fn join_with(
+    scene: &Scene,
+    topic: &str,
+    tags: &str,
+    mut settings: Value,
+) -> (Scene, Arc<Listener>) {
+    settings["PROP_CLIENT_VERSION"] = "V4_9_8".into();
+    let listener = Arc::new(Listener { settings, calls: Mutex::default() });
+    let client = scene.serving_client(listener.clone());
+    let subscriptions =
+        [SubscriptionData::for_tags(topic, tags), SubscriptionData::for_tags(RETRY, "*")];
+    let consumer = ConsumerData {
+        group_name: "CG".into(),
+        subscription_data_set: subscriptions.into_iter().flatten().collect(),
+        ..ConsumerData::default()
+    };
+    let beat = HeartbeatData {
+        client_id: tags.into(),
+        consumer_data_set: vec![consumer],
+        ..HeartbeatData::default()
+    };
+    let command = RemotingCommand::request_without_header(RequestCode::HEART_BEAT);
+    succeed(&client, command.with_body(beat.encode())).await;
+    (client, listener)
+}
+
+async fn join(scene: &Scene, tags: &str) -> Scene {
+    join_with(scene, TOPIC, tags, json!({})).await.0
+}
+
+async fn leave(client: Scene) {
+    client.disconnect();
+    client.control.sleep(SECOND).await;
+}
+
+async fn read(client: &Scene, topic: &str, from: i64) -> Vec<String> {
+    client.control.sleep(SECOND).await;
+    client
+        .pull_as(PullMessageRequestHeader { topic: topic.into(), ..pull_header(from) })
+        .await
+        .bodies()
+}
+
+/// Fails the first message that the client reads, and waits until its retry is due.
+async fn fail_first(client: &Scene) {
+    let offset = pull(client, 0).await.messages[0].physical_offset.0;
+    let fields = json!({ "offset": offset, "group": "CG", "delayLevel": 1 });
+    succeed(client, request(RequestCode::CONSUMER_SEND_MSG_BACK, &fields)).await;
+    client.control.sleep(2 * SECOND).await;
+}
+
+async fn losses(scene: &Scene) -> Vec<String> {
+    let kinds = diagnose(scene).await.findings.into_iter().map(|found| found.kind);
+    kinds.filter(|kind| kind.starts_with("messages-")).collect()
+}
+
+#[test]
+fn absent_filter_gets_copies_only_when_it_returns() {
+    run(7_420, config(FlushMode::Sync), async |scene| {
+        send_tags(&scene, "BCAB").await;
+        let old = join(&scene, "A").await;
+        leave(join(&scene, "A||B").await).await;
+        assert_eq!(pull(&old, 0).await.bodies(), ["A"]);
+        scene.power_cycle().await;
+        let end = request(RequestCode::GET_MAX_OFFSET, &json!({ "topic": RETRY, "queueId": 0 }));
+        assert_eq!(scene.ask(end).await.ext_fields.get("offset"), Some("0"));
+        let new = join(&scene, "A||B").await;
+        assert_eq!(read(&new, RETRY, 0).await, ["B", "B"]);
+        assert_eq!(pull(&new, 0).await.bodies(), ["A"], "the successor omits the copied messages");
+    });
+}
+
+#[test]
+fn pop_consumer_receives_the_messages_from_its_absence() {
+    run(7_421, config(FlushMode::Sync), async |scene| {
+        let tagged = |tag: &str| PopMessageRequestHeader { exp: Some(tag.into()), ..header() };
+        send_tags(&scene, "C").await;
+        let new = scene.another_client();
+        pop_with(&new, &tagged("B")).await;
+        pop_with(&scene, &tagged("A")).await;
+        leave(new.clone()).await;
+        send_tags(&scene, "BCA").await;
+        assert_eq!(deliveries(&pop_with(&scene, &tagged("A")).await), [("A", 0)]);
+        assert_eq!(scene.committed("CG").await, Ok(3), "the absent filter has no lease");
+        let waiting = PopMessageRequestHeader { poll_time: 3_000, ..tagged("B") };
+        assert_eq!(deliveries(&pop_with(&new, &waiting).await), [("B", 0)]);
+    });
+}
+
+#[test]
+fn retry_overtakes_the_message_of_an_absent_filter() {
+    run(7_422, config(FlushMode::Sync), async |scene| {
+        send_tags(&scene, "BA").await;
+        let wide = join(&scene, "A||B").await;
+        let narrow = join(&scene, "A").await;
+        fail_first(&narrow).await;
+        leave(wide).await;
+        assert_eq!(read(&narrow, RETRY, 0).await, ["A"]);
+        scene.control.sleep(20 * SECOND).await;
+        let (_wide, listener) = join_with(&scene, TOPIC, "A||B", json!({})).await;
+        scene.control.sleep(40 * SECOND).await;
+        assert_eq!(*listener.calls.lock(), ["B"]);
+    });
+}
+
+#[test]
+fn single_threaded_listener_receives_transfers_only_from_its_own_pulls() {
+    run(7_423, config(FlushMode::Sync), async |scene| {
+        send_tags(&scene, "B").await;
+        let old = join(&scene, "A").await;
+        let (new, listener) =
+            join_with(&scene, TOPIC, "B", json!({ "PROP_THREADPOOL_CORE_SIZE": "1" })).await;
+        read(&old, RETRY, 0).await;
+        pull(&old, 0).await;
+        scene.control.sleep(20 * SECOND).await;
+        leave(old).await;
+        scene.control.sleep(40 * SECOND).await;
+        assert_eq!(read(&new, RETRY, 0).await, ["B"]);
+        assert!(listener.calls.lock().is_empty());
+    });
+}
+
+#[test]
+fn direct_delivery_uses_the_retry_limit_of_its_receiver() {
+    run(7_424, config(FlushMode::Sync), async |scene| {
+        send_tags(&scene, "F").await;
+        let old = join(&scene, "A").await;
+        let _new = join_with(&scene, TOPIC, "F", json!({ "maxReconsumeTimes": "0" })).await;
+        read(&old, RETRY, 0).await;
+        pull(&old, 0).await;
+        assert_eq!(read(&scene, "%DLQ%CG", 0).await, ["F"]);
+    });
+}
+
+#[test]
+fn failed_transfer_reaches_no_other_listener_after_its_filter_expires() {
+    run(7_425, config(FlushMode::Sync), async |scene| {
+        send_tags(&scene, "F").await;
+        let old = join(&scene, "A").await;
+        let new = join(&scene, "F").await;
+        read(&old, RETRY, 0).await;
+        pull(&old, 0).await;
+        leave(old).await;
+        leave(new).await;
+        scene.control.sleep(150 * SECOND).await;
+        assert!(read(&join(&scene, "A").await, RETRY, 0).await.is_empty());
+        assert_eq!(losses(&scene).await, ["messages-dropped"]);
+    });
+}
+
+#[test]
+fn retry_reaches_only_a_listener_of_its_topic() {
+    run(7_426, config(FlushMode::Sync), async |scene| {
+        scene.send_as(&send_header(""), "order").await;
+        let (other, _) = join_with(&scene, "Other", "X", json!({})).await;
+        let (own, listener) = join_with(&scene, TOPIC, "*", json!({})).await;
+        fail_first(&own).await;
+        for from in 0..2 {
+            assert!(read(&other, RETRY, from).await.is_empty());
+        }
+        scene.control.sleep(SECOND).await;
+        assert_eq!(*listener.calls.lock(), ["order"]);
+    });
+}
+
+#[test]
+fn skip_for_an_absent_filter_is_an_error_only_if_the_filter_returns() {
+    for (absence, finding) in [(60, "messages-skipped"), (150, "messages-dropped")] {
+        run(7_427, config(FlushMode::Sync), async |scene| {
+            let pulling =
+                ConsumerData { consume_type: ConsumeType::Actively, ..ConsumerData::default() };
+            send_tags(&scene, "BA").await;
+            let other = scene.another_client();
+            succeed(&other, heartbeat("B", pulling.clone())).await;
+            succeed(&scene, heartbeat("A", pulling.clone())).await;
+            leave(other.clone()).await;
+            assert_eq!(pull(&scene, 0).await.bodies(), ["A"]);
+            assert!(losses(&scene).await.is_empty());
+            scene.control.sleep(absence * SECOND).await;
+            succeed(&other, heartbeat("B", pulling)).await;
+            scene.control.sleep(SECOND).await;
+            assert_eq!(losses(&scene).await, [finding]);
+        });
+    }
+}
