@@ -44,7 +44,7 @@ pub enum RolloutOp {
     },
     /// A response moved the group past a range of queue offsets.
     Advanced {
-        /// The group's topic or its retry topic.
+        /// The group's topic or one of its retry topics.
         topic: String,
         /// The offsets that the group does not read again.
         offsets: std::ops::Range<u64>,
@@ -74,5 +74,12 @@ pub enum RolloutOp {
         has_unregistered: bool,
         /// The number of unconsumed messages, including those in the retry topic.
         lag: u64,
+    },
+    /// A push consumer pulled a retry queue that had messages.
+    PulledRetries {
+        /// The start of the first pull in ms of true time.
+        started_ms: u64,
+        /// Whether repeated pulls ended before a message, although the broker stored sends.
+        is_blocked: bool,
     },
 }

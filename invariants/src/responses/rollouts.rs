@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use message::{MessageQueue, property, topic};
+use serde_json::Value;
 
 use crate::disk::Waiting;
 use crate::fault_free::Faults;
@@ -23,6 +24,8 @@ pub(super) const RULES: &[Rule] = &[
     Rule(&UNIFORM, |model, found| replay(model, found, uniform_group_converges)),
     Rule(&REPORTED, |model, found| replay(model, found, skip_is_reported)),
     Rule(&FOLLOWER, |model, found| replay(model, found, follower_passes_no_foreign_message)),
+    Rule(&DEFERRED, |model, found| replay(model, found, deferred_message_is_kept)),
+    Rule(&UNBLOCKED, |model, found| replay(model, found, retry_queue_advances)),
 ];
 
 /// The state of one group on one broker before an event.
@@ -34,6 +37,8 @@ struct Group<'a> {
     records: Vec<(u64, bool)>,
     /// The period of each pair of heartbeats with different filters, and the tags of both filters.
     heartbeats: Vec<(Range<u64>, &'a str)>,
+    /// Each change of the group's deferred ranges, with its record.
+    deferrals: Vec<(&'a Written, Value)>,
     processed: BTreeSet<&'a [u8]>,
     /// The number of deliveries to which a consumer reacted, by body.
     attempts: BTreeMap<&'a str, u32>,
@@ -58,7 +63,15 @@ fn replay(model: &Model<'_>, found: &mut Found, check: Check) {
 impl<'a> Group<'a> {
     fn new(model: &'a Model<'a>, broker_name: &str, name: &'a str) -> Self {
         let log = model.log(broker_name);
+        let mut deferrals = Vec::new();
+        for written in &log.tree.records {
+            let changes = written.record.changes("setDeferred").into_iter();
+            deferrals.extend(
+                changes.filter(|change| change["group"] == name).map(|change| (written, change)),
+            );
+        }
         Self {
+            deferrals,
             name,
             model,
             log,
@@ -134,11 +147,26 @@ impl<'a> Group<'a> {
             || !self.copies(written, &topic::dead_letter(self.name)).is_empty()
     }
 
-    /// Returns the offsets of the wanted messages that are not finished.
+    /// Returns the offsets of the wanted messages that are neither finished nor deferred.
     fn unfinished(&self, offsets: &Range<u64>, at_ms: u64) -> Vec<u64> {
         let mut wanted = self.wanted(self.name, offsets, at_ms);
-        wanted.retain(|written| !self.is_finished(written));
+        wanted.retain(|written| !self.is_finished(written) && !self.is_deferred(written, at_ms));
         wanted.iter().map(|written| written.record.queue_offset).collect()
+    }
+
+    /// Returns true if a range with this message was committed at `at_ms`.
+    fn is_deferred(&self, message: &Written, at_ms: u64) -> bool {
+        let log = self.log;
+        self.deferrals.iter().any(|(written, change)| {
+            defers(change, message)
+                && (log.has_pool() || log.is_stored(written, log.visible(), at_ms))
+        })
+    }
+
+    /// Returns the later records of a message for either retry topic.
+    fn retries(&self, written: &Written) -> Vec<&'a Written> {
+        let topics = [topic::retry(self.name), topic::pop_retry(self.name, self.name)];
+        topics.iter().flat_map(|name| self.copies(written, name)).collect()
     }
 
     /// Returns true if no legal truncation in the whole run removed a visible record.
@@ -162,15 +190,34 @@ impl<'a> Group<'a> {
     /// cannot be observed, so with a pool the record only has to exist.
     fn has_durable_retry(&self, written: &Written, at_ms: u64) -> bool {
         let log = self.log;
-        let copies = self.copies(written, &topic::retry(self.name));
-        copies.iter().any(|copy| log.has_pool() || log.is_stored(copy, log.acknowledged(), at_ms))
+        // A lease ends with a later record of the same log, which is visible before any response.
+        let is_leased = written.record.topic == topic::pop_retry(self.name, self.name);
+        let level = if is_leased { log.visible() } else { log.acknowledged() };
+        self.retries(written).iter().any(|copy| log.has_pool() || log.is_stored(copy, level, at_ms))
     }
+}
+
+/// Returns true if a `setDeferred` change keeps a message for an absent filter.
+fn defers(change: &Value, message: &Written) -> bool {
+    let record = &message.record;
+    let Some(tag) = record.property(property::TAGS) else { return false };
+    let has_tag = |filters: &Value| {
+        filters.to_string().split(|letter: char| !letter.is_alphanumeric()).any(|word| word == tag)
+    };
+    let contains = |range: &Value| {
+        (range["start"].as_u64()..range["end"].as_u64()).contains(&Some(record.queue_offset))
+            && has_tag(&range["absent"])
+            && !has_tag(&range["served"])
+    };
+    change["topic"] == record.topic.as_str()
+        && change["ranges"].as_array().is_some_and(|ranges| ranges.iter().any(contains))
 }
 
 const KEPT: Claim = Claim {
     id: "C12",
     sentence: "A group advances past a message that matches a continuously active filter only if \
-               the message is processed, is a dead letter, or has a durable retry record.",
+               the message is processed, is a dead letter, has a durable retry record, or is in a \
+               committed deferred range.",
     source: "RocketMQ loses messages while a release changes a subscription",
     limits: "Covers 100 s after two heartbeats with different filters, once the log has a filter \
              record. Retention and legal truncations release a group from a message.",
@@ -179,7 +226,9 @@ const KEPT: Claim = Claim {
 fn wanted_message_is_kept(group: &Group<'_>, event: &Event, op: &RolloutOp, found: &mut Found) {
     let RolloutOp::Advanced { topic, offsets } = op else { return };
     for written in group.wanted(topic, offsets, event.at_ms) {
-        let is_kept = group.is_finished(written) || group.has_durable_retry(written, event.at_ms);
+        let is_kept = group.is_finished(written)
+            || group.has_durable_retry(written, event.at_ms)
+            || group.is_deferred(written, event.at_ms);
         found.check(is_kept, [event.index], || {
             let offset = written.record.queue_offset;
             format!("{} skipped offset {offset} of {topic} without a durable retry", group.name)
@@ -268,7 +317,8 @@ const REPORTED: Claim = Claim {
     sentence: "A leader skips a message that matches a continuously active filter only after it has \
                committed an offset to reset to, and later leaders report that offset.",
     source: "a restart or a failover cleared the finding messages-skipped",
-    limits: "Covers pull consumers in the same periods as C12, in runs that lose no visible record.",
+    limits: "Covers pull consumers in the same periods as C12, in runs that lose no visible record. \
+             C18 covers the messages of a filter without a consumer.",
 };
 
 fn skip_is_reported(group: &Group<'_>, event: &Event, op: &RolloutOp, found: &mut Found) {
@@ -324,6 +374,52 @@ fn follower_passes_no_foreign_message(
     }
 }
 
+const DEFERRED: Claim = Claim {
+    id: "C18",
+    sentence: "A message that matches a continuously active filter leaves the deferred ranges only \
+               with a retry record or a recorded skip.",
+    source: "the only consumer with a new filter can restart during a release",
+    limits: "Covers the same periods as C12, in runs that lose no visible record.",
+};
+
+fn deferred_message_is_kept(group: &Group<'_>, event: &Event, op: &RolloutOp, found: &mut Found) {
+    if !matches!(op, RolloutOp::Ended { .. }) || !group.keeps_all_reads() {
+        return;
+    }
+    let kept =
+        Vec::from_iter(group.deferrals.iter().filter(|(written, _)| group.log.is_kept(written)));
+    for pair in kept.windows(2) {
+        let (_, before) = pair[0];
+        let (change, after) = pair[1];
+        for written in group.wanted(group.name, &(0..u64::MAX), change.at_ms()) {
+            if defers(before, written) && !defers(after, written) {
+                let offset = written.record.queue_offset;
+                let is_kept = !group.retries(written).is_empty()
+                    || group.has_committed_skip(offset, u64::MAX);
+                found.check(is_kept, [event.index], || {
+                    format!("{} forgot the deferred offset {offset}", group.name)
+                });
+            }
+        }
+    }
+}
+
+const UNBLOCKED: Claim = Claim {
+    id: "C19",
+    sentence: "No message blocks the retry queue of a concurrent consumer.",
+    source: "after the removal of a tag, retries waited until the old filter had expired",
+    limits: "Requires a leader without a fault or an election.",
+};
+
+fn retry_queue_advances(group: &Group<'_>, event: &Event, op: &RolloutOp, found: &mut Found) {
+    let RolloutOp::PulledRetries { started_ms, is_blocked } = *op else { return };
+    if group.model.is_fault_free(Faults::OnBroker(group.log.name), (started_ms, event.at_ms)) {
+        found.check(!is_blocked, [event.index], || {
+            format!("the retry queue of {} is blocked", group.name)
+        });
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -356,6 +452,15 @@ mod tests {
         fn set_filter(&mut self, is_active: bool) {
             let change = serde_json::json!({ "setFilter": { "group": "g", "filter": "TAG:A", "isActive": is_active } });
             self.append(topic::STATE, &format!(r#"{{"changes":[{change}]}}"#));
+        }
+
+        fn defer(&mut self, offsets: Range<u64>) {
+            let range = serde_json::json!({
+                "start": offsets.start, "end": offsets.end, "served": ["TAG:A"], "absent": ["TAG:B"],
+            });
+            let change = serde_json::json!({ "group": "g", "topic": "g", "ranges": [range] });
+            self.append(topic::STATE, &format!(r#"{{"changes":[{{"setDeferred":{change}}}]}}"#));
+            self.run.flush("n");
         }
 
         fn record(&mut self, op: RolloutOp) {
@@ -412,6 +517,31 @@ mod tests {
                 script.run.flush("n");
             }
             script.advance("g");
+        });
+    }
+
+    #[test]
+    fn a_deferred_range_keeps_a_message_until_its_transfer() {
+        detects("C12", |script, has_bug| {
+            script.defer(u64::from(has_bug)..2);
+            script.advance("g");
+        });
+        detects("C18", |script, has_bug| {
+            script.defer(0..2);
+            if !has_bug {
+                script.append(RETRY, "m0");
+            }
+            script.defer(1..2);
+            script.end(0);
+        });
+    }
+
+    #[test]
+    fn a_retry_queue_is_never_blocked() {
+        detects("C19", |script, is_blocked| {
+            let started_ms = script.run.now_ms();
+            script.run.pass(1_000);
+            script.record(RolloutOp::PulledRetries { started_ms, is_blocked });
         });
     }
 

@@ -13,10 +13,12 @@ const CLAIM: Claim = Claim {
     limits: "No workload subscribes to a dead-letter topic.",
 };
 
-fn on_event(_world: &World<'_>, event: &Event, found: &mut Found) {
+fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
     let What::Delivered { group, seen, .. } = &event.what else { return };
     let topic = &seen.queue.topic;
-    let is_own = topic.strip_prefix(RETRY).is_none_or(|owner| owner == group);
+    let sent = seen.id.and_then(|id| world.history.sent(id));
+    let is_own = topic.strip_prefix(RETRY).is_none_or(|owner| owner == group)
+        || sent.is_some_and(|sent| *topic == message::topic::pop_retry(group, &sent.topic));
     found.check(is_own && !topic.starts_with(DEAD), [event.index], || {
         format!("{group} received {:?} from {topic}", seen.id)
     });

@@ -16,16 +16,18 @@ use super::role::leader_epoch;
 use crate::admin::session::{Failure, Response, Session, Step, post};
 use crate::admin::{deliveries, receipt};
 
-/// The time limit of a request, which exceeds the broker's wait for a direct delivery.
+/// The time limit of a request.
 const TIMEOUT: Duration = Duration::from_secs(35);
 /// How long the broker may suspend a pull, in ms.
-pub(super) const SUSPEND_MS: u64 = 300;
+const SUSPEND_MS: u64 = 300;
 /// The invisible time of a popped message, in ms.
 const INVISIBLE_MS: u64 = 3_000;
 /// The time for which RocketMQ's clients trust a lock, in ms.
 const LOCK_TRUST_MS: u64 = 30_000;
 /// The maximum number of consecutive reads of one queue.
 const READS_MAX: usize = 64;
+/// The number of pulls that end before a message, after which a retry queue is blocked.
+const BLOCKED_PULLS: usize = 3;
 
 /// A registered consumer with its own connection.
 pub(super) struct Consumer {
@@ -91,15 +93,68 @@ impl Consumer {
     }
 
     /// Reads until the group stops advancing, and returns its lag.
-    pub(super) async fn read(&self, retry_suspend_ms: u64, failed_pops: &mut u32) -> Step<u64> {
+    pub(super) async fn read(&self, failed_pops: &mut u32) -> Step<u64> {
         let name = &self.session.name;
         match self.listener.mode {
-            Mode::Pop | Mode::OrderedPop => self.pop(failed_pops).await,
-            Mode::Pull | Mode::SkippingPull | Mode::Locked => self.pull(name, SUSPEND_MS).await,
-            Mode::Push => {
-                let lag = self.pull(name, SUSPEND_MS).await?;
-                Ok(lag + self.pull(&topic::retry(name), retry_suspend_ms).await?)
+            Mode::Pop | Mode::OrderedPop => {
+                let lag = self.pop(failed_pops).await?;
+                self.observe_leased().await?;
+                Ok(lag)
             }
+            Mode::Pull | Mode::SkippingPull | Mode::Locked => self.pull(name).await,
+            Mode::Push => {
+                let lag = self.pull(name).await?;
+                let retry = topic::retry(name);
+                let mut retries = self.pull(&retry).await?;
+                if self.observe_leased().await? {
+                    // A client always polls its retry queue, which starts the dispatch.
+                    self.poll(&retry, self.unconsumed(&retry).await?.end).await?;
+                    retries = self.pull(&retry).await?;
+                }
+                Ok(lag + retries)
+            }
+        }
+    }
+
+    /// Records the group's progress in its POP retry topic. Returns true if messages remain there.
+    async fn observe_leased(&self) -> Step<bool> {
+        let session = &self.session;
+        let topic = topic::pop_retry(&session.name, &session.name);
+        let query = session.queue_request(Code::QUERY_CONSUMER_OFFSET, json!({ "topic": topic }));
+        if session.call(query).await?.code() != Status::SUCCESS {
+            return Ok(false);
+        }
+        let unconsumed = self.unconsumed(&topic).await?;
+        self.listener.record(RolloutOp::Advanced { topic, offsets: 0..unconsumed.start });
+        Ok(!unconsumed.is_empty())
+    }
+
+    async fn poll(&self, topic: &str, from: u64) -> Step<Response> {
+        // The flag allows a long poll, and selects the filter of the heartbeat.
+        let fields = json!({
+            "topic": topic, "queueOffset": from, "sysFlag": 2, "subVersion": 1,
+            "suspendTimeoutMillis": SUSPEND_MS,
+        });
+        self.session.call(self.session.pull_request(fields)).await
+    }
+
+    /// Pulls the retry at `from`, and records whether that message blocks its queue.
+    async fn poll_retries(&self, topic: &str, from: u64) -> Step<Response> {
+        let session = &self.session;
+        let started_ms = session.stage.recorder.now_ms();
+        let mut pulls = 0;
+        loop {
+            let pulled = self.poll(topic, from).await?;
+            let is_blocked = pulled.code() == Status::PULL_NOT_FOUND
+                && pulled.command.remark.as_deref() == Some("NO_MATCHED_MESSAGE");
+            pulls += 1;
+            if !is_blocked || pulls == BLOCKED_PULLS {
+                self.listener.record(RolloutOp::PulledRetries { started_ms, is_blocked });
+                return Ok(pulled);
+            }
+            // A leader that stores a message can also store a copy. No filter has this tag.
+            leader_epoch(session).await?;
+            session.ok(session.send_request("probe", &[("TAGS", "Z")])).await?;
         }
     }
 
@@ -137,7 +192,7 @@ impl Consumer {
         Ok(from..pulled.number("nextBeginOffset")?)
     }
 
-    async fn pull(&self, topic: &str, suspend_ms: u64) -> Step<u64> {
+    async fn pull(&self, topic: &str) -> Step<u64> {
         let session = &self.session;
         let skips = self.listener.mode == Mode::SkippingPull;
         let epoch = if skips { leader_epoch(session).await? } else { None };
@@ -148,12 +203,11 @@ impl Consumer {
             if unconsumed.is_empty() || (locks && !self.lock().await?) {
                 break;
             }
-            // The flag allows a long poll, and selects the filter of the heartbeat.
-            let fields = json!({
-                "topic": topic, "queueOffset": unconsumed.start, "sysFlag": 2, "subVersion": 1,
-                "suspendTimeoutMillis": suspend_ms,
-            });
-            let pulled = session.call(session.pull_request(fields)).await?;
+            let pulled = if topic::is_retry(topic) {
+                self.poll_retries(topic, unconsumed.start).await?
+            } else {
+                self.poll(topic, unconsumed.start).await?
+            };
             // Without a lock, the broker treats the consumer as concurrent.
             if locks && session.stage.recorder.now_ms() > trusted_until_ms {
                 return Err(Failure::Interrupted("the queue's lock may have expired".to_owned()));

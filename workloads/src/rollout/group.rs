@@ -6,13 +6,11 @@ use protocol::body::Diagnosis;
 use runtime::sometimes;
 use serde_json::json;
 
-use super::consumer::{Consumer, SUSPEND_MS};
+use super::consumer::Consumer;
 use super::plan::{Filter, Mode, Plan, Round};
 use super::role::{follower_epoch, leader_epoch};
 use crate::admin::session::{Session, Step, post};
 
-/// The suspend time of a pull whose direct delivery may time out, in ms.
-const LONG_SUSPEND_MS: u64 = 15_000;
 /// The number of messages that one round sends.
 const ROUND_MESSAGES: u64 = 4;
 
@@ -43,7 +41,7 @@ impl Group {
             Consumer::join(leader, self.next_serial(), plan.mode, first_filter, Reaction::Process)
                 .await?;
         // After an election, only the replicated state has the other consumer's filter.
-        first.read(SUSPEND_MS, &mut self.failed_pops).await?;
+        first.read(&mut self.failed_pops).await?;
         let second =
             Consumer::join(leader, self.next_serial(), plan.mode, second_filter, round.reaction)
                 .await?;
@@ -61,10 +59,8 @@ impl Group {
                 first.listener.record(RolloutOp::Diagnosed { skipped });
             }
         }
-        let may_time_out = round.reaction == Reaction::Ignore && first_filter != second_filter;
-        let suspend_ms = if may_time_out { LONG_SUSPEND_MS } else { SUSPEND_MS };
-        first.read(suspend_ms, &mut self.failed_pops).await?;
-        second.read(SUSPEND_MS, &mut self.failed_pops).await?;
+        first.read(&mut self.failed_pops).await?;
+        second.read(&mut self.failed_pops).await?;
         first.leave().await?;
         second.leave().await?;
         self.unfinished_rounds -= 1;
@@ -107,7 +103,7 @@ impl Group {
         create(leader, mode).await?;
         let consumer =
             Consumer::join(leader, self.next_serial(), mode, filter, Reaction::Process).await?;
-        let lag = consumer.read(SUSPEND_MS, &mut self.failed_pops).await?;
+        let lag = consumer.read(&mut self.failed_pops).await?;
         consumer.leave().await?;
         Ok(lag)
     }

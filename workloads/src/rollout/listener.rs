@@ -41,6 +41,13 @@ impl Listener {
     }
 
     fn respond(&self, request: &RemotingCommand) -> Option<Reply> {
+        if request.request_code() == RequestCode::GET_CONSUMER_RUNNING_INFO {
+            let properties = json!({ "PROP_CLIENT_VERSION": "V4_9_8", "maxReconsumeTimes": "-1" });
+            let response = RemotingCommand::response_to(request, ResponseCode::SUCCESS);
+            return Some(
+                response.with_body(json!({ "properties": properties }).to_string()).into(),
+            );
+        }
         if request.request_code() != RequestCode::CONSUME_MESSAGE_DIRECTLY {
             return None;
         }
