@@ -58,20 +58,27 @@ impl<'a> Application<'a> {
             process.kill()?;
             self.first_number += NUMBERS_PER_PROCESS;
         }
+        let mut java = self.command(cluster, "Application")?;
+        java.arg(self.first_number.to_string());
+        self.process = Some(cluster.harness.spawn(self.team.name, &mut java)?);
+        Ok(())
+    }
+
+    /// Returns the command that runs `class` with the team's protocol, address, name and key.
+    pub(super) fn command(&self, cluster: &Reference<'_>, class: &str) -> Result<Command> {
         let home = cluster.harness.scratch().join(self.team.name);
         let mut java = Command::new("java");
         java.args(JVM_OPTIONS).arg(format!("-Duser.home={}", home.display()));
         java.args(TLS_OPTIONS);
         java.arg(format!("-Dtls.client.trustCertPath={}", cluster.cli.ca_file().display()));
-        java.args(["-cp", &self.class_path, "Application"]);
+        java.args(["-cp", &self.class_path, class]);
         match self.protocol {
             Protocol::Remoting => java.args(["remoting", &cluster.gateway_address()]),
             Protocol::Grpc => java.args(["grpc", &cluster.grpc_endpoints()]),
         };
-        java.args([self.team.name, &self.first_number.to_string()]);
+        java.arg(self.team.name);
         java.env("SECRET_KEY", cluster.cli.secret(self.account())?);
-        self.process = Some(cluster.harness.spawn(self.team.name, &mut java)?);
-        Ok(())
+        Ok(java)
     }
 
     pub(super) fn account(&self) -> Account {

@@ -12,6 +12,7 @@
 mod advice;
 mod application;
 mod deployment;
+mod filter_change;
 mod generated;
 mod history;
 mod logs;

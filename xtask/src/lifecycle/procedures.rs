@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::deployment::Deployment;
 use super::logs::Disruption;
-use super::{advice, generated, rehearsal};
+use super::{advice, filter_change, generated, rehearsal};
 use crate::harness::wait;
 use crate::reference::cli::{SETUP, capture};
 use crate::reference::cluster::{BROKER_NAME, DEFINITION_FILE, random_secret};
@@ -31,6 +31,7 @@ pub(super) const PROCEDURES: &[Procedure] = &[
     ("add-alias", generated::add_alias),
     ("grant-permission", grant_permission),
     ("pause-group", pause_group),
+    ("change-filter", filter_change::run),
     ("rehearse-restore", rehearsal::run),
 ];
 
