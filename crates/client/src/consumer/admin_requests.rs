@@ -91,6 +91,7 @@ fn running_info(member: &Member) -> Bytes {
                 member.version.to_string(),
             ),
             property(ConsumerRunningInfo::PROP_THREADPOOL_CORE_SIZE, concurrency),
+            property("limitsDirectCalls", true.to_string()),
         ]),
         status_table: BTreeMap::new(),
         subscription_set: member.subscriptions.iter().map(|at| at.data(member.version)).collect(),
@@ -143,7 +144,10 @@ async fn consume(member: &Member, request: &RemotingCommand) -> Result<Bytes, St
     }
     // An operator can ask for the same message more than once.
     let status = match request.ext_fields.get(OnMismatch::DIRECT_FIELD) {
-        Some(_) => member.call_once(&delivery, Source::Direct).await,
+        Some(_) => {
+            let _permit = member.permits.acquire().await.map_err(|error| error.to_string())?;
+            member.call_once(&delivery, Source::Direct).await
+        }
         None => member.listener.consume(&delivery).await,
     };
     let spent: Duration = clock.monotonic().since(began);

@@ -71,6 +71,12 @@ impl Decommission {
             let acknowledged = popped.map_or(0, |it| it.done_from(offsets.start));
             lags.entry(group).or_insert((offsets.end - offsets.start).saturating_sub(acknowledged));
         }
+        // A deferred range may contain messages for a consumer that is restarting.
+        for (origin, group, id, _) in state.deferrals.all() {
+            if origin == name && id == queue.queue_id() as i32 {
+                lags.entry(group.to_owned()).and_modify(|lag| *lag = (*lag).max(1));
+            }
+        }
         let is_internal = topic::is_system(name) || name.ends_with(topic::REPLY_SUFFIX);
         if lags.is_empty()
             && !is_internal

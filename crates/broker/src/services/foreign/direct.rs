@@ -1,6 +1,6 @@
 //! The requests of a direct delivery: GET_CONSUMER_RUNNING_INFO (307) and CONSUME_MESSAGE_DIRECTLY (309).
 //!
-//! Clients call the listener outside its thread pool, and leave the retry of a failure to the broker.
+//! RocketMQ's clients call the listener outside its thread pool, and leave the retry of a failure to the broker.
 
 use std::time::Duration;
 
@@ -61,6 +61,7 @@ impl Listener {
         let settings = ConsumerRunningInfo::decode(&response.body).ok()?.properties;
         let setting = |name: &str| settings.get(name).map(String::as_str);
         let is_serial = setting(ConsumerRunningInfo::PROP_THREADPOOL_CORE_SIZE) == Some("1")
+            && setting("limitsDirectCalls").is_none()
             || setting(ConsumerRunningInfo::PROP_CONSUME_ORDERLY) == Some("true");
         let retry_limit = setting("maxReconsumeTimes").and_then(|limit| limit.parse().ok());
         // hotfire's client reports no version, and recognises a repeated message by its stored position.
