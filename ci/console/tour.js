@@ -90,14 +90,34 @@ async function download(v, selector) {
   return JSON.parse(await readFile(await file.path(), 'utf8'));
 }
 
-async function lookUp(v, { id }) {
-  await v.navigate('/messages');
-  await v.fill({ id });
-  await v.click(SUBMIT);
+async function lookup(v, { team }) {
+  const key = `${team.prefix}o-7`;
+  const [plain, later] = ['lookup', 'lookup-later'].map((name) => team.prefix + name);
+  for (const name of [plain, later]) await v.api('/topic/create', { name, queues: 1 });
+  await v.navigate('/');
+  await v.lookUp(key);
+  await v.sees('main', 'No messages found', '未找到消息');
+  await v.check('lookup-nothing');
+
+  await v.api('/topic/send', { topic: later, keys: key, body: 'order reminder', delay: '2h' });
+  await v.api('/topic/send', { topic: plain, keys: `${key} ${key}-paid`, body: 'order paid' });
+  await eventually('the index', async () => (await v.api(`/messages?key=${key}`)).items.length === 2);
+  await v.navigate('/groups');
+  await v.lookUp(`${key}-paid`);
+  await v.sees('pre.body', 'order paid');
+  await v.lookUp(key);
+  await v.sees(`${ROWS}:has-text("${later}") .badge`, 'Delayed message', '延时消息');
+  await v.check('lookup-key');
+  await v.click(`${ROWS}:has-text("order reminder") a`);
+  await v.sees('.state', 'delayed until', '延时至');
+  await v.openDialog();
+  await v.click('.dialog button.danger');
 }
 
 async function messages(v, { topic, idle, failing, send, isOperator }) {
-  await lookUp(v, failing);
+  await v.navigate('/messages');
+  await v.fill({ id: failing.id });
+  await v.click(SUBMIT);
   await v.sees('pre.json', '1042');
   await v.navigate('/messages');
   await v.check('messages-start');
@@ -226,6 +246,7 @@ async function pushGroup(v, { team, isOperator }) {
   ]) {
     await v.click(`${ROWS}:has-text("mail-${body}") a`);
     await v.sees(`${own} .badge`, ...status);
+    if (body === 'retrying') assert.equal(await v.count(`${own} time`), 1, 'the next retry has a time');
     await v.check(`message-${body}`);
     await v.click('a.parent');
   }
@@ -289,7 +310,7 @@ async function delayed(v, { pending }) {
   await v.click('.dialog button.danger');
   await v.sees(DONE, 'Cancelled', '已取消');
   assert.equal(await v.count(`a[href$="id=${pending.delayed.id}"]`), 0);
-  await lookUp(v, pending.delayed);
+  await v.lookUp(pending.delayed.id);
   await v.sees('.state', 'was cancelled', '已被取消');
   await v.check('message-cancelled');
 }
@@ -315,7 +336,7 @@ async function transactions(v, { team, pending, isOperator }) {
     ['rolled-back', pending.toRollBack, '.state', 'was rolled back', '已回滚'],
     ['abandoned', pending.abandoned, '.state', 'stopped checking', '已停止回查'],
   ]) {
-    await lookUp(v, message);
+    await v.lookUp(message.id);
     await v.sees(selector, ...text);
     await v.check(`message-${state}`);
   }
@@ -341,7 +362,7 @@ export async function teamSteps(v, account, team, utcOffset) {
   await v.logIn(account);
   await v.check('overview-at-login');
   const data = { ...await seed(v, team), utcOffset, isOperator };
-  const steps = [overview, topics, messages, groups, popGroup, pushGroup, stuckGroup, deadLetters, delayed, transactions];
+  const steps = [overview, topics, messages, groups, popGroup, pushGroup, stuckGroup, deadLetters, delayed, transactions, lookup];
   if (isOperator) steps.push(producers, resumeChecks);
   try {
     for (const step of steps) await step(v, data);

@@ -134,6 +134,13 @@ export class Visitor {
     await this.click(`nav a[href="${path}"]`);
   }
 
+  /** Looks up a message ID or a key from the current page, with the keyboard alone. */
+  async lookUp(term) {
+    await this.page.keyboard.type(`/${term}`);
+    const [response] = await Promise.all([this.page.waitForNavigation(), this.page.keyboard.press('Enter')]);
+    assert.equal(await this.checkLoad(response), 200, term);
+  }
+
   async fill(fields) {
     for (const [name, value] of Object.entries(fields)) await this.page.fill(`main [name="${name}"]:visible`, value);
   }

@@ -14,6 +14,7 @@
 //! | [`PopConsumer`] | Leases messages for an invisible time and acknowledges each individually |
 //! | [`PullConsumer`] | Reads any queue from any offset |
 //! | [`Admin`] | Manages topics, consumer groups, offsets and accounts |
+//! | [`lookup::Lookup`] | Finds a message by ID or key, with its status in each group |
 //!
 //! # Delivery semantics
 //!
@@ -55,6 +56,7 @@ mod lag;
 mod leadership;
 mod listings;
 mod locate;
+pub mod lookup;
 mod lost_tail;
 mod members;
 mod owned_topics;

@@ -16,6 +16,7 @@ use crate::operations::{
 };
 use crate::pages;
 use crate::response::{HttpResponse, download, html, json, redirect};
+use crate::view::components::message_url;
 use crate::view::layout::{self, Page};
 
 /// The reference of the JSON API. Tests compare it with the routes and with actual responses.
@@ -70,7 +71,7 @@ routes! {
         "/group" "name range" => groups::show, pages::groups::show;
         "/group/reset" "group topic to" => reset::preview, pages::reset::preview;
         "/producers" "q page limit" => producers::list, pages::producers::list;
-        "/messages" "topic queue from to order key tag property sql body limit cursor back bodies"
+        "/messages" "q topic queue from to order key tag property sql body limit cursor back bodies"
             => search::search, pages::messages::search;
         "/messages/tail" "topic queue key tag property sql body limit cursor bodies"
             => search::tail, pages::messages::tail;
@@ -141,6 +142,15 @@ pub(crate) async fn dispatch(cx: &Context) -> Result<HttpResponse> {
         (false, "/messages", topic, Some(id)) => {
             let topic = topic.unwrap_or_default();
             Some(redirect(&cx.prefix, &link("/message", &[("topic", topic), ("id", id)])))
+        }
+        (false, "/messages", ..) if !cx.is_api && cx.fields.get("q").is_some() => {
+            let result = Box::pin(search::search(cx)).await?;
+            Some(match result.only_match() {
+                Some(message) => {
+                    redirect(&cx.prefix, &message_url(&message.topic, &message.offset_id))
+                }
+                None => present(cx, &result, pages::messages::search, None),
+            })
         }
         (false, "/message/body", ..) => {
             let (name, bytes) = lookup::download(cx).await?;

@@ -33,9 +33,10 @@ document.addEventListener('keydown', (event) => {
   } else if (event.key === 'g') {
     afterG = true;
   } else if (event.key === '/') {
-    const field = document.querySelector('[role="search"] input:not([type="hidden"])');
+    const field = document.getElementById('lookup');
     if (!field) return;
     event.preventDefault();
+    field.focus();
     field.select();
   }
 });

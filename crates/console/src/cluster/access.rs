@@ -17,7 +17,7 @@ use crate::locale::Text;
 /// The group with which the console reads and sends messages. It never commits offsets.
 pub(crate) const CONSOLE_GROUP: &str = "hotfire-console";
 /// The timeout for a single query.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The wait for a broker list that is not cached. It must outlast a survey in which a name server
 /// and a replica hang, because a login needs the responses of the other replicas.
 const SURVEY_WAIT: Duration = REQUEST_TIMEOUT.saturating_add(Duration::from_millis(1_800));
@@ -229,8 +229,25 @@ impl Cluster {
         T: Send + 'static,
         F: Future<Output = Result<T, ClientError>> + Send + 'static,
     {
+        let (targets, mut failed) = self.select_replicas(accepts_slaves).await;
+        let mut found = Vec::new();
+        for (target, result) in self.query_all(targets, timeout, query).await {
+            match result {
+                Ok(response) => found.push((target, response)),
+                Err(error) => failed.push((target.name, error)),
+            }
+        }
+        Gathered { found, failed }
+    }
+
+    /// Returns one responsive replica of each broker name, and the error of each other broker name.
+    pub(crate) async fn select_replicas(
+        self: &Arc<Self>,
+        accepts_slaves: bool,
+    ) -> (Vec<Master>, Vec<(String, Error)>) {
         let brokers = self.brokers().await;
-        let (mut targets, mut found, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+        let mut targets = Vec::new();
+        let mut failed = Vec::new();
         if brokers.list.is_empty() {
             let error = brokers.warning.clone().map_or_else(Error::no_brokers, Error::bad_gateway);
             failed.push((String::new(), error));
@@ -248,13 +265,7 @@ impl Cluster {
                 (None, _) => failed.push((first.name.clone(), Error::no_master())),
             }
         }
-        for (target, result) in self.query_all(targets, timeout, query).await {
-            match result {
-                Ok(response) => found.push((target, response)),
-                Err(error) => failed.push((target.name, error)),
-            }
-        }
-        Gathered { found, failed }
+        (targets, failed)
     }
 
     /// Runs one request per item concurrently and returns the results in item order. A request that

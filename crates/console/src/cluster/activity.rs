@@ -17,7 +17,7 @@ use crate::locale::Text;
 /// The number of concurrent requests to each broker during a sweep.
 const CONCURRENCY: usize = 8;
 /// The timeout for one sweep over all topics or groups.
-const SWEEP_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const SWEEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of topics up to which a page waits for the first sweep, and up to which the sampling
 /// loop sweeps without a visitor.
 const SMALL_CLUSTER_TOPICS_MAX: usize = 300;
@@ -101,7 +101,7 @@ impl Cluster {
     /// Runs `query` for each pair of a broker name and an item, with limited concurrency. Returns
     /// the responses by item, and a warning for each broker that failed. Skips brokers that are
     /// known to be down, because the topic and group lists already report them.
-    pub(crate) async fn sweep<T, F>(
+    async fn sweep<T, F>(
         self: &Arc<Self>,
         pairs: Vec<(String, String)>,
         query: impl Fn(Client, String, String) -> F + Clone + Send + Sync + 'static,

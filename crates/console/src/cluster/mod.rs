@@ -9,7 +9,8 @@ mod cache;
 mod inventory;
 mod refresh;
 
-pub(crate) use access::{CONSOLE_GROUP, Cluster, PAGE_TIMEOUT, named};
+pub(crate) use access::{CONSOLE_GROUP, Cluster, Gathered, PAGE_TIMEOUT, REQUEST_TIMEOUT, named};
+pub(crate) use activity::SWEEP_TIMEOUT;
 pub(crate) use inventory::{
     Backlog, Broker, Brokers, Group, Groups, Topic, TopicActivity, TopicKind,
 };

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use hotfire_client::lookup::Lookup;
 use hotfire_client::{DeadLetter, Master};
 use message::{MessageQueue, topic};
 use serde::Serialize;
@@ -10,7 +11,6 @@ use serde::Serialize;
 use super::change::Change;
 use super::common::{Outcome, Paged, name_filter, timestamp};
 use super::groups;
-use super::lookup::find_record;
 use super::message_info::MessageInfo;
 use crate::context::Context;
 use crate::error::{Error, Result};
@@ -90,19 +90,17 @@ async fn find_selected(cx: &Context, group: &str) -> Result<Vec<(Master, Vec<Dea
     let found = Change::begin(cx, |master| {
         let (ids, topic) = (ids.clone(), topic::dead_letter(group));
         async move {
-            let broker = cx.cluster.client.inspect(&master.address);
+            let lookup = Lookup::new(&cx.cluster.client, vec![master.clone()]);
             let mut letters: Vec<DeadLetter> = Vec::new();
             for id in ids {
-                let found = find_record(&broker, &topic, &id).await?;
-                letters.extend(found.filter(|it| it.message.topic == topic).map(|message| {
-                    DeadLetter {
-                        queue: MessageQueue::new(
-                            topic.as_str(),
-                            master.name.as_str(),
-                            message.queue_id,
-                        ),
-                        message,
-                    }
+                let found = lookup.record(&topic, &id).await?;
+                letters.extend(found.map(|message| DeadLetter {
+                    queue: MessageQueue::new(
+                        topic.as_str(),
+                        master.name.as_str(),
+                        message.queue_id,
+                    ),
+                    message,
                 }));
             }
             let marks = cx.cluster.client.dead_letter_marks(&letters).await?;

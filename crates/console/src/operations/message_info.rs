@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 
 use hotfire_client::body_prefix;
-use message::{MessageExt, property, topic};
+use hotfire_client::lookup::original_topic;
+use message::MessageExt;
 use serde::{Serialize, Serializer};
 
 /// The maximum number of characters in the preview of a body.
 const PREVIEW_LEN_MAX: usize = 120;
 /// The maximum number of body bytes in a page or a JSON response.
 pub(crate) const BODY_LEN_MAX: usize = 64 << 10;
-/// The system topics that store a message until it is due or committed.
-pub(super) const STAGING_TOPICS: [&str; 4] = topic::STAGING;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -132,22 +131,6 @@ pub(super) fn printable(bytes: &[u8], is_truncated: bool) -> Option<&str> {
         Err(_) => return None,
     };
     text.chars().all(|it| !it.is_control() || "\n\r\t".contains(it)).then_some(text)
-}
-
-/// Returns the topic to which a delayed or half message will be delivered, or else its own topic.
-pub(super) fn destination(stored: &MessageExt) -> &str {
-    let message = &stored.message;
-    let is_staged = STAGING_TOPICS.contains(&message.topic.as_str());
-    message.properties.get(property::REAL_TOPIC).filter(|_| is_staged).unwrap_or(&message.topic)
-}
-
-/// Returns the topic to which the producer sent a message, even for a retry or a dead letter.
-pub(super) fn original_topic(stored: &MessageExt) -> &str {
-    let (destination, properties) = (destination(stored), &stored.message.properties);
-    let is_copy = topic::is_retry(destination) || topic::is_dead_letter(destination);
-    let origin =
-        properties.get(property::DLQ_ORIGIN_TOPIC).or(properties.get(property::RETRY_TOPIC));
-    origin.filter(|_| is_copy).unwrap_or(destination)
 }
 
 #[cfg(test)]

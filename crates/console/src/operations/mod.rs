@@ -7,7 +7,6 @@ pub(crate) mod brokers;
 mod change;
 mod cluster_advice;
 mod common;
-pub(crate) mod consumption;
 pub(crate) mod dead_letters;
 pub(crate) mod delayed;
 pub(crate) mod diagnosis;
@@ -29,7 +28,6 @@ pub(crate) mod search;
 pub(crate) mod send;
 pub(crate) mod topic_changes;
 pub(crate) mod topics;
-mod trace;
 pub(crate) mod transactions;
 
 pub(crate) use common::{ChartRange, Outcome, Paged, Sort};

@@ -1,5 +1,7 @@
 //! Redelivers a stored message to one consumer group.
 
+use hotfire_client::lookup::Found;
+
 use super::common::Outcome;
 use super::{groups, lookup};
 use crate::context::Context;
@@ -9,7 +11,7 @@ use crate::fields::link;
 pub(crate) async fn to_group(cx: &Context) -> Result<Outcome> {
     let group = cx.fields.required("group")?;
     let client = &cx.cluster.client;
-    let (broker, stored) = lookup::find(cx).await?;
+    let Found { broker, record: stored, .. } = lookup::find(cx).await?;
     if !cx.cluster.request(client.admin().group_exists(group)).await? {
         return Err(groups::not_found(cx, group).await);
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use hotfire_client::KeyQuery;
+use hotfire_client::lookup::{Search, Term};
 use message::MessageQueue;
 use serde::Serialize;
 use text::Position;
@@ -17,7 +17,7 @@ use super::message_info::MessageInfo;
 use super::scan::{
     CONCURRENT_READS_MAX, Criteria, QueueScan, SEARCHED_BODY_LEN_MAX, Scanned, StopReason, scan,
 };
-use super::topics;
+use super::{lookup, topics};
 use crate::cluster::{PAGE_TIMEOUT, Topic, TopicKind};
 use crate::context::Context;
 use crate::error::{Error, Result};
@@ -31,8 +31,6 @@ const LIMIT_DEFAULT: u32 = 50;
 const LIMIT_MAX: u32 = 200;
 /// The maximum number of non-empty queues that one search reads.
 const QUEUES_MAX: usize = 512;
-/// The maximum number of messages that a broker returns for one key.
-const KEY_RESULTS_MAX: usize = 64;
 /// The number of topics that the search form offers before the visitor types.
 const OFFERED_TOPICS_MAX: usize = 50;
 
@@ -65,6 +63,12 @@ pub(crate) struct SearchResult {
 }
 
 impl SearchResult {
+    /// Returns the match of a complete search that has found exactly one message.
+    pub(crate) fn only_match(&self) -> Option<&MessageInfo> {
+        let is_complete = self.warnings.is_empty() && self.stopped == StopReason::End;
+        self.items.first().filter(|_| is_complete && self.items.len() == 1)
+    }
+
     /// Stores the result of a scan, with a warning for the queues that failed.
     ///
     /// # Errors
@@ -268,14 +272,16 @@ pub(crate) async fn search(cx: &Context) -> Result<SearchResult> {
         return Err(Error::bad_request(message));
     }
     let (criteria, limit, cursor) = (criteria(cx, times.clone())?, limit(cx)?, Cursor::parse(cx)?);
+    if let Some(term) =
+        cx.fields.get("q").map(Term::IdOrKey).or(cx.fields.get("key").map(Term::Key))
+    {
+        return search_index(cx, term, &criteria, result).await;
+    }
     if !cx.is_api && cx.fields.get("topic").is_none() {
         return Ok(SearchResult { topics: offered_topics(cx).await, ..result });
     }
     let topic = cx.fields.required("topic")?;
     let mut queues = open_queues(cx, topic, &mut result).await?;
-    if let Some(key) = &criteria.key {
-        return search_index(cx, (topic, key), &criteria, result).await;
-    }
     if times != (0..u64::MAX) {
         narrow(cx, &mut queues, &times).await;
     }
@@ -312,29 +318,25 @@ pub(crate) async fn search(cx: &Context) -> Result<SearchResult> {
 /// Finds messages through the brokers' key index, and applies the other criteria to them.
 async fn search_index(
     cx: &Context,
-    (topic, key): (&str, &str),
+    term: Term<'_>,
     criteria: &Arc<Criteria>,
     mut result: SearchResult,
 ) -> Result<SearchResult> {
-    let query = KeyQuery {
-        topic: topic.to_owned(),
-        key: key.to_owned(),
-        is_unique: false,
-        count_max: KEY_RESULTS_MAX as u32,
-        begin_ms: criteria.stored_ms.start,
-        end_ms: criteria.stored_ms.end - 1,
-    };
-    let gathered = cx.cluster.query_readers(|client, broker| {
-        let (query, criteria) = (query.clone(), criteria.clone());
-        async move {
-            let found = client.inspect(&broker.address).find(&query).await?;
-            Ok(found.iter().map(|it| criteria.examine(&broker.name, it)).collect::<Vec<_>>())
-        }
-    });
-    let gathered = gathered.await.permitted()?;
-    result.warnings = gathered.warnings();
-    let is_truncated = gathered.found.iter().any(|(_, found)| found.len() >= KEY_RESULTS_MAX);
-    let examined: Vec<_> = gathered.found.into_iter().flat_map(|(_, found)| found).collect();
+    let mut search = Search::new(term, cx.fields.get("topic"));
+    search.stored_ms = criteria.stored_ms.start..=criteria.stored_ms.end - 1;
+    // The queues only validate and fill the form. They need Get on the topic, unlike the search.
+    if let Some(topic) = search.topic
+        && let Err(error) = open_queues(cx, topic, &mut result).await
+        && !error.is_denied()
+    {
+        return Err(error);
+    }
+    let (matches, brokers) = lookup::run(cx, &search).await?;
+    result.warnings = brokers.permitted()?.warnings();
+    result.warnings.extend(matches.lacks_staged.then(lookup::staged_denied));
+    let examined =
+        matches.found.iter().map(|found| criteria.examine(&found.broker.name, &found.record));
+    let examined: Vec<_> = examined.collect();
     let count = examined.len() as u64;
     let inconclusive = examined.iter().filter(|it| it.is_inconclusive).count() as u64;
     let mut messages: Vec<MessageInfo> =
@@ -342,11 +344,10 @@ async fn search_index(
     if let Some(queue) = cx.fields.get("queue") {
         messages.retain(|it| format!("{}:{}", it.broker, it.queue) == queue);
     }
-    messages.sort_by_key(|message| message.stored_ms);
     if result.newest_first {
         messages.reverse();
     }
-    let stopped = if is_truncated { StopReason::IndexLimit } else { StopReason::End };
+    let stopped = if matches.is_truncated { StopReason::IndexLimit } else { StopReason::End };
     result.record(Scanned { messages, count, inconclusive, reached_ms: None, stopped }, &[])?;
     Ok(result)
 }

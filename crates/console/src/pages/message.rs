@@ -1,15 +1,16 @@
 //! The message page: state, body, status in each group, timeline and properties.
 
+use hotfire_client::lookup::{GroupStatus, Reason, State, Status};
 use maud::{Markup, html};
 use message::topic::STAGING;
 
 use super::{delayed, timeline, transactions};
 use crate::context::Context;
+use crate::error::Error;
 use crate::fields::link;
 use crate::format::{self, NONE};
 use crate::locale::Text;
-use crate::operations::consumption::Status;
-use crate::operations::lifecycle::{GroupStatus, Lifecycle, State};
+use crate::operations::lifecycle::Lifecycle;
 use crate::operations::message_info::MessageInfo;
 use crate::view::body;
 use crate::view::components::{
@@ -39,7 +40,7 @@ pub(crate) fn show(cx: &Context, life: &Lifecycle) -> Page {
                 }
             }
             div {
-                @if matches!(life.state, State::Available) { (card(t!("Consumption", "消费状态"), groups(cx, life))) }
+                @if matches!(life.report.state, State::Available) { (card(t!("Consumption", "消费状态"), groups(cx, life))) }
                 (card(t!("Timeline", "消息轨迹"), timeline::render(life)))
             }
         }
@@ -52,7 +53,7 @@ pub(crate) fn show(cx: &Context, life: &Lifecycle) -> Page {
 /// Explains why consumers cannot receive the message, and offers the actions that resolve it.
 fn state(cx: &Context, life: &Lifecycle) -> Markup {
     let message = &life.message;
-    let (text, actions) = match &life.state {
+    let (text, actions) = match &life.report.state {
         State::Available => return html! {},
         State::Delayed { due_ms, recall_handle } => (
             html! { (t!("This message is delayed until", "该消息延时至")) " " (time(Some(*due_ms))) },
@@ -81,13 +82,14 @@ fn state(cx: &Context, life: &Lifecycle) -> Markup {
             ),
         ),
         State::Cancelled => (
-            html! { (t!("This delayed message was cancelled.", "该延时消息已被取消。")) },
+            html! { (t!("This delayed message was cancelled, or deleted after its delay.", "该延时消息已被取消，或在到期后被删除。")) },
             html! {},
         ),
-        State::RolledBack => {
-            (html! { (t!("This transaction was rolled back.", "该事务已回滚。")) }, html! {})
-        }
-        State::Unknown => (
+        State::RolledBack => (
+            html! { (t!("This transaction was rolled back, or its committed message was deleted.", "该事务已回滚，或其消息在提交后被删除。")) },
+            html! {},
+        ),
+        _ => (
             html! { (t!(
                 "The message was not found in its original topic, and its state is unknown.",
                 "在原主题中未找到该消息，其状态未知。"
@@ -127,16 +129,20 @@ fn details(message: &MessageInfo) -> Markup {
 }
 
 fn groups(cx: &Context, life: &Lifecycle) -> Markup {
-    if life.groups.is_empty() {
+    if life.report.groups.is_empty() {
         let text = t!("No consumer group has consumed this topic.", "还没有消费者组消费过该主题。");
         return empty(text, life.warnings.is_empty());
     }
-    html! { ul .statuses { @for (index, GroupStatus { group, status, .. }) in life.groups.iter().enumerate() { li {
+    html! { ul .statuses { @for (index, GroupStatus { group, status, .. }) in life.report.groups.iter().enumerate() { li {
         @let (tone, label, explanation) = describe(status);
         div { (group_link(group)) (badge(tone, label)) }
         small {
             (explanation)
-            @if let Status::InFlight { visible_in_ms: Some(ms), .. } | Status::Retrying { visible_in_ms: Some(ms), .. } = status {
+            @if let Status::Retrying { failures: 1.., next_retry_ms, .. } = status {
+                " " (t!("Next retry: ", "下次重试："))
+                @if next_retry_ms.is_some() { (time(*next_retry_ms)) } @else { (t!("unknown", "未知")) }
+            }
+            @if let Status::InFlight { visible_in_ms: Some(ms), .. } = status {
                 " " (t!("Remaining invisible time: ", "剩余不可见时间：")) (format::duration(*ms)) (t!(".", "。"))
             }
             @if let Status::InFlight { client: Some(client), .. } = status {
@@ -222,6 +228,19 @@ fn describe(status: &Status) -> (Tone, Text, Text) {
         Status::DeadLettered { failures } => {
             (Tone::Bad, t!("Dead letter", "已成死信"), failed(failures))
         }
-        Status::Unknown { reason } => (Tone::Neutral, t!("Unknown", "未知"), reason.clone()),
+        Status::Unknown { reason } => {
+            (Tone::Neutral, t!("Unknown", "未知"), describe_reason(reason))
+        }
+        _ => (Tone::Neutral, t!("Unknown", "未知"), Text::verbatim("")),
+    }
+}
+
+fn describe_reason(reason: &Reason) -> Text {
+    match reason {
+        Reason::Denied => t!("{reason}", "你的账号无法读取该消费者组的进度或重试"),
+        Reason::RetriesUnknown => t!("{reason}", "读取待执行的重试失败"),
+        Reason::NoOffset => t!("{reason}", "Broker 上没有该队列的消费位点"),
+        Reason::Failed(error) => Error::from(error).message,
+        _ => Text::verbatim(reason),
     }
 }

@@ -1,6 +1,7 @@
 //! The message browser and the live tail.
 
 use maud::{Markup, html};
+use message::topic;
 
 use crate::context::Context;
 use crate::fields::link;
@@ -9,7 +10,7 @@ use crate::operations::StopReason;
 use crate::operations::message_info::MessageInfo;
 use crate::operations::search::SearchResult;
 use crate::view::components::{
-    Tone, badge, card, empty, exact_time, message_url, short_cell, table, warnings,
+    Tone, badge, card, empty, exact_time, message_url, short_cell, table, topic_link, warnings,
 };
 use crate::view::forms::{field, options};
 use crate::view::layout::Page;
@@ -20,10 +21,10 @@ const SEARCH_ONLY: [(&str, &str); 6] =
 
 pub(crate) fn search(cx: &Context, result: &SearchResult) -> Page {
     let page = |body| Page::new(t!("Messages", "消息"), html! { (form(cx, result)) (body) });
-    if cx.fields.get("topic").is_none() {
+    if ["topic", "key", "q"].iter().all(|name| cx.fields.get(name).is_none()) {
         let is_submitted = cx.fields.all("topic").next().is_some();
-        let notice =
-            is_submitted.then(|| t!("Enter a topic or a message ID.", "请输入主题或消息 ID。"));
+        let notice = is_submitted
+            .then(|| t!("Enter a topic, a message ID or a key.", "请输入主题、消息 ID 或键。"));
         return page(html! { (warnings(notice.as_slice())) @if !result.topics.is_empty() {
             (card(t!("Select a topic", "选择主题"), html! { div .chips {
                 @for topic in &result.topics {
@@ -52,7 +53,9 @@ pub(crate) fn search(cx: &Context, result: &SearchResult) -> Page {
         if is_bounded && is_resuming { t!("Continue searching", "继续搜索") } else { otherwise }
     };
     let actions = html! {
-        a .button href=(cx.fields.link("/messages/tail", &SEARCH_ONLY)) { (t!("Live tail", "实时追踪")) }
+        @if cx.fields.get("topic").is_some() {
+            a .button href=(cx.fields.link("/messages/tail", &SEARCH_ONLY)) { (t!("Live tail", "实时追踪")) }
+        }
         a .button href=(export) download="messages.json" { (t!("Download JSON", "下载 JSON")) }
     };
     let scanned = format::messages(result.scanned as i64);
@@ -65,7 +68,7 @@ pub(crate) fn search(cx: &Context, result: &SearchResult) -> Page {
                     t!("No matches so far.", "目前没有匹配的消息。")
                 } else { t!("No messages found.", "未找到消息。") };
                 (empty(text, result.warnings.is_empty()))
-            } @else { (message_table(&result.items)) }
+            } @else { (message_table(cx, &result.items)) }
             div .pager {
                 span {
                     @if result.newest_first {
@@ -129,7 +132,10 @@ fn form(cx: &Context, result: &SearchResult) -> Markup {
                     datalist #topics { @for topic in &result.topics { option value=(topic) {} } }
                 }, None))
                 (field(t!("Message ID", "消息 ID"), input("id", t!("Needs no topic", "无需填写主题").as_str()), None))
-                (field(t!("Key", "键（Key）"), input("key", ""), None))
+                (field(t!("Key", "键（Key）"), html! {
+                    input name="key" value=[cx.fields.get("key").or(cx.fields.get("q"))]
+                        placeholder=(t!("Needs no topic", "无需填写主题")) spellcheck="false";
+                }, None))
                 (field(t!("Tag", "标签（Tag）"), input("tag", "A || B"), None))
                 (field(t!("Body contains", "消息体包含"), input("body", ""), None))
                 (field(t!("Start time", "开始时间"), input("from", "15m, 2h, 1d"), None))
@@ -162,17 +168,37 @@ pub(super) fn preview_cell(message: &MessageInfo) -> Markup {
     } } }
 }
 
-fn message_table(messages: &[MessageInfo]) -> Markup {
+/// Returns the label of a record that is not in the topic to which its producer sent it.
+fn stage(message: &MessageInfo) -> Option<Markup> {
+    let label = match message.topic.as_str() {
+        name if name == message.original_topic => return None,
+        topic::SCHEDULE | topic::TIMER => t!("Delayed message", "延时消息"),
+        topic::TRANS_HALF | topic::TRANS_CHECK_MAX_TIME => t!("Half message", "半事务消息"),
+        name if topic::is_dead_letter(name) => t!("Dead letter", "死信"),
+        _ => t!("Retry", "重试消息"),
+    };
+    Some(badge(Tone::Neutral, label))
+}
+
+fn message_table(cx: &Context, messages: &[MessageInfo]) -> Markup {
+    let searched = cx.fields.get("topic");
     let head = html! {
-        th { (t!("Store time", "存储时间")) } th { (t!("Queue", "队列")) } th .number { (t!("Offset", "位点")) }
+        th { (t!("Store time", "存储时间")) }
+        @if searched.is_none() { th { (t!("Topic", "主题")) } }
+        th { (t!("Queue", "队列")) } th .number { (t!("Offset", "位点")) }
         th { (t!("Tag", "标签")) } th { (t!("Keys", "键")) } th { (t!("Body", "消息体")) }
     };
     table(
         head,
         html! { @for it in messages { tr {
             td { a href=(message_url(&it.topic, &it.offset_id)) { (exact_time(it.stored_ms)) } }
-            td .name .nowrap { (it.broker) ":" (it.queue) }
-            td .number data-label=(t!("Offset", "位点")) { (format::count(Some(it.offset))) }
+            @if searched.is_none() { td { (topic_link(&it.original_topic)) } }
+            @if let Some(stage) = stage(it).filter(|_| searched != Some(it.topic.as_str())) {
+                td colspan="2" { (stage) }
+            } @else {
+                td .name .nowrap { (it.broker) ":" (it.queue) }
+                td .number data-label=(t!("Offset", "位点")) { (format::count(Some(it.offset))) }
+            }
             (short_cell(it.tag.as_deref()))
             (short_cell(it.keys.as_deref()))
             (preview_cell(it))
@@ -197,7 +223,7 @@ pub(crate) fn tail(cx: &Context, result: &SearchResult) -> Page {
                 }
                 label .check { input #pause type="checkbox"; (t!("Pause", "暂停")) }
             }
-            (message_table(&result.items))
+            (message_table(cx, &result.items))
             @if result.skipped > 0 { table { tbody { tr .gap { td colspan="6" {
                 (t!("Skipped {skipped} to keep up.", "为跟上进度，跳过了 {skipped}。"))
             } } } } }

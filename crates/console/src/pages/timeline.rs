@@ -1,29 +1,30 @@
 //! Renders the steps of a message's life in chronological order.
 
+use hotfire_client::lookup::{Event, Step};
 use maud::{Markup, html};
 
 use crate::format;
 use crate::locale::Text;
-use crate::operations::lifecycle::{Event, Lifecycle, Step};
+use crate::operations::lifecycle::Lifecycle;
 use crate::view::components::{Tone, exact_time, group_link, topic_link};
 
 pub(super) fn render(life: &Lifecycle) -> Markup {
     let sent_ms = life.message.born_ms;
     html! {
-        ol .timeline { @for Event { at_ms, step } in &life.events {
+        ol .timeline { @for Event { at_ms, step, .. } in &life.report.events {
             @let (tone, title, details) = describe(step);
             li .(tone.class()) {
                 div { strong { (title) } " " (details) }
                 small { (exact_time(*at_ms)) @if *at_ms > sent_ms { " · +" (format::duration(at_ms - sent_ms)) } }
             }
         } }
-        @if life.groups.iter().any(|it| it.is_pop) { p .note { (t!(
+        @if life.report.groups.iter().any(|it| it.is_pop) { p .note { (t!(
             "The broker keeps only recent POP and gRPC deliveries, until it restarts or its role changes.",
             "Broker 只保留最近的 POP 和 gRPC 投递记录，重启或主从切换后清空。"
         )) } }
-        @match life.traced {
+        @match life.report.traced {
             Some(true) => {}
-            Some(false) if !life.groups.is_empty() && life.groups.iter().all(|it| it.is_pop) => {}
+            Some(false) if !life.report.groups.is_empty() && life.report.groups.iter().all(|it| it.is_pop) => {}
             Some(false) => p .note { (t!(
                 "No client traces were found. Enable message traces in the clients to see each delivery.",
                 "未找到客户端轨迹。在客户端启用消息轨迹后，可以看到每一次投递。"
@@ -118,5 +119,6 @@ fn describe(step: &Step) -> (Tone, Text, Markup) {
             t!("Moved to the dead-letter queue", "进入死信队列"),
             failed(group, failures),
         ),
+        _ => (Tone::Neutral, t!("Unknown", "未知"), html! {}),
     }
 }

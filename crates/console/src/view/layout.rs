@@ -100,6 +100,12 @@ pub(crate) fn frame(cx: &Context, page: &Page, failure: Option<&Error>) -> Marku
         a .skip href="#main" { (t!("Skip to content", "跳到正文")) }
         header .sidebar {
             (logo())
+            form .lookup action="/messages" role="search" {
+                input #lookup type="search" name="q" required autocomplete="off" spellcheck="false"
+                    placeholder=(t!("Message ID or key", "消息 ID 或键")) aria-label=(t!("Find a message", "查找消息"))
+                    aria-keyshortcuts="/";
+                kbd aria-hidden="true" { "/" }
+            }
             nav aria-label=(t!("Main navigation", "主导航")) {
                 @for (path, name, key, icon) in entries {
                     a href=(path) data-key=(key) title=(t!("Shortcut: g {key}", "快捷键：g {key}"))

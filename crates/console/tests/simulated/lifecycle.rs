@@ -75,9 +75,13 @@ fn a_delayed_message_is_followed_to_the_dead_letter_queue() {
         );
         assert_eq!(alert_kinds(&fixture).await, [""; 0]);
         fixture.control.sleep(63 * SECOND).await;
+        let (shown, _) = life(&fixture, &sent).await;
+        let mut events = shown["events"].as_array().expect("a list").iter();
+        let scheduled = events.find(|event| event["type"] == "retryScheduled").expect("a retry");
+        let due_ms = scheduled["atMs"].as_u64().expect("a time") + 10_000;
         assert_eq!(
-            life(&fixture, &sent).await.0["groups"],
-            json!([{ "group": "CG", "status": "retrying", "failures": 1 }])
+            shown["groups"],
+            json!([{ "group": "CG", "status": "retrying", "failures": 1, "nextRetryMs": due_ms }])
         );
 
         fixture.control.sleep(60 * SECOND).await;

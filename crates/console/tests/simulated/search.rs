@@ -152,3 +152,28 @@ fn a_message_is_found_by_either_id_without_its_topic() {
         assert_eq!(fixture.get("/message?id=unknown").await.status, 404);
     });
 }
+
+#[test]
+fn a_key_finds_a_delayed_message_once_in_each_stage() {
+    run(68, LOOPBACK, None, async |fixture| {
+        fixture.send(Message::new(TOPIC, "1").with_keys("k").with_delay_level(4)).await;
+        fixture.control.sleep(SECOND).await;
+        let sent_ms = fixture.query("/messages?key=k").await["items"][0]["storedMs"].clone();
+        for stored_in in [message::topic::SCHEDULE, TOPIC] {
+            for query in ["key=k".to_owned(), "q=k".to_owned(), format!("topic={TOPIC}&key=k")] {
+                let page = fixture.query(&format!("/messages?{query}")).await;
+                assert_eq!(numbers(&page), [1], "{query}");
+                assert_eq!(page["items"][0]["topic"], stored_in, "{query}");
+            }
+            assert_eq!(fixture.get("/messages?q=k").await.status, 303);
+            fixture.control.sleep(40 * SECOND).await;
+        }
+        let earlier = fixture.query(&format!("/messages?key=k&to={sent_ms}")).await;
+        assert_eq!(earlier["items"], json!([]), "a delivered message is not listed as delayed");
+
+        fixture.send(Message::new("other", "2").with_keys("k")).await;
+        fixture.control.sleep(SECOND).await;
+        assert_eq!(numbers(&fixture.query("/messages?q=k").await), [2, 1]);
+        assert_eq!(fixture.get("/messages?q=k").await.status, 200);
+    });
+}

@@ -3,7 +3,7 @@
 //! Fields are separated by `\u{1}`, and each record ends with `\u{2}`. Older clients write fewer
 //! fields. Any producer can write to the topic, so malformed records are ignored.
 
-use serde::Serialize;
+use super::report::Delivery;
 
 /// The maximum number of records that are decoded for one message.
 const RECORDS_MAX: usize = 500;
@@ -25,17 +25,6 @@ pub(super) enum Trace {
         at_ms: u64,
         state: String,
     },
-}
-
-/// One call of a consumer's listener. The result is unknown until the call has returned.
-#[derive(Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct Delivery {
-    pub(crate) group: String,
-    pub(crate) client: Option<String>,
-    pub(crate) attempt: u32,
-    pub(crate) succeeded: Option<bool>,
-    pub(crate) duration_ms: Option<u64>,
 }
 
 /// Returns the steps of the message `id` in the concatenated bodies of trace messages.

@@ -1,51 +1,13 @@
 //! The status of a message in one consumer group, derived from the group's offsets and leases, its
 //! retry topics and its dead-letter topic.
 
-use hotfire_client::{Client, ClientError, PopEvent, PopEventKind, PopHistory, PopStatus};
 use message::{Message, MessageExt, topic};
-use protocol::body::SubscriptionData;
-use serde::Serialize;
+use protocol::body::{PopEvent, PopEventKind, PopHistory, PopStatus, SubscriptionData};
 
-use super::lookup::find_by_id;
-use crate::locale::Text;
-
-#[derive(Serialize)]
-#[serde(tag = "status", rename_all = "camelCase", rename_all_fields = "camelCase")]
-pub(crate) enum Status {
-    /// The group's offset has passed the message, and no failure is recorded.
-    Consumed,
-    /// The group has not reached the message.
-    Pending {
-        ahead: i64,
-    },
-    /// A POP consumer has received the message, and its acknowledgement is missing or not final.
-    InFlight {
-        attempt: u32,
-        client: Option<String>,
-        visible_in_ms: Option<u64>,
-    },
-    /// The message does not match the subscription of the connected consumers.
-    Filtered {
-        subscription: String,
-    },
-    /// A retry is scheduled or queued.
-    Retrying {
-        failures: u32,
-        /// The remaining invisible time of a popped message.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        visible_in_ms: Option<u64>,
-    },
-    /// The group's offset has passed the last retry.
-    Retried {
-        failures: u32,
-    },
-    DeadLettered {
-        failures: u32,
-    },
-    Unknown {
-        reason: Text,
-    },
-}
+use super::brokers::Source;
+use super::records::timer_due_ms;
+use super::report::{Reason, Status};
+use crate::error::ClientError;
 
 /// A message's status in one group, with the records from which it was derived.
 pub(super) struct Consumption {
@@ -59,47 +21,69 @@ pub(super) struct Consumption {
 /// Returns the number of unconsumed messages before `record`, which is negative if the group's
 /// offset has passed the record. Returns `None` if the broker has no offset for the record's queue.
 async fn distance(
-    client: &Client,
-    (address, group): (&str, &str),
+    source: Source<'_>,
+    group: &str,
     record: &MessageExt,
 ) -> Result<Option<i64>, ClientError> {
-    let stats = client.admin().progress_of_at(address, group, Some(&record.message.topic)).await?;
+    let stats = source
+        .client
+        .admin()
+        .progress_of_at(source.address, group, Some(&record.message.topic))
+        .await?;
     let queue = stats.offset_table.iter().find(|(queue, _)| queue.queue_id == record.queue_id);
     let offset = i64::try_from(record.queue_offset.0).unwrap_or(i64::MAX);
     Ok(queue.map(|(_, at)| offset - at.consumer_offset))
 }
 
-/// Determines the status of the delivered message `stored` on the broker at `address`. `scheduled`
-/// is the newest retry of this group in a delay topic.
-pub(super) async fn fetch(
-    client: Client,
-    (address, group): (String, String),
-    stored: MessageExt,
-    scheduled: Option<MessageExt>,
-) -> Result<Consumption, ClientError> {
-    let (broker, message, at) = (client.inspect(&address), &stored.message, (&*address, &*group));
-    let mut copies = Vec::new();
-    if let Some(id) = message.unique_key() {
-        let topics = [
-            topic::retry(&group),
-            topic::pop_retry(&group, &message.topic),
-            topic::dead_letter(&group),
-        ];
-        let [retries, pop_retries, dead] =
-            topics.each_ref().map(|name| find_by_id(&broker, name, id));
-        let (retries, pop_retries, dead) = tokio::join!(retries, pop_retries, dead);
-        copies = [retries?, pop_retries?, dead?].concat();
+/// Returns the records of `stored` in the group's retry and dead-letter topics, oldest first.
+async fn read_copies(
+    source: Source<'_>,
+    group: &str,
+    stored: &MessageExt,
+    may_pop: bool,
+) -> Result<Vec<MessageExt>, ClientError> {
+    let Some(id) = stored.message.unique_key() else { return Ok(Vec::new()) };
+    let mut copies = source.find_by_id(&topic::retry(group), id).await?;
+    match source.find_by_id(&topic::pop_retry(group, &stored.message.topic), id).await {
+        // A rule with the group's exact name does not cover this topic, which only POP groups use.
+        Err(error) if error.is_denied() && !may_pop => {}
+        result => copies.extend(result?),
     }
+    copies.extend(source.find_by_id(&topic::dead_letter(group), id).await?);
     // A resent dead letter has the ID of the first message, so exclude the earlier failures.
     copies.retain(|copy| copy.physical_offset > stored.physical_offset);
     copies.sort_by_key(|copy| copy.physical_offset);
+    Ok(copies)
+}
+
+/// Returns the due time of a scheduled retry, or `None` if the broker does not list the retry.
+async fn due_ms(source: Source<'_>, retry: &MessageExt) -> Option<u64> {
+    match timer_due_ms(retry) {
+        None => Some(source.list_delayed(retry).await.ok()?.messages.first()?.due_ms),
+        known => known,
+    }
+}
+
+/// Determines the status of the delivered message `stored`. `scheduled` is the newest retry of this
+/// group in a delay topic.
+pub(super) async fn fetch(
+    source: Source<'_>,
+    group: &str,
+    stored: &MessageExt,
+    scheduled: Option<&MessageExt>,
+) -> Result<Consumption, ClientError> {
+    let broker = source.client.inspect(source.address);
+    let popped = broker.pop_history(group, stored).await?;
+    let may_pop = popped.as_ref().is_none_or(|history| history.status != PopStatus::Unknown);
+    let popped = popped.filter(|_| may_pop);
+    let copies = read_copies(source, group, stored, may_pop).await?;
     let newest = copies.last().map_or(stored.physical_offset, |copy| copy.physical_offset);
-    let popped = broker.pop_history(&group, &stored).await?;
-    let popped = popped.filter(|it| it.status != PopStatus::Unknown);
-    let mut events = popped.as_ref().map(|it| it.events.clone());
-    let status = match (scheduled.filter(|it| it.physical_offset > newest), copies.last()) {
+    let mut events = popped.as_ref().map(|history| history.events.clone());
+    let scheduled = scheduled.filter(|retry| retry.physical_offset > newest);
+    let status = match (scheduled, copies.last()) {
         (Some(retry), _) => {
-            Status::Retrying { failures: retry.reconsume_times, visible_in_ms: None }
+            let next_retry_ms = due_ms(source, retry).await;
+            Status::Retrying { failures: retry.reconsume_times, visible_in_ms: None, next_retry_ms }
         }
         (None, Some(copy)) if topic::is_dead_letter(&copy.message.topic) => {
             Status::DeadLettered { failures: copy.reconsume_times }
@@ -107,45 +91,52 @@ pub(super) async fn fetch(
         (None, Some(copy)) => {
             // A retried dead letter starts again at zero failures.
             let failures = copies.iter().map(|it| it.reconsume_times).max().unwrap_or(0);
-            let retried = broker.pop_history(&group, copy).await?.unwrap_or_default();
+            let retried = broker.pop_history(group, copy).await?.unwrap_or_default();
             let is_done = match retried.status {
-                PopStatus::Unknown => matches!(distance(&client, at, copy).await?, Some(..0)),
+                PopStatus::Unknown => matches!(distance(source, group, copy).await?, Some(..0)),
                 status => status == PopStatus::Done,
             };
-            let leased = lease_status(&retried);
+            let leased = lease_status(source, &retried);
             if !retried.events.is_empty() {
                 events.get_or_insert_default().extend(retried.events);
             }
             match leased {
                 Some(status) => status,
                 None if is_done => Status::Retried { failures },
-                None => Status::Retrying { failures, visible_in_ms: None },
+                None => Status::Retrying {
+                    failures,
+                    visible_in_ms: None,
+                    next_retry_ms: Some(copy.store_timestamp),
+                },
             }
         }
-        (None, None) => first_delivery(&client, at, &stored, popped).await?,
+        (None, None) => first_delivery(source, group, stored, popped).await?,
     };
     Ok(Consumption { status, copies, events })
 }
 
 /// Returns the status of a popped message that still has a lease.
-fn lease_status(popped: &PopHistory) -> Option<Status> {
-    let (attempt, visible_in_ms) = (popped.deliveries?, popped.visible_in_ms);
+fn lease_status(source: Source<'_>, popped: &PopHistory) -> Option<Status> {
+    let attempt = popped.deliveries?;
+    let visible_in_ms = popped.visible_in_ms;
+    // A message without an invisible time is ready for its retry.
+    let next_retry_ms = source.client.0.clock.now_ms().checked_add(visible_in_ms.unwrap_or(0));
     Some(match popped.status {
         PopStatus::InFlight => {
             Status::InFlight { attempt, client: popped.client_id.clone(), visible_in_ms }
         }
-        _ => Status::Retrying { failures: attempt, visible_in_ms },
+        _ => Status::Retrying { failures: attempt, visible_in_ms, next_retry_ms },
     })
 }
 
 /// Returns the status of a message that has no record in a retry or dead-letter topic.
 async fn first_delivery(
-    client: &Client,
-    (address, group): (&str, &str),
+    source: Source<'_>,
+    group: &str,
     stored: &MessageExt,
     popped: Option<PopHistory>,
 ) -> Result<Status, ClientError> {
-    if let Some(status) = popped.as_ref().and_then(lease_status) {
+    if let Some(status) = popped.as_ref().and_then(|history| lease_status(source, history)) {
         return Ok(status);
     }
     let last = popped.as_ref().and_then(|it| it.events.last());
@@ -155,7 +146,7 @@ async fn first_delivery(
             failures => Status::Retried { failures },
         });
     }
-    let consumers = client.admin().members_at(address, group).await?;
+    let consumers = source.client.admin().members_at(source.address, group).await?;
     let subscription =
         consumers.and_then(|mut it| it.subscription_table.remove(&stored.message.topic));
     if let Some(subscription) = subscription.filter(|it| !is_match(it, &stored.message)) {
@@ -166,12 +157,10 @@ async fn first_delivery(
             .ahead
             .map_or(Status::Consumed, |it| Status::Pending { ahead: it as i64 }));
     }
-    Ok(match distance(client, (address, group), stored).await? {
+    Ok(match distance(source, group, stored).await? {
         Some(..0) => Status::Consumed,
         Some(ahead) => Status::Pending { ahead },
-        None => Status::Unknown {
-            reason: t!("the broker has no offset for this queue", "Broker 上没有该队列的消费位点"),
-        },
+        None => Status::Unknown { reason: Reason::NoOffset },
     })
 }
 
