@@ -108,7 +108,7 @@ pub(crate) enum Command {
     Produce(ProduceArgs),
     /// Consume messages and print each on its own line
     Consume(ConsumeArgs),
-    /// Find messages by key or by message ID
+    /// Find messages by ID or key, and show their status in each group
     Query(QueryArgs),
     /// Deliver a stored message again, to a single consumer group
     Redeliver(RedeliverArgs),

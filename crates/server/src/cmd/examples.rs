@@ -40,6 +40,7 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("consume", "Print all stored messages that match a condition", "hotfire consume -t Orders --sql 'amount > 100' --until-end --properties"),
     ("consume", "Print the message at offset 42 of queue 0", "hotfire consume -t Orders --queue 0 --offset 42 --max 1 --json"),
     ("consume", "Consume as a group and commit offsets", "hotfire consume -t Orders --group billing --from first"),
+    ("query", "Show what happened to an order, in any topic", "hotfire query o-1"),
     ("query", "Find the messages of the last day by key", "hotfire query -t Orders --key o-1 --from 1d"),
     ("query", "Find a message by its ID", "hotfire query -t Orders --id 7F00000100002A9F0000000000000000"),
     ("redeliver", "Make a group process a message again", "hotfire redeliver --group billing 7F00000100002A9F0000000000000000"),

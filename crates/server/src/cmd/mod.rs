@@ -33,6 +33,7 @@ pub(crate) mod node;
 pub(crate) mod produce;
 pub(crate) mod promote;
 pub(crate) mod query;
+mod query_report;
 pub(crate) mod quota;
 pub(crate) mod redeliver;
 pub(crate) mod reference;

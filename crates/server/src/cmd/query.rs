@@ -1,20 +1,27 @@
-//! `hotfire query`: finds messages by key or by message ID.
+//! `hotfire query`: finds messages by ID or key, and shows what has happened to them.
+
+use std::collections::BTreeSet;
 
 use clap::Args;
-use hotfire_client::KeyQuery;
-use message::MessageExt;
+use futures_util::future::join_all;
+use hotfire_client::lookup::{
+    Found, Gap, Lookup, Report, Search, State, Term, is_delayed, is_staged, original_topic,
+};
+use serde_json::{Value, json};
 use text::{Position, preview, utc};
 
 use super::common::args::NameServers;
-use super::common::message_search;
 use super::common::tool::Tool;
 use super::consume::as_object;
+use super::query_report;
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::table::table;
 
 /// The maximum number of characters of a body, tag or key shown in the table.
 const SHOWN_MAX: usize = 40;
+/// The number of messages that are explained concurrently.
+const CONCURRENCY: usize = 8;
 /// The largest timestamp that the protocol can represent, in milliseconds.
 const END_OF_TIME_MS: u64 = i64::MAX.unsigned_abs();
 
@@ -24,8 +31,11 @@ const END_OF_TIME_MS: u64 = i64::MAX.unsigned_abs();
 pub(crate) struct QueryArgs {
     #[command(flatten)]
     pub(crate) servers: NameServers,
-    /// Search this topic [default with --id: all topics]
-    #[arg(short, long, required_unless_present = "id")]
+    /// Find the messages with this ID or key, in any state
+    #[arg(value_name = "ID_OR_KEY", group = "what")]
+    pub(crate) term: Option<String>,
+    /// Search this topic [default: all readable topics]
+    #[arg(short, long)]
     pub(crate) topic: Option<String>,
     /// Find messages with this key (a single word of the KEYS property)
     #[arg(short, long, group = "what")]
@@ -44,7 +54,10 @@ pub(crate) struct QueryArgs {
     #[arg(long, value_name = "COUNT", default_value_t = 32,
           value_parser = clap::value_parser!(u32).range(1..=64))]
     pub(crate) max: u32,
-    /// Print each message as a JSON object, including its keys, tag, queue and offset
+    /// Add the deliveries from the client traces in this topic, such as RMQ_SYS_TRACE_TOPIC
+    #[arg(long, value_name = "TOPIC")]
+    pub(crate) trace_topic: Option<String>,
+    /// Print each message as a JSON object, including its state, its stages and each group's status
     #[arg(long)]
     pub(crate) json: bool,
 }
@@ -53,62 +66,122 @@ pub(crate) struct QueryArgs {
 /// the exit code.
 pub(crate) async fn run(args: QueryArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.servers.namesrv.clone())?;
-    let found = match find(&tool, &args).await {
-        Ok(found) => Ok(with_brokers(&tool, found).await),
-        Err(failure) => Err(failure),
-    };
-    let completeness = match (&found, &args.topic) {
-        (Ok(found), Some(topic)) if args.id.is_none() || found.is_empty() => {
-            tool.require_all_brokers(topic).await
-        }
-        _ => Ok(()),
-    };
+    let result = query(&tool, &args).await;
     tool.client.shutdown().await;
-    let found = found?;
-    if found.is_empty() {
-        completeness?;
-        let remedy = match args.id {
-            Some(_) => "check the ID and the topic; deleted messages cannot be found",
-            None => {
-                "check the key (a single word of KEYS), the topic and the time range (--from, \
-                 --to); deleted messages cannot be found"
-            }
-        };
-        let what = format!(
-            "no matching message found in {}",
-            args.topic.as_deref().unwrap_or("any topic")
-        );
-        return Err(Failure::new(what).remedy(remedy));
-    }
-    let text = match args.json {
-        true => found.iter().map(|(broker, message)| json_line(broker, message)).collect(),
-        false => as_table(&found),
-    };
-    output::write(text.as_bytes()).and(completeness)
+    result
 }
 
-async fn find(tool: &Tool, args: &QueryArgs) -> Result<Vec<MessageExt>, Failure> {
-    let Some(topic) = &args.topic else {
-        let id = args.id.as_deref().unwrap_or_default();
-        return Ok(vec![message_search::in_all_topics(tool, id).await?]);
-    };
-    let failed = |error| tool.failed(format!("failed to query {topic}"), &error);
-    if let Some(id) = &args.id {
-        let found = tool.client.view_message(topic, id).await.map_err(failed)?;
-        return Ok(found.into_iter().collect());
+impl QueryArgs {
+    fn search(&self) -> Search<'_> {
+        let term = match (&self.id, &self.key) {
+            (Some(id), _) => Term::Id(id),
+            (_, Some(key)) => Term::Key(key),
+            _ => Term::IdOrKey(self.term.as_deref().unwrap_or_default().trim()),
+        };
+        let mut search = Search::new(term, self.topic.as_deref());
+        search.stored_ms = time(self.from, 0)..=time(self.to, END_OF_TIME_MS);
+        search
     }
-    let query = KeyQuery {
-        topic: topic.clone(),
-        key: args.key.clone().unwrap_or_default(),
-        is_unique: false,
-        count_max: args.max,
-        begin_ms: time(args.from, 0),
-        end_ms: time(args.to, END_OF_TIME_MS),
+
+    /// Returns true if the message is a result. A script that uses `--id` or `--key` must not mistake a
+    /// cancelled or uncommitted message for a published message.
+    fn lists(&self, found: &Found, report: &Report) -> bool {
+        let record = &found.record;
+        self.term.is_some()
+            || !is_staged(record)
+            || self.topic.as_ref() == Some(&record.message.topic)
+            || matches!(report.state, State::Available)
+            || is_delayed(record) && !matches!(report.state, State::Cancelled)
+    }
+}
+
+async fn query(tool: &Tool, args: &QueryArgs) -> Result<(), Failure> {
+    let topic = args.topic.as_deref();
+    let scope = topic.unwrap_or("the topics that you can read");
+    let lookup = Lookup::discover(&tool.client, topic).await;
+    let mut lookup =
+        lookup.map_err(|error| tool.failed(format!("failed to query {scope}"), &error))?;
+    if let Some(trace_topic) = &args.trace_topic {
+        lookup = lookup.with_traces(trace_topic);
+    }
+    let matches = lookup.search(&args.search()).await;
+    let surplus = matches.found.len().saturating_sub(args.max as usize);
+    let mut explained = Vec::new();
+    for batch in matches.found[surplus..].chunks(CONCURRENCY) {
+        let mut queries = Vec::new();
+        for found in batch {
+            queries.push(lookup.explain(found));
+        }
+        let reports = join_all(queries).await;
+        explained.extend(batch.iter().zip(reports));
+    }
+    let listed = print(args, &explained)?;
+
+    let mut warnings =
+        BTreeSet::from_iter(matches.lacks_staged.then(|| Gap::StagedDenied.to_string()));
+    for (_, report) in &explained {
+        warnings.extend(report.gaps.iter().map(Gap::to_string));
+        if args.trace_topic.is_some() && report.traced.is_none() {
+            warnings
+                .insert("failed to read the trace topic; client traces are not shown".to_owned());
+        }
+    }
+    if surplus > 0 || matches.is_truncated {
+        warnings.insert("more messages may match; raise --max, or set --topic or --to".to_owned());
+    }
+    for warning in warnings {
+        output::warn(&warning);
+    }
+    // Other brokers cannot add to the result of a search by ID.
+    let id = args.id.as_deref().or(args.term.as_deref()).unwrap_or_default();
+    let has_id = |found: &Found| {
+        [found.record.message_id(), found.record.offset_message_id()]
+            .iter()
+            .any(|own| own.eq_ignore_ascii_case(id))
     };
-    let mut found = tool.client.query_message(&query).await.map_err(failed)?;
-    found.sort_by_key(|message| message.store_timestamp);
-    let surplus = found.len().saturating_sub(args.max as usize);
-    Ok(found.split_off(surplus))
+    if listed == 0 || !matches.found.iter().any(has_id) {
+        tool.require_complete(&matches, topic).await?;
+    }
+    if listed > 0 {
+        return Ok(());
+    }
+    let failure = Failure::new(format!("no matching message found in {scope}"));
+    Err(if explained.is_empty() {
+        failure.remedy(
+            "check the ID or key (a single word of KEYS), the topic and the time range; expired \
+             messages cannot be found",
+        )
+    } else {
+        failure.because("consumers cannot receive the messages above")
+    })
+}
+
+/// Prints the messages and their reports, and returns the number of listed messages.
+fn print(args: &QueryArgs, explained: &[(&Found, Report)]) -> Result<usize, Failure> {
+    let mut listed = Vec::new();
+    let mut results = String::new();
+    let mut reports = String::new();
+    for (found, report) in explained {
+        let is_listed = args.lists(found, report);
+        if is_listed {
+            listed.push(*found);
+        }
+        if is_listed && args.json {
+            results += &json_line(found, report);
+        } else {
+            reports += &query_report::render(found, report);
+        }
+    }
+    if !args.json && !listed.is_empty() {
+        results = as_table(&listed, args.topic.as_deref());
+    }
+    if args.term.is_some() {
+        output::write((results + &reports).as_bytes())?;
+    } else if output::write(results.as_bytes())? {
+        // Scripts that use `--id` or `--key` expect only the table on standard output.
+        reports.lines().for_each(output::status);
+    }
+    Ok(listed.len())
 }
 
 /// Converts a bound of the time range to milliseconds, or returns `otherwise` if there is no bound.
@@ -121,33 +194,34 @@ fn time(bound: Option<Position>, otherwise: u64) -> u64 {
     }
 }
 
-/// Pairs each message with the name of its broker, or with `unknown` if that lookup fails.
-async fn with_brokers(tool: &Tool, found: Vec<MessageExt>) -> Vec<(String, MessageExt)> {
-    let mut pairs = Vec::new();
-    for message in found {
-        let broker = tool.client.broker_of(&message).await.ok().flatten();
-        pairs.push((broker.unwrap_or_else(|| "unknown".to_owned()), message));
-    }
-    pairs
-}
-
-fn json_line(broker: &str, message: &MessageExt) -> String {
+fn json_line(found: &Found, report: &Report) -> String {
+    let message = &found.record;
     // Scripts for earlier versions expect an address in `queue`.
     let mut object = as_object(&format!("{}:{}", message.store_host, message.queue_id), message);
-    (object["broker"], object["queueId"]) = (broker.into(), message.queue_id.into());
+    object["broker"] = found.broker.name.as_str().into();
+    object["queueId"] = message.queue_id.into();
+    object["originalTopic"] = original_topic(message).into();
+    object["warnings"] = report.gaps.iter().map(Gap::to_string).collect();
+    if let (Some(object), Value::Object(fields)) = (object.as_object_mut(), json!(report)) {
+        object.extend(fields);
+    }
     format!("{object}\n")
 }
 
-fn as_table(found: &[(String, MessageExt)]) -> String {
+fn as_table(found: &[&Found], topic: Option<&str>) -> String {
     let shown = |text: Option<&str>| {
         text.map_or_else(|| "-".into(), |it| preview(it.as_bytes(), SHOWN_MAX))
     };
-    let rows = found.iter().map(|(broker, stored)| {
+    let rows = found.iter().map(|found| {
+        let stored = &found.record;
         let message = &stored.message;
+        // A delayed or half message has no position in its topic yet.
+        let has_position = !is_staged(stored) || topic == Some(message.topic.as_str());
+        let position = |number: u64| if has_position { number.to_string() } else { "-".to_owned() };
         vec![
             utc(stored.store_timestamp),
-            format!("{broker}:{}", stored.queue_id),
-            stored.queue_offset.0.to_string(),
+            format!("{}:{}", found.broker.name, position(stored.queue_id.into())),
+            position(stored.queue_offset.0),
             shown(message.tags()),
             shown(message.keys()),
             stored.message_id(),

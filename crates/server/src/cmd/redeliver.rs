@@ -2,11 +2,11 @@
 
 use clap::Args;
 use hotfire_client::ClientError;
+use hotfire_client::lookup::{Found, Lookup, Search, Term, is_staged};
 use serde_json::json;
 
 use super::common::admin::AdminSession;
 use super::common::args::NameServers;
-use super::common::message_search;
 use super::common::tool::Tool;
 use crate::failure::Failure;
 use crate::term::output;
@@ -39,17 +39,22 @@ pub(crate) async fn run(args: RedeliverArgs) -> Result<(), Failure> {
 async fn redeliver(tool: &Tool, args: &RedeliverArgs) -> Result<String, Failure> {
     let RedeliverArgs { group, id, .. } = args;
     let failed = |error: ClientError| tool.failed(format!("failed to redeliver {id}"), &error);
-    let missing =
-        || Failure::new(format!("message {id} not found")).remedy("check the ID and the topic");
     tool.require_group(group).await?;
-    let stored = match &args.topic {
-        Some(topic) => {
-            tool.client.view_message(topic, id).await.map_err(failed)?.ok_or_else(missing)?
-        }
-        None => message_search::in_all_topics(tool, id).await?,
+    let topic = args.topic.as_deref();
+    let lookup = Lookup::discover(&tool.client, topic).await.map_err(failed)?;
+    let mut matches = lookup.search(&Search::new(Term::Id(id), topic)).await;
+    let Some(Found { broker, record: stored, .. }) = matches.found.pop() else {
+        tool.require_complete(&matches, topic).await?;
+        return Err(
+            Failure::new(format!("message {id} not found")).remedy("check the ID and the topic")
+        );
     };
-    let broker = tool.client.broker_of(&stored).await.map_err(failed)?.ok_or_else(missing)?;
-    let is_queued = tool.client.redeliver(&broker, &stored, group).await.map_err(failed)?;
+    if is_staged(&stored) {
+        return Err(Failure::new(format!("failed to redeliver {id}"))
+            .because("the ID belongs to a delayed or half message")
+            .remedy("`hotfire query` shows the message's state"));
+    }
+    let is_queued = tool.client.redeliver(&broker.name, &stored, group).await.map_err(failed)?;
     let summary = if is_queued {
         format!("queued {id} for {group} only")
     } else {

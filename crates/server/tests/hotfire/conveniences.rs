@@ -87,7 +87,7 @@ fn id_needs_no_topic_and_familiar_verbs_work() {
     assert_eq!(server.consume("T", 1), ["order"]);
     assert_eq!(server.json(&format!("query --id {}", id.trim()))[0]["topic"], "T");
     server.assert_fails("query --id missing", "no matching message");
-    assert_eq!(server.command("query --key k", "").status.code(), Some(2));
+    assert_eq!(server.command("query --key k", "").status.code(), Some(1));
     assert_eq!(server.json("topic ls").len(), server.json("topic list").len());
     server.text("topic describe T");
     server.text("cluster health");

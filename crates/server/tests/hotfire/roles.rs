@@ -418,9 +418,44 @@ fn a_lead_sees_its_messages_as_an_administrator_does() {
         let page = format!("/message?id={}", sent["id"].as_str().unwrap());
         let [complete, own] =
             [ADMIN, role].map(|account| json(fixture.wait_for(account, &page, expected)));
+        let printed =
+            fixture.succeed(role, &format!("query {} --json", sent["id"].as_str().unwrap()));
+        let printed: serde_json::Value = serde_json::from_str(&printed).unwrap();
         for part in ["warnings", "state", "groups", "events"] {
             assert_eq!(own[part], complete[part], "{expected}");
+            assert_eq!(printed[part], complete[part], "{expected}");
         }
+    }
+}
+
+#[test]
+fn a_lookup_shows_nothing_of_other_teams() {
+    let fixture = Fixture::start();
+    fixture.succeed(ADMIN, "consume -t team_orders -g salaries --from first --max 1 --reject");
+    for task in ["query first --json", "/messages?key=first", "/messages?q=first"] {
+        assert!(fixture.succeed(ADMIN, task).contains("payroll-body"), "{task}");
+        for role in ["team-lead", "team-app"] {
+            let output = fixture.succeed(role, task);
+            assert_eq!(output.matches("team_orders-body").count(), 1, "{role}, {task}: {output}");
+            assert!(!output.contains("payroll"), "{role}, {task}: {output}");
+        }
+    }
+    let output = fixture.succeed("team-lead", "query first --json");
+    assert!(output.contains(r#""status":"unknown""#), "{output}");
+    let error = fixture.perform("team-lead", "query payroll-key").unwrap_err();
+    assert!(error.contains("no matching message"), "{error}");
+    fixture.assert_outputs(
+        "team-app",
+        &[("/messages?topic=team_orders&key=first", "team_orders-body")],
+    );
+
+    // Only the form without `--key` lists an uncommitted message as a result.
+    for (task, lists_half) in
+        [("query team_orders-key", true), ("query --key team_orders-key", false)]
+    {
+        let output = fixture.succeed("team-lead", &format!("{task} --json"));
+        assert!(output.contains(r#""state":"delayed""#), "{output}");
+        assert_eq!(output.contains(r#""state":"uncommitted""#), lists_half, "{output}");
     }
 }
 

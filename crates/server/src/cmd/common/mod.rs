@@ -5,7 +5,6 @@ pub(crate) mod args;
 pub(crate) mod banner;
 pub(crate) mod contexts;
 pub(crate) mod diagnosis;
-pub(crate) mod message_search;
 pub(crate) mod planning;
 pub(crate) mod pop_lag;
 pub(crate) mod pop_modes;

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use hotfire_client::health::KnownBrokers;
+use hotfire_client::lookup::Matches;
 use hotfire_client::{AttemptOutcome, Client, ClientConfig, ClientError, Credentials, SendError};
 use message::topic;
 use protocol::ResponseCode;
@@ -149,6 +150,19 @@ impl Tool {
         Err(Failure::new(format!("the result may lack messages of {topic}"))
             .because(format!("no replica is registered for {}", stopped.join(", ")))
             .remedy(INCOMPLETE))
+    }
+
+    /// Fails if a search of `topic`, or of all topics, has missed a broker.
+    pub(crate) async fn require_complete(
+        &self,
+        matches: &Matches,
+        topic: Option<&str>,
+    ) -> Result<(), Failure> {
+        if let Some(missed) = matches.missed.first() {
+            let scope = topic.unwrap_or("all topics; select a topic with --topic");
+            return Err(self.failed(format!("failed to query {scope}"), &missed.error));
+        }
+        self.require_all_brokers(topic.unwrap_or("any topic")).await
     }
 
     /// Fails unless the consumer group exists.
