@@ -14,6 +14,7 @@ mod grpc;
 mod http;
 mod invalid;
 mod isolation;
+mod message_status;
 mod messages;
 mod metadata;
 mod monitoring;
@@ -207,6 +208,7 @@ impl Operator {
             Procedure::Recreation => cx.run(recreation::recreate_topic(cx)),
             Procedure::AddedQueue => cx.run(queues::add_queue(cx)),
             Procedure::Purge => cx.run(queues::purge_topic(cx)),
+            Procedure::MessageStatus => cx.run(message_status::follow_messages(cx)),
             Procedure::Closing => cx.run(closing::close_after_requests(cx)),
             Procedure::LongPolls => cx.run(pop::long_poll::wake_consumer(cx)),
             Procedure::Redrive => cx.run(pop::redrive::redrive(cx)),

@@ -68,6 +68,8 @@ pub enum Procedure {
     Purge,
     /// Closes a connection directly after its requests.
     Closing,
+    /// Looks up delayed, failed, consumed and pending messages, as `hotfire query` does.
+    MessageStatus,
 }
 
 impl Procedure {
@@ -96,6 +98,7 @@ impl Procedure {
         Self::AddedQueue,
         Self::Purge,
         Self::Priorities,
+        Self::MessageStatus,
     ];
 
     /// The procedures that can run after the faults, concurrently with each other.
