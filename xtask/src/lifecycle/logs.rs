@@ -12,7 +12,7 @@ use crate::reference::teams::Account;
 const DENIAL: &str = "ACL denied";
 const CONSOLE_ACCOUNTS: [&str; 2] = ["(anonymous)", "hotfire-node-monitor"];
 /// The words that identify a warning about a rejected secret or certificate.
-const REJECTIONS: [&str; 3] = ["secret", "authenticat", "certificate"];
+const REJECTIONS: [&str; 3] = ["clusterSecret", "authenticat", "certificate"];
 
 /// The effect of a procedure on the cluster, which determines the permitted log lines.
 #[derive(Clone, Copy)]
@@ -91,7 +91,7 @@ mod tests {
         for (line, expected) in [
             ("TIME  INFO ha: elected", [true; 4]),
             ("TIME  WARN ha: failed to replicate", [false, true, true, false]),
-            ("TIME  WARN ha: the peer has another secret", [false, false, true, false]),
+            ("TIME  WARN ha: the peer has another clusterSecret", [false, false, true, false]),
             (
                 "TIME  WARN audit: ACL denied a request account=shop-lead",
                 [false, false, false, true],
