@@ -189,6 +189,11 @@ impl Client {
         &self.0.id
     }
 
+    /// Replaces the name servers of [`ClientConfig::namesrv`], without interrupting any request.
+    pub fn set_namesrv(&self, namesrv: &[String]) {
+        self.0.transport.set_namesrv(namesrv);
+    }
+
     /// Flushes pending message traces, stops the background tasks and closes all connections.
     ///
     /// Shut down producers and consumers first, so that they can unregister from the brokers.

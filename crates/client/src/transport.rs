@@ -1,6 +1,7 @@
 //! Sends requests to brokers and name servers, checks response codes, and fails over between name
 //! servers.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -27,8 +28,9 @@ pub(crate) struct Transport {
     net: Net,
     clock: Clock,
     /// The name server addresses. A host name can resolve to several name servers.
-    namesrv: Vec<String>,
-    /// The index of the current name server. It changes only when that server fails or is stale.
+    namesrv: Mutex<Arc<[String]>>,
+    /// The index of the current name server, modulo the length of the list. It changes only when
+    /// that server fails or is stale.
     in_use: AtomicUsize,
     /// Overrides `in_use` after a comparison has selected one of several servers with one host name.
     pinned: Mutex<Option<String>>,
@@ -54,12 +56,22 @@ impl Transport {
             remoting,
             net,
             clock,
-            namesrv,
+            namesrv: Mutex::new(namesrv.into()),
             in_use,
             pinned: Mutex::default(),
             compared_at: tokio::sync::Mutex::default(),
             timeout,
         }
+    }
+
+    fn namesrv(&self) -> Arc<[String]> {
+        self.namesrv.lock().clone()
+    }
+
+    /// Replaces the name servers. Requests in flight complete with the previous list.
+    pub(crate) fn set_namesrv(&self, namesrv: &[String]) {
+        *self.namesrv.lock() = namesrv.into();
+        *self.pinned.lock() = None;
     }
 
     /// Sends a request to a broker. Returns an error unless the response code is `SUCCESS`.
@@ -113,7 +125,7 @@ impl Transport {
         &self,
         command: &RemotingCommand,
     ) -> Result<(), ClientError> {
-        if self.namesrv.is_empty() {
+        if self.namesrv().is_empty() {
             return Err(ClientError::NoNamesrv);
         }
         let mut result = Ok(());
@@ -126,7 +138,7 @@ impl Transport {
     /// Returns the address of every name server.
     pub(crate) async fn all_namesrvs(&self) -> Vec<String> {
         let mut all = Vec::new();
-        for name in &self.namesrv {
+        for name in self.namesrv().iter() {
             all.extend(self.servers_of(name).await);
         }
         all
@@ -168,6 +180,7 @@ impl Transport {
             {
                 return started < last;
             }
+            let compared = self.namesrv();
             let mut servers = self.all_namesrvs().await;
             servers.retain(|server| server != current);
             if servers.is_empty() {
@@ -178,6 +191,7 @@ impl Transport {
             *compared_at = Some(self.clock.monotonic());
             if let Some(best) =
                 best_namesrv(&self.remoting, &self.clock, &servers, self.timeout).await
+                && compared == self.namesrv()
             {
                 self.switch_to(best);
             }
@@ -187,7 +201,7 @@ impl Transport {
     }
 
     fn switch_to(&self, server: String) {
-        let index = self.namesrv.iter().position(|name| *name == server);
+        let index = self.namesrv().iter().position(|name| *name == server);
         if let Some(index) = index {
             self.in_use.store(index, Ordering::Relaxed);
         }
@@ -220,16 +234,17 @@ impl Transport {
                 settled => return settled,
             }
         }
+        let namesrv = self.namesrv();
         let mut last = ClientError::NoNamesrv;
-        for _ in 0..self.namesrv.len() {
-            let number = self.in_use.load(Ordering::Relaxed);
-            let address = &self.namesrv[number];
+        for _ in 0..namesrv.len() {
+            let number = self.in_use.load(Ordering::Relaxed) % namesrv.len();
+            let address = &namesrv[number];
             match self.request_one_namesrv(address, command).await {
                 Err(error) if should_fail_over(&error) => last = error,
                 settled => return settled,
             }
             tracing::debug!(%address, error = %last, "name server request failed; trying the next server");
-            let next = (number + 1) % self.namesrv.len();
+            let next = (number + 1) % namesrv.len();
             self.in_use.store(next, Ordering::Relaxed);
         }
         // A connection by name reaches only the first server that accepts it, even if that server
@@ -237,7 +252,7 @@ impl Transport {
         if matches!(&last, ClientError::Remoting(RemotingError::Connect { .. })) {
             return Err(last);
         }
-        for name in &self.namesrv {
+        for name in namesrv.iter() {
             let mut servers = self.servers_of(name).await;
             servers.retain(|address| address != name);
             for address in servers {

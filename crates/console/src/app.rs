@@ -49,22 +49,15 @@ pub(crate) struct App {
     /// The CSRF token for users who are not logged in.
     token: String,
     flash: Arc<FlashMessages>,
-    pub(crate) history: Arc<History>,
-    namesrv: String,
+    history: Arc<History>,
     clock: Clock,
 }
 
 impl App {
-    pub(crate) fn new(
-        runtime: &Runtime,
-        hosts: AllowedHosts,
-        config: ClientConfig,
-        history: Arc<History>,
-    ) -> Self {
+    pub(crate) fn new(runtime: &Runtime, hosts: AllowedHosts, config: ClientConfig) -> Self {
         let rng = runtime.rng.stream("console");
         let anonymous_config = ClientConfig { credentials: None, ..config.clone() };
-        let configured =
-            config.credentials.is_some().then(|| Cluster::new(runtime, config.clone()));
+        let configured = config.credentials.is_some().then(|| Cluster::new(runtime, config));
         Self {
             hosts,
             anonymous: Cluster::new(runtime, anonymous_config.clone()),
@@ -75,10 +68,24 @@ impl App {
             forms: FormReader::new(),
             token: random_secret(&rng),
             flash: Arc::new(FlashMessages::new(rng)),
-            history,
-            namesrv: config.namesrv.join(";"),
+            history: Arc::default(),
             clock: runtime.clock.clone(),
         }
+    }
+
+    /// Replaces the name servers of all clients, including those of the login sessions.
+    pub(crate) fn set_namesrv(&self, namesrv: &[String]) {
+        if self.sessions.namesrv() == namesrv {
+            return;
+        }
+        self.sessions.set_namesrv(namesrv);
+        for cluster in [&self.anonymous].into_iter().chain(&self.configured) {
+            cluster.set_namesrv(namesrv);
+        }
+    }
+
+    pub(crate) fn set_names(&self, names: Vec<String>) {
+        *self.hosts.configured.lock() = names;
     }
 
     /// Shuts down all clients, including those of the login sessions.
@@ -217,7 +224,7 @@ impl App {
             account: None,
             can_change: false,
             is_team_view: false,
-            namesrv: self.namesrv.clone(),
+            namesrv: self.sessions.namesrv().join(";"),
         }
     }
 

@@ -10,6 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use hyper::StatusCode;
 use hyper::header::{self, HeaderMap, HeaderName};
+use runtime::sync::Mutex;
 
 use crate::error::Error;
 use crate::proxy;
@@ -22,7 +23,7 @@ pub(crate) struct AllowedHosts {
     /// The address on which the console listens.
     pub(crate) local: SocketAddr,
     /// The host names configured by the operator. IP addresses and `localhost` are always accepted.
-    pub(crate) configured: Vec<String>,
+    pub(crate) configured: Mutex<Vec<String>>,
 }
 
 impl AllowedHosts {
@@ -40,7 +41,7 @@ impl AllowedHosts {
         let address = name.parse::<IpAddr>().ok();
         let is_localhost = name == "localhost" || name.ends_with(".localhost");
         let is_configured =
-            self.configured.iter().any(|configured| configured.eq_ignore_ascii_case(name));
+            self.configured.lock().iter().any(|configured| configured.eq_ignore_ascii_case(name));
         if address.is_none() && !is_localhost && !is_configured {
             let message = t!("host name {name:?} is not allowed", "不允许使用主机名 {name:?}");
             return Err(Error::new(StatusCode::MISDIRECTED_REQUEST, message).hint(t!(
@@ -127,7 +128,7 @@ mod tests {
     fn hosts(local: &str) -> AllowedHosts {
         AllowedHosts {
             local: local.parse().expect("a valid address"),
-            configured: vec!["console.example".to_owned()],
+            configured: Mutex::new(vec!["console.example".to_owned()]),
         }
     }
 

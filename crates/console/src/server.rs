@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hotfire_client::ClientConfig;
-use runtime::sync::{Stop, race};
+use runtime::sync::{Mutex, Stop, race};
 use runtime::{Listener, Runtime, Task};
 use web::Limits;
 
 use crate::app::App;
 use crate::guard::AllowedHosts;
-use crate::history::History;
 
 /// The connection limits. Each browser opens up to six connections.
 const LIMITS: Limits =
@@ -48,31 +47,15 @@ impl Console {
     /// Returns an error if the listen address cannot be bound.
     pub async fn start(runtime: &Runtime, config: ConsoleConfig) -> io::Result<Self> {
         let listener = runtime.net.listen(&config.listen).await?;
-        Ok(Self::spawn(runtime, config, listener, Arc::default()))
-    }
-
-    /// Restarts the console with another configuration. Logins end, and the charts are kept.
-    ///
-    /// # Errors
-    /// Returns an error if the listen address cannot be bound.
-    pub async fn restart(self, runtime: &Runtime, config: ConsoleConfig) -> io::Result<Self> {
-        let history = self.app.history.clone();
-        self.shutdown().await;
-        let listener = runtime.net.listen(&config.listen).await?;
-        Ok(Self::spawn(runtime, config, listener, history))
+        Ok(Self::spawn(runtime, config, listener))
     }
 
     /// Starts the console's tasks. Inside an `async fn`, they would be compiled again in each
     /// calling crate, with every page.
-    fn spawn(
-        runtime: &Runtime,
-        config: ConsoleConfig,
-        listener: Listener,
-        history: Arc<History>,
-    ) -> Self {
+    fn spawn(runtime: &Runtime, config: ConsoleConfig, listener: Listener) -> Self {
         let address = listener.local_addr();
-        let hosts = AllowedHosts { local: address, configured: config.names };
-        let app = Arc::new(App::new(runtime, hosts, config.client, history));
+        let hosts = AllowedHosts { local: address, configured: Mutex::new(config.names) };
+        let app = Arc::new(App::new(runtime, hosts, config.client));
         let stop = Stop::new();
         let (sampler, until) = (app.clone(), stop.clone());
         runtime.tasks.detach("console.watch", async move {
@@ -90,6 +73,16 @@ impl Console {
     /// Returns the address on which the console listens.
     pub fn local_addr(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Replaces the name servers. Requests in flight, logins and charts are unaffected.
+    pub fn set_namesrv(&self, namesrv: &[String]) {
+        self.app.set_namesrv(namesrv);
+    }
+
+    /// Replaces the host names of [`ConsoleConfig::names`].
+    pub fn set_names(&self, names: Vec<String>) {
+        self.app.set_names(names);
     }
 
     /// Stops the console. Requests in flight are aborted.

@@ -42,7 +42,8 @@ pub(crate) struct Session {
 pub(crate) struct Sessions {
     runtime: Runtime,
     rng: Rng,
-    config: ClientConfig,
+    /// The configuration of new clients. It is locked before `all`.
+    config: Mutex<ClientConfig>,
     all: Mutex<BTreeMap<String, Session>>,
     attempts: tokio::sync::Semaphore,
 }
@@ -59,7 +60,7 @@ impl Sessions {
         Self {
             runtime: runtime.clone(),
             rng: runtime.rng.stream("console sessions"),
-            config,
+            config: Mutex::new(config),
             all: Mutex::default(),
             attempts: tokio::sync::Semaphore::new(ATTEMPTS_MAX),
         }
@@ -67,6 +68,19 @@ impl Sessions {
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, Session>> {
         self.all.lock()
+    }
+
+    pub(crate) fn namesrv(&self) -> Vec<String> {
+        self.config.lock().namesrv.clone()
+    }
+
+    /// Replaces the name servers of the current and all later sessions.
+    pub(crate) fn set_namesrv(&self, namesrv: &[String]) {
+        let mut config = self.config.lock();
+        config.namesrv = namesrv.to_vec();
+        for session in self.all().values() {
+            session.cluster.set_namesrv(namesrv);
+        }
     }
 
     /// Returns the session with this cookie value, unless it has expired.
@@ -117,7 +131,8 @@ impl Sessions {
         }
         let account = credentials.access_key.clone();
         let api_credentials = is_api.then(|| credentials.clone());
-        let config = ClientConfig { credentials: Some(credentials), ..self.config.clone() };
+        let config = ClientConfig { credentials: Some(credentials), ..self.config.lock().clone() };
+        let initial_namesrv = config.namesrv.clone();
         let cluster = Cluster::new(&self.runtime, config);
         let (authenticated, unauthenticated) = tokio::join!(cluster.brokers(), anonymous.brokers());
         let enforces_acl = |address: &str| {
@@ -156,6 +171,10 @@ impl Sessions {
         let token = random_secret(&self.rng);
         let session = Session { account, cluster, token, api_credentials, since };
         self.evict_sessions();
+        let current = self.config.lock();
+        if current.namesrv != initial_namesrv {
+            session.cluster.set_namesrv(&current.namesrv);
+        }
         self.all().insert(key.clone(), session);
         Ok(key)
     }

@@ -107,6 +107,12 @@ impl Cluster {
         self.client.shutdown().await;
     }
 
+    pub(crate) fn set_namesrv(&self, namesrv: &[String]) {
+        self.monitor.set_namesrv(namesrv);
+        self.client.set_namesrv(namesrv);
+        self.invalidate_brokers();
+    }
+
     /// Marks the cached brokers and their differences as stale.
     pub(crate) fn invalidate_brokers(&self) {
         self.brokers.invalidate();

@@ -19,16 +19,16 @@ fn config() -> ConsoleConfig {
 }
 
 #[test]
-fn charts_survive_a_restart_and_need_the_visitors_own_permission() {
+fn charts_begin_before_a_login_and_need_the_visitors_own_permission() {
     run(871, "127.0.0.1:8082", Some(ACCOUNTS), async |fixture| {
         let root = log_in(&fixture, "the-root", "87654321").await.expect("the login succeeds");
         let form = format!("topic={TOPIC}&body=hello");
         assert_eq!(fixture.post_with("/topics", "/topic/send", &form, &root).await.status, 303);
         let runtime = fixture.runtime.clone();
         let started = fixture.control.on(&fixture.console_node, async move {
-            let console = Console::start(&runtime, config()).await?;
+            let console = Console::start(&runtime, config()).await;
             runtime.clock.sleep(200 * SECOND).await;
-            console.restart(&runtime, config()).await
+            console
         });
         let _console = started.await.expect("the node is running").expect("the console starts");
         let fixture = fixture.listening_at(LISTEN);
@@ -47,5 +47,35 @@ fn charts_survive_a_restart_and_need_the_visitors_own_permission() {
         // A broker that is down denies nothing.
         fixture.control.kill(&fixture.broker);
         assert_eq!(samples(&shop, &topic, "messagesHistory").await, 0);
+    });
+}
+
+#[test]
+fn logins_and_charts_survive_a_change_of_the_name_servers() {
+    run(872, "127.0.0.1:8082", Some(ACCOUNTS), async |fixture| {
+        let runtime = fixture.runtime.clone();
+        let started = fixture.control.on(&fixture.console_node, async move {
+            let mut config = config();
+            config.client.namesrv.insert(0, "second:9876".to_owned());
+            Console::start(&runtime, config).await
+        });
+        let console = started.await.expect("the node is running").expect("the console starts");
+        let fixture = fixture.listening_at(LISTEN);
+        fixture.control.sleep(200 * SECOND).await;
+        let earlier = log_in(&fixture, "the-root", "87654321").await.expect("the login succeeds");
+        let overview = async |login: &str| fixture.get_with("/api/v1/overview", login).await.json();
+        assert!(overview(&earlier).await["alerts"].to_string().contains("namesrv-unreachable"));
+
+        let changed = fixture.control.on(&fixture.console_node, async move {
+            console.set_namesrv(&config().client.namesrv);
+            console
+        });
+        let _console = changed.await.expect("the node is running");
+        let later = log_in(&fixture, "the-root", "87654321").await.expect("the login succeeds");
+        for login in [earlier, later] {
+            let page = overview(&login).await;
+            assert!(!page["alerts"].to_string().contains("namesrv-unreachable"), "{page}");
+            assert!(page["lagHistory"].as_array().expect("the page has the chart").len() >= 3);
+        }
     });
 }

@@ -123,7 +123,9 @@ impl NodeConsole {
         if self.config.listen == OFF {
             return "none".to_owned();
         }
-        self.config.names = self.read_names().await;
+        if let Some(names) = self.read_names().await {
+            self.config.names = names;
+        }
         match Console::start(&self.runtime, self.config.clone()).await {
             Ok(console) => {
                 self.running = Some(console);
@@ -133,23 +135,13 @@ impl NodeConsole {
         }
     }
 
-    /// Restarts the console whenever the name servers or the aliases change, until the broker stops.
-    pub(crate) async fn follow(&mut self, mut published: watch::Receiver<Vec<String>>) {
+    /// Passes the current name servers and aliases to the console, until the broker stops.
+    pub(crate) async fn follow(&self, mut published: watch::Receiver<Vec<String>>) {
+        let Some(console) = &self.running else { return };
         while published.changed().await.is_ok() {
-            let namesrv = published.borrow_and_update().clone();
-            let names = self.read_names().await;
-            if namesrv == self.config.client.namesrv && names == self.config.names {
-                continue;
-            }
-            let Some(console) = self.running.take() else { return };
-            tracing::info!("the name servers or the aliases have changed; restarting the console");
-            self.config.client.namesrv = namesrv;
-            self.config.names = names;
-            match console.restart(&self.runtime, self.config.clone()).await {
-                Ok(console) => self.running = Some(console),
-                Err(error) => {
-                    tracing::warn!(%error, "failed to restart the console; restart the node");
-                }
+            console.set_namesrv(&published.borrow_and_update());
+            if let Some(names) = self.read_names().await {
+                console.set_names(names);
             }
         }
     }
@@ -160,15 +152,15 @@ impl NodeConsole {
         }
     }
 
-    /// Returns the host and its aliases, or the current names while the certificate is unreadable.
-    async fn read_names(&self) -> Vec<String> {
+    /// Returns the host and its aliases, or `None` while the certificate is unreadable.
+    async fn read_names(&self) -> Option<Vec<String>> {
         // This task also supervises the broker, so a stalled disk must not block it.
         let mut names = tokio::task::spawn_blocking(certificate_names).await.unwrap_or_default();
         if names.is_empty() {
-            return self.config.names.clone();
+            return None;
         }
         names.push(self.host.clone());
-        names
+        Some(names)
     }
 }
 
