@@ -414,8 +414,12 @@ fn an_interrupted_command_is_repeated_with_all_of_its_changes() {
 
     for (kind, step, change) in [
         ("ca", "prepare", "copy ca.pem node.pem"),
+        ("ca", "cancel", "copy ca.pem"),
+        ("ca", "prepare", "copy ca.pem node.pem"),
         ("ca", "switch", "copy node.pem"),
         ("ca", "finish", "copy ca.pem"),
+        ("secret", "prepare", "restart cluster.secret"),
+        ("secret", "cancel", "restart cluster.secret"),
         ("secret", "prepare", "restart cluster.secret"),
         ("secret", "switch", "restart cluster.secret"),
         ("secret", "finish", "restart cluster.secret"),
@@ -424,12 +428,36 @@ fn an_interrupted_command_is_repeated_with_all_of_its_changes() {
         fs::rename(operator.path("prod/c"), operator.path("aside")).unwrap();
         interrupt(&format!("cluster {arguments}"), "prod/c");
         fs::rename(operator.path("aside"), operator.path("prod/c")).unwrap();
-        for other in ["prepare", "switch", "finish"].into_iter().filter(|other| *other != step) {
+        for other in
+            ["prepare", "switch", "finish", "cancel"].into_iter().filter(|other| *other != step)
+        {
             let line = format!("cluster rotate-{kind} prod {other} --force");
             operator.assert_fails(&line, 2, &format!("prod {step}"));
         }
         assert_eq!(operator.changes(&arguments)[..2], each("a b", change));
         assert_eq!(operator.read("prod/c/ca.pem"), operator.read("prod/operator/ca.pem"));
+    }
+}
+
+#[test]
+fn a_rotation_can_be_cancelled_until_its_switch() {
+    let operator = Operator::new();
+    operator.text("cluster init a b c --out prod");
+    let keys = || {
+        let mut files = operator.snapshot();
+        files.retain(|path, _| !path.ends_with("node.pem"));
+        files
+    };
+    for kind in ["ca", "secret"] {
+        let rotate = |step: &str| format!("cluster rotate-{kind} prod {step} --force");
+        let before = keys();
+        operator.text(&rotate("prepare"));
+        operator.text(&rotate("cancel"));
+        assert!(keys() == before, "{kind}");
+        operator.assert_fails(&rotate("switch"), 2, "no rotation is in progress");
+        operator.text(&rotate("prepare"));
+        operator.text(&rotate("switch"));
+        operator.assert_fails(&rotate("cancel"), 2, "cannot be cancelled");
     }
 }
 

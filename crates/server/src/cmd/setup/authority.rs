@@ -141,12 +141,12 @@ impl ClusterCa {
         self.apply_rotation();
     }
 
-    /// Stops trusting the former CAs of this cluster.
-    pub(super) fn finish(&mut self) {
-        let is_former =
+    /// Ends the rotation, and stops trusting the CAs of this cluster that do not sign.
+    pub(super) fn end_rotation(&mut self) {
+        let is_unused =
             |block: &&str| self.own_issuer(block).is_some_and(|name| name != self.issuer);
-        let former: String = merge::pem_blocks(&self.trusted).filter(is_former).collect();
-        self.trusted = merge::certificates(&self.trusted, &former, "");
+        let unused: String = merge::pem_blocks(&self.trusted).filter(is_unused).collect();
+        self.trusted = merge::certificates(&self.trusted, &unused, "");
         self.rotation = None;
     }
 

@@ -130,6 +130,13 @@ impl ClusterDirectory {
         self.record.base.as_ref().is_some_and(|base| count(&base.trusted) > count(&self.ca.trusted))
     }
 
+    /// Returns true if the CA that signs was the newest CA in the last complete run.
+    pub(super) fn signs_with_newest_ca(&self) -> bool {
+        let trusted = self.record.base.as_ref().map_or("", |base| base.trusted.as_str());
+        let issuers = merge::pem_blocks(trusted).filter_map(|block| self.ca.own_issuer(block));
+        issuers.last().is_some_and(|newest| newest == self.ca.issuer)
+    }
+
     fn inputs(&self) -> Inputs {
         Inputs {
             layout: self.layout.clone(),

@@ -31,6 +31,8 @@ pub(super) enum Requirement {
     Secret(ClusterSecret),
     /// Every node and gateway presents the certificate in its local directory.
     Certificate,
+    /// Every node and gateway presents that certificate, or any certificate from a trusted CA.
+    TrustedCertificate,
 }
 
 /// Fails if a name server would reject a new node. Unreachable name servers are no obstacle,
@@ -110,6 +112,9 @@ pub(super) async fn require(
         if runtime.clock.monotonic().since(began) >= timeout {
             let fix = match requirement {
                 Requirement::Secret(_) => "restart those nodes with their current cluster.secret",
+                Requirement::TrustedCertificate => {
+                    "use the newest copy of the directory for those hosts"
+                }
                 Requirement::Certificate => "copy ca.pem and node.pem to those hosts",
             };
             return Err(failure.remedy(format!("{fix}, or pass --force if they are stopped")));
@@ -132,8 +137,11 @@ async fn probe(
     let address = server.host.with_port(port);
     match requirement {
         Requirement::Secret(secret) => probe_secret(runtime, &address, secret).await,
-        Requirement::Certificate => {
-            let pem = files::read(&directory.join(IDENTITY))?;
+        Requirement::Certificate | Requirement::TrustedCertificate => {
+            let mut pem = files::read(&directory.join(IDENTITY))?;
+            if matches!(requirement, Requirement::TrustedCertificate) {
+                pem = format!("{pem}\n{}", cluster.ca.trusted);
+            }
             probe_certificate(runtime, &address, pem).await.map_err(|error| {
                 if error.to_string().contains("invalid peer certificate") {
                     Failure::new("the server presents another certificate")
@@ -163,7 +171,7 @@ async fn probe_secret(
     })
 }
 
-/// Completes a handshake in which only the certificate in `pem` is trusted.
+/// Completes a handshake in which only the certificates in `pem` are trusted.
 async fn probe_certificate(runtime: &Runtime, address: &str, pem: String) -> io::Result<()> {
     let client = ClientTls { identity: None, trusted: Some(pem) };
     let tls = Tls::for_client(&client, TlsOptions::default()).map_err(io::Error::other)?;

@@ -44,14 +44,17 @@ enum Step {
     Switch,
     /// Stop accepting the old key
     Finish,
+    /// Discard the new key, instead of switching to it
+    Cancel,
 }
 
 impl Step {
-    fn next(self) -> Self {
+    /// Returns the following step, or `None` if this step ends the rotation.
+    fn next(self) -> Option<Self> {
         match self {
-            Self::Prepare => Self::Switch,
-            Self::Switch => Self::Finish,
-            Self::Finish => Self::Prepare,
+            Self::Prepare => Some(Self::Switch),
+            Self::Switch => Some(Self::Finish),
+            Self::Finish | Self::Cancel => None,
         }
     }
 }
@@ -63,16 +66,22 @@ pub(crate) async fn ca(args: RotateArgs) -> Result<(), Failure> {
     let last = match cluster.ca.is_switched() {
         Some(false) => Some(Step::Prepare),
         Some(true) => Some(Step::Switch),
-        None => cluster.has_removed_ca().then_some(Step::Finish),
+        None if !cluster.has_removed_ca() => None,
+        None if cluster.signs_with_newest_ca() => Some(Step::Finish),
+        None => Some(Step::Cancel),
     };
     if args.advances(name, last, cluster.has_new_ca())? {
-        if args.step != Step::Prepare {
+        if matches!(args.step, Step::Switch | Step::Finish) {
             args.verify(&cluster, Requirement::Certificate).await?;
         }
         match args.step {
             Step::Prepare => cluster.ca.prepare()?,
             Step::Switch => cluster.ca.switch(),
-            Step::Finish => cluster.ca.finish(),
+            Step::Finish | Step::Cancel => cluster.ca.end_rotation(),
+        }
+        if args.step == Step::Cancel {
+            // Another copy of the directory may have switched to the discarded CA.
+            args.verify(&cluster, Requirement::TrustedCertificate).await?;
         }
     }
     let trusted = cluster.root.join(OPERATOR).join(CA_CERTIFICATE);
@@ -87,14 +96,18 @@ pub(crate) async fn secret(args: RotateArgs) -> Result<(), Failure> {
     let text = cluster.secret.to_string();
     let generated = cluster.record.base.as_ref().map_or(&text, |base| &base.secret);
     let is_unwritten = *generated != text;
-    let was_switched = matches!(SecretText::parse(generated), SecretText::Switched(..));
+    let interrupted_end = match SecretText::parse(generated) {
+        SecretText::Prepared(..) => Some(Step::Cancel),
+        SecretText::Switched(..) => Some(Step::Finish),
+        _ => None,
+    };
     let (last, next) = match cluster.secret.clone() {
+        SecretText::Prepared(old, _) if args.step == Step::Cancel => {
+            (Some(Step::Prepare), SecretText::Single(old))
+        }
         SecretText::Prepared(old, new) => (Some(Step::Prepare), SecretText::Switched(new, old)),
         SecretText::Switched(new, _) => (Some(Step::Switch), SecretText::Single(new)),
-        _ => (
-            was_switched.then_some(Step::Finish),
-            SecretText::Prepared(text.trim().to_owned(), generate_secret()?),
-        ),
+        _ => (interrupted_end, SecretText::Prepared(text.trim().to_owned(), generate_secret()?)),
     };
     if args.advances(name, last, is_unwritten)? {
         cluster.secret = next;
@@ -105,7 +118,7 @@ pub(crate) async fn secret(args: RotateArgs) -> Result<(), Failure> {
 
 impl RotateArgs {
     /// Returns true if the requested step follows `last`, and false if it repeats `last`.
-    /// `last` is `None` if no rotation is in progress, and `Finish` if that step was interrupted.
+    /// `last` is `None` if no rotation is in progress, unless its final step was interrupted.
     fn advances(
         &self,
         name: &str,
@@ -128,11 +141,17 @@ impl RotateArgs {
             }
             return Ok(true);
         };
-        let expected = if is_unwritten || last == Step::Finish { last } else { last.next() };
-        if self.step == last || self.step == expected {
+        let expected = last.next().filter(|_| !is_unwritten).unwrap_or(last);
+        let cancels = self.step == Step::Cancel && last == Step::Prepare && !is_unwritten;
+        if self.step == last || self.step == expected || cancels {
             return Ok(self.step != last);
         }
-        Err(Failure::new("another step of the rotation must come first")
+        let problem = if self.step == Step::Cancel && last != Step::Prepare {
+            "a rotation cannot be cancelled after its switch"
+        } else {
+            "another step of the rotation must come first"
+        };
+        Err(Failure::new(problem)
             .remedy(format!("run `{}`", self.command(name, expected)))
             .usage_error())
     }
@@ -146,7 +165,8 @@ impl RotateArgs {
             return Ok(());
         }
         probe::require(cluster, &requirement, self.timeout).await?;
-        if !self.ignore_unlisted {
+        // An unlisted server still has the key to which a cancellation returns.
+        if !self.ignore_unlisted && self.step != Step::Cancel {
             probe::require_complete_layout(cluster, &requirement).await?;
         }
         Ok(())
@@ -166,7 +186,7 @@ impl RotateArgs {
     ) -> Result<(), Failure> {
         generator::run(cluster, Purpose::Change, self.options.validity, |_, mut report| {
             report.notes.extend(note);
-            report.next = (self.step != Step::Finish).then(|| self.command(name, self.step.next()));
+            report.next = self.step.next().map(|step| self.command(name, step));
             report.print(self.options.json)
         })
     }
