@@ -188,7 +188,7 @@ async fn accept(shared: Arc<Shared>, index: usize, listener: Listener) {
         // After an ordinary close, a Java 4 client waits 30 s for its long polls.
         stream.reset_on_crash();
         let shared = shared.clone();
-        tasks.detach("gateway.connection", async move {
+        tasks.detach_paced("gateway.connection", async move {
             connection::serve(shared, index, stream).await;
             drop(permit);
         });

@@ -28,10 +28,6 @@ use crate::spare::Buffers;
 /// The maximum number of read, serve and write rounds in one poll before the task yields.
 const ROUNDS_MAX: usize = 32;
 
-/// The task also yields after writing this many bytes. A socket accepts several megabytes, and
-/// encrypting them for hundreds of connections would delay replication for seconds.
-const WRITTEN_PER_POLL_MAX: usize = 256 << 10;
-
 /// The maximum number of slices in one vectored write. It fits four pull responses of 32 messages.
 const SLICES_MAX: usize = 136;
 
@@ -150,8 +146,6 @@ struct Driver {
     /// The waker that the idle timer holds. Polling the timer again would only miss the CPU cache.
     idle_waker: Option<Waker>,
     polled_at: Monotonic,
-    /// The number of bytes that the current poll has written.
-    written_len: usize,
 }
 
 impl Drop for Driver {
@@ -195,13 +189,11 @@ impl Driver {
             idle_due,
             idle_waker: None,
             polled_at: active_at,
-            written_len: 0,
         }
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<End> {
         self.polled_at = self.shared.clock.monotonic();
-        self.written_len = 0;
         if self.is_idle(context) {
             return Poll::Ready(End::Idle);
         }
@@ -223,7 +215,6 @@ impl Driver {
     fn run_rounds(&mut self, context: &mut Context<'_>) -> Poll<End> {
         for _ in 0..ROUNDS_MAX {
             match self.round(context) {
-                Ok(true) if self.written_len >= WRITTEN_PER_POLL_MAX => break,
                 Ok(true) => {}
                 Ok(false) => return Poll::Pending,
                 Err(end) => return Poll::Ready(end),
@@ -360,10 +351,10 @@ impl Driver {
         fast.poll_owed(context, &mut self.out).is_ready()
     }
 
-    /// Writes until the stream is full or the task must yield. Returns true if it wrote anything.
+    /// Writes as much as the stream accepts. Returns true if it wrote anything.
     fn write(&mut self, context: &mut Context<'_>) -> Result<bool, End> {
         let mut wrote = false;
-        while !self.out.is_empty() && self.written_len < WRITTEN_PER_POLL_MAX {
+        while !self.out.is_empty() {
             let stream = Pin::new(&mut self.stream);
             // `send` skips the file layer that `writev` passes through.
             let written = match self.out.contiguous() {
@@ -379,7 +370,6 @@ impl Driver {
                 Poll::Ready(Ok(0)) => return Err(End::Io(io::ErrorKind::WriteZero.into())),
                 Poll::Ready(Ok(len)) => {
                     self.out.advance(len);
-                    self.written_len += len;
                     self.note_transfer(len, context);
                 }
                 Poll::Ready(Err(error)) => return Err(End::Io(error)),

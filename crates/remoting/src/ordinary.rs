@@ -65,7 +65,7 @@ impl Ordinary {
                 let (service, connection) = (self.service.clone(), self.connection.clone());
                 let queue_timeout = self.service.patience(&request);
                 let arrived = self.connection.shared().clock.monotonic();
-                self.tasks.detach("request", async move {
+                self.tasks.detach_paced("request", async move {
                     let info = RequestInfo::of(&request);
                     let waited = connection.shared().clock.monotonic().since(arrived);
                     let reply = match queue_timeout {

@@ -153,7 +153,7 @@ impl Inner {
         let (connection, driven) = open(stream, with);
         let (inner, id) = (self.clone(), connection.id());
         self.connections().insert(id, connection);
-        tasks.grouped().detach("connection", async move {
+        tasks.grouped().detach_paced("connection", async move {
             driven.await;
             inner.connections().remove(&id);
         });

@@ -21,6 +21,7 @@ pub mod machine;
 mod memory;
 mod net;
 mod open_file;
+mod pacing;
 mod page_check;
 mod permissions;
 mod platform;

@@ -26,6 +26,11 @@ pub trait TaskBackend: Send + Sync {
         work
     }
 
+    /// Wraps a task of [`Tasks::detach_paced`].
+    fn pace(&self, task: Boxed<'static, ()>) -> Boxed<'static, ()> {
+        task
+    }
+
     /// See [`Tasks::has_ready`].
     fn has_ready(&self) -> bool {
         false
@@ -50,6 +55,10 @@ struct Grouped(Arc<dyn TaskBackend>);
 impl TaskBackend for Grouped {
     fn spawn(&self, name: &'static str, task: Boxed<'static, ()>) {
         self.0.spawn_grouped(name, task);
+    }
+
+    fn pace(&self, task: Boxed<'static, ()>) -> Boxed<'static, ()> {
+        self.0.pace(task)
     }
 }
 
@@ -101,6 +110,16 @@ impl Tasks {
     /// Spawns a detached task. `name` identifies it in logs and traces.
     pub fn detach(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.0.spawn(name, Box::pin(task));
+    }
+
+    /// Like [`Tasks::detach`], for a task that serves a client. While such tasks overload the node,
+    /// its other tasks run first.
+    pub fn detach_paced(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        self.0.spawn(name, self.0.pace(Box::pin(task)));
     }
 
     /// Spawns a task that can be cancelled and joined.

@@ -26,8 +26,6 @@ pub const BYTES_MAX: u64 = 256 << 10;
 pub const COUNT_MAX: u64 = 32;
 /// The number of runs that are loading into the CPU cache while one run is verified.
 const PREFETCHED_RUNS: usize = 4;
-/// A read of this many bytes lets the ready tasks run before it verifies its records.
-const LARGE_READ_LEN: u64 = 1 << 20;
 
 /// The number of rejected entries that one scan verifies. It bounds the cost for topics with many tags.
 const VERIFIED_CODES_MAX: u32 = 16;
@@ -119,17 +117,6 @@ pub(crate) async fn get(
         return Box::pin(read_or_repair(log, request, wants)).await;
     }
     read(log, request, wants, on_loss).await
-}
-
-/// Admits one large read in each round of the scheduler. Otherwise, replication would wait for the
-/// checksums of a whole burst of pulls, and the leader could lose its quorum.
-async fn admit_large_read(log: &CommitLog) {
-    let turn = log.large_reads.lock().await;
-    // The first yield leaves a batch of grouped tasks. The second also polls sockets and timers.
-    runtime::sync::yield_now().await;
-    if let Some(tasks) = turn.as_ref() {
-        tasks.yield_to_ready().await;
-    }
 }
 
 /// Reads up to the first corrupt message. If the read starts at that message, requests a repair
@@ -425,9 +412,6 @@ impl<'a> Batch<'a> {
         if next == end_offset && !is_file_end && has_room {
             let entries = queue.entries(next, budget - first).await?;
             next = self.take(next, &entries).await?;
-        }
-        if self.bytes >= LARGE_READ_LEN {
-            Box::pin(admit_large_read(self.log)).await;
         }
         self.end_runs()?;
         Ok(Some(next))

@@ -96,8 +96,6 @@ pub(crate) struct CommitLog {
     pub(crate) timings: Timings,
     /// The log start that the minimum offsets of the queues have followed.
     pub(crate) queues_start: Mutex<u64>,
-    /// The queue of large reads that wait to verify their records. The value is set after recovery.
-    pub(crate) large_reads: tokio::sync::Mutex<Option<runtime::Tasks>>,
     pub(crate) tag_codes: crate::tag_codes::TagCodes,
 }
 
@@ -177,7 +175,6 @@ impl CommitLog {
         let cold = ColdReads::new(clock.clone(), &config, end);
         Self {
             queues_start: Mutex::default(),
-            large_reads: tokio::sync::Mutex::default(),
             tag_codes: Default::default(),
             disk,
             clock,

@@ -77,7 +77,6 @@ impl Store {
         let Recovered { log, queues, index, delays, deleter, expired, dispatcher, checkpointed } =
             recovered;
         let has_lost_tail = read(&disk, &layout.lost_tail()).await?.is_some();
-        *log.large_reads.lock().await = Some(tasks.clone());
         let progress = dispatcher.progress.clone();
         let tenure = log.tenure().clone();
         let checkpointer = Arc::new(Checkpointer {
