@@ -30,6 +30,7 @@ mod link;
 mod local_tasks;
 mod loopback;
 mod methods;
+mod name_servers;
 mod pipeline;
 pub mod proto;
 mod renewals;

@@ -8,20 +8,20 @@ use std::time::Duration;
 
 use protocol::body::{QueueData, TopicRouteData};
 use protocol::header::GetRouteInfoRequestHeader;
+use protocol::leader::STALE_FIELD;
 use protocol::route::Route;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use runtime::sync::{Mutex, Stop};
 use runtime::{Clock, Monotonic, Tasks};
 
 use crate::host::Host;
+use crate::name_servers::{NameServers, QUERY_TIMEOUT};
 use crate::proto::{Code, Status};
 
 /// The age at which a route is refreshed when it is used.
 pub(crate) const AGE_MAX: Duration = Duration::from_secs(10);
 /// The age at which a route is refreshed while its broker fails or is slow.
 pub(crate) const SUSPECT_AGE_MAX: Duration = Duration::from_millis(200);
-/// The timeout of a query to one name server.
-const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The age at which an unused route is dropped.
 const UNUSED_AGE_MAX: Duration = Duration::from_secs(600);
 
@@ -98,7 +98,7 @@ struct Table {
 #[derive(Clone)]
 pub(crate) struct Routes {
     pub(crate) client: remoting::Client,
-    host: Arc<dyn Host>,
+    name_servers: Arc<NameServers>,
     clock: Clock,
     tasks: Tasks,
     table: Arc<Mutex<Table>>,
@@ -108,7 +108,8 @@ impl Routes {
     pub(crate) fn new(handles: remoting::Handles, host: Arc<dyn Host>) -> Self {
         let (clock, tasks) = (handles.clock.clone(), handles.tasks.clone());
         let client = remoting::Client::new(handles, None, remoting::ClientConfig::default());
-        Self { client, host, clock, tasks, table: Arc::default() }
+        let name_servers = Arc::new(NameServers::new(host));
+        Self { client, name_servers, clock, tasks, table: Arc::default() }
     }
 
     /// Returns the cached route, and starts a refresh if the route is older than `age_max`.
@@ -178,13 +179,32 @@ impl Routes {
         query
     }
 
+    /// Searches for a better name server in the background, and refreshes the route if there is one.
+    fn start_comparison(&self, topic: &str) {
+        let routes = self.clone();
+        let topic = topic.to_owned();
+        self.tasks.detach("grpc.name_servers", async move {
+            if routes.name_servers.compare(&routes.client, routes.clock.monotonic()).await {
+                routes.start_query(&topic);
+            }
+        });
+    }
+
     /// Queries the name servers in turn until one has the route.
     async fn look_up(&self, topic: &str) -> Lookup {
         let header = GetRouteInfoRequestHeader { topic: topic.to_owned(), ..Default::default() };
-        let request = RemotingCommand::request(RequestCode::GET_ROUTEINFO_BY_TOPIC, &header);
+        let mut request = RemotingCommand::request(RequestCode::GET_ROUTEINFO_BY_TOPIC, &header);
+        request.ext_fields.insert(STALE_FIELD, "true");
         let mut result = Lookup::Unreachable;
-        for address in self.host.name_servers() {
-            match self.client.request(&address, request.clone(), QUERY_TIMEOUT).await {
+        for address in self.name_servers.addresses() {
+            let response = self.client.request(&address, request.clone(), QUERY_TIMEOUT).await;
+            if !response
+                .as_ref()
+                .is_ok_and(|response| response.ext_fields.get(STALE_FIELD).is_none())
+            {
+                self.start_comparison(topic);
+            }
+            match response {
                 Ok(it) if it.response_code() == ResponseCode::TOPIC_NOT_EXIST => {
                     result = Lookup::Missing;
                 }

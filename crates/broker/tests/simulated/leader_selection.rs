@@ -10,9 +10,11 @@ use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::proxy_protocol::accepting;
 use sim::fault::partition;
 use state::topics::plain;
+use store::FlushMode;
 
 use crate::deployment::{Deployment, run};
-use crate::scene::{SECOND, TOPIC};
+use crate::scene::{SECOND, TOPIC, config};
+use crate::sdk::{Sdk, message};
 
 const NAME: &str = "broker-a";
 /// The index of the gateway's node.
@@ -181,5 +183,29 @@ fn a_gateway_never_returns_to_a_deposed_leader() {
         on.control.kill(&on.control.node("namesrv2"));
         on.sleep(5).await;
         assert_eq!(on.send_to(&address).await, ResponseCode::SUCCESS);
+    });
+}
+
+#[test]
+fn a_grpc_endpoint_follows_the_leader_of_another_group() {
+    run(8706, async |on| {
+        start(&on, (0..3).map(|at| on.member(at, 3))).await;
+        let endpoint = on.address(3, 8081);
+        let other = BrokerConfig {
+            name: "broker-b".to_owned(),
+            listen: on.address(3, 10911),
+            grpc_listen: Some(endpoint.clone()),
+            namesrv: namesrvs(),
+            ..config(FlushMode::Async)
+        };
+        on.start(3, other);
+        on.sleep(2).await;
+        let sdk = Sdk::connect(&on.control, &endpoint, None).await;
+        assert_eq!(sdk.send(message("before", |_| ())).await.broker_name, NAME);
+        isolate_first_host(&on);
+        on.sleep(15).await;
+        sdk.route(TOPIC).await;
+        on.sleep(1).await;
+        assert_eq!(sdk.send(message("after", |_| ())).await.broker_name, NAME);
     });
 }
