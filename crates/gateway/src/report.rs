@@ -47,10 +47,15 @@ type Probes = BTreeMap<String, Probe>;
 pub(crate) async fn keep_reporting(shared: &Shared) {
     let mut probes = Probes::new();
     let mut was_rejected = false;
+    let mut not_ready_since: Option<Monotonic> = None;
     // Wait for the first query of a name server. This watermark is never closed.
     let _ = shared.directory.changes.wait(1).await;
     loop {
-        let responses = send(shared, describe(shared, &probes)).await;
+        let mut report = describe(shared, &probes);
+        let now = shared.clock.monotonic();
+        not_ready_since = (!report.is_ready).then_some(not_ready_since.unwrap_or(now));
+        report.not_ready_ms = not_ready_since.map(|since| now.since(since).as_millis() as u64);
+        let responses = send(shared, report).await;
         let with_code =
             |code: ResponseCode| responses.iter().find(|response| response.response_code() == code);
         let rejection = with_code(ResponseCode::SYSTEM_ERROR);
@@ -99,12 +104,12 @@ fn describe(shared: &Shared, probes: &Probes) -> GatewayReport {
     report.unserved = shared.unserved_names();
     report.unreachable = failing(Failure::Unreachable);
     report.rejecting = failing(Failure::Rejecting);
-    report.truncate();
     report
 }
 
 /// Sends `report` to the reachable name servers, and returns their responses.
-async fn send(shared: &Shared, report: GatewayReport) -> Vec<RemotingCommand> {
+async fn send(shared: &Shared, mut report: GatewayReport) -> Vec<RemotingCommand> {
+    report.truncate();
     let header = GetKvListByNamespaceRequestHeader { namespace: GatewayReport::NAMESPACE.into() };
     let request = RemotingCommand::request(RequestCode::GET_KVLIST_BY_NAMESPACE, &header)
         .with_body(report.encode());

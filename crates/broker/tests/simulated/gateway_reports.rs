@@ -116,3 +116,22 @@ fn one_name_server_suffices_for_the_reports_and_the_shutdown() {
         assert!(admin.check_cluster().await.unwrap().gateways.is_empty());
     });
 }
+
+#[test]
+fn a_gateway_that_finds_no_broker_is_not_ready() {
+    run(5, async |cluster| {
+        let (admin, _stop) = start(&cluster).await;
+        let control = &cluster.control;
+        let gateway = cluster.node(GATEWAY);
+        (0..3).for_each(|index| partition::both_ways(control, &gateway, &cluster.node(index)));
+        assert_findings(&cluster, &admin, &[Kind::GatewayPartitioned]).await;
+        // The gateway's only name server loses the brokers, so no replica is probed.
+        partition::both_ways(control, &gateway, &control.node("namesrv2"));
+        let isolated = control.node("namesrv");
+        (0..3).for_each(|index| partition::both_ways(control, &isolated, &cluster.node(index)));
+        cluster.start_namesrv("namesrv", NamesrvConfig::default()).await;
+        assert_findings(&cluster, &admin, &[Kind::GatewayNotReady]).await;
+        (0..3).for_each(|index| control.kill(&cluster.node(index)));
+        assert_findings(&cluster, &admin, &[]).await;
+    });
+}

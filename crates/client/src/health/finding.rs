@@ -100,6 +100,8 @@ pub enum Kind {
     GatewaySilent,
     /// A gateway cannot reach a running replica.
     GatewayPartitioned,
+    /// A gateway cannot serve clients, and no other finding explains why.
+    GatewayNotReady,
     /// A replica closes a gateway's connections.
     GatewayRejected,
     /// A gateway has no port for a broker name.
@@ -148,6 +150,7 @@ impl Kind {
         Self::LostTail,
         Self::GatewaySilent,
         Self::GatewayPartitioned,
+        Self::GatewayNotReady,
         Self::GatewayRejected,
         Self::GatewayLacksBroker,
     ];
@@ -194,6 +197,7 @@ impl Kind {
             Self::LostTail => "lost-tail",
             Self::GatewaySilent => "gateway-silent",
             Self::GatewayPartitioned => "gateway-partitioned",
+            Self::GatewayNotReady => "gateway-not-ready",
             Self::GatewayRejected => "gateway-rejected",
             Self::GatewayLacksBroker => "gateway-lacks-broker",
         }
@@ -273,6 +277,10 @@ impl Finding {
             Kind::NamesrvUnreachable => "start the name server, or remove it from the address list".to_owned(),
             Kind::PeerUnreachable => "open the ports in dLegerPeers between all members".to_owned(),
             Kind::GatewayPartitioned => "open the listenPort of every replica to the gateway".to_owned(),
+            Kind::GatewayNotReady => {
+                "read the cause at the gateway's /readyz, and check that the gateway reaches every \
+                 name server".to_owned()
+            }
             Kind::GatewayRejected => {
                 "add the gateway's IP address to proxyProtocolTrustedAddresses on every replica, and \
                  check that the TLS settings match".to_owned()

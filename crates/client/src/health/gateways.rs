@@ -17,6 +17,9 @@ use super::survey::Survey;
 use crate::admin::Admin;
 use crate::error::ClientError;
 
+/// The time for which a gateway may be not ready without a finding, as it is during startup.
+const NOT_READY_MS_MAX: u64 = 10_000;
+
 /// The gateways that the name servers know.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -86,6 +89,18 @@ impl Gateway {
         Some(Finding { fix, ..self.finding(Kind::CertificateExpiring, "", detail) })
     }
 
+    /// Returns a finding if the gateway stays not ready although one of its brokers has a leader.
+    fn lasting_unreadiness(&self, survey: &Survey) -> Option<Finding> {
+        let served = &self.report.brokers;
+        let has_leader = survey.replicas.iter().any(|replica| {
+            let is_served = served.is_empty() || served.contains(&replica.broker);
+            is_served && replica.is_leader() && !replica.is_down()
+        });
+        let detail = "the gateway is not ready, although a leader is running";
+        (has_leader && self.report.not_ready_ms? > NOT_READY_MS_MAX)
+            .then(|| self.finding(Kind::GatewayNotReady, "", detail.to_owned()))
+    }
+
     /// Returns the failed connections to the replicas of `broker`. A replica that is down has its own
     /// finding.
     fn failed_connections(&self, survey: &Survey, broker: &str) -> Vec<Finding> {
@@ -137,10 +152,14 @@ impl Gateways {
                 findings.push(gateway.silence());
                 continue;
             }
-            findings.extend(gateway.missing_ports(&survey.known));
+            let mut causes = gateway.missing_ports(&survey.known);
             for broker in survey.known.brokers.keys() {
-                findings.extend(gateway.failed_connections(survey, broker));
+                causes.extend(gateway.failed_connections(survey, broker));
             }
+            if causes.is_empty() {
+                findings.extend(gateway.lasting_unreadiness(survey));
+            }
+            findings.extend(causes);
         }
         findings
     }

@@ -152,6 +152,7 @@ fn finding_alert(finding: &health::Finding) -> Alert {
         Kind::DiskFull | Kind::DiskStalled | Kind::DiskSlow | Kind::DataQuarantined => "disk",
         Kind::GatewaySilent
         | Kind::GatewayPartitioned
+        | Kind::GatewayNotReady
         | Kind::GatewayRejected
         | Kind::GatewayLacksBroker => "gateway",
         Kind::TierFailing | Kind::TierConflict => "tier",

@@ -82,6 +82,7 @@ pub(super) fn title(kind: Kind, broker: &str, name: &str) -> Text {
             "Gateway {name} cannot reach a replica of {broker}.",
             "网关 {name} 无法连接 {broker} 的副本。"
         ),
+        Kind::GatewayNotReady => t!("Gateway {name} is not ready.", "网关 {name} 未就绪。"),
         Kind::GatewayRejected => t!(
             "A replica of {broker} rejects gateway {name}.",
             "{broker} 有副本拒绝网关 {name} 的连接。"
@@ -181,6 +182,10 @@ pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<Chi
         Kind::GatewayPartitioned => advice(
             "副本仍在运行，但不响应网关。该副本担任领导者时，网关的客户端会受影响。",
             "请向网关放通所有副本的 `listenPort`。",
+        ),
+        Kind::GatewayNotReady => advice(
+            "领导者正在运行，但网关无法为客户端提供服务。",
+            "请通过网关的 `/readyz` 查看原因，并确认网关能连接每个 NameServer。",
         ),
         Kind::GatewayRejected => advice(
             "副本会关闭网关的连接。该副本担任领导者时，网关的客户端会受影响。",

@@ -22,6 +22,8 @@ pub struct GatewayReport {
     pub version: String,
     /// True if `/readyz` succeeds.
     pub is_ready: bool,
+    /// The time for which `/readyz` has been failing, in ms.
+    pub not_ready_ms: Option<u64>,
     /// True in the last report of a graceful shutdown.
     pub has_stopped: bool,
     /// The number of client connections.
