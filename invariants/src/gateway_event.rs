@@ -57,6 +57,8 @@ pub enum SessionOp {
         /// The broker's node.
         node: String,
     },
+    /// The request with this id, which is forwarded next, is marked as intended for a follower.
+    MarkedAsFallback(i32),
     /// The gateway read a broker's response to the request with this id.
     Returned(i32),
     /// The gateway wrote the last byte of a response to the client.
@@ -79,6 +81,17 @@ pub enum SessionOp {
     Closed,
 }
 
+/// A master in the list of a name server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedMaster {
+    /// The master's node.
+    pub node: String,
+    /// The epoch, if the master was elected.
+    pub epoch: Option<u64>,
+    /// Whether the master has recently confirmed its quorum.
+    pub is_confirmed: bool,
+}
+
 /// An observation in a run with gateways.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -89,6 +102,17 @@ pub enum GatewayOp {
     DirectRoute(Vec<(String, u32)>),
     /// A gateway wrote a send or a pull to this node without a client's address in a PROXY header.
     Unattributed(String),
+    /// A gateway read a changed entry from one of several name servers.
+    Listed {
+        /// The gateway's node.
+        gateway: String,
+        /// The name server's node.
+        namesrv: String,
+        /// The broker name.
+        broker: String,
+        /// The master, unless the name server lists none or has become silent.
+        master: Option<ListedMaster>,
+    },
     /// Every name server has listed a new leader from `since_ms` until now.
     Registered {
         /// The broker name.

@@ -2,6 +2,7 @@
 
 mod at_most_once;
 mod equal_access;
+mod latest_leader;
 mod pulls_resume;
 mod send_order;
 
@@ -17,5 +18,6 @@ pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
         Box::<send_order::SendOrder>::default(),
         Box::<equal_access::EqualAccess>::default(),
         Box::<pulls_resume::PullsResume>::default(),
+        Box::<latest_leader::LatestLeader>::default(),
     ]
 }

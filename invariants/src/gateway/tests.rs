@@ -2,9 +2,10 @@
 
 use super::at_most_once::AtMostOnce;
 use super::equal_access::EqualAccess;
+use super::latest_leader::LatestLeader;
 use super::pulls_resume::PullsResume;
 use super::send_order::SendOrder;
-use crate::history::{GatewayOp, RESUME_MS_MAX, RequestKind, SessionOp};
+use crate::history::{GatewayOp, ListedMaster, RESUME_MS_MAX, RequestKind, SessionOp};
 use crate::prelude::*;
 use crate::testing::Run;
 
@@ -158,4 +159,28 @@ fn a_pull_follows_its_heartbeat_to_a_reachable_leader() {
     for unreachable in ["replica-2", "gateway-0", "namesrv-0"] {
         failover(unreachable, &[]).assert_green();
     }
+}
+
+#[test]
+fn a_pull_reaches_a_deposed_leader_only_during_a_switch_or_a_fallback() {
+    let disagreement = |waited_ms: u64, ops: &[SessionOp]| {
+        let mut run = session::<LatestLeader>(&[accepted(false)]);
+        for epoch in [1, 2] {
+            let node = format!("replica-{epoch}");
+            run.event(What::Gateway(GatewayOp::Listed {
+                gateway: "gateway-0".into(),
+                namesrv: format!("namesrv-{epoch}"),
+                broker: "b".into(),
+                master: Some(ListedMaster { node, epoch: Some(epoch), is_confirmed: true }),
+            }));
+        }
+        run.pass(waited_ms);
+        record(&mut run, ops);
+        run
+    };
+    let fallback = [SessionOp::MarkedAsFallback(1), forwarded(1, PULL, 1)];
+    disagreement(RESUME_MS_MAX, &[forwarded(1, PULL, 2)]).assert_green();
+    disagreement(RESUME_MS_MAX, &fallback[1..]).assert_red(&[2, 3]);
+    disagreement(RESUME_MS_MAX, &fallback).assert_no_violation();
+    disagreement(0, &fallback[1..]).assert_no_violation();
 }

@@ -10,7 +10,7 @@ use workloads::scenario::NemesisKind as Kind;
 use workloads::traffic::Traffic;
 
 use crate::faults::strike;
-use crate::plan::{GatewayPlan, Plan};
+use crate::plan::{GatewayPlan, Plan, Replication};
 
 /// The start of the names of gateway nodes, and of the scenarios that always have gateways.
 pub const GATEWAY: &str = "gateway";
@@ -21,6 +21,8 @@ const SHARE: f64 = 0.145;
 const RUN_MS_MAX: u64 = 3_600_000;
 /// The maximum time from a gateway's exit to its restart, in ms.
 const DOWNTIME_MS_MAX: u64 = 8_000;
+/// The time for which a name server is partitioned from the brokers. It covers several elections.
+const ISOLATION_TIME: Duration = Duration::from_secs(25);
 
 const EXITS: [Kind; 4] = [Kind::Kill, Kind::Kill, Kind::PowerFail, Kind::Stop];
 const DELAYS: [Kind; 8] = [
@@ -41,6 +43,12 @@ impl Plan {
         let mut smaller = self.clone();
         for gateway in smaller.gateways.drain(range) {
             smaller.strikes.retain(|fault| fault.node != gateway.node);
+        }
+        if smaller.gateways.is_empty() {
+            let namesrvs = &self.namesrvs;
+            smaller
+                .strikes
+                .retain(|fault| fault.kind != Kind::Isolate || !namesrvs.contains(&fault.node));
         }
         smaller
     }
@@ -74,6 +82,7 @@ pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
     // Any unplanned fault would disable the checks of a calm run or of a rolling restart.
     if !plan.strikes.is_empty() && plan.operator(Task::Restart).is_none() {
         add_faults(plan, rng);
+        isolate_namesrv(plan, rng);
     }
 }
 
@@ -126,4 +135,20 @@ fn add_faults(plan: &mut Plan, rng: &Rng) {
             plan.strikes.insert(position, fault);
         }
     }
+}
+
+/// Partitions one of several name servers from the brokers just before a leader fails, so that it
+/// keeps listing the deposed leader.
+fn isolate_namesrv(plan: &mut Plan, rng: &Rng) {
+    let has_group = plan.brokers.iter().any(|broker| broker.replication == Replication::Raft);
+    if !has_group || plan.namesrvs.len() < 2 {
+        return;
+    }
+    let Some(first) = plan.strikes.iter().find(|fault| fault.at_leader) else { return };
+    let node = plan.namesrvs[rng.below(plan.namesrvs.len() as u64) as usize].clone();
+    let mut fault = strike(Kind::Isolate, node, plan.phases.fault_ms, rng);
+    fault.at = first.at;
+    fault.lasts = ISOLATION_TIME;
+    let position = plan.strikes.partition_point(|other| other.at < fault.at);
+    plan.strikes.insert(position, fault);
 }

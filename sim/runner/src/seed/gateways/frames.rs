@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::BytesMut;
-use invariants::history::{GatewayOp, RequestKind, SessionOp, What};
+use invariants::history::{GatewayOp, ListedMaster, RequestKind, SessionOp, What};
 use invariants::identity::{Identity, PROPERTY};
 use message::topic;
 use protocol::body::{HeartbeatData, TopicRouteData};
-use protocol::route::Route;
+use protocol::leader::{CLAIMS_FIELD, CONFIRMATION_AGE_MAX, Claim, Listing};
+use protocol::route::{GATEWAY_FALLBACK, Route};
 use protocol::{RemotingCommand, RequestCode};
 use runtime::sync::Mutex;
 use sim::{Control, Node};
@@ -20,6 +21,8 @@ use crate::seed::config::WRONG_KEY_CLIENT;
 
 /// The port of the first broker name.
 pub(super) const FIRST_PORT: u16 = 9_880;
+/// The age up to which a gateway certainly keeps a listing, in ms. Its queries time out after 2 s.
+const LISTING_AGE_MS_MAX: u64 = 1_500;
 
 /// The state that the connections of one gateway process share.
 pub(super) struct Tap {
@@ -28,9 +31,14 @@ pub(super) struct Tap {
     gateway: String,
     brokers: Vec<String>,
     has_accounts: bool,
+    has_several_namesrvs: bool,
     next_number: AtomicU64,
     /// The number of the last connection from each client address.
     sessions: Mutex<BTreeMap<SocketAddr, u64>>,
+    /// The last recorded master, by name server and broker name.
+    masters: Mutex<BTreeMap<(String, String), Option<ListedMaster>>>,
+    /// The time of the last listing from each name server, in ms of true time.
+    listed_ms: Mutex<BTreeMap<String, u64>>,
 }
 
 impl Tap {
@@ -48,13 +56,67 @@ impl Tap {
             gateway: node.name().to_owned(),
             brokers,
             has_accounts: stage.credentials.is_some(),
+            has_several_namesrvs: stage.namesrv.len() > 1,
             next_number: AtomicU64::new(process * 1_000_000),
             sessions: Mutex::default(),
+            masters: Mutex::default(),
+            listed_ms: Mutex::default(),
         })
     }
 
     fn record(&self, op: GatewayOp) {
         self.recorder.record(What::Gateway(op));
+    }
+
+    /// Records the masters that have changed, if `response` is the listing of a name server.
+    fn record_masters(&self, namesrv: &str, response: &RemotingCommand) {
+        let Some(claims) = response.ext_fields.get(CLAIMS_FIELD) else { return };
+        self.expire_masters();
+        let claims: BTreeMap<String, Claim> =
+            serde_json::from_str(claims).expect("the claims are valid");
+        let listing = Listing::decode(response).expect("the listing is valid");
+        for broker in &self.brokers {
+            let claim = claims.get(broker).filter(|claim| claim.is_elected);
+            let master = listing.master(broker).map(|address| ListedMaster {
+                node: self.node_at(address).unwrap_or_else(|| address.to_owned()),
+                epoch: claim.and_then(|claim| claim.epoch),
+                is_confirmed: claim.is_some_and(|claim| {
+                    u128::from(claim.age_ms) <= CONFIRMATION_AGE_MAX.as_millis()
+                }),
+            });
+            self.record_master(namesrv, broker, master);
+        }
+        self.listed_ms.lock().insert(namesrv.to_owned(), self.recorder.now_ms());
+    }
+
+    /// Removes the masters of the name servers whose queries may have timed out.
+    fn expire_masters(&self) {
+        for (namesrv, listed_ms) in self.listed_ms.lock().iter() {
+            if listed_ms + LISTING_AGE_MS_MAX < self.recorder.now_ms() {
+                self.brokers.iter().for_each(|broker| self.record_master(namesrv, broker, None));
+            }
+        }
+    }
+
+    fn record_master(&self, namesrv: &str, broker: &str, master: Option<ListedMaster>) {
+        let namesrv = namesrv.to_owned();
+        let broker = broker.to_owned();
+        let previous =
+            self.masters.lock().insert((namesrv.clone(), broker.clone()), master.clone());
+        if previous.as_ref() != Some(&master) {
+            self.record(GatewayOp::Listed {
+                gateway: self.gateway.clone(),
+                namesrv,
+                broker,
+                master,
+            });
+        }
+    }
+
+    fn node_at(&self, address: &str) -> Option<String> {
+        let address: SocketAddr = address.parse().ok()?;
+        let node = self.control.nodes().into_iter().find(|node| node.ip() == address.ip())?;
+        Some(node.name().to_owned())
     }
 }
 
@@ -159,6 +221,10 @@ impl Decoder {
         if self.is_incoming() {
             self.record(SessionOp::Received { opaque, kind });
         } else if self.session.is_some() {
+            self.tap.expire_masters();
+            if request.remark.as_deref() == Some(GATEWAY_FALLBACK) {
+                self.record(SessionOp::MarkedAsFallback(opaque));
+            }
             let node = self.peer.clone();
             self.record(SessionOp::Forwarded { opaque, kind, upstream: self.number, node });
         } else if matches!(kind, RequestKind::Send(_) | RequestKind::Pull(_)) {
@@ -167,6 +233,9 @@ impl Decoder {
     }
 
     fn on_response(&mut self, response: &RemotingCommand) {
+        if self.tap.has_several_namesrvs && self.session.is_none() {
+            self.tap.record_masters(&self.peer, response);
+        }
         let opaque = response.opaque;
         if let Some(body) = self.routes.get_mut(&opaque) {
             body.extend_from_slice(&response.body);
