@@ -18,7 +18,9 @@ mod snapshot;
 pub mod chaos {
     pub use crate::base::chaos::handle::{Chaos, SendHook};
     pub use crate::base::chaos::plan::{FaultKind, Faults, Plan, PlanError};
-    pub use crate::base::chaos::report::{Finding, FindingKind, InjectedFault, Report};
+    pub use crate::base::chaos::report::{
+        Finding, FindingKind, InjectedFault, Report, ShortenedDelay,
+    };
 }
 
 pub use base::config::certificate::CertificateExpiry;

@@ -9,8 +9,15 @@ use crate::plan::Plan;
 const CHAOS: &str = "chaos";
 /// The share of the eligible seeds. It gives about a tenth of the default mix.
 const SHARE: f64 = 0.19;
-const KINDS: [&str; 6] =
-    ["duplicate", "unknown-outcome", "lost-response", "weak-ack", "lost-commit", "lost-ack"];
+const KINDS: [&str; 7] = [
+    "duplicate",
+    "unknown-outcome",
+    "lost-response",
+    "weak-ack",
+    "lost-commit",
+    "lost-ack",
+    "rejected-send",
+];
 
 /// Adds faults to a share of the plans. No other choice depends on them.
 pub(crate) fn add(plan: &mut Plan, rng: &Rng) {

@@ -42,8 +42,7 @@ pub(crate) async fn serve(
         | RequestCode::SEND_MESSAGE_V2
         | RequestCode::SEND_BATCH_MESSAGE => {
             chaos.journal().has_clients = true;
-            let reply = handler.await?;
-            chaos_sends::inject(chaos, cx, connection, request, reply).await
+            chaos_sends::serve(chaos, cx, connection, request, handler).await
         }
         RequestCode::END_TRANSACTION => {
             intercept_end(chaos, request)?;

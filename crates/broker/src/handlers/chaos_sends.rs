@@ -1,4 +1,4 @@
-//! Selects the fault of a stored message, and injects or schedules that fault.
+//! Selects the fault of a sent message, and injects or schedules that fault.
 
 use std::time::Duration;
 
@@ -7,71 +7,182 @@ use protocol::body::ConsumeType;
 use protocol::header::{SendMessageRequestHeader, SendMessageResponseHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply};
+use runtime::Boxed;
 
-use crate::base::chaos::decisions::Candidate;
+use crate::base::chaos::decisions::{Admission, Candidate};
 use crate::base::chaos::handle::Chaos;
 use crate::base::chaos::journal::{REBALANCE_MS, Transaction};
 use crate::base::chaos::plan::FaultKind;
-use crate::base::chaos::report::InjectedFault;
-use crate::base::{HandlerResult, Refusal, properties};
+use crate::base::chaos::report::{InjectedFault, ShortenedDelay};
+use crate::base::{BrokerConfig, HandlerResult, Refusal, properties};
 use crate::handlers::context::{Context, Leader};
 use crate::handlers::send;
 use crate::services::transactions::check::check_early;
+use crate::services::{admission, delay};
 
 /// The maximum time that a half message's response waits for the checker. Clients time out after 3 s.
 const CHECKER_WAIT_MAX: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A successful send of an application. A batch is represented by its first message.
-struct StoredSend {
+/// A send of an application. A batch is represented by its first message.
+struct ApplicationSend {
     header: SendMessageRequestHeader,
-    response: SendMessageResponseHeader,
-    log_offset: u64,
-    id: String,
+    id: Option<String>,
     key: Option<String>,
+    checksum: u32,
+    is_oneway: bool,
+    /// True if the gRPC endpoint or a follower has forwarded the send.
+    is_relayed: bool,
+    /// The connected consumer groups of the topic.
+    groups: Vec<String>,
 }
 
-impl StoredSend {
-    fn of(request: &RemotingCommand, reply: &Reply) -> Option<Self> {
+impl ApplicationSend {
+    fn of(cx: &Context, connection: &Connection, request: &RemotingCommand) -> Option<Self> {
         let header: SendMessageRequestHeader = request.header().ok()?;
         let name = &header.topic;
         let is_internal =
             topic::is_system(name) || topic::is_retry(name) || topic::is_dead_letter(name);
-        if is_internal || reply.command.response_code() != ResponseCode::SUCCESS {
+        if is_internal || admission::check_name(name).is_err() {
             return None;
         }
-        let response: SendMessageResponseHeader = reply.command.header().ok()?;
-        let offset_id = response.msg_id.split(',').next()?;
-        let (_, physical) = message_id::decode(offset_id).ok()?;
         let mut first = header.properties.as_bytes();
+        let mut body = &request.body[..];
         if header.batch || request.request_code() == RequestCode::SEND_BATCH_MESSAGE {
-            first = batch::iter(&request.body).next()?.ok()?.properties;
+            let item = batch::iter(&request.body).next()?.ok()?;
+            first = item.properties;
+            body = item.body;
         }
         let text = |name: &str| {
             let value = property::find(first, name)
                 .or_else(|| property::find(header.properties.as_bytes(), name))?;
             Some(String::from_utf8_lossy(value).into_owned())
         };
-        let id = text(property::UNIQ_KEY).unwrap_or_else(|| offset_id.to_owned());
-        let key = text(property::KEYS);
-        Some(Self { header, response, log_offset: physical.0, id, key })
+        let groups = Vec::from_iter(cx.clients.consumers().subscribers_of(name));
+        Some(Self {
+            id: text(property::UNIQ_KEY),
+            key: text(property::KEYS),
+            checksum: crc32fast::hash(body),
+            is_oneway: request.is_oneway(),
+            is_relayed: connection.relay().is_some(),
+            groups,
+            header,
+        })
+    }
+
+    fn candidate(&self, cx: &Context) -> Candidate<'_> {
+        let raw = self.header.properties.as_bytes();
+        Candidate {
+            topic: &self.header.topic,
+            id: self.id.as_deref(),
+            checksum: self.checksum,
+            is_half: properties::options(raw).transactional,
+            is_oneway: self.is_oneway,
+            has_immunity: property::find(raw, property::CHECK_IMMUNITY_TIME_IN_SECONDS).is_some(),
+            can_rebalance: self.groups.iter().any(|group| divides_queues(cx, group)),
+            // The consumer of a gRPC application may start after the send.
+            expects_pop: self.is_relayed || self.groups.iter().any(|group| uses_pop(cx, group)),
+            now_ms: cx.clock.now_ms(),
+        }
+    }
+
+    fn fault(&self, kind: FaultKind, number: u64) -> InjectedFault {
+        InjectedFault {
+            fault: kind,
+            topic: self.header.topic.clone(),
+            number,
+            id: self.id.clone().unwrap_or_default(),
+            key: self.key.clone(),
+            groups: self.groups.clone(),
+        }
+    }
+
+    /// Returns an error after which the client retries, so that only one send call fails.
+    fn rejection(&self) -> Refusal {
+        let remark = "hotfire chaos injected the fault rejected-send";
+        // Java 4 and Go do not retry after SYSTEM_BUSY, but a relay would hide the other code.
+        if self.is_relayed {
+            Refusal::new(ResponseCode::SYSTEM_BUSY, remark)
+        } else {
+            Refusal::unavailable(remark)
+        }
+    }
+
+    /// Returns the message's delay if the speed shortens it.
+    fn shortened_delay(&self, config: &BrokerConfig, now_ms: u64) -> Option<ShortenedDelay> {
+        let levels = &config.store.delay_levels;
+        let due = delay::due(self.header.properties.as_bytes(), levels, now_ms).ok()?;
+        let requested_ms = due.wait_ms(levels, now_ms)?;
+        let applied_ms = requested_ms.div_ceil(u64::from(config.speed()));
+        let topic = self.header.topic.clone();
+        (applied_ms < requested_ms).then_some(ShortenedDelay { topic, requested_ms, applied_ms })
     }
 }
 
-/// Returns the result that the producer receives instead of `reply`.
-pub(super) async fn inject(
+/// The result of a successful send.
+struct StoredSend {
+    response: SendMessageResponseHeader,
+    log_offset: u64,
+    id: String,
+}
+
+impl StoredSend {
+    fn of(sent: &ApplicationSend, reply: &Reply) -> Option<Self> {
+        if reply.command.response_code() != ResponseCode::SUCCESS {
+            return None;
+        }
+        let response: SendMessageResponseHeader = reply.command.header().ok()?;
+        let offset_id = response.msg_id.split(',').next()?;
+        let (_, physical) = message_id::decode(offset_id).ok()?;
+        let id = sent.id.clone().unwrap_or_else(|| offset_id.to_owned());
+        Some(Self { response, log_offset: physical.0, id })
+    }
+}
+
+/// Runs `handler` unless a fault rejects the send. Returns the result that the producer receives.
+pub(super) async fn serve(
     chaos: &Chaos,
     cx: &Context,
     connection: &Connection,
     request: &RemotingCommand,
+    handler: Boxed<'_, HandlerResult>,
+) -> HandlerResult {
+    if !cx.is_leader() || chaos.hook.as_ref().is_some_and(|hook| !hook.is_eligible(request)) {
+        return handler.await;
+    }
+    let Some(sent) = ApplicationSend::of(cx, connection, request) else { return handler.await };
+    let candidate = sent.candidate(cx);
+    let number = match admit(chaos, candidate) {
+        None => return handler.await,
+        Some(Admission::Accepted(number)) => number,
+        Some(Admission::Rejected(number)) => {
+            chaos.journal().faults.push(sent.fault(FaultKind::RejectedSend, number));
+            return Err(sent.rejection());
+        }
+        Some(Admission::RejectedAgain) => return Err(sent.rejection()),
+    };
+    let reply = handler.await?;
+    let Some(stored) = StoredSend::of(&sent, &reply) else { return Ok(reply) };
+    let shortened = sent.shortened_delay(&cx.config(), candidate.now_ms);
+    if let Some(delay) = shortened {
+        chaos.journal().add_shortened_delay(delay);
+    }
+    let Some(kind) = select(chaos, candidate, &stored, number) else { return Ok(reply) };
+    let fault = InjectedFault { id: stored.id.clone(), ..sent.fault(kind, number) };
+    inject(chaos, cx, connection, request, stored, fault, reply).await
+}
+
+/// Injects or schedules the fault of a stored message. Returns the result that replaces `reply`.
+async fn inject(
+    chaos: &Chaos,
+    cx: &Context,
+    connection: &Connection,
+    request: &RemotingCommand,
+    stored: StoredSend,
+    fault: InjectedFault,
     mut reply: Reply,
 ) -> HandlerResult {
-    if chaos.hook.as_ref().is_some_and(|hook| !hook.is_eligible(request)) {
-        return Ok(reply);
-    }
     let Some(leader) = cx.as_leader() else { return Ok(reply) };
-    let Some(stored) = StoredSend::of(request, &reply) else { return Ok(reply) };
-    let Some(fault) = select(chaos, cx, &stored, request.is_oneway()) else { return Ok(reply) };
     match fault.fault {
         FaultKind::Duplicate => {
             let second_id = store_again(chaos, leader, connection, request).await;
@@ -102,51 +213,39 @@ pub(super) async fn inject(
             }
         }
         FaultKind::LostAck => {
-            chaos.journal().awaiting_pop.insert((stored.header.topic, stored.id), fault);
+            chaos.journal().awaiting_pop.insert((fault.topic.clone(), stored.id), fault);
         }
         FaultKind::Rebalance => start_rebalance(chaos, cx, fault),
         FaultKind::Failover => chaos.request_failover(fault, cx.clock.now_ms()),
+        // A concurrent send has exhausted the kind that had precedence before the message was stored.
+        FaultKind::RejectedSend => {}
     }
     Ok(reply)
 }
 
-/// Records a message, and returns its fault.
+/// Numbers a message. Returns `None` if injection has stopped.
+fn admit(chaos: &Chaos, candidate: Candidate<'_>) -> Option<Admission> {
+    let mut journal = chaos.journal();
+    if journal.is_stopped { None } else { journal.decisions.admit(chaos.plan(), candidate) }
+}
+
+/// Records a stored message, and returns its fault.
 fn select(
     chaos: &Chaos,
-    cx: &Context,
+    candidate: Candidate<'_>,
     stored: &StoredSend,
-    is_oneway: bool,
-) -> Option<InjectedFault> {
-    let topic = &stored.header.topic;
-    let raw = stored.header.properties.as_bytes();
-    let groups = Vec::from_iter(cx.clients.consumers().subscribers_of(topic));
-    let candidate = Candidate {
-        topic,
-        id: &stored.id,
-        is_half: properties::options(raw).transactional,
-        is_oneway,
-        has_immunity: property::find(raw, property::CHECK_IMMUNITY_TIME_IN_SECONDS).is_some(),
-        can_rebalance: groups.iter().any(|group| divides_queues(cx, group)),
-        now_ms: cx.clock.now_ms(),
-    };
+    number: u64,
+) -> Option<FaultKind> {
     let mut journal = chaos.journal();
-    if journal.is_stopped || journal.decisions.has_reached_limit() {
+    if journal.is_stopped {
         return None;
     }
     if candidate.is_half {
-        let transaction =
-            Transaction { topic: topic.clone(), id: stored.id.clone(), ..Transaction::default() };
+        let topic = candidate.topic.to_owned();
+        let transaction = Transaction { topic, id: stored.id.clone(), ..Transaction::default() };
         journal.transactions.insert(stored.log_offset, transaction);
     }
-    let (fault, number) = journal.decisions.select(chaos.plan(), candidate)?;
-    Some(InjectedFault {
-        fault,
-        topic: topic.clone(),
-        number,
-        id: stored.id.clone(),
-        key: stored.key.clone(),
-        groups,
-    })
+    journal.decisions.select(chaos.plan(), candidate, number)
 }
 
 /// Repeats a send as a producer would. Returns the offset message ID if the message is stored.
@@ -180,6 +279,11 @@ fn divides_queues(cx: &Context, group: &str) -> bool {
     let consumers = cx.clients.consumers();
     !consumers.is_broadcasting(group)
         && consumers.consume_mode(group).is_some_and(|mode| mode.consume_type != ConsumeType::Pop)
+}
+
+fn uses_pop(cx: &Context, group: &str) -> bool {
+    let consumers = cx.clients.consumers();
+    consumers.consume_mode(group).is_some_and(|mode| mode.consume_type == ConsumeType::Pop)
 }
 
 fn start_rebalance(chaos: &Chaos, cx: &Context, mut fault: InjectedFault) {

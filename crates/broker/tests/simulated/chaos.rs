@@ -104,9 +104,12 @@ fn send_faults_store_the_message_and_spare_its_retry() {
 
 #[test]
 fn send_faults_reach_grpc_clients() {
-    for (kind, stored) in
-        [(FaultKind::Duplicate, 2), (FaultKind::UnknownOutcome, 1), (FaultKind::WeakAck, 1)]
-    {
+    for (kind, stored) in [
+        (FaultKind::Duplicate, 2),
+        (FaultKind::UnknownOutcome, 1),
+        (FaultKind::WeakAck, 1),
+        (FaultKind::RejectedSend, 0),
+    ] {
         run(2, chaotic(&format!("{kind}=100"), 1), async |scene| {
             let code = connect_sdk(&scene).await.try_send(message("a", |_| ())).await;
             assert_eq!(code == Code::OK, kind == FaultKind::Duplicate, "{kind}");

@@ -143,7 +143,7 @@ pub(crate) const EXAMPLES: &[(&str, &str, &str)] = &[
     ("store resend", "Recover the messages that a replica has set aside", "hotfire store resend set-aside/2026-03-01T101500.250Z-4096"),
     ("store import", "Convert a DLedger store", "hotfire store import ~/store ./hotfire-data"),
     ("store prepare-rollback", "Prepare a return to RocketMQ 4", "hotfire store prepare-rollback ./hotfire-data --to 4"),
-    ("chaos", "Run the tests with 20 seeds and short delays", "hotfire chaos --runs 20 --speed 1000 -- mvn test"),
+    ("chaos", "Run the tests with 20 seeds", "hotfire chaos --runs 20 -- mvn test"),
     ("chaos", "Repeat the faults of a failed run, and list them", "hotfire chaos --seed 7 --faults duplicate --report faults.jsonl -- pytest"),
     ("drill kill-leader", "Measure five failovers", "hotfire drill kill-leader --rounds 5"),
     ("doctor", "Check this machine against a broker's configuration", "hotfire doctor -c broker.conf"),

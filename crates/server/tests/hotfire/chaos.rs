@@ -78,6 +78,33 @@ fn runs_stop_at_the_first_failure_and_report_its_faults() {
 }
 
 #[test]
+fn rejected_send_fails_one_call_and_stores_nothing() {
+    let script = "if hotfire produce -t Orders lost; then exit 7; fi
+                  hotfire produce -t Orders resent || hotfire produce -t Orders resent
+                  hotfire consume -t Orders --from first --until-end";
+    let output = Scratch::new().run("--runs 2 --faults rejected-send=100,lost-commit", script);
+    assert_exit(&output, 0, "  injected: lost-commit 0, rejected-send 2\n");
+    assert_exit(&output, 0, "all 2 runs passed; injected: lost-commit 0, rejected-send 4\n");
+    assert!(!text_of(&output).contains("lost"));
+}
+
+#[test]
+fn summary_lists_shortened_delays() {
+    let scratch = Scratch::new();
+    let script = "hotfire produce -t Orders --delay 30m a; hotfire produce -t Orders --delay 1m b";
+    let line = "--speed shortened the delays in Orders, the longest from 30m to 1s800ms";
+    assert_exit(&scratch.run("--faults none --speed 1000", script), 0, line);
+    assert_exit(&scratch.run("--faults none --json", script), 0, r#""shortenedDelays":[]"#);
+}
+
+#[test]
+fn spring_cloud_stream_gets_the_address() {
+    let script =
+        r#"[ "$SPRING_CLOUD_STREAM_ROCKETMQ_BINDER_NAMESERVER" = "$NAMESRV_ADDR" ]; exit 7"#;
+    assert_exit(&Scratch::new().run("--faults none", script), 7, "the command failed");
+}
+
+#[test]
 fn invalid_arguments_start_nothing() {
     let scratch = Scratch::new();
     for (options, message) in [

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::chaos::decisions::{DISRUPTION_INTERVAL_MS, Decisions};
-use crate::base::chaos::report::{Finding, FindingKind, InjectedFault, Report};
+use crate::base::chaos::report::{Finding, FindingKind, InjectedFault, Report, ShortenedDelay};
 
 /// The time for which a group has a phantom consumer, in ms.
 pub(crate) const REBALANCE_MS: u64 = 1_000;
@@ -43,6 +43,7 @@ pub(crate) struct Journal {
     pub(crate) decisions: Decisions,
     pub(crate) faults: Vec<InjectedFault>,
     findings: BTreeMap<(FindingKind, String), String>,
+    shortened_delays: BTreeMap<String, ShortenedDelay>,
     pub(crate) has_clients: bool,
     pub(crate) is_stopped: bool,
     pub(crate) is_complete: bool,
@@ -66,6 +67,14 @@ pub(crate) struct Journal {
 impl Journal {
     pub(crate) fn add_finding(&mut self, kind: FindingKind, subject: &str, message: String) {
         self.findings.entry((kind, subject.to_owned())).or_insert(message);
+    }
+
+    /// Records a shortened delay, unless its topic has had a longer delay.
+    pub(crate) fn add_shortened_delay(&mut self, delay: ShortenedDelay) {
+        let longest = self.shortened_delays.get(&delay.topic);
+        if longest.is_none_or(|longest| longest.requested_ms < delay.requested_ms) {
+            self.shortened_delays.insert(delay.topic.clone(), delay);
+        }
     }
 
     pub(crate) fn is_rebalancing(&self, group: &str, now_ms: u64) -> bool {
@@ -219,6 +228,7 @@ impl Journal {
             findings: findings
                 .map(|((finding, subject), message)| Finding { finding, subject, message })
                 .collect(),
+            shortened_delays: self.shortened_delays.values().cloned().collect(),
             has_clients: self.has_clients,
             reached_limit: self.decisions.has_reached_limit(),
             is_complete: self.is_complete,

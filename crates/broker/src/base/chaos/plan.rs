@@ -30,6 +30,26 @@ pub enum FaultKind {
     Rebalance,
     /// Requests that the leader is stopped.
     Failover,
+    /// Rejects the send and the client's own retries, without storing the message.
+    RejectedSend,
+}
+
+/// The rotations from which a seed selects its kinds. Any 20 consecutive seeds combine each fault of
+/// sends with each occasional fault. `WeakAck` is absent, because it fails only the tests that check
+/// the send status.
+const SEND_KINDS: [FaultKind; 4] = [
+    FaultKind::UnknownOutcome,
+    FaultKind::Duplicate,
+    FaultKind::LostResponse,
+    FaultKind::RejectedSend,
+];
+const TRANSACTION_KINDS: [FaultKind; 2] = [FaultKind::LostCommit, FaultKind::EarlyCheck];
+const OCCASIONAL_KINDS: [Option<FaultKind>; 5] =
+    [Some(FaultKind::Failover), None, Some(FaultKind::LostAck), None, Some(FaultKind::Rebalance)];
+
+/// Returns the item for `seed`, so that consecutive seeds get consecutive items.
+pub(super) fn rotate<T: Copy>(items: &[T], seed: u64) -> Option<T> {
+    seed.checked_rem(items.len() as u64).map(|index| items[index as usize])
 }
 
 impl FaultKind {
@@ -44,6 +64,7 @@ impl FaultKind {
         Self::LostAck,
         Self::Rebalance,
         Self::Failover,
+        Self::RejectedSend,
     ];
 
     /// Returns the name on the command line and in the report.
@@ -58,16 +79,17 @@ impl FaultKind {
             Self::LostAck => "lost-ack",
             Self::Rebalance => "rebalance",
             Self::Failover => "failover",
+            Self::RejectedSend => "rejected-send",
         }
     }
 
-    fn default_percent(self) -> u8 {
+    pub(super) fn default_percent(self) -> u8 {
         if matches!(self, Self::Rebalance | Self::Failover) { 10 } else { 30 }
     }
 
-    /// Hashes the arguments. Users save seeds, so the result must be equal in every release.
-    pub(super) fn draw(self, seed: u64, topic: &str, number: u64) -> u32 {
-        let digest = Md5::digest(format!("{seed} {self} {topic} {number}"));
+    /// Hashes the arguments, with the same result on every platform.
+    pub(super) fn draw(self, seed: u64, number: u64) -> u32 {
+        let digest = Md5::digest(format!("{seed} {self} {number}"));
         u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]])
     }
 }
@@ -105,11 +127,15 @@ fn kind_names() -> String {
 pub struct Faults(BTreeMap<FaultKind, u8>);
 
 impl Faults {
-    /// Selects two kinds with their default rates.
+    /// Selects a fault of sends, a fault of transactions, and for some seeds a third kind, with their
+    /// default rates. The selection can change between versions.
     pub fn from_seed(seed: u64) -> Self {
-        let mut kinds = FaultKind::ALL.to_vec();
-        kinds.sort_by_key(|kind| kind.draw(seed, "", 0));
-        Self(kinds.into_iter().take(2).map(|kind| (kind, kind.default_percent())).collect())
+        let kinds = [
+            rotate(&SEND_KINDS, seed),
+            rotate(&TRANSACTION_KINDS, seed),
+            rotate(&OCCASIONAL_KINDS, seed).flatten(),
+        ];
+        Self(kinds.into_iter().flatten().map(|kind| (kind, kind.default_percent())).collect())
     }
 
     /// Returns true if `kind` has a rate above zero.
@@ -181,7 +207,7 @@ impl Plan {
     /// The highest speed.
     pub const SPEED_MAX: u32 = 100_000;
 
-    /// Creates a plan with the two faults that `seed` selects, at normal speed.
+    /// Creates a plan with the faults that `seed` selects, at normal speed.
     pub fn new(seed: u64) -> Self {
         Self { seed, faults: Faults::from_seed(seed), speed: 1 }
     }
@@ -230,7 +256,8 @@ mod tests {
         }
         for kind in FaultKind::ALL {
             assert_eq!(serde_json::to_value(kind).unwrap(), kind.name());
-            assert!((0..100).any(|seed| Faults::from_seed(seed).contains(*kind)), "{kind}");
+            let is_default = (0..20).any(|seed| Faults::from_seed(seed).contains(*kind));
+            assert_eq!(is_default, *kind != FaultKind::WeakAck, "{kind}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! The injected faults of a run, and the application's mistakes that the broker has observed.
 
 use std::fmt;
+use std::time::Duration;
 
 use serde::Serialize;
 
@@ -18,6 +19,8 @@ pub struct Report {
     pub faults: Vec<InjectedFault>,
     /// The first finding of each kind for each subject.
     pub findings: Vec<Finding>,
+    /// The topics whose delayed messages were due early because of the speed.
+    pub shortened_delays: Vec<ShortenedDelay>,
     /// Whether a producer or a consumer has sent a request.
     pub has_clients: bool,
     /// Whether injection stopped after a million messages.
@@ -35,6 +38,27 @@ impl Report {
     }
 }
 
+/// The longest delay in one topic that the speed has shortened.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct ShortenedDelay {
+    /// The topic.
+    pub topic: String,
+    /// The delay that the producer requested, in ms.
+    pub requested_ms: u64,
+    /// The delay that the broker applied, in ms.
+    pub applied_ms: u64,
+}
+
+impl fmt::Display for ShortenedDelay {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let requested = text::format_duration(Duration::from_millis(self.requested_ms));
+        let applied = text::format_duration(Duration::from_millis(self.applied_ms));
+        write!(out, "the delays in {}, the longest from {requested} to {applied}", self.topic)
+    }
+}
+
 /// A fault that the broker has injected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
@@ -45,7 +69,7 @@ pub struct InjectedFault {
     pub topic: String,
     /// The message's number, which counts the distinct IDs in the topic from 0.
     pub number: u64,
-    /// The message ID.
+    /// The message ID, which is empty if a rejected message has none.
     pub id: String,
     /// The message's keys.
     pub key: Option<String>,
@@ -69,6 +93,7 @@ impl fmt::Display for InjectedFault {
             FaultKind::LostAck => "lost its first acknowledgement",
             FaultKind::Rebalance => "started a rebalance",
             FaultKind::Failover => "started a failover",
+            FaultKind::RejectedSend => "was rejected and not stored",
         })?;
         let names_groups =
             matches!(self.fault, FaultKind::Duplicate | FaultKind::LostAck | FaultKind::Rebalance);

@@ -37,12 +37,17 @@ impl Due {
             return self;
         }
         let now_ms = clock.now_ms();
-        let wait_ms = match self {
-            Self::Now => None,
-            Self::Level(level) => config.store.delay_levels.delay_ms(level),
-            Self::At(due_ms) => due_ms.checked_sub(now_ms),
-        };
+        let wait_ms = self.wait_ms(&config.store.delay_levels, now_ms);
         wait_ms.map_or(self, |wait_ms| Self::At(now_ms + wait_ms.div_ceil(speed)))
+    }
+
+    /// Returns the remaining wait, or `None` if the message is already due.
+    pub(crate) fn wait_ms(self, levels: &Levels, now_ms: u64) -> Option<u64> {
+        match self {
+            Self::Now => None,
+            Self::Level(level) => levels.delay_ms(level),
+            Self::At(due_ms) => due_ms.checked_sub(now_ms),
+        }
     }
 }
 

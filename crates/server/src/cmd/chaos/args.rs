@@ -28,12 +28,13 @@ const STORAGE_KEYS: [&str; 10] = [
 /// Arguments of `chaos`.
 #[derive(Debug, Args)]
 pub(crate) struct ChaosArgs {
-    /// Derive the faults from this seed. Each further run adds 1 [default: random]
+    /// Derive the faults from this seed, which belongs to this version of hotfire. Each further run
+    /// adds 1 [default: random]
     #[arg(long, value_name = "NUMBER")]
     pub(super) seed: Option<u64>,
-    /// Inject these faults, or none: duplicate, unknown-outcome, lost-response, weak-ack,
-    /// lost-commit, early-check, lost-ack, rebalance, failover [default: two kinds that the seed
-    /// selects]
+    /// Inject these faults, or none: duplicate, rejected-send, unknown-outcome, lost-response,
+    /// weak-ack, lost-commit, early-check, lost-ack, rebalance, failover [default: the seeds rotate
+    /// through all kinds except weak-ack]
     #[arg(long, value_name = "KIND[=PERCENT],…")]
     faults: Option<Faults>,
     /// Divide delays, retry backoffs and transaction check intervals by this factor

@@ -7,7 +7,7 @@ use tokio::task::block_in_place;
 
 use super::args::ChaosArgs;
 use super::process;
-use super::summary::{Ending, Summary, plan_options};
+use super::summary::{Ending, FaultCounts, Summary, plan_options};
 use crate::cmd::definitions::InitialDefinitions;
 use crate::config::address::reachable;
 use crate::failure::Failure;
@@ -17,6 +17,9 @@ use crate::term::output;
 
 /// The bound of a random seed, which keeps it short enough to type.
 const RANDOM_SEEDS: u64 = 1_000_000;
+/// The variables of RocketMQ's clients, of Spring Boot and of Spring Cloud Stream.
+const NAMESRV_VARIABLES: [&str; 3] =
+    ["NAMESRV_ADDR", "ROCKETMQ_NAME_SERVER", "SPRING_CLOUD_STREAM_ROCKETMQ_BINDER_NAMESERVER"];
 const GRPC_VARIABLE: &str = "HOTFIRE_GRPC_ADDR";
 
 /// Runs the command until it fails or has passed all runs.
@@ -28,6 +31,7 @@ pub(crate) async fn run(args: ChaosArgs, control: &Control) -> Result<(), Failur
     write_report(&args, "").map_err(Failure::usage_error)?;
     let first_seed =
         args.seed.unwrap_or_else(|| RandomState::new().hash_one("seed") % RANDOM_SEEDS);
+    let mut total = FaultCounts::default();
     for index in 0..args.runs {
         let plan = args.plan(first_seed.wrapping_add(u64::from(index)))?;
         if !args.json {
@@ -53,6 +57,10 @@ pub(crate) async fn run(args: ChaosArgs, control: &Control) -> Result<(), Failur
         if status != 0 {
             return Err(Failure::already_reported().exit_code(status));
         }
+        total.add(&summary);
+    }
+    if args.runs > 1 && !args.json {
+        output::status(&format!("all {} runs passed; injected: {total}", args.runs));
     }
     Ok(())
 }
@@ -60,7 +68,7 @@ pub(crate) async fn run(args: ChaosArgs, control: &Control) -> Result<(), Failur
 /// Returns the variables that direct clients to the server.
 fn environment(server: &Standalone) -> Vec<(&'static str, String)> {
     let namesrv = reachable(&server.namesrv_addr().to_string());
-    let mut variables = vec![("NAMESRV_ADDR", namesrv.clone()), ("ROCKETMQ_NAME_SERVER", namesrv)];
+    let mut variables = Vec::from(NAMESRV_VARIABLES.map(|name| (name, namesrv.clone())));
     variables.extend(server.grpc_addr().map(|grpc| (GRPC_VARIABLE, reachable(&grpc.to_string()))));
     variables
 }

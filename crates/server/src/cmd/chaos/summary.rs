@@ -1,9 +1,12 @@
 //! Decides the exit status of a run, and formats its summary.
 
-use broker::chaos::{Plan, Report};
+use std::collections::BTreeMap;
+use std::fmt;
+
+use broker::chaos::{FaultKind, Plan, Report};
 use serde_json::{Value, json};
 
-/// The number of faults, and of findings, that a summary lists.
+/// The number of faults, of findings and of shortened delays that a summary lists.
 const LISTED_MAX: usize = 20;
 
 /// The reason why a run ended.
@@ -15,6 +18,30 @@ pub(super) enum Ending {
     Interrupted(u8),
     /// A signal stopped a broker that had no command.
     Stopped,
+}
+
+/// The number of injected faults of each enabled kind.
+#[derive(Default)]
+pub(super) struct FaultCounts(BTreeMap<FaultKind, usize>);
+
+impl FaultCounts {
+    /// Adds the faults of a run.
+    pub(super) fn add(&mut self, run: &Summary) {
+        for kind in FaultKind::ALL.iter().filter(|kind| run.plan.faults().contains(**kind)) {
+            let injected = run.report.faults.iter().filter(|fault| fault.fault == *kind);
+            *self.0.entry(*kind).or_default() += injected.count();
+        }
+    }
+}
+
+impl fmt::Display for FaultCounts {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() {
+            return out.write_str("none");
+        }
+        let entries = self.0.iter().map(|(kind, count)| format!("{kind} {count}"));
+        out.write_str(&Vec::from_iter(entries).join(", "))
+    }
 }
 
 /// The result of one run.
@@ -41,20 +68,32 @@ impl Summary {
         }
     }
 
+    fn counts(&self) -> FaultCounts {
+        let mut counts = FaultCounts::default();
+        counts.add(self);
+        counts
+    }
+
     pub(super) fn lines(&self) -> Vec<String> {
-        let Report { faults, findings, .. } = &self.report;
+        let Report { faults, findings, shortened_delays, .. } = &self.report;
         let (status, reason) = self.verdict();
         let noun = if faults.len() == 1 { "fault" } else { "faults" };
         let options = plan_options(&self.plan);
         let strict = if self.is_strict { " --strict" } else { "" };
         let mut lines =
             vec![format!("{reason} after {} {noun}; repeat with {options}{strict}", faults.len())];
-        if status != 0 || matches!(self.ending, Ending::Stopped) {
-            lines.extend(list(faults.iter().map(|fault| format!("  {}  {fault}", fault.fault))));
+        let counts = self.counts();
+        if !counts.0.is_empty() {
+            lines.push(format!("  injected: {counts}"));
         }
-        lines.extend(list(
-            findings.iter().map(|found| format!("  finding {}: {found}", found.finding)),
-        ));
+        if status != 0 || matches!(self.ending, Ending::Stopped) {
+            let injected = faults.iter().map(|fault| format!("  {}  {fault}", fault.fault));
+            lines.extend(list(injected, "--report FILE"));
+        }
+        let mistakes = findings.iter().map(|found| format!("  finding {}: {found}", found.finding));
+        lines.extend(list(mistakes, "--report FILE"));
+        let delays = shortened_delays.iter().map(|delay| format!("  --speed shortened {delay}"));
+        lines.extend(list(delays, "--json"));
         let notices = [
             (
                 !self.report.has_clients,
@@ -75,12 +114,15 @@ impl Summary {
     pub(super) fn json(&self) -> Value {
         let (status, reason) = self.verdict();
         json!({
+            "version": env!("CARGO_PKG_VERSION"),
             "seed": self.plan.seed(),
             "faults": self.plan.faults().to_string(),
             "speed": self.plan.speed(),
             "status": status,
             "reason": reason,
             "injected": self.report.faults.len(),
+            "injectedByKind": self.counts().0,
+            "shortenedDelays": self.report.shortened_delays,
             "findings": self.report.findings,
             "hasClients": self.report.has_clients,
             "reachedLimit": self.report.reached_limit,
@@ -98,8 +140,9 @@ pub(super) fn plan_options(plan: &Plan) -> String {
     }
 }
 
-fn list(lines: impl ExactSizeIterator<Item = String>) -> Vec<String> {
+/// Truncates a list, and names the `option` that gives the complete list.
+fn list(lines: impl ExactSizeIterator<Item = String>, option: &str) -> Vec<String> {
     let omitted = lines.len().saturating_sub(LISTED_MAX);
-    let hint = (omitted > 0).then(|| format!("  and {omitted} more, which --report FILE lists"));
+    let hint = (omitted > 0).then(|| format!("  and {omitted} more, which {option} lists"));
     lines.take(LISTED_MAX).chain(hint).collect()
 }

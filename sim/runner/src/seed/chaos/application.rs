@@ -20,11 +20,13 @@ use runtime::{Boxed, Clock, Runtime};
 const TOPIC: &str = "Orders";
 const GROUP: &str = "billing";
 /// The delay of level 16, which timers use too.
-const DELAY_MS: u64 = 1_800_000;
+pub(super) const DELAY_MS: u64 = 1_800_000;
 const INVISIBLE_MS: i64 = 3_600_000;
 /// The time limit of a response or a delivery. It exceeds every divided delay.
 const TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// The attempts that a client makes for one send by default.
+const CLIENT_ATTEMPTS: u32 = 3;
 /// The transaction types in `sysFlag`.
 const PREPARED: i32 = 4;
 const COMMIT: i32 = 8;
@@ -126,10 +128,14 @@ impl Application {
         };
         let send = RemotingCommand::request(RequestCode::SEND_MESSAGE_V2, &header)
             .with_body(number.to_string());
-        let Ok(response) = self.request(send).await else {
+        let Ok(mut response) = self.request(send.clone()).await else {
             self.observed.add(number, FaultKind::LostResponse);
             return Ok(());
         };
+        if response.response_code() == ResponseCode::SERVICE_NOT_AVAILABLE {
+            self.observed.add(number, FaultKind::RejectedSend);
+            response = self.repeat_rejected(send, number).await?;
+        }
         match response.response_code() {
             ResponseCode::SUCCESS if is_half => self.commit(number, &response).await?,
             ResponseCode::SUCCESS => {}
@@ -138,6 +144,23 @@ impl Application {
             code => return Err(format!("the send of message {number} failed with {code}")),
         }
         Ok(())
+    }
+
+    /// Makes a client's retries, which must fail, and returns the response to the next attempt.
+    async fn repeat_rejected(
+        &self,
+        send: RemotingCommand,
+        number: u64,
+    ) -> Result<RemotingCommand, String> {
+        for _ in 1..CLIENT_ATTEMPTS {
+            let code = self.request(send.clone()).await?.response_code();
+            if code != ResponseCode::SERVICE_NOT_AVAILABLE {
+                return Err(format!(
+                    "a client's retry of the rejected message {number} got {code}"
+                ));
+            }
+        }
+        self.request(send).await
     }
 
     async fn commit(&self, number: u64, sent: &RemotingCommand) -> Result<(), String> {

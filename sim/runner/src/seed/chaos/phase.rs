@@ -9,7 +9,7 @@ use runtime::Runtime;
 use sim::World;
 use store::StoreConfig;
 
-use super::application::Application;
+use super::application::{Application, DELAY_MS};
 use crate::outcome::BrokenInvariant;
 use crate::seed::config::BROKER_PORT;
 use crate::seed::notes;
@@ -20,7 +20,7 @@ pub(crate) const CLAIM: (&str, &str) = (
      message arrives before its divided delay.",
 );
 
-const FAULTS: &str = "duplicate=20,unknown-outcome=15,lost-response=10,weak-ack=20,lost-commit,early-check=50,lost-ack=50";
+const FAULTS: &str = "duplicate,unknown-outcome=15,lost-response=10,weak-ack=20,lost-commit,early-check=50,lost-ack=50,rejected-send=50";
 const SPEEDS: [u32; 4] = [300, 1_000, 7_000, Plan::SPEED_MAX];
 const MESSAGES: u64 = 18;
 /// The event limit of the phase, which ends a loop that never sleeps.
@@ -77,6 +77,13 @@ async fn run(runtime: Runtime, address: String, plan: Plan) -> Result<(), String
         return Err(format!(
             "the report lists {reported:?}, but the application observed {observed:?}"
         ));
+    }
+    if observed.first().is_none_or(|(number, _)| *number != 0) {
+        return Err("the first message had no fault".to_owned());
+    }
+    let delays = report.shortened_delays.iter().map(|delay| (delay.requested_ms, delay.applied_ms));
+    if !delays.eq([(DELAY_MS, DELAY_MS.div_ceil(speed))]) {
+        return Err(format!("the report lists the wrong delays: {:?}", report.shortened_delays));
     }
     if !report.is_complete || !report.findings.is_empty() {
         return Err(format!("the report is incomplete or has findings: {:?}", report.findings));
