@@ -47,6 +47,9 @@ pub struct GatewayConfig {
     pub limits: ServerConfig,
     /// The total memory of responses above which they are streamed instead of buffered, in bytes.
     pub response_bytes_max: usize,
+    /// Whether requests that list and manage topics are relayed to the first name server, which
+    /// attributes them to the gateway's address. This suits only a test cluster, so it has no setting.
+    pub relays_topic_admin: bool,
 }
 
 impl GatewayConfig {
@@ -61,6 +64,7 @@ impl GatewayConfig {
             tls: None,
             limits: ServerConfig::default(),
             response_bytes_max: RESPONSE_BYTES_MAX,
+            relays_topic_admin: false,
         }
     }
 

@@ -21,6 +21,7 @@ use crate::routes;
 use crate::session::Session;
 use crate::shared::Shared;
 use crate::socket::Socket;
+use crate::topic_admin;
 
 /// The limits on retained requests, in bytes. Above either limit, a connection stops reading.
 const RETAINED_LEN_MAX: usize = 8 << 20;
@@ -121,6 +122,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, index: usize, stream: Stream) {
         timer: None,
         shared: shared.clone(),
     };
+    connection.session.relays_topic_admin = shared.config.relays_topic_admin;
     std::future::poll_fn(|context| connection.poll(context)).await;
     // Java 4 fails its next pull only after a reset, which closing a socket with unread data causes.
     // Go never fails a pending pull, so its connection must close before it pulls again.
@@ -317,6 +319,9 @@ impl Connection {
         for (head, topic) in take(&mut self.session.lookups) {
             let local = self.client.stream.local_addr().ip();
             self.lookups.push(Box::pin(routes::serve(self.shared.clone(), head, topic, local)));
+        }
+        for (head, request) in take(&mut self.session.admin_requests) {
+            self.lookups.push(Box::pin(topic_admin::relay(self.shared.clone(), head, request)));
         }
         let count = self.lookups.len();
         while !self.lookups.is_empty()

@@ -27,6 +27,7 @@ mod server;
 mod session;
 mod shared;
 mod socket;
+mod topic_admin;
 
 pub use config::{Advertise, GatewayConfig};
 pub use error::GatewayError;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use protocol::route::{GATEWAY_FALLBACK, GATEWAY_REJECTION};
-use protocol::{RequestCode, ResponseCode};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use runtime::Monotonic;
 
 use super::callbacks::Callbacks;
@@ -74,6 +74,9 @@ pub(crate) struct Session {
     pub(crate) to_broker: BytesMut,
     /// The requests for a name server, with their topics.
     pub(crate) lookups: Vec<(Head, Option<String>)>,
+    /// The requests that a name server receives unchanged, if `relays_topic_admin` is set.
+    pub(crate) admin_requests: Vec<(Head, RemotingCommand)>,
+    pub(crate) relays_topic_admin: bool,
     pub(crate) counts: Counts,
     /// True if the upstream is a follower that replaces an unreachable leader.
     pub(crate) is_fallback: bool,
@@ -126,6 +129,9 @@ impl Session {
                     "the request is malformed or too long",
                 ),
             }
+        } else if self.relays_topic_admin && policy::is_topic_admin(head.code) && !head.is_oneway()
+        {
+            self.admin_requests.push((head, decode(frame).ok_or(InvalidFrame::Header)?));
         } else if policy::is_unsupported(head.code) {
             self.respond(head, ResponseCode::REQUEST_CODE_NOT_SUPPORTED, GATEWAY_REJECTION);
         } else {

@@ -7,22 +7,14 @@ pub(super) fn is_lookup(code: RequestCode) -> bool {
     matches!(code, RequestCode::GET_ROUTEINFO_BY_TOPIC | RequestCode::GET_BROKER_CLUSTER_INFO)
 }
 
-/// Returns true for the other name server requests. A name server would attribute them to the
-/// gateway's address.
-pub(super) fn is_unsupported(code: RequestCode) -> bool {
+/// Returns true for the name server requests with which tools list, create and delete topics. The
+/// key-value store has the settings of ordered topics.
+pub(super) fn is_topic_admin(code: RequestCode) -> bool {
     matches!(
         code,
         RequestCode::PUT_KV_CONFIG
             | RequestCode::GET_KV_CONFIG
             | RequestCode::DELETE_KV_CONFIG
-            | RequestCode::GET_KVLIST_BY_NAMESPACE
-            | RequestCode::REGISTER_BROKER
-            | RequestCode::UNREGISTER_BROKER
-            | RequestCode::BROKER_HEARTBEAT
-            | RequestCode::GET_BROKER_MEMBER_GROUP
-            | RequestCode::QUERY_DATA_VERSION
-            | RequestCode::WIPE_WRITE_PERM_OF_BROKER
-            | RequestCode::ADD_WRITE_PERM_OF_BROKER
             | RequestCode::GET_ALL_TOPIC_LIST_FROM_NAMESERVER
             | RequestCode::REGISTER_TOPIC_IN_NAMESRV
             | RequestCode::DELETE_TOPIC_IN_NAMESRV
@@ -31,9 +23,26 @@ pub(super) fn is_unsupported(code: RequestCode) -> bool {
             | RequestCode::GET_UNIT_TOPIC_LIST
             | RequestCode::GET_HAS_UNIT_SUB_TOPIC_LIST
             | RequestCode::GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST
-            | RequestCode::UPDATE_NAMESRV_CONFIG
-            | RequestCode::GET_NAMESRV_CONFIG
     )
+}
+
+/// Returns true for all name server requests except lookups. A name server would attribute them to
+/// the gateway's address.
+pub(super) fn is_unsupported(code: RequestCode) -> bool {
+    is_topic_admin(code)
+        || matches!(
+            code,
+            RequestCode::GET_KVLIST_BY_NAMESPACE
+                | RequestCode::REGISTER_BROKER
+                | RequestCode::UNREGISTER_BROKER
+                | RequestCode::BROKER_HEARTBEAT
+                | RequestCode::GET_BROKER_MEMBER_GROUP
+                | RequestCode::QUERY_DATA_VERSION
+                | RequestCode::WIPE_WRITE_PERM_OF_BROKER
+                | RequestCode::ADD_WRITE_PERM_OF_BROKER
+                | RequestCode::UPDATE_NAMESRV_CONFIG
+                | RequestCode::GET_NAMESRV_CONFIG
+        )
 }
 
 /// Returns true if a second broker may receive the request.

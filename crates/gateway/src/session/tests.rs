@@ -263,6 +263,18 @@ fn name_server_requests_need_no_broker() {
 }
 
 #[test]
+fn only_a_test_gateway_relays_topic_administration() {
+    let unsupported = ResponseCode::REQUEST_CODE_NOT_SUPPORTED.0;
+    let mut harness = Harness::default();
+    harness.client_sends(&request(1, RequestCode::DELETE_TOPIC_IN_NAMESRV));
+    harness.session.relays_topic_admin = true;
+    harness.client_sends(&request(2, RequestCode::DELETE_TOPIC_IN_NAMESRV));
+    harness.client_sends(&request(3, RequestCode::REGISTER_BROKER));
+    assert_eq!(harness.session.admin_requests.len(), 1);
+    harness.assert_received(&[(1, unsupported), (3, unsupported)]);
+}
+
+#[test]
 fn a_pull_consumer_gets_no_invented_queue_bounds() {
     let mut subscribing = pull(1);
     subscribing.ext_fields.insert("sysFlag", "6");

@@ -319,6 +319,7 @@ async fn run_servers(
         let mut gateway = None;
         if let Some((failover, mut prepared)) = failover.zip(prepared) {
             prepared.config.namesrv = vec![addresses.namesrv.to_string()];
+            prepared.config.relays_topic_admin = true;
             let started = failover.start_gateway(&prepared).await.inspect_err(|_| stop.stop())?;
             addresses.gateway = Some(started.local_addr());
             gateway = Some(started);

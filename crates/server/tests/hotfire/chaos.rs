@@ -185,6 +185,12 @@ fn broker_without_a_command_serves_until_a_signal() {
 }
 
 #[test]
+fn fixture_deletes_its_topic_through_the_gateway_of_failovers() {
+    let script = "hotfire topic create Orders; hotfire topic delete Orders --yes; exit 7";
+    assert_exit(&Scratch::new().run("--faults failover", script), 7, "the command failed");
+}
+
+#[test]
 fn messages_survive_a_failover() {
     let scratch = Scratch::new();
     let script =
