@@ -270,6 +270,11 @@ impl Principal<'_> {
         self.may_get(&Target::group(group)) || self.may_get(&Target::cluster(self.cluster))
     }
 
+    /// Returns true if the client has Get on the cluster, which shows the problems of all teams.
+    pub fn may_get_cluster(&self) -> bool {
+        self.may_get(&Target::cluster(self.cluster))
+    }
+
     fn may_get(&self, target: &Target) -> bool {
         self.subject
             .is_none_or(|subject| subject.manage(target, Action::Get, Some(self.peer)).allowed)

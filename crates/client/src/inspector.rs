@@ -3,7 +3,7 @@
 use message::{MessageExt, MessageQueue, PhysicalOffset, record};
 use protocol::body::{
     BodyError, ConsumerRunningInfo, PopHistory, PopLagList, QueryConsumeQueueResponseBody,
-    TopicStatsTable,
+    RetryCounts, TopicStatsTable,
 };
 use protocol::header::{
     GetConsumerRunningInfoRequestHeader, GetPopHistoryRequestHeader, GetPopLagRequestHeader,
@@ -245,6 +245,27 @@ impl Inspector {
         let mut header = GetPopLagRequestHeader::default();
         header.consumer_group = group.map(str::to_owned);
         self.query_extension(RequestCode::GET_POP_LAG, &header, PopLagList::decode).await
+    }
+
+    /// Returns the numbers of failed messages that await a retry, for `group` or for all groups. They
+    /// are unknown on RocketMQ and on older versions.
+    ///
+    /// # Errors
+    /// See [`Inspector::read`].
+    pub async fn retry_counts(&self, group: Option<&str>) -> Result<RetryCounts, ClientError> {
+        let (code, field, value) = match group {
+            Some(group) => (RequestCode::GET_CONSUME_STATS, "consumerGroup", group),
+            // A broker without the counts then computes only the lag in ordered topics.
+            None => (RequestCode::GET_BROKER_CONSUME_STATS, "isOrder", "true"),
+        };
+        let mut request = RemotingCommand::request_without_header(code);
+        request.ext_fields.insert(field, value);
+        request.ext_fields.insert(RetryCounts::FIELD, "true");
+        let response = self.client.0.transport.request(&self.address, request).await?;
+        if response.ext_fields.get(RetryCounts::FIELD).is_none() {
+            return Ok(RetryCounts::default());
+        }
+        RetryCounts::decode(&response.body).map_err(|error| invalid_response(&self.address, error))
     }
 
     /// Returns the state of a stored message in a POP group, and its recent deliveries. Returns

@@ -115,7 +115,7 @@ pub use owned_topics::owned_topics;
 pub use producer::{Producer, SendAllError, SendResult, SendStatus};
 pub use protocol::body::{
     ConsumerLeases, GroupRetryPolicy, OnMismatch, PopEvent, PopEventKind, PopHistory, PopLag,
-    PopLagList, PopStatus, Quota, QuotaKind, TierReport, UndecidedTransaction,
+    PopLagList, PopStatus, Quota, QuotaKind, RetryCounts, TierReport, UndecidedTransaction,
 };
 pub use protocol::body::{DeadLetterMark, DeadLetterMarks};
 pub use protocol::decompress::{BodyPrefix, body_prefix};

@@ -1,6 +1,7 @@
 //! One call: its client, its deadline, and the remoting requests that it sends on the client's behalf.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use acl::{Denial, Login, Principal};
@@ -11,7 +12,7 @@ use remoting::RemotingError;
 use runtime::Monotonic;
 use runtime::sync::{Either, race};
 
-use crate::host::Leader;
+use crate::host::{Leader, STARTUP_FIELD};
 use crate::link::Link;
 use crate::loopback::HOST_ADDRESS;
 use crate::proto::{Code, Status};
@@ -334,6 +335,13 @@ impl Call<'_> {
     }
 }
 
+/// The requests under which the route query and the settings of a starting SDK are denied.
+const STARTUP_REQUESTS: [RequestCode; 3] = [
+    RequestCode::GET_ROUTEINFO_BY_TOPIC,
+    RequestCode::HEART_BEAT,
+    RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG,
+];
+
 /// Records a denial as that of a `code` request, and returns the status for the client.
 pub(crate) fn deny(
     link: &Link,
@@ -345,6 +353,9 @@ pub(crate) fn deny(
     request.ext_fields = access_key.map(|name| ("AccessKey", name)).into_iter().collect();
     if let Some(group) = link.group.lock().clone() {
         request.ext_fields.insert("consumerGroup", group);
+    }
+    if STARTUP_REQUESTS.contains(&code) && !link.has_started.load(Ordering::Relaxed) {
+        request.ext_fields.insert(STARTUP_FIELD, "true");
     }
     link.endpoint.host.record_denial(link.peer, &request, denied);
     if !link.endpoint.host.has_current_accounts() {

@@ -24,6 +24,9 @@ pub enum Leader {
 /// The memory that all calls may use for requests and received messages, in bytes.
 pub const BUDGET_LEN: usize = protocol::limits::GRPC_BUDGET_LEN;
 
+/// The field of a request in [`Host::record_denial`] whose denial keeps an SDK from starting.
+pub const STARTUP_FIELD: &str = "grpcStartup";
+
 /// The broker in whose process the endpoint runs.
 pub trait Host: Send + Sync + 'static {
     /// Serves `stream` as a remoting connection, whose task is spawned on `tasks`.

@@ -42,6 +42,6 @@ mod transport;
 
 pub use client::{Client, ClientError, Commands, Responses};
 pub use handles::ReceiptHandle;
-pub use host::{BUDGET_LEN, Host, Leader};
+pub use host::{BUDGET_LEN, Host, Leader, STARTUP_FIELD};
 pub use pipeline::Pipeline;
 pub use server::{Server, ServerConfig};

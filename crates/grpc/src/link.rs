@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use protocol::body::{SubscriptionGroupConfig, TopicConfig};
 use remoting::{ClientConfig, Handles};
@@ -51,6 +51,8 @@ pub(crate) struct Link {
     pub(crate) ack_batches: AckBatches,
     /// The latest consumer group on this connection. A failed authentication precedes the call's body.
     pub(crate) group: Mutex<Option<String>>,
+    /// True once a client on this connection has exchanged its settings, which completes its startup.
+    pub(crate) has_started: AtomicBool,
     pub(crate) topics: Configs<TopicConfig>,
     pub(crate) groups: Configs<SubscriptionGroupConfig>,
     /// The round-robin position of sends. Receives have their own, so that a client that alternates
@@ -83,6 +85,7 @@ impl Link {
             peer,
             local,
             budget: endpoint.budget.share(),
+            has_started: AtomicBool::new(false),
             upstream: remoting::Client::new(handles, Some(checks.clone()), ClientConfig::default()),
             checks,
             state: Arc::new(Mutex::new(ConnectionState::Open)),

@@ -229,6 +229,33 @@ impl Store {
         Ok(())
     }
 
+    /// Returns the sorted log offsets of the pending messages, without reading the log. Returns `None`
+    /// if there are more than about `count_max`, or if the delay index is not current.
+    ///
+    /// # Errors
+    /// Returns an error if the delay index cannot be read.
+    pub async fn delayed_offsets(&self, count_max: u64) -> std::io::Result<Option<Vec<u64>>> {
+        let index = self.delays().index();
+        let is_current = index.is_complete() && !index.is_catching_up() && !index.is_corrupt();
+        if !is_current || index.len() > count_max {
+            return Ok(None);
+        }
+        let mut scan = index.scan();
+        let mut offsets = Vec::new();
+        let mut read = 0_u64;
+        while let Some(entry) = scan.next()? {
+            if !index.is_done(&entry) {
+                offsets.push(entry.physical);
+            }
+            read += 1;
+            if read.is_multiple_of(16 * READ_AT_ONCE) {
+                yield_now().await;
+            }
+        }
+        offsets.sort_unstable();
+        Ok(Some(offsets))
+    }
+
     /// Appends the recall record. RocketMQ 5 also understands this record and removes the message
     /// with the same unique key from its timer wheel.
     pub(crate) fn append_recall(

@@ -24,6 +24,7 @@ use crate::services::consume::new_groups::NewGroups;
 use crate::services::consume::queue_locks::QueueLocks;
 use crate::services::decommission::Decommission;
 use crate::services::diagnosis::service::Diagnoses;
+use crate::services::diagnosis::startup_denials::StartupDenials;
 use crate::services::foreign::dispatch::Dispatcher;
 use crate::services::foreign::transfer::Transfers;
 use crate::services::health::watch::Health;
@@ -58,6 +59,7 @@ pub(crate) struct Shared {
     pub(crate) access: Option<Arc<Access>>,
     /// The log and counters of denied requests and administrative changes.
     pub(crate) audit: Audit,
+    pub(crate) startup_denials: StartupDenials,
     /// The connected producers and consumers.
     pub(crate) clients: Arc<ClientRegistry>,
     /// The groups that have recently started to consume a topic.
@@ -226,7 +228,11 @@ impl Context {
         let mut groups = consumer_groups(request);
         // A tool reports the denial to its user, and no application is stuck.
         groups.retain(|group| !message::group::treatment(group).is_browsing);
-        for group in groups.into_iter().filter(|group| self.tables.group(group).is_some()) {
+        groups.retain(|group| self.tables.group(group).is_some());
+        if groups.is_empty() && request.ext_fields.get(grpc::STARTUP_FIELD).is_some() {
+            self.shared.startup_denials.record(at, peer.ip(), denied);
+        }
+        for group in groups {
             let cause = format!(
                 "access control denies the consumer at {}: {:.300}",
                 peer.ip(),

@@ -7,7 +7,8 @@ use crate::handlers::context::Context;
 use crate::services::consume::lost_tail_lifetime;
 use crate::services::{health, holds, retention};
 
-pub(crate) async fn collect(cx: &Context) -> Vec<Finding> {
+/// Returns the findings. With `includes_clients`, they name the accounts and topics of all teams.
+pub(crate) async fn collect(cx: &Context, includes_clients: bool) -> Vec<Finding> {
     let mut findings = Vec::new();
     findings.extend(cx.store.set_aside().into_iter().map(set_aside));
     findings.extend(crate::services::backup::findings::collect(cx));
@@ -15,6 +16,9 @@ pub(crate) async fn collect(cx: &Context) -> Vec<Finding> {
     findings.extend(holds::findings::collect(cx));
     findings.extend(lost_tail_lifetime::finding(cx));
     findings.extend(health::findings::collect(&cx.shared.health, cx));
+    if includes_clients {
+        findings.extend(cx.shared.startup_denials.findings(cx.clock.monotonic()));
+    }
     let expiry_ms = cx.config().certificate_expiry.as_ref().and_then(|expiry| expiry.at_ms());
     findings.extend(expiry_ms.and_then(|at_ms| expiring_certificate(at_ms, cx.clock.now_ms())));
     findings
@@ -47,11 +51,11 @@ fn set_aside((directory, note): (String, store::SetAside)) -> Finding {
 }
 
 /// Returns the statistics `finding.N.kind`, `name`, `detail` and `fix`, where N counts from 0.
-pub(crate) async fn statistics(cx: &Context) -> Vec<(String, String)> {
+pub(crate) async fn statistics(cx: &Context, includes_clients: bool) -> Vec<(String, String)> {
     let encode = |(index, finding): (usize, Finding)| {
         let Finding { kind, name, detail, fix } = finding;
         let fields = [("kind", kind.to_owned()), ("name", name), ("detail", detail), ("fix", fix)];
         fields.map(|(field, value)| (format!("finding.{index}.{field}"), value))
     };
-    collect(cx).await.into_iter().enumerate().flat_map(encode).collect()
+    collect(cx, includes_clients).await.into_iter().enumerate().flat_map(encode).collect()
 }

@@ -12,8 +12,8 @@ use protocol::RemotingCommand;
 use protocol::body::DeadLetterMarks;
 use protocol::body::{
     ConsumeStats, ConsumeStatsList, Diagnosis, GroupDiagnosis, OffsetWrapper,
-    QueryConsumeTimeSpanBody, QueryCorrectionOffsetBody, QueueTimeSpan, TopicConfig, TopicOffset,
-    TopicStatsTable,
+    QueryConsumeTimeSpanBody, QueryCorrectionOffsetBody, QueueTimeSpan, RetryCounts, TopicConfig,
+    TopicOffset, TopicStatsTable,
 };
 use protocol::header::{
     GetConsumeStatsInBrokerRequestHeader, GetConsumeStatsRequestHeader,
@@ -28,6 +28,7 @@ use crate::handlers::authorize::{Grant, sender};
 use crate::handlers::context::Context;
 use crate::log::history::History;
 use crate::services::consume::positions;
+use crate::services::diagnosis::service::denial_of;
 
 /// How long one request waits for the store times of tiered messages, which are otherwise unknown.
 pub(crate) const TIERED_TIMES_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -60,9 +61,15 @@ pub(crate) async fn topic(cx: &Context, request: &RemotingCommand) -> HandlerRes
 pub(crate) async fn group(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let header: GetConsumeStatsRequestHeader = request.header()?;
     let group = &header.consumer_group;
+    if request.ext_fields.get(Diagnosis::FOLLOWER_FIELD).is_some() {
+        return diagnosed(request, vec![denial_of(&cx.pulls, group)]);
+    }
     if request.ext_fields.get(Diagnosis::FIELD).is_some() {
         let diagnosis = cx.diagnoses.of_group(&cx.pulls, &cx.leader()?.pops, group).await;
         return diagnosed(request, vec![diagnosis]);
+    }
+    if request.ext_fields.get(RetryCounts::FIELD).is_some() {
+        return retry_counts(cx, request, Some(group)).await;
     }
     let mut topics = match header.topic.filter(|topic| !topic.trim().is_empty()) {
         Some(topic) => vec![topic],
@@ -81,6 +88,17 @@ pub(crate) async fn group(cx: &Context, request: &RemotingCommand) -> HandlerRes
         all.offset_table.extend(stats.offset_table);
     }
     Ok(success(request).with_body(all.encode()).into())
+}
+
+async fn retry_counts(
+    cx: &Context,
+    request: &RemotingCommand,
+    group: Option<&str>,
+) -> HandlerResult {
+    let counts = cx.diagnoses.retries.count(&cx.leader()?.pops, group).await;
+    let mut response = success(request).with_body(counts.encode());
+    response.ext_fields.insert(RetryCounts::FIELD, "true");
+    Ok(response.into())
 }
 
 fn diagnosed(request: &RemotingCommand, groups: Vec<GroupDiagnosis>) -> HandlerResult {
@@ -103,6 +121,9 @@ pub(crate) async fn all_groups(
             groups.retain(|diagnosis| caller.may_list_findings(&diagnosis.group));
         }
         return diagnosed(request, groups);
+    }
+    if request.ext_fields.get(RetryCounts::FIELD).is_some() {
+        return retry_counts(cx, request, None).await;
     }
     let header: GetConsumeStatsInBrokerRequestHeader = request.header()?;
     let address = cx.advertised.get().map(ToString::to_string).unwrap_or_default();

@@ -226,7 +226,8 @@ request_table! {
     UPDATE_BROKER_CONFIG => AnyOrLeader, Audited, Other,
         change_settings(cx, connection, request).await;
     VIEW_BROKER_STATS_DATA => Any, Unaudited, Other, runtime_info::view(cx, request);
-    GET_BROKER_RUNTIME_INFO => Any, Unaudited, Other, runtime_info::serve(cx, request).await;
+    GET_BROKER_RUNTIME_INFO => Any, Unaudited, Other,
+        runtime_info::serve(cx, request, grant).await;
     GET_TIER_STATUS => Leader, Unaudited, Other, tier::status(cx.leader()?, request).await;
     GET_BACKUP_END => Any, Unaudited, Other, tier::backup_end(cx, request).await;
     START_TIER_HISTORY => Leader, Audited, Other, tier::start_history(cx.leader()?, request).await;

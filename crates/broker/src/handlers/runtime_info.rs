@@ -12,12 +12,20 @@ use runtime::DiskSpace;
 
 use crate::base::config::settings;
 use crate::base::{HandlerResult, Refusal, success};
+use crate::handlers::authorize::{Grant, sender};
 use crate::handlers::context::Context;
 use crate::handlers::{findings, tier};
 
 /// Returns the broker's runtime statistics.
-pub(crate) async fn serve(cx: &Context, request: &RemotingCommand) -> HandlerResult {
-    let table = runtime_stats(cx).await;
+pub(crate) async fn serve(
+    cx: &Context,
+    request: &RemotingCommand,
+    grant: Option<&Grant<'_>>,
+) -> HandlerResult {
+    let includes_clients = sender(grant, request)
+        .is_ok_and(|caller| caller.is_none_or(|caller| caller.may_get_cluster()));
+    let mut table = runtime_stats(cx).await;
+    table.extend(findings::statistics(cx, includes_clients).await);
     Ok(success(request).with_body(KvTable { table }.encode()).into())
 }
 
@@ -70,7 +78,6 @@ pub(crate) async fn runtime_stats(cx: &Context) -> BTreeMap<String, String> {
     let mut table: BTreeMap<String, String> = stats.chain(levels).collect();
     let earliest = earliest.map_or("-1".to_owned(), |time| time.to_string());
     table.insert("earliestMessageTimeStamp".to_owned(), earliest);
-    table.extend(findings::statistics(cx).await);
     table
 }
 

@@ -26,6 +26,7 @@ mod dispatch_lag;
 mod drain;
 mod durability;
 mod equal_replicas;
+mod failing_groups;
 mod failover;
 mod filter_changes;
 mod flow;

@@ -106,6 +106,10 @@ pub enum Kind {
     GatewayRejected,
     /// A gateway has no port for a broker name.
     GatewayLacksBroker,
+    /// Most of a group's recent deliveries have failed.
+    GroupFailing,
+    /// Access control has denied a starting gRPC client, whose consumer group is unknown.
+    ClientDenied,
 }
 
 impl Kind {
@@ -153,6 +157,8 @@ impl Kind {
         Self::GatewayNotReady,
         Self::GatewayRejected,
         Self::GatewayLacksBroker,
+        Self::GroupFailing,
+        Self::ClientDenied,
     ];
 
     /// Returns the stable name, such as `broker-missing`.
@@ -200,6 +206,8 @@ impl Kind {
             Self::GatewayNotReady => "gateway-not-ready",
             Self::GatewayRejected => "gateway-rejected",
             Self::GatewayLacksBroker => "gateway-lacks-broker",
+            Self::GroupFailing => "group-failing",
+            Self::ClientDenied => "client-denied",
         }
     }
 
@@ -211,6 +219,7 @@ impl Kind {
     /// Returns true if [`Finding::name`] is a consumer group whose consumers have the problem.
     pub fn is_about_consumers(self) -> bool {
         (Self::QueueBlockedByMessage as u8..=Self::MessagesSkipped as u8).contains(&(self as u8))
+            || self == Self::GroupFailing
     }
 
     /// Returns true for an error, and false for a warning.

@@ -1,15 +1,21 @@
 //! Queries the leaders for the reasons why consumer groups do not advance.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
-use protocol::body::{Diagnosis, GroupDiagnosis};
+use protocol::body::{Diagnosis, GroupDiagnosis, GroupFinding};
 use protocol::{RemotingCommand, RequestCode};
 
 use super::finding::{Finding, Kind};
-use super::known::{Missed, Outcome};
+use super::known::{KnownBroker, Missed, Outcome};
 use super::survey::{Replica, Survey};
 use crate::admin::Admin;
 use crate::error::ClientError;
+use crate::route::MASTER_ID;
 use crate::transport::invalid_response;
+
+/// The time that the diagnosis of one group waits for a follower.
+const FOLLOWER_WAIT: Duration = Duration::from_millis(300);
 
 impl Admin {
     /// Returns each leader's diagnosis of a group. RocketMQ and older versions have none.
@@ -20,14 +26,35 @@ impl Admin {
         &self,
         group: &str,
     ) -> Result<Outcome<Option<GroupDiagnosis>>, ClientError> {
-        let known = self.known_brokers().await?;
+        let known = &self.known_brokers().await?;
         let diagnosed = known.on_masters(|master| async move {
-            let mut request =
-                RemotingCommand::request_without_header(RequestCode::GET_CONSUME_STATS);
-            request.ext_fields.insert("consumerGroup", group);
-            Ok(self.diagnoses_at(&master.address, request).await?.pop())
+            let request = group_request(group);
+            let mut diagnosis = self.diagnoses_at(&master.address, request).await?.pop();
+            if let Some(diagnosis) = &mut diagnosis
+                && !diagnosis.findings.iter().any(is_denial)
+            {
+                let denial = self.follower_denial(&known.brokers[&master.name], group).await;
+                diagnosis.findings.extend(denial);
+            }
+            Ok(diagnosis)
         });
         Ok(diagnosed.await)
+    }
+
+    /// Returns a denial of the group on any follower that responds. A gRPC consumer can use any
+    /// replica, and its denied requests never reach the leader.
+    async fn follower_denial(&self, broker: &KnownBroker, group: &str) -> Option<GroupFinding> {
+        let mut queries = Vec::new();
+        for (id, address) in &broker.addresses {
+            if *id != MASTER_ID {
+                let mut request = group_request(group);
+                request.ext_fields.insert(Diagnosis::FOLLOWER_FIELD, "true");
+                let query = self.diagnoses_at(address, request);
+                queries.push(self.0.0.clock.timeout(FOLLOWER_WAIT, query));
+            }
+        }
+        let responses = join_all(queries).await.into_iter().filter_map(|result| result.ok()?.ok());
+        responses.flatten().flat_map(|diagnosis| diagnosis.findings).find(is_denial)
     }
 
     /// Returns the findings of all groups, and the leaders that have findings but did not list them.
@@ -42,7 +69,7 @@ impl Admin {
             leaders.iter().map(|leader| self.diagnoses_at(&leader.address, request.clone())),
         )
         .await;
-        let mut findings = Vec::new();
+        let mut findings: Vec<Finding> = Vec::new();
         let mut missed = Vec::new();
         for (leader, result) in leaders.into_iter().zip(results) {
             match result {
@@ -51,6 +78,9 @@ impl Admin {
                 Err(error) => missed.push(leader.missed(error)),
             }
         }
+        // Several replicas can deny the same consumer.
+        findings.sort();
+        findings.dedup();
         (findings, missed)
     }
 
@@ -67,6 +97,16 @@ impl Admin {
         let diagnosis = Diagnosis::decode(&response.body);
         Ok(diagnosis.map_err(|error| invalid_response(address, error))?.groups)
     }
+}
+
+fn group_request(group: &str) -> RemotingCommand {
+    let mut request = RemotingCommand::request_without_header(RequestCode::GET_CONSUME_STATS);
+    request.ext_fields.insert("consumerGroup", group);
+    request
+}
+
+fn is_denial(finding: &GroupFinding) -> bool {
+    finding.kind == Kind::GroupDenied.name()
 }
 
 fn to_findings(broker: &str, diagnosis: &GroupDiagnosis) -> impl Iterator<Item = Finding> {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -66,6 +67,7 @@ impl<'a> Registration<'a> {
             is_taken.then(|| Link::detached(&link.endpoint, link.peer))
         });
         *self.call().link.checks.stream.lock() = Some(stream.clone());
+        self.call().link.has_started.store(true, Ordering::Relaxed);
         *self.membership.lock() = membership;
         self.call.update_session(|session| {
             if !session.streams.contains(stream) {

@@ -16,6 +16,8 @@ pub struct Diagnosis {
 impl Diagnosis {
     /// The request field that selects this body. A broker that supports it repeats it in the response.
     pub const FIELD: &str = "diagnose";
+    /// The request field that accepts the partial diagnosis of one group from a follower.
+    pub const FOLLOWER_FIELD: &str = "diagnoseFollower";
     /// The runtime statistic with the number of groups that have findings.
     pub const STATISTIC: &str = "groupsWithFindings";
 }

@@ -29,6 +29,7 @@ mod quota;
 mod register_broker;
 mod register_broker_zlib;
 mod reset_offset;
+mod retry_counts;
 mod retry_policy;
 mod route;
 mod scaling;
@@ -84,6 +85,7 @@ pub use pop_progress::{
 pub use quota::{Quota, QuotaKind, QuotaList};
 pub use register_broker::RegisterBrokerBody;
 pub use reset_offset::ResetOffsetBody;
+pub use retry_counts::RetryCounts;
 pub use retry_policy::{
     CustomizedRetryPolicy, ExponentialRetryPolicy, GroupRetryPolicy, GroupRetryPolicyType,
 };

@@ -10,6 +10,8 @@ use std::time::Duration;
 use protocol::body::{BrokerStatsData, BrokerStatsItem};
 use runtime::Monotonic;
 
+use crate::base::counters::failure_share::{Commits, FailureShare};
+
 /// The interval between samples of the counters.
 pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -138,6 +140,8 @@ pub(crate) struct Statistics {
     delivered: BTreeMap<String, BTreeMap<String, Delivered>>,
     /// The messages sent back for retry, by group and topic.
     sent_back: BTreeMap<String, BTreeMap<String, Counter>>,
+    /// The recent failures, by group.
+    failures: BTreeMap<String, FailureShare>,
     /// The stored messages of all topics.
     pub(crate) stored_total: Counter,
     /// The delivered messages of all groups.
@@ -168,6 +172,7 @@ impl Statistics {
             stored: sums.map(|(topic, sum)| (topic.to_owned(), (sum, Counter::new(at)))).collect(),
             delivered: BTreeMap::new(),
             sent_back: BTreeMap::new(),
+            failures: BTreeMap::new(),
             stored_total: Counter::new(at),
             delivered_total: Counter::new(at),
             pulls_found: Counter::new(at),
@@ -260,6 +265,23 @@ impl Statistics {
         topics.entry(topic.to_owned()).or_insert_with(|| Counter::new(at)).add(1, 1);
     }
 
+    /// Counts a failed delivery whose retry is due at `retry_at`.
+    pub(crate) fn record_failure(&mut self, group: &str, retry_at: Monotonic) {
+        self.failures.entry(group.to_owned()).or_default().record(retry_at);
+    }
+
+    /// Samples a group's deliveries; see [`FailureShare::sample`].
+    pub(crate) fn sample_failures(
+        &mut self,
+        group: &str,
+        commits: Commits,
+        at: Monotonic,
+    ) -> Option<u32> {
+        let topics = self.delivered.get(group).into_iter().flat_map(BTreeMap::values);
+        let total = topics.map(|delivered| delivered.messages.sum()).sum();
+        self.failures.entry(group.to_owned()).or_default().sample(total, commits, at)
+    }
+
     /// Samples all counters, and saves the totals when a new day begins. `now_ms` is local time.
     pub(crate) fn sample(&mut self, now_ms: i64, at: Monotonic) {
         let delivered = self.delivered.values_mut().flat_map(BTreeMap::values_mut);
@@ -328,6 +350,7 @@ impl Statistics {
     pub(crate) fn forget_group(&mut self, group: &str) {
         self.delivered.remove(group);
         self.sent_back.remove(group);
+        self.failures.remove(group);
     }
 
     /// Removes the delivery and send-back counters of a topic.

@@ -48,23 +48,25 @@ pub(super) fn pauses(subject: &Subject<'_>) -> Vec<GroupFinding> {
 
 /// Returns the findings for recently denied or delayed requests.
 pub(super) fn hindrances(subject: &Subject<'_>) -> Vec<GroupFinding> {
-    let describe = |hindrance: &Option<Hindrance>, kind, fix: &str| {
-        let recent = hindrance
-            .as_ref()
-            .filter(|hindrance| subject.now.since(hindrance.at) < HINDRANCE_TIME)?;
-        Some(finding(kind, recent.cause.clone(), fix.to_owned()))
-    };
-    let denied = describe(
-        &subject.events.denied,
-        "group-denied",
-        "correct the consumer's key, or allow its account Sub on the group and the topic",
-    );
-    let throttled = describe(
-        &subject.events.throttled,
-        "group-throttled",
-        "raise the quota with `hotfire quota set`, or let the consumers read less",
-    );
-    denied.into_iter().chain(throttled).collect()
+    let fix = "raise the quota with `hotfire quota set`, or let the consumers read less";
+    let throttled = if_recent(subject, subject.events.throttled.as_ref(), "group-throttled", fix);
+    denial(subject).into_iter().chain(throttled).collect()
+}
+
+/// Returns the finding for a recently denied request.
+pub(super) fn denial(subject: &Subject<'_>) -> Option<GroupFinding> {
+    let fix = "correct the consumer's key, or allow its account Sub on the group and the topic";
+    if_recent(subject, subject.events.denied.as_ref(), "group-denied", fix)
+}
+
+fn if_recent(
+    subject: &Subject<'_>,
+    hindrance: Option<&Hindrance>,
+    kind: &str,
+    fix: &str,
+) -> Option<GroupFinding> {
+    let recent = hindrance.filter(|hindrance| subject.now.since(hindrance.at) < HINDRANCE_TIME)?;
+    Some(finding(kind, recent.cause.clone(), fix.to_owned()))
 }
 
 /// Returns the findings for the topics in which the consumers differ.

@@ -8,9 +8,10 @@ use runtime::sync::{Mutex, yield_now};
 
 use crate::base::Refusal;
 use crate::services::consume::Pulls;
+use crate::services::diagnosis::retries::Retries;
 use crate::services::diagnosis::stalls::{self, Positions};
 use crate::services::diagnosis::subject::Subject;
-use crate::services::diagnosis::{filter_use, group_causes, queue_causes};
+use crate::services::diagnosis::{failures, filter_use, group_causes, queue_causes};
 use crate::services::pop::service::Pops;
 
 /// The number of samples in `consumerStallTime`, and the longest interval between two.
@@ -26,6 +27,7 @@ pub(crate) struct Diagnoses {
     positions: Mutex<BTreeMap<String, Positions>>,
     /// The findings of the groups that have any.
     pub(crate) findings: Mutex<BTreeMap<String, Vec<GroupFinding>>>,
+    pub(crate) retries: Retries,
 }
 
 impl Diagnoses {
@@ -85,6 +87,12 @@ impl Diagnoses {
     }
 }
 
+/// Returns a diagnosis with only this replica's recent denial of the group, if there is one.
+pub(crate) fn denial_of(pulls: &Pulls, group: &str) -> GroupDiagnosis {
+    let denial = Subject::of(pulls, group).and_then(|subject| group_causes::denial(&subject));
+    with_findings(group.to_owned(), Vec::from_iter(denial))
+}
+
 /// Returns a group's duplicate client IDs and different subscriptions, which only the leader reports.
 pub(crate) fn membership_findings(pulls: &Pulls, group: &str) -> Vec<GroupFinding> {
     let subject =
@@ -116,7 +124,11 @@ fn evaluate(subject: &Subject<'_>, positions: &Positions, is_offline: bool) -> V
     // A follower reports the skips from its time without a leader, because no other replica knows them.
     let mut findings = group_causes::skips(subject);
     findings.extend(group_causes::drops(subject));
+    // A follower also samples, so that it has recent counts when it becomes the leader.
+    let failing = failures::sample(subject);
     if !subject.pulls.is_leader() {
+        // Each replica authorizes its own clients, so the leader does not see their denials.
+        findings.extend(group_causes::denial(subject));
         return findings;
     }
     let pauses = if is_offline || !subject.topics.is_empty() {
@@ -132,6 +144,7 @@ fn evaluate(subject: &Subject<'_>, positions: &Positions, is_offline: bool) -> V
             pauses.iter().any(|pause| pause.topic.as_ref().is_none_or(|paused| paused == topic));
         !is_paused && (hindrances.is_empty() || position.delivered > position.head)
     });
+    findings.extend(failing);
     findings.extend(pauses);
     findings.extend(hindrances);
     if !subject.is_broadcasting {

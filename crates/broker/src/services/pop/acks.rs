@@ -38,6 +38,7 @@ pub(crate) async fn move_to_dead_letters(
                 };
                 // The dead letter precedes the update in the log, so no crash can lose the message.
                 store_dead_letter(pops, queue, &read, (offset, lease)).await?;
+                pops.record_failure(queue.group, 0);
             }
             Handle::Done => {}
             Handle::Stale => return Err(stale_handle()),
@@ -141,6 +142,9 @@ pub(crate) async fn change_lease(
     let ticket = queue.update(pops, leases, update)?;
     if lease.holder.phase == Phase::Retry && !was_returned {
         pops.record(leases, PopEventKind::Returned, None, &[(offset, lease)]);
+        if !lease.is_suspended {
+            pops.record_failure(queue.group, lease.invisible_ms);
+        }
     }
     // The lease may now expire sooner.
     wake(pops, queue);

@@ -242,6 +242,7 @@ async fn try_lease(
         }
         if !selection.delivered.is_empty() {
             pops.record(leases, PopEventKind::Delivered, Some(pop.consumer), &selection.delivered);
+            record_expiries(pops, pop.group, &selection.delivered);
             found.count += selection.delivered.len();
             found.offsets.push((id, selection.delivered.iter().map(|(at, _)| *at).collect()));
             found.records.extend(selection.records);
@@ -258,6 +259,16 @@ async fn try_lease(
         "a pop returns messages without a record"
     );
     (found, failure)
+}
+
+/// Counts the expired leases among `delivered` as failures, because a simple consumer fails a message
+/// by not acknowledging it. Omits a message's first failure, which any crash or failover causes.
+fn record_expiries(pops: &Pops, group: &str, delivered: &[(u64, Lease)]) {
+    for (_, lease) in delivered {
+        if lease.failures > 1 && lease.holder.phase != Phase::Retry {
+            pops.record_failure(group, lease.invisible_ms);
+        }
+    }
 }
 
 /// Returns the messages of `found` to their group without counting the delivery, because they never

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use protocol::body::PopEventKind;
 use runtime::Monotonic;
@@ -36,6 +37,12 @@ pub(crate) struct Pops {
 deref_to_replica!(Pops.tables);
 
 impl Pops {
+    /// Counts a failed delivery of a message that stays invisible for `invisible_ms`.
+    pub(crate) fn record_failure(&self, group: &str, invisible_ms: u64) {
+        let retry_at = self.clock.monotonic() + Duration::from_millis(invisible_ms);
+        self.statistics.lock().record_failure(group, retry_at);
+    }
+
     /// Adds an event to the history of each message, which is given by its offset and lease.
     pub(crate) fn record(
         &self,

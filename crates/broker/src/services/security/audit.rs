@@ -50,9 +50,10 @@ pub(crate) fn consumer_groups(request: &RemotingCommand) -> Vec<String> {
             let data = protocol::body::HeartbeatData::decode(&request.body).unwrap_or_default();
             data.consumer_data_set.into_iter().map(|consumer| consumer.group_name).collect()
         }
-        // The gRPC endpoint adds the field to its heartbeats and route queries.
+        // The gRPC endpoint adds the field to its heartbeats, route queries and group queries.
         RequestCode::HEART_BEAT
         | RequestCode::GET_ROUTEINFO_BY_TOPIC
+        | RequestCode::GET_SUBSCRIPTIONGROUP_CONFIG
         | RequestCode::PULL_MESSAGE
         | RequestCode::LITE_PULL_MESSAGE
         | RequestCode::POP_MESSAGE

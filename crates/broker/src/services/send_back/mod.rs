@@ -152,6 +152,8 @@ async fn store_retry(
     let (properties, reconsume_times) = ([&properties[..]], view.reconsume_times.saturating_add(1));
     let copy = Append { reconsume_times, ..copy_of(view, &queue, &properties) };
     let end = append::write(&service.writer, &[copy], |_| ()).await?;
+    let retry_at = service.clock.monotonic() + due.remaining(levels, service.clock.now_ms());
+    service.statistics.lock().record_failure(&group.group_name, retry_at);
     service.statistics.lock().record_send_back(
         &group.group_name,
         view.topic,
