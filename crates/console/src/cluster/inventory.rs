@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hotfire_client::health::{Report, Survey};
-use hotfire_client::{Lag, Master};
+use hotfire_client::{Lag, Master, RetryCounts};
 use protocol::body::{SubscriptionGroupConfig, TopicConfig, TopicStatsTable};
 use runtime::Monotonic;
 use serde::Serialize;
@@ -158,6 +158,7 @@ pub(super) struct BrokerGroups {
     pub(super) lags: BTreeMap<(String, String), Lag>,
     /// The messages delivered per second, by group.
     pub(super) rates: BTreeMap<String, f64>,
+    pub(super) retries: RetryCounts,
 }
 
 /// A consumer group, merged across brokers.
@@ -171,6 +172,8 @@ pub(crate) struct Group {
     pub(crate) topics: BTreeMap<String, Lag>,
     /// The messages delivered per second during the last minute.
     pub(crate) rate: f64,
+    /// The number of failed messages that await a retry, if it is known.
+    pub(crate) awaiting_retry: Option<u64>,
 }
 
 impl Group {

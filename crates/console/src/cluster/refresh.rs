@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotfire_client::definitions::{Definitions, Table};
-use hotfire_client::{Client, ClientError, Lag, Master};
+use hotfire_client::{Client, ClientError, Lag, Master, RetryCounts};
 use message::topic;
 use protocol::body::TopicConfig;
 
@@ -90,13 +90,14 @@ async fn fetch_groups(client: Client, master: Master) -> Result<BrokerGroups, Cl
     let configs =
         Definitions::read(&admin, &master.address, &[Table::Groups]).await.complete()?.groups;
     let progress = admin.progress_at(&master.address).await?;
+    let retries = client.inspect(&master.address).retry_counts(None).await.unwrap_or_default();
     let mut lags = BTreeMap::new();
     Lag::add_all(&mut lags, &progress);
     let rates =
         progress.consume_stats_list.iter().flatten().map(|(group, topics)| {
             (group.clone(), topics.iter().map(|stats| stats.consume_tps).sum())
         });
-    Ok(BrokerGroups { configs, lags, rates: rates.collect() })
+    Ok(BrokerGroups { configs, lags, rates: rates.collect(), retries })
 }
 
 fn merge_topics(
@@ -150,7 +151,10 @@ fn merge_groups(warnings: Vec<Text>, parts: Parts<BrokerGroups>) -> Groups {
             sum.consumed_to_ms = sum.consumed_to_ms.max(lag.consumed_to_ms);
         }
     }
+    let retries: RetryCounts = parts.values().map(|part| &part.retries).collect();
+    let is_complete = warnings.is_empty();
     let list = all.into_iter().map(|(name, group)| Group {
+        awaiting_retry: retries.of_group(name).filter(|_| is_complete),
         name: name.to_owned(),
         is_system: message::group::treatment(name).is_hidden,
         ..group

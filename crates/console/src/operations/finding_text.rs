@@ -121,6 +121,13 @@ pub(super) fn title(kind: Kind, broker: &str, name: &str) -> Text {
         }
         Kind::GroupPaused => t!("Group {name} is paused.", "消费者组 {name} 已暂停消费。"),
         Kind::GroupThrottled => t!("A quota delays group {name}.", "消费者组 {name} 被配额限流。"),
+        Kind::GroupFailing => {
+            t!("Most deliveries to group {name} fail.", "消费者组 {name} 的大部分消息消费失败。")
+        }
+        Kind::ClientDenied => t!(
+            "{broker} ({name}) has denied a starting gRPC client.",
+            "{broker}（{name}）拒绝了正在启动的 gRPC 客户端。"
+        ),
         Kind::GroupDenied => t!(
             "Access control denies the reads of group {name}.",
             "消费者组 {name} 的读取被访问控制拒绝。"
@@ -234,6 +241,14 @@ pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<Chi
         Kind::GroupThrottled => advice(
             "最近一分钟内，该组的读取因超出配额而被延迟。",
             "请在“配额”页面调高或删除相应的读取配额。",
+        ),
+        Kind::GroupFailing => advice(
+            "最近的投递中有一半以上消费失败。重试次数用尽后，消息会成为死信。",
+            "请根据消费者日志修复错误，然后检查该组的死信。",
+        ),
+        Kind::ClientDenied => advice(
+            "最近六分钟内，有 gRPC 客户端因密钥错误或权限不足而无法启动。",
+            "请更正客户端的密钥或其账号的权限，然后重启客户端。",
         ),
         Kind::GroupDenied => advice(
             "最近一分钟内，该组有读取请求未通过权限检查。",

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use hotfire_client::{OnMismatch, PopLag, PopLags, effective_retry_limit, retry_policy};
+use hotfire_client::{
+    OnMismatch, PopLag, PopLags, RetryCounts, effective_retry_limit, retry_policy,
+};
 use message::{MessageQueue, topic};
 use protocol::body::{MessageModel, SubscriptionGroupConfig};
 use serde::Serialize;
@@ -32,9 +34,11 @@ pub(crate) struct GroupList {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct GroupSummary {
     pub(crate) name: String,
     pub(crate) lag: Option<i64>,
+    pub(crate) awaiting_retry: Option<u64>,
     /// The messages delivered per second.
     pub(crate) rate: f64,
     pub(crate) consumers: Option<usize>,
@@ -49,6 +53,7 @@ pub(crate) struct GroupDetails {
     pub(crate) name: String,
     pub(crate) system: bool,
     pub(crate) lag: Option<i64>,
+    pub(crate) awaiting_retry: Option<u64>,
     /// The lag by delivery state in each topic that the group pops, or `None` if it is unknown.
     pub(crate) pop: Option<Vec<PopLag>>,
     /// True if any broker reports that the group pops.
@@ -138,7 +143,7 @@ pub(crate) struct Consumer {
 }
 
 pub(crate) async fn list(cx: &Context) -> Result<GroupList> {
-    let sort = Sort::parse(cx, &["name", "lag", "rate", "consumers"], "-lag")?;
+    let sort = Sort::parse(cx, &["name", "lag", "awaitingRetry", "rate", "consumers"], "-lag")?;
     let includes_system = cx.fields.flag("all")?.unwrap_or(false);
     let (groups, backlog) = tokio::join!(cx.cluster.groups(), cx.cluster.backlog());
     let matches = name_filter(cx);
@@ -146,6 +151,7 @@ pub(crate) async fn list(cx: &Context) -> Result<GroupList> {
     let mut found: Vec<&Group> = groups.list.iter().filter(is_match).collect();
     sort.apply(&mut found, |group| match sort.column {
         "lag" => group.lag(),
+        "awaitingRetry" => group.awaiting_retry.map(|count| count as i64),
         "rate" => Some(rate_key(group.rate)),
         _ => Some(*backlog.consumers.get(&group.name)? as i64),
     });
@@ -157,6 +163,7 @@ pub(super) fn summary(group: &Group, backlog: &Backlog) -> GroupSummary {
     GroupSummary {
         name: group.name.clone(),
         lag: group.lag(),
+        awaiting_retry: group.awaiting_retry,
         rate: group.rate,
         consumers: backlog.consumers.get(&group.name).copied(),
         topics: group.topics.keys().filter(|name| !topic::is_retry(name)).cloned().collect(),
@@ -184,8 +191,9 @@ pub(crate) async fn show(cx: &Context) -> Result<GroupDetails> {
             Ok((progress, admin.members_at(address, &name).await?, dead))
         }
     });
-    let (gathered, pop, pop_topics, diagnosis, mut groups) = tokio::join!(
+    let (gathered, awaiting_retry, pop, pop_topics, diagnosis, mut groups) = tokio::join!(
         gathered,
+        count_retries(cx, name),
         pop_lags(cx, name),
         pop_topics(cx, name),
         diagnose(cx, name),
@@ -254,6 +262,7 @@ pub(crate) async fn show(cx: &Context) -> Result<GroupDetails> {
         name: name.to_owned(),
         system: message::group::treatment(name).is_hidden,
         lag: (is_complete && !queues.is_empty()).then(|| queues.iter().map(|it| it.lag).sum()),
+        awaiting_retry,
         is_pop: !pop.lags.is_empty(),
         pop: pop.is_complete.then(|| pop.lags.into_values().collect()),
         rate: is_complete.then_some(rate),
@@ -280,6 +289,17 @@ async fn pop_topics(cx: &Context, group: &str) -> Option<BTreeSet<String>> {
     let tables: Vec<_> = gathered.await.found.into_iter().filter_map(|(_, table)| table).collect();
     let own = tables.iter().flatten().filter(|(name, _)| name == group);
     (!tables.is_empty()).then(|| own.map(|(_, topic)| topic.clone()).collect())
+}
+
+/// Returns the number of the group's messages that await a retry, if every master reports it.
+async fn count_retries(cx: &Context, group: &str) -> Option<u64> {
+    let gathered = cx.cluster.query_masters(|client, master| {
+        let group = group.to_owned();
+        async move { client.inspect(&master.address).retry_counts(Some(&group)).await }
+    });
+    let gathered = gathered.await;
+    let sum: RetryCounts = gathered.found.iter().map(|(_, counts)| counts).collect();
+    sum.of_group(group).filter(|_| gathered.warnings().is_empty())
 }
 
 /// Queries every master for the group's lag by delivery state.

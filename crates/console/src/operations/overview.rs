@@ -94,7 +94,9 @@ pub(crate) async fn show(cx: &Context) -> Result<Overview> {
     alerts.extend(transaction_alerts(&backlog, range.to_ms));
     alerts.sort_by_key(|alert| alert.severity);
 
-    let shown = lagging.iter().take(GROUPS_SHOWN);
+    let retrying =
+        own_groups().filter(|group| group.lag() <= Some(0) && group.awaiting_retry > Some(0));
+    let shown = lagging.iter().copied().chain(retrying).take(GROUPS_SHOWN);
     Ok(Overview {
         alerts,
         // The cached lists can be older than the failure of a broker.

@@ -23,6 +23,7 @@ pub(crate) fn list(cx: &Context, groups: &GroupList) -> Page {
     let head = html! {
         (sort_heading(cx, *sort, "name", t!("Consumer group", "消费者组")))
         (sort_heading(cx, *sort, "lag", t!("Lag", "堆积")))
+        (sort_heading(cx, *sort, "awaitingRetry", t!("Awaiting retry", "等待重试")))
         (sort_heading(cx, *sort, "rate", t!("Consumed/s", "消费速率/秒")))
         (sort_heading(cx, *sort, "consumers", t!("Consumers", "消费者")))
         th { (t!("Topics", "主题")) }
@@ -53,6 +54,7 @@ pub(super) fn rows(groups: &[GroupSummary]) -> Markup {
     html! { @for group in groups { tr {
         td { (group_link(&group.name)) }
         td .number { (format::count(group.lag)) }
+        td .number { (format::count(group.awaiting_retry)) }
         td .number { (format::rate(Some(group.rate))) }
         td .number {
             @if group.consumers == Some(0) && group.lag > Some(0) { (badge(Tone::Warning, t!("None", "无"))) }
@@ -91,6 +93,7 @@ pub(crate) fn show(cx: &Context, group: &GroupDetails) -> Page {
         )) } }
         div .tiles {
             (tile(t!("Lag", "堆积"), format::count(group.lag), None))
+            (tile(t!("Awaiting retry", "等待重试"), format::count(group.awaiting_retry), None))
             (tile(t!("Consumed/s", "消费速率/秒"), format::rate(group.rate), None))
             (tile(t!("Consumers", "消费者"), format::count(is_complete.then_some(group.consumers.len())), None))
             (tile(t!("Dead letters", "死信"),

@@ -67,6 +67,7 @@ fn lagging_groups(overview: &Overview) -> Markup {
     }
     let head = html! {
         th { (t!("Consumer group", "消费者组")) } th .number { (t!("Lag", "堆积")) }
+        th .number { (t!("Awaiting retry", "等待重试")) }
         th .number { (t!("Consumed/s", "消费速率/秒")) } th .number { (t!("Consumers", "消费者")) }
         th { (t!("Topics", "主题")) }
     };

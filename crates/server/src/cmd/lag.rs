@@ -11,7 +11,7 @@ use text::{grouped, utc};
 
 use super::common::admin::AdminSession;
 use super::common::args::NameServers;
-use super::common::pop_lag;
+use super::common::{pop_lag, retries};
 use crate::failure::Failure;
 use crate::term::table::table;
 
@@ -23,7 +23,7 @@ pub(crate) struct LagArgs {
     /// Show only this consumer group
     #[arg(short, long)]
     pub(crate) group: Option<String>,
-    /// Include consumer groups that have no lag
+    /// Include consumer groups that have neither lag nor messages that await a retry
     #[arg(long)]
     pub(crate) all: bool,
     /// Print one JSON object per consumer group and topic
@@ -38,6 +38,8 @@ pub(super) struct TopicLag {
     /// The oldest store time up to which a lagging queue is consumed. It is 0 if that time is
     /// unknown for any lagging queue, and `None` if no queue lags.
     oldest_ms: Option<i64>,
+    /// True if any broker has reported a message that awaits a retry.
+    has_retries: bool,
 }
 
 impl TopicLag {
@@ -84,6 +86,12 @@ async fn lags(session: &AdminSession, args: &LagArgs) -> Result<String, Failure>
         }
         args.all || lag.total.messages > 0
     });
+    let awaiting = retries::fetch(session, args.group.as_deref()).await?;
+    for (group, topics) in &awaiting.groups {
+        for topic in topics.keys() {
+            lags.entry((group.clone(), topic.clone())).or_default().has_retries = true;
+        }
+    }
     let lags = behind(lags, args.all);
     if args.json {
         let line = |(key @ (group, topic), lag): &GroupLag| {
@@ -91,6 +99,7 @@ async fn lags(session: &AdminSession, args: &LagArgs) -> Result<String, Failure>
                 "group": group,
                 "topic": topic,
                 "lag": lag.total.messages,
+                "awaitingRetry": awaiting.of_topic(group, topic),
                 "consumedToMs": lag.total.consumed_to_ms,
                 "oldestConsumedToMs": lag.oldest_ms.filter(|ms| *ms > 0),
                 "pop": pop.lags.get(key).filter(|_| pop.is_complete),
@@ -101,14 +110,20 @@ async fn lags(session: &AdminSession, args: &LagArgs) -> Result<String, Failure>
         return Ok(lags.iter().map(line).collect());
     }
     if lags.is_empty() {
+        let note = if awaiting.is_complete { "" } else { retries::UNKNOWN };
         return Ok(match &args.group {
             _ if !session.is_complete() => String::new(),
-            None => "no consumer group has lag\n".to_owned(),
-            Some(group) if has_offsets => format!("{group} has no lag\n"),
+            None => format!("no consumer group has lag\n{note}"),
+            Some(group) if has_offsets => format!("{group} has no lag\n{note}"),
             Some(group) => format!("{group} has no committed offsets, so its lag is unknown\n"),
         });
     }
-    let text = table(&["GROUP", "TOPIC", "LAG", "LAST CONSUMED"], lags.into_iter().map(row));
+    let rows = lags.into_iter().map(|((group, topic), lag)| {
+        let retries =
+            awaiting.of_topic(&group, &topic).map_or_else(|| "unknown".to_owned(), grouped);
+        [row(((group, topic), lag)), vec![retries]].concat()
+    });
+    let text = table(&["GROUP", "TOPIC", "LAG", "LAST CONSUMED", "AWAITING RETRY"], rows);
     Ok(text + &pop_lag::tables(&pop, args.group.is_some()))
 }
 
@@ -158,10 +173,12 @@ pub(super) fn broadcast_note(group: &str) -> String {
 /// A (consumer group, topic) pair and its lag.
 pub(super) type GroupLag = ((String, String), TopicLag);
 
-/// Sorts by lag, largest first. Entries without lag are dropped unless `all` is set.
+/// Sorts by lag, largest first. Entries without lag or retries are dropped unless `all` is set.
 pub(super) fn behind(lags: BTreeMap<(String, String), TopicLag>, all: bool) -> Vec<GroupLag> {
-    let mut lags: Vec<_> =
-        lags.into_iter().filter(|(_, lag)| all || lag.total.messages > 0).collect();
+    let mut lags: Vec<_> = lags
+        .into_iter()
+        .filter(|(_, lag)| all || lag.total.messages > 0 || lag.has_retries)
+        .collect();
     lags.sort_by_key(|(_, lag)| -lag.total.messages);
     lags
 }

@@ -268,6 +268,25 @@ fn stage_causes(fixture: &mut Fixture) {
 }
 
 #[test]
+fn the_cli_and_the_console_show_a_group_that_fails_every_message() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut fixture = Fixture::start(dir.path());
+    fixture.text("group create billing --retry-policy 2h");
+    fixture.text(&format!("produce -t Orders{}", " order".repeat(29)));
+    fixture.text("consume -t Orders -g billing --from first --reject --max 30");
+
+    let shown = fixture.wait_for_output("group show billing", "AWAITING RETRY Orders 30");
+    assert!(shown.contains("group-failing on b"), "{shown}");
+    let lags = fixture.json("lag");
+    assert_eq!([&lags[0]["lag"], &lags[0]["awaitingRetry"]], [0, 30]);
+    fixture.wait_for_output("cluster check", "group-failing b billing ");
+    for path in ["group?name=billing", "groups", "overview"] {
+        fixture.wait_for_page(&format!("/api/v1/{path}"), "en", "\"awaitingRetry\":30");
+    }
+    fixture.wait_for_page("/", "en", "Most deliveries to group billing fail.");
+}
+
+#[test]
 fn the_cli_and_the_console_name_each_cause_of_a_stuck_group() {
     let dir = tempfile::tempdir().unwrap();
     let mut fixture = Fixture::start(dir.path());

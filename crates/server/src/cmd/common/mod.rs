@@ -11,6 +11,7 @@ pub(crate) mod pop_modes;
 pub(crate) mod queue;
 pub(crate) mod quota_account;
 pub(crate) mod retention;
+pub(crate) mod retries;
 pub(crate) mod system_names;
 pub(crate) mod text_file;
 pub(crate) mod timers;

@@ -14,7 +14,7 @@ use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
 use crate::cmd::common::diagnosis::group_not_found;
 use crate::cmd::common::system_names::is_user_topic;
-use crate::cmd::common::{pop_lag, pop_modes};
+use crate::cmd::common::{pop_lag, pop_modes, retries};
 use crate::cmd::lag::{broadcast_note, count, is_broadcast, time};
 use crate::failure::Failure;
 use crate::term::table::table;
@@ -62,6 +62,7 @@ pub(super) async fn run(session: &AdminSession, args: &GroupShowArgs) -> Result<
         return Err(group_not_found(name));
     }
     let pop = pop_lag::fetch(session, Some(name)).await?;
+    let awaiting = retries::fetch(session, Some(name)).await?;
     if args.json {
         let queues: Vec<_> = stats
             .offset_table
@@ -100,6 +101,7 @@ pub(super) async fn run(session: &AdminSession, args: &GroupShowArgs) -> Result<
         let object = json!({
             "group": name,
             "lag": (!broadcasting).then(|| stats.total_diff()),
+            "awaitingRetry": awaiting.of_group(name),
             "broadcasting": broadcasting,
             "diagnosis": diagnoses.as_json(),
             "pop": pop.is_complete.then(|| Vec::from_iter(pop.lags.values())),
@@ -117,6 +119,7 @@ pub(super) async fn run(session: &AdminSession, args: &GroupShowArgs) -> Result<
             &["TOPIC", "BROKER:QUEUE", "LAG", "COMMITTED", "END", "LAST CONSUMED"],
             rows(&stats),
         );
+        text += &retries::table_of(&awaiting, name);
     }
     text += &pop_lag::tables(&pop, true);
     text += "\n";
