@@ -10,6 +10,7 @@ mod clients;
 mod closing;
 mod consumption;
 mod context;
+mod failing;
 mod grpc;
 mod http;
 mod invalid;
@@ -207,6 +208,7 @@ impl Operator {
             Procedure::LargeBacklog => cx.run(pop::large::pop_backlog(cx)),
             Procedure::Recreation => cx.run(recreation::recreate_topic(cx)),
             Procedure::AddedQueue => cx.run(queues::add_queue(cx)),
+            Procedure::FailingGroup => cx.run(failing::fail_messages(cx)),
             Procedure::Purge => cx.run(queues::purge_topic(cx)),
             Procedure::MessageStatus => cx.run(message_status::follow_messages(cx)),
             Procedure::Closing => cx.run(closing::close_after_requests(cx)),

@@ -70,6 +70,8 @@ pub enum Procedure {
     Closing,
     /// Looks up delayed, failed, consumed and pending messages, as `hotfire query` does.
     MessageStatus,
+    /// Fails pulled or popped messages, and reads the retry counts and the diagnosis.
+    FailingGroup,
 }
 
 impl Procedure {
@@ -99,6 +101,7 @@ impl Procedure {
         Self::Purge,
         Self::Priorities,
         Self::MessageStatus,
+        Self::FailingGroup,
     ];
 
     /// The procedures that can run after the faults, concurrently with each other.
@@ -119,6 +122,7 @@ impl Procedure {
         Self::GrpcPush,
         Self::GrpcPriorities,
         Self::Closing,
+        Self::FailingGroup,
     ];
 
     /// Returns true if the procedure reads its own replicated changes, which a follower may not
