@@ -54,6 +54,7 @@ CASES = {
     'hotfire_findings{kind="disk-stalled"}': ("1 stale", ONE, "DiskStalled"),
     'hotfire_findings{kind="disk-slow"}': ("1 stale", ONE, None),
     'hotfire_group_findings{kind="listener-hung"}': ("1+0x4 stale", ONE, "GroupStuck"),
+    'hotfire_group_findings{kind="group-failing"}': ("1+0x4 stale", ONE, "GroupFailing"),
     'hotfire_group_findings{kind="group-throttled"}': ("1 stale", ONE, None),
     'hotfire_group_findings{kind="subscriptions-differ"}': ("1+0x14 stale", "1+0x15 stale", "SubscriptionsDiffer"),
     'hotfire_group_findings{kind="messages-skipped"}': ("stale", "1 stale", "MessagesSkipped"),

@@ -297,6 +297,22 @@ def queue_blocked_by_filter(cluster: Cluster) -> Steps:
     yield lambda: client.pull(1)
 
 
+@raises("HotfireGroupFailing")
+def every_message_fails(cluster: Cluster) -> Steps:
+    client = cluster.connect(cluster.start_single(consumerStallTime=2000))
+    cluster.run("group", "update", GROUP, "--max-retries", 16, "--retry-policy", "2h")
+
+    def fail(count: int) -> None:
+        for _ in range(count):
+            client.send()
+        cluster.run("consume", "-t", TOPIC, "-g", GROUP, "--from", "first", "--max", count, "--reject")
+
+    fail(1)
+    yield None
+    fail(30)
+    yield None
+
+
 @raises("HotfireSubscriptionsDiffer")
 def subscriptions_differ(cluster: Cluster) -> Steps:
     broker = cluster.start_single(consumerStallTime=2000)

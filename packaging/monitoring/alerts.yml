@@ -115,6 +115,14 @@ groups:
           summary: "A queue of {{ $labels.consumer_group }} does not advance."
           runbook: docs/operate/monitoring.md#hotfiregroupstuck
 
+      - alert: HotfireGroupFailing
+        expr: max by (job, cluster, consumer_group) (hotfire_group_findings{kind="group-failing"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The consumers of {{ $labels.consumer_group }} fail most of their messages."
+          runbook: docs/operate/monitoring.md#hotfiregroupfailing
+
       - alert: HotfireSubscriptionsDiffer
         expr: max by (job, cluster, consumer_group) (hotfire_group_findings{kind="subscriptions-differ"}) > 0
         for: 15m
