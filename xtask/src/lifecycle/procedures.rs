@@ -14,6 +14,9 @@ use crate::reference::cluster::{BROKER_NAME, DEFINITION_FILE, random_secret};
 use crate::reference::host::{self, Host};
 use crate::reference::teams::{Account, SHOP, TEAMS, TRAVEL};
 
+/// Applies the definition without moving the applications' keys to an added group.
+const APPLY: [&str; 4] = ["apply", DEFINITION_FILE, "--yes", "--keep-fifo-placement"];
+
 pub(super) type Procedure = (&'static str, fn(&mut Deployment<'_>) -> Result<()>);
 
 pub(super) const PROCEDURES: &[Procedure] = &[
@@ -105,7 +108,7 @@ fn rotate_key(deployment: &mut Deployment<'_>) -> Result<()> {
     let account = application.account();
     let failures = application.history()?.failures.len();
     cluster.save_key(account, &random_secret())?;
-    cluster.cli.run(&["apply", DEFINITION_FILE, "--yes"])?;
+    cluster.cli.run(&APPLY)?;
     wait::until("the old key to be rejected", wait::TIMEOUT, || {
         Ok(application.history()?.failures.len() > failures)
     })?;
@@ -140,7 +143,7 @@ fn grant_permission(deployment: &mut Deployment<'_>) -> Result<()> {
     let denial = read().err().context("a lead can read another team's topic")?;
     advice::follow(cli, &denial.to_string(), &[])?;
     ensure!(!read()?.is_empty(), "the lead received no message after the grant");
-    cli.run(&["apply", DEFINITION_FILE, "--yes"])?;
+    cli.run(&APPLY)?;
     ensure!(read().is_err(), "the revoked permission still works");
     deployment.recover_from(Disruption::Denied(lead))
 }

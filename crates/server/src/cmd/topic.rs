@@ -303,7 +303,7 @@ async fn show(session: &AdminSession, args: &TopicNameArgs) -> Result<String, Fa
 }
 
 /// Returns true if the topic relies on the order of keys, which more queues would break.
-fn is_fifo(config: &TopicConfig) -> bool {
+pub(super) fn is_fifo(config: &TopicConfig) -> bool {
     config.order || config.attributes.get(MESSAGE_TYPE_KEY).is_some_and(|kind| kind == "FIFO")
 }
 

@@ -7,6 +7,8 @@ use hotfire_client::plan::{AccountSettings, Current, Placement, PlanError, Plann
 use super::file::{Definition, Listed, Section};
 use super::yaml::Invalid;
 use crate::cmd::common::system_names::is_user_topic;
+use crate::cmd::topic::is_fifo;
+use crate::term::output;
 
 /// Plans every change. Returns the number of resources to delete.
 pub(super) fn plan(
@@ -15,6 +17,7 @@ pub(super) fn plan(
     file: &Definition,
     caller: Option<&str>,
     prunes: bool,
+    keeps_fifo: bool,
 ) -> Result<usize, Invalid> {
     let masters = Vec::from_iter(current.brokers.iter().map(|broker| broker.master.clone()));
     let at = |line: usize| move |error: PlanError| Invalid { line, problem: error.to_string() };
@@ -25,7 +28,9 @@ pub(super) fn plan(
             let problem = format!("{name} is a built-in topic; remove the entry");
             return Err(Invalid { line: *line, problem });
         }
-        planner.put_topic(name, settings, Placement::Everywhere).map_err(at(*line))?;
+        planner
+            .put_topic(name, settings, place_topic(current, name, keeps_fifo))
+            .map_err(at(*line))?;
     }
     for (name, Listed { line, settings }) in file.groups.iter().flatten() {
         if let Some(topic) = settings.modes.keys().find(|topic| is_deleted(topic)) {
@@ -48,6 +53,21 @@ pub(super) fn plan(
         planner.put_account(name, settings, Placement::Everywhere).map_err(at(*line))?;
     }
     Ok(if prunes { prune(planner, current, file, caller, is_deleted) } else { 0 })
+}
+
+/// Returns the brokers that receive a topic, and warns if the keys of a FIFO topic would move.
+fn place_topic(current: &Current, name: &str, keeps_fifo: bool) -> Placement {
+    let hosts = current.topic(name);
+    if hosts.len() < current.brokers.len() && hosts.iter().any(|(_, config)| is_fifo(config)) {
+        if keeps_fifo {
+            return Placement::Existing;
+        }
+        output::warn(&format!(
+            "adding brokers to the FIFO topic {name} moves its keys, so new messages can overtake \
+             unconsumed messages; --keep-fifo-placement prevents that"
+        ));
+    }
+    Placement::Everywhere
 }
 
 /// Returns true if the settings disable the account or revoke its administrator status.

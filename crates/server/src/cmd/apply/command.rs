@@ -45,6 +45,9 @@ pub(crate) struct ApplyArgs {
     /// Change nothing if --prune would delete more resources than this, as with a truncated file
     #[arg(long, value_name = "COUNT", default_value_t = DELETIONS_MAX)]
     max_deletions: usize,
+    /// Keep each existing FIFO topic on its current brokers, because more brokers would move its keys
+    #[arg(long)]
+    keep_fifo_placement: bool,
     /// Skip the confirmation prompt for deletions and other losses
     #[arg(long)]
     yes: bool,
@@ -83,8 +86,15 @@ async fn apply(session: &AdminSession, args: &ApplyArgs, file: &Definition) -> R
         read(session, file, args.prune).await.map_err(|failure| args.not_compared(failure))?;
     let caller = credentials()?.map(|credentials| credentials.access_key);
     let mut planner = Planner::new(&current);
-    let deletions = changes::plan(&mut planner, &current, file, caller.as_deref(), args.prune)
-        .map_err(|error| args.invalid(&error))?;
+    let deletions = changes::plan(
+        &mut planner,
+        &current,
+        file,
+        caller.as_deref(),
+        args.prune,
+        args.keep_fifo_placement,
+    )
+    .map_err(|error| args.invalid(&error))?;
     let plan = planner.finish(&session.admin).await;
     plan.verify_missing_quotas(&session.admin).await.map_err(|error| {
         let what = "failed to compare the quotas, so nothing was changed";
