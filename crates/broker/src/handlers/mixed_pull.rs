@@ -131,7 +131,8 @@ impl Read<'_> {
         let group = cx.pulls.tables.group_for_reading(&header.consumer_group).await?;
         let Some(group) = group.filter(|_| self.needs_routing(result)) else { return Ok(0) };
         let member = sender_of(&cx.pulls, connection, header);
-        let leader = cx.as_leader().map(|leader| (&*leader.pops, &leader.transfers));
+        let leader =
+            cx.as_leader().map(|leader| (&*leader.pops, &leader.transfers, &leader.dispatcher));
         let reader = Reader {
             pulls: &cx.pulls,
             leader,
@@ -143,10 +144,9 @@ impl Read<'_> {
         let omitted = reader.route(pull.mixed.as_ref(), result).await;
         if omitted > 0
             && pull.mixed.is_some()
-            && let Some(leader) = cx.as_leader()
+            && let Some(log) = &cx.pulls.tables.log
         {
-            leader.dispatcher.start(&header.consumer_group, &header.topic);
-            cx.pulls.filters.skips.commit(&leader.log, &header.consumer_group, &pull.queue).await?;
+            cx.pulls.filters.skips.commit(log, &header.consumer_group, &pull.queue).await?;
         }
         if result.count == 0 {
             *code = ResponseCode::PULL_RETRY_IMMEDIATELY;

@@ -186,6 +186,12 @@ fn failed_transfer_reaches_no_other_listener_after_its_filter_expires() {
         leave(new).await;
         scene.control.sleep(150 * SECOND).await;
         assert!(read(&join(&scene, "A").await, RETRY, 0).await.is_empty());
+        let mut consumers = Vec::new();
+        for _ in 0..2 {
+            assert!(losses(&scene).await.is_empty(), "a matching consumer may still connect");
+            consumers.push(join(&scene, "A").await);
+            scene.control.sleep(80 * SECOND).await;
+        }
         assert_eq!(losses(&scene).await, ["messages-dropped"]);
     });
 }

@@ -27,7 +27,7 @@ use crate::services::metadata::Tables;
 use crate::services::subscription::{Filter, allowed};
 
 /// The time for which a filter outlasts its last consumer. It covers the restart of an application.
-const ACTIVE_TIME: Duration = Duration::from_secs(120);
+pub(crate) const ACTIVE_TIME: Duration = Duration::from_secs(120);
 
 /// The maximum number of active filters of one group in one topic.
 const FILTERS_MAX: usize = 16;

@@ -17,6 +17,7 @@ use state::Update;
 use tokio::sync::Notify;
 
 use crate::base::Refusal;
+use crate::services::consume::active_filters::ACTIVE_TIME;
 use crate::services::consume::filtered_read::{matches, records};
 use crate::services::consume::mixed::record_dropped;
 use crate::services::foreign::direct::Listener;
@@ -176,8 +177,16 @@ impl Dispatcher {
             || pops.clients.consumers().group(group).is_some_and(|members| {
                 members.all().keys().any(|member| has_other_topics(members, *member, origin))
             });
-        if differs
-            && backlog.pending_group(pops).is_some()
+        if differs {
+            self.spawn(group, origin);
+        }
+        differs
+    }
+
+    /// Dispatches the group's waiting messages of `origin`, even if its consumers are equal.
+    pub(super) fn spawn(self: &Arc<Self>, group: &str, origin: &str) {
+        let backlog = Backlog::new(group, origin);
+        if backlog.pending_group(self.pops()).is_some()
             && self.running.lock().insert(backlog.clone())
         {
             let dispatcher = self.clone();
@@ -186,7 +195,6 @@ impl Dispatcher {
                 dispatcher.running.lock().remove(&backlog);
             });
         }
-        differs
     }
 
     async fn run(self: &Arc<Self>, backlog: &Backlog) {
@@ -297,7 +305,11 @@ impl Dispatcher {
         let members = consumers.group(name).filter(|members| members.topics.contains_key(origin));
         let Some(members) = members else { return Target::Consumers(BTreeSet::new()) };
         if !is_wanted && view.property(TRANSFERRED).is_some() {
-            return Target::Expired;
+            // A decommission can move a retry here before its consumer's first heartbeat.
+            let age_ms = self.pops().clock.now_ms().abs_diff(view.store_timestamp);
+            let may_connect =
+                view.reconsume_times > 0 && Duration::from_millis(age_ms) < ACTIVE_TIME;
+            return if may_connect { Target::Consumers(BTreeSet::new()) } else { Target::Expired };
         }
         // As in RocketMQ, any consumer of the topic receives the retry of a removed tag.
         let mut accepting = BTreeSet::from_iter(members.all().keys().copied());

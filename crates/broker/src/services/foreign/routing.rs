@@ -2,6 +2,9 @@
 //!
 //! *Invariant:* the next offset passes a foreign message only after it is transferred, delivered or reported.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use message::record::View;
 use message::{QueueOffset, topic};
@@ -15,15 +18,17 @@ use crate::services::consume::mixed::{
     Mixed, Policy, record_blocked, record_dropped, record_skipped,
 };
 use crate::services::consume::pull::policy_of;
+use crate::services::foreign::dispatch::Dispatcher;
 use crate::services::foreign::receivers::{filter_of, has_other_topics, origin_of};
 use crate::services::foreign::transfer::Transfers;
+use crate::services::pop::retry_topic;
 use crate::services::pop::service::Pops;
 use crate::services::retry::{TRANSFERRED, redelivery};
 
 /// The sender of a pull.
 pub(crate) struct Reader<'a> {
     pub(crate) pulls: &'a Pulls,
-    pub(crate) leader: Option<(&'a Pops, &'a Transfers)>,
+    pub(crate) leader: Option<(&'a Pops, &'a Transfers, &'a Arc<Dispatcher>)>,
     pub(crate) group: &'a SubscriptionGroupConfig,
     pub(crate) queue: &'a QueueHandle,
     /// The connection of its heartbeats, if it has sent any.
@@ -80,7 +85,7 @@ impl Reader<'_> {
 
     /// Copies the messages that need a transfer, and omits every message that has a copy.
     async fn transfer(&self, records: &[(View<'_>, Bytes)], routes: &mut [Route]) {
-        let Some((pops, transfers)) = self.leader else { return };
+        let Some((pops, transfers, dispatcher)) = self.leader else { return };
         let queue = ReadQueue::new(&self.group.group_name, self.queue);
         let mut messages = Vec::new();
         for ((view, _), route) in records.iter().zip(routes.iter()) {
@@ -100,11 +105,15 @@ impl Reader<'_> {
                 refusal.remark
             ),
         }
+        messages.retain(|(_, needs_copy)| *needs_copy);
+        for origin in BTreeSet::from_iter(messages.iter().map(|(view, _)| origin_of(view))) {
+            dispatcher.spawn(&queue.group, origin);
+        }
     }
 
     fn route_messages(&self, mixed: &Mixed, records: &[(View<'_>, Bytes)]) -> Vec<Route> {
         let group = &self.group.group_name;
-        let deferred = self.leader.map_or_else(Vec::new, |(pops, _)| {
+        let deferred = self.leader.map_or_else(Vec::new, |(pops, ..)| {
             pops.filters.deferrals.of(&pops.log, &ReadQueue::new(group, self.queue))
         });
         let mut routes = Vec::new();
@@ -177,6 +186,14 @@ impl Reader<'_> {
             Ok(_) if view.property(TRANSFERRED).is_none() => Some(Route::Deliver),
             Ok(_) if self.member.is_none() => None,
             Ok(_) if own.is_none() => Some(Route::Deliver),
+            // The dispatcher gives the consumer that failed the message time to connect.
+            Ok(_)
+                if view.reconsume_times > 0
+                    && redelivery::is_pulled(&self.pulls.clients, group)
+                    && retry_topic::is_available(&self.pulls.tables, group, origin) =>
+            {
+                None
+            }
             Ok(_) if is_current => {
                 record_dropped(self.pulls, group, view);
                 Some(Route::Omit)
