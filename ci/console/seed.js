@@ -46,7 +46,9 @@ function sendBack(call, group, { offsetId }, delayLevel) {
 async function retry(v, call, group, sent) {
   await sendBack(call, group, sent, DELAY_LEVELS.second);
   const query = new URLSearchParams({ topic: `%RETRY%${group}`, key: sent.id });
-  return eventually('the retry', async () => (await v.tryApi(`/messages?${query}`)).items?.[0]);
+  // The search also finds the retry while it is still scheduled.
+  const isQueued = ({ topic }) => topic === query.get('topic');
+  return eventually('the retry', async () => (await v.tryApi(`/messages?${query}`)).items?.find(isQueued));
 }
 
 /** Creates a POP group with one message in each delivery state, and one acknowledged message. */

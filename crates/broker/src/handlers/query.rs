@@ -2,7 +2,7 @@
 //! unique key or by one of their KEYS, and VIEW_MESSAGE_BY_ID (33).
 
 use message::record::View;
-use message::{PhysicalOffset, QueueOffset};
+use message::{PhysicalOffset, QueueOffset, property};
 use protocol::access::is_query_by_destination;
 use protocol::body::{ConsumeQueueData, QueryConsumeQueueResponseBody};
 use protocol::header::{
@@ -13,6 +13,7 @@ use protocol::{RemotingCommand, ResponseCode};
 use remoting::Reply;
 use store::{QueryRequest, QueueEntry};
 
+use crate::base::properties::text_of;
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::authorize::{Grant, sender};
 use crate::handlers::context::Context;
@@ -100,6 +101,9 @@ pub(crate) async fn by_key(
         found = history.query(&unbounded, is_unique, before).await;
     }
     let (mut found, next) = found?;
+    if is_query_by_destination(request) {
+        found.messages.retain(|record| !is_purged(cx, record));
+    }
     if is_query_by_destination(request)
         && let Some(caller) = sender(grant, request)?
     {
@@ -130,6 +134,13 @@ pub(crate) async fn by_key(
             Some(format!("{omitted} older messages do not fit; query an earlier time range"));
     }
     Ok(Reply::with_slices(reply, found.messages))
+}
+
+/// Returns true if the destination of a delayed or half message has since been purged or deleted.
+fn is_purged(cx: &Context, record: &[u8]) -> bool {
+    let Ok(view) = View::parse(record) else { return false };
+    let destination = text_of(&view, property::REAL_TOPIC);
+    destination.is_some_and(|topic| cx.tables.route(topic, 0, view.physical_offset.0).is_none())
 }
 
 /// Removes the oldest records that do not fit in a frame, and returns their number.

@@ -259,11 +259,7 @@ impl Builder<'_> {
         delivered: Option<&MessageExt>,
     ) -> Vec<GroupStatus> {
         let Some(delivered) = delivered else {
-            if let Some(group) = self.requested.message.topic.strip_prefix(topic::DLQ_PREFIX) {
-                let group = group.to_owned();
-                let failures = self.requested.reconsume_times;
-                self.add(self.requested.store_timestamp, Step::DeadLettered { group, failures });
-            }
+            self.add_requested_copy();
             return Vec::new();
         };
         let names = self.read_group_names(staged).await;
@@ -306,6 +302,19 @@ impl Builder<'_> {
             groups.push(GroupStatus { group: name, status, is_pop });
         }
         groups
+    }
+
+    /// Adds the step of a requested retry or dead letter whose original is no longer in its topic.
+    fn add_requested_copy(&mut self) {
+        let record = self.requested;
+        let failures = record.reconsume_times;
+        let owner = |prefix: &str| destination(record).strip_prefix(prefix).map(str::to_owned);
+        let step = match (owner(topic::DLQ_PREFIX), owner(topic::RETRY_PREFIX)) {
+            (Some(group), _) => Step::DeadLettered { group, failures },
+            (_, Some(group)) if is_delayed(record) => Step::RetryScheduled { group, failures },
+            _ => return,
+        };
+        self.add(record.store_timestamp, step);
     }
 
     /// Adds the events that the broker recorded for a POP group. A client's trace of a delivery

@@ -194,7 +194,7 @@ fn message_table(cx: &Context, messages: &[MessageInfo]) -> Markup {
             td { a href=(message_url(&it.topic, &it.offset_id)) { (exact_time(it.stored_ms)) } }
             @if searched.is_none() { td { (topic_link(&it.original_topic)) } }
             @if let Some(stage) = stage(it).filter(|_| searched != Some(it.topic.as_str())) {
-                td colspan="2" { (stage) }
+                td { (stage) } td .number {}
             } @else {
                 td .name .nowrap { (it.broker) ":" (it.queue) }
                 td .number data-label=(t!("Offset", "位点")) { (format::count(Some(it.offset))) }

@@ -175,5 +175,9 @@ fn a_key_finds_a_delayed_message_once_in_each_stage() {
         fixture.control.sleep(SECOND).await;
         assert_eq!(numbers(&fixture.query("/messages?q=k").await), [2, 1]);
         assert_eq!(fixture.get("/messages?q=k").await.status, 200);
+
+        fixture.action("/topic/purge", json!({ "name": TOPIC, "confirm": TOPIC })).await;
+        fixture.control.sleep(SECOND).await;
+        assert_eq!(numbers(&fixture.query("/messages?q=k").await), [2]);
     });
 }
