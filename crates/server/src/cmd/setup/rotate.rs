@@ -22,7 +22,8 @@ use crate::term::escape;
 pub(crate) struct RotateArgs {
     #[command(flatten)]
     options: GeneratorOptions,
-    /// Step to perform. Apply its changes to all hosts before the next step
+    /// Step to perform: accept a new key, use that key, or stop accepting the old key. A prepared
+    /// rotation can be cancelled. Apply a step's changes to all hosts before the next step
     #[arg(value_name = "STEP")]
     step: Step,
     /// Wait this long for all hosts to apply the previous step
@@ -38,13 +39,9 @@ pub(crate) struct RotateArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 enum Step {
-    /// Generate the new key, and accept both keys
     Prepare,
-    /// Use the new key, and still accept the old key
     Switch,
-    /// Stop accepting the old key
     Finish,
-    /// Discard the new key, instead of switching to it
     Cancel,
 }
 
