@@ -6,8 +6,6 @@
 
 pub(crate) mod recall;
 
-use std::time::Duration;
-
 use message::delay::{self, Levels};
 use message::{property, topic};
 use protocol::ResponseCode;
@@ -32,15 +30,6 @@ pub(crate) enum Due {
 }
 
 impl Due {
-    /// Returns the remaining wait.
-    pub(crate) fn remaining(self, levels: &Levels, now_ms: u64) -> Duration {
-        Duration::from_millis(match self {
-            Self::Now => 0,
-            Self::Level(level) => levels.delay_ms(level).unwrap_or(0),
-            Self::At(due_ms) => due_ms.saturating_sub(now_ms),
-        })
-    }
-
     /// Divides the remaining wait by the speed of a chaos plan. A level then becomes a timer.
     pub(crate) fn at_speed(self, config: &BrokerConfig, clock: &Clock) -> Self {
         let speed = u64::from(config.speed());

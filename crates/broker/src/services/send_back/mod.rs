@@ -4,6 +4,7 @@
 pub(crate) mod recent;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use message::record::View;
@@ -152,7 +153,8 @@ async fn store_retry(
     let (properties, reconsume_times) = ([&properties[..]], view.reconsume_times.saturating_add(1));
     let copy = Append { reconsume_times, ..copy_of(view, &queue, &properties) };
     let end = append::write(&service.writer, &[copy], |_| ()).await?;
-    let retry_at = service.clock.monotonic() + due.remaining(levels, service.clock.now_ms());
+    let wait_ms = due.wait_ms(levels, service.clock.now_ms()).unwrap_or(0);
+    let retry_at = service.clock.monotonic() + Duration::from_millis(wait_ms);
     service.statistics.lock().record_failure(&group.group_name, retry_at);
     service.statistics.lock().record_send_back(
         &group.group_name,
