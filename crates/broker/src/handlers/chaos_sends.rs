@@ -5,7 +5,7 @@ use std::time::Duration;
 use message::{batch, message_id, property, topic};
 use protocol::body::ConsumeType;
 use protocol::header::{SendMessageRequestHeader, SendMessageResponseHeader};
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply};
 use runtime::Boxed;
 
@@ -30,6 +30,7 @@ struct ApplicationSend {
     id: Option<String>,
     key: Option<String>,
     checksum: u32,
+    language: Language,
     is_oneway: bool,
     /// True if the gRPC endpoint or a follower has forwarded the send.
     is_relayed: bool,
@@ -63,6 +64,7 @@ impl ApplicationSend {
             id: text(property::UNIQ_KEY),
             key: text(property::KEYS),
             checksum: crc32fast::hash(body),
+            language: request.language,
             is_oneway: request.is_oneway(),
             is_relayed: connection.relay().is_some(),
             groups,
@@ -74,7 +76,9 @@ impl ApplicationSend {
         let raw = self.header.properties.as_bytes();
         Candidate {
             topic: &self.header.topic,
-            id: self.id.as_deref(),
+            // Older C++ clients create an ID for each attempt.
+            id: self.id.as_deref().filter(|_| self.language != Language::CPP),
+            client_attempts: self.client_attempts(),
             checksum: self.checksum,
             is_half: properties::options(raw).transactional,
             is_oneway: self.is_oneway,
@@ -83,6 +87,17 @@ impl ApplicationSend {
             // The consumer of a gRPC application may start after the send.
             expects_pop: self.is_relayed || self.groups.iter().any(|group| uses_pop(cx, group)),
             now_ms: cx.clock.now_ms(),
+        }
+    }
+
+    /// Returns the number of attempts that the client makes for one send call by default.
+    fn client_attempts(&self) -> u32 {
+        match self.language {
+            Language::CPP => 5,
+            Language::GO => 4,
+            // The Node.js client ali-ons identifies itself as Java, but sets no ID.
+            _ if self.id.is_none() => 4,
+            _ => 3,
         }
     }
 

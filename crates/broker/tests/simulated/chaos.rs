@@ -10,7 +10,7 @@ use protocol::body::{GetConsumerListByGroupResponseBody, HeartbeatData, Subscrip
 use protocol::header::{
     ConsumerSendMsgBackRequestHeader, EndTransactionRequestHeader, SendMessageRequestHeader,
 };
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply, Service};
 use runtime::Boxed;
 use runtime::sync::{Either, Mutex, race};
@@ -98,6 +98,28 @@ fn send_faults_store_the_message_and_spare_its_retry() {
                 "fault": kind.name(), "topic": TOPIC, "number": 0, "id": "A", "key": "o-1", "groups": [],
             });
             assert_eq!(line, expected);
+        });
+    }
+}
+
+#[test]
+fn rejection_lasts_for_the_default_attempts_of_each_client() {
+    for (language, properties, attempts) in [
+        (Language::JAVA, ID, 3),
+        (Language::JAVA, "", 4),
+        (Language::GO, ID, 4),
+        (Language::CPP, ID, 5),
+    ] {
+        run(13, chaotic("rejected-send=100", 1), async |scene| {
+            let mut send = send_request(&send_header(properties), "a");
+            send.language = language;
+            for _ in 0..attempts {
+                let response = scene.ask(send.clone()).await;
+                assert_eq!(response.response_code(), ResponseCode::SERVICE_NOT_AVAILABLE);
+            }
+            assert_eq!(scene.ask(send).await.response_code(), ResponseCode::SUCCESS);
+            assert_eq!(count(&scene, TOPIC).await, 1);
+            assert_eq!(faults(&scene), [FaultKind::RejectedSend]);
         });
     }
 }

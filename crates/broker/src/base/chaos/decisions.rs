@@ -11,8 +11,6 @@ use crate::base::chaos::plan::{FaultKind, Plan, rotate};
 const MESSAGES_MAX: u64 = 1_000_000;
 /// The number of lost responses in one run. Each costs the client a timeout.
 const LOST_RESPONSES_MAX: u32 = 3;
-/// The number of rejected attempts of a message. By default, clients make this many for one send.
-const REJECTED_ATTEMPTS: u32 = 3;
 /// The minimum time between two rebalances, and between two failovers, in ms.
 pub(super) const DISRUPTION_INTERVAL_MS: u64 = 10_000;
 
@@ -20,10 +18,12 @@ pub(super) const DISRUPTION_INTERVAL_MS: u64 = 10_000;
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Candidate<'a> {
     pub(crate) topic: &'a str,
-    /// The producer's ID of the message. The Go client sets none in a batch.
+    /// The message ID, if the client sets one and keeps it for its retries.
     pub(crate) id: Option<&'a str>,
-    /// The body's checksum, which identifies a rejected message that returns without its ID.
+    /// The body's checksum, which identifies a failed message that returns without its ID.
     pub(crate) checksum: u32,
+    /// The number of attempts that the client makes for one send call by default.
+    pub(crate) client_attempts: u32,
     pub(crate) is_half: bool,
     pub(crate) is_oneway: bool,
     /// True if the producer has set the time of the first transaction check.
@@ -60,8 +60,8 @@ struct Topic {
     numbers: BTreeMap<Box<str>, usize>,
     /// The stages by number.
     stages: Vec<Stage>,
-    /// The numbers of the rejected messages that have not been accepted since, by checksum.
-    rejected: BTreeMap<u32, usize>,
+    /// The numbers of the messages whose latest attempt a fault has failed, by checksum.
+    failed: BTreeMap<u32, usize>,
     has_stored: bool,
 }
 
@@ -70,7 +70,7 @@ impl Topic {
     fn find(&self, message: Candidate<'_>) -> Option<usize> {
         match message.id {
             Some(id) => self.numbers.get(id).copied(),
-            None => self.rejected.get(&message.checksum).copied(),
+            None => self.failed.get(&message.checksum).copied(),
         }
     }
 
@@ -79,7 +79,7 @@ impl Topic {
         let number = self.stages.len();
         self.numbers.extend(message.id.map(|id| (Box::from(id), number)));
         // An application's retry can have a new ID, and further faults would exhaust its attempts.
-        let is_retry = self.rejected.remove(&message.checksum).is_some();
+        let is_retry = self.failed.remove(&message.checksum).is_some();
         self.stages.push(if is_retry { Stage::Decided } else { Stage::Undecided });
         number
     }
@@ -112,19 +112,21 @@ impl Decisions {
         Some(match topic.stages[index] {
             Stage::Undecided if rejects => {
                 topic.stages[index] = Stage::Rejecting { attempts: 1 };
-                topic.rejected.insert(message.checksum, index);
+                topic.failed.insert(message.checksum, index);
                 Admission::Rejected(number)
             }
-            Stage::Rejecting { attempts } if attempts < REJECTED_ATTEMPTS && !message.is_oneway => {
+            Stage::Rejecting { attempts }
+                if attempts < message.client_attempts && !message.is_oneway =>
+            {
                 topic.stages[index] = Stage::Rejecting { attempts: attempts + 1 };
                 Admission::RejectedAgain
             }
-            Stage::Rejecting { .. } => {
+            Stage::Rejecting { .. } | Stage::Decided => {
                 topic.stages[index] = Stage::Decided;
-                topic.rejected.remove(&message.checksum);
+                topic.failed.remove(&message.checksum);
                 Admission::Accepted(number)
             }
-            Stage::Undecided | Stage::Decided => Admission::Accepted(number),
+            Stage::Undecided => Admission::Accepted(number),
         })
     }
 
@@ -142,6 +144,9 @@ impl Decisions {
             return None;
         }
         let kind = self.choose(plan, message, number)?;
+        if matches!(kind, FaultKind::UnknownOutcome | FaultKind::LostResponse) {
+            self.topics.get_mut(message.topic)?.failed.insert(message.checksum, number as usize);
+        }
         self.lost_responses += u32::from(kind == FaultKind::LostResponse);
         self.selected_ms.insert(kind, message.now_ms);
         Some(kind)
@@ -265,12 +270,25 @@ mod tests {
         for (id, resent) in [(Some("a"), Some("a")), (Some("a"), Some("b")), (None, None)] {
             let mut decisions = Decisions::default();
             let rejected = [id, id, id, resent, Some("next")].map(|id| {
-                send(&mut decisions, &plan, Candidate { id, ..Candidate::default() }).is_some()
+                let message = Candidate { id, client_attempts: 3, ..Candidate::default() };
+                send(&mut decisions, &plan, message).is_some()
             });
             assert_eq!(rejected, [true, true, true, false, true], "{resent:?}");
         }
         let oneway = Candidate { is_oneway: true, ..Candidate::default() };
         assert!(selected("rejected-send=100", oneway).is_empty());
+    }
+
+    #[test]
+    fn retry_with_a_new_id_has_no_fault_after_an_unknown_outcome() {
+        for faults in ["unknown-outcome=100", "lost-response=100"] {
+            let mut decisions = Decisions::default();
+            let failed = ["first", "retry", "next"].map(|id| {
+                let message = Candidate { id: Some(id), ..Candidate::default() };
+                send(&mut decisions, &plan_of(faults), message).is_some()
+            });
+            assert_eq!(failed, [true, false, true], "{faults}");
+        }
     }
 
     #[test]
