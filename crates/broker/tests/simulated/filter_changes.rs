@@ -17,6 +17,7 @@ use crate::pop::{deliveries, header, pop_with};
 use crate::scene::{SECOND, Scene, TOPIC, config, pull_header, run, send_header};
 
 const RETRY: &str = "%RETRY%CG";
+const DEAD_LETTERS: &str = "%DLQ%other";
 
 /// A Java listener that fails the body `F`.
 struct Listener {
@@ -230,4 +231,48 @@ fn skip_for_an_absent_filter_is_an_error_only_if_the_filter_returns() {
             assert_eq!(losses(&scene).await, [finding]);
         });
     }
+}
+
+/// Sends a message, which becomes a dead letter of another group.
+async fn send_dead_letter(scene: &Scene, tag: &str) {
+    send_tags(scene, tag).await;
+    let all = PullMessageRequestHeader { consumer_group: "other".into(), ..pull_header(0) };
+    let offset = scene.pull_as(all).await.messages.last().unwrap().physical_offset.0;
+    let fields = json!({ "offset": offset, "group": "other", "delayLevel": -1 });
+    succeed(scene, request(RequestCode::CONSUMER_SEND_MSG_BACK, &fields)).await;
+    scene.control.sleep(SECOND).await;
+}
+
+#[test]
+fn consumer_of_dead_letters_receives_its_retries() {
+    run(7_440, config(FlushMode::Sync), async |scene| {
+        send_dead_letter(&scene, "B").await;
+        let (client, _) = join_with(&scene, DEAD_LETTERS, "*", json!({})).await;
+        let letters = PullMessageRequestHeader { topic: DEAD_LETTERS.into(), ..pull_header(0) };
+        let offset = client.pull_as(letters).await.messages[0].physical_offset.0;
+        let fields = json!({ "offset": offset, "group": "CG", "delayLevel": 1 });
+        succeed(&client, request(RequestCode::CONSUMER_SEND_MSG_BACK, &fields)).await;
+        scene.control.sleep(2 * SECOND).await;
+        assert_eq!(read(&client, RETRY, 0).await, ["B"]);
+    });
+}
+
+#[test]
+fn pop_consumer_receives_the_dead_letters_from_its_absence() {
+    run(7_441, config(FlushMode::Sync), async |scene| {
+        let tagged = |tag: &str| PopMessageRequestHeader {
+            topic: DEAD_LETTERS.into(),
+            exp: Some(tag.into()),
+            ..header()
+        };
+        send_dead_letter(&scene, "C").await;
+        let new = scene.another_client();
+        pop_with(&new, &tagged("B")).await;
+        pop_with(&scene, &tagged("A")).await;
+        leave(new.clone()).await;
+        send_dead_letter(&scene, "B").await;
+        assert!(pop_with(&scene, &tagged("A")).await.is_empty());
+        let waiting = PopMessageRequestHeader { poll_time: 3_000, ..tagged("B") };
+        assert_eq!(deliveries(&pop_with(&new, &waiting).await), [("B", 1)]);
+    });
 }

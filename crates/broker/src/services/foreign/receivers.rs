@@ -29,10 +29,15 @@ pub(super) fn accepts(members: &GroupMembers, connection: u64, view: &View<'_>) 
 }
 
 /// Returns true if the consumer on a connection subscribes only to other topics than `origin`.
+///
+/// Dead letters and another group's retries keep their original topic when they fail again, so their
+/// consumers receive the retries of every topic.
 pub(super) fn has_other_topics(members: &GroupMembers, connection: u64, origin: &str) -> bool {
     members.all().get(&connection).is_some_and(|member| {
         !member.versions.contains_key(origin)
             && member.versions.keys().any(|name| !topic::is_retry(name))
+            && !member.versions.keys().any(|name| topic::is_dead_letter(name))
+            && member.versions.keys().filter(|name| topic::is_retry(name)).count() <= 1
     })
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use message::record::View;
-use message::topic;
+use message::{property, topic};
 use protocol::body::SubscriptionGroupConfig;
 use runtime::Monotonic;
 use runtime::sync::Mutex;
@@ -125,6 +125,10 @@ async fn copy(
     // Write permissions do not apply, because the consumers of a read-only broker must finish its backlog.
     let mut queue = redelivery::tracked_queue(&pops.log, &destination, name).await?;
     let mut marked = retry_properties(view, false);
+    if topic::is_dead_letter(view.topic) {
+        // A dead letter names its original topic, but the readers of a copy select it by their topic.
+        properties::set(&mut marked, property::RETRY_TOPIC, origin);
+    }
     if !is_retry {
         properties::set(&mut marked, TRANSFERRED, "true");
     } else if !is_leased {
