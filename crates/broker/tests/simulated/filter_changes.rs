@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use protocol::body::{ConsumeType, ConsumerData, HeartbeatData, SubscriptionData};
+use protocol::body::{
+    ConsumeType, ConsumerData, HeartbeatData, MessageModel, SubscriptionData,
+    SubscriptionGroupConfig,
+};
 use protocol::header::{PopMessageRequestHeader, PullMessageRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply, Service};
@@ -274,5 +277,53 @@ fn pop_consumer_receives_the_dead_letters_from_its_absence() {
         assert!(pop_with(&scene, &tagged("A")).await.is_empty());
         let waiting = PopMessageRequestHeader { poll_time: 3_000, ..tagged("B") };
         assert_eq!(deliveries(&pop_with(&new, &waiting).await), [("B", 1)]);
+    });
+}
+
+/// Lets the returned consumer of `A` pass a message for the absent filter `A||B`.
+async fn defer_message(scene: &Scene) -> Scene {
+    send_tags(scene, "BA").await;
+    let old = join(scene, "A").await;
+    leave(join(scene, "A||B").await).await;
+    assert_eq!(pull(&old, 0).await.bodies(), ["A"]);
+    old
+}
+
+async fn set_retry_queues(scene: &Scene, retry_queue_nums: i32) {
+    let group =
+        SubscriptionGroupConfig { group_name: "CG".into(), retry_queue_nums, ..Default::default() };
+    let code = RequestCode::UPDATE_AND_CREATE_SUBSCRIPTIONGROUP;
+    succeed(scene, RemotingCommand::request_without_header(code).with_body(group.encode())).await;
+}
+
+#[test]
+fn transfer_to_a_later_filter_outlasts_the_absent_filter() {
+    run(7_442, config(FlushMode::Sync), async |scene| {
+        let _old = defer_message(&scene).await;
+        scene.control.sleep(70 * SECOND).await;
+        // Without a retry topic, the transfer fails until the absent filter has expired.
+        set_retry_queues(&scene, 0).await;
+        let retries = json!({ "topic": RETRY });
+        succeed(&scene, request(RequestCode::DELETE_TOPIC_IN_BROKER, &retries)).await;
+        let new = join(&scene, "A||B||C").await;
+        scene.control.sleep(80 * SECOND).await;
+        set_retry_queues(&scene, 1).await;
+        scene.control.sleep(6 * SECOND).await;
+        assert_eq!(read(&new, RETRY, 0).await, ["B"]);
+        assert!(losses(&scene).await.is_empty());
+    });
+}
+
+#[test]
+fn broadcast_consumer_does_not_end_a_deferred_range() {
+    run(7_443, config(FlushMode::Sync), async |scene| {
+        leave(defer_message(&scene).await).await;
+        let broadcasting =
+            ConsumerData { message_model: MessageModel::Broadcasting, ..ConsumerData::default() };
+        let other = scene.another_client();
+        succeed(&other, heartbeat("A", broadcasting)).await;
+        scene.control.sleep(10 * SECOND).await;
+        leave(other).await;
+        assert_eq!(read(&join(&scene, "A||B").await, RETRY, 0).await, ["B"]);
     });
 }

@@ -53,6 +53,12 @@ impl Deferral {
             && !self.served.iter().any(|filter| matches(filter, record))
     }
 
+    /// Returns true if an active `filter` may match a deferred message. It need not be an absent
+    /// filter, because a consumer can return with another expression.
+    pub(crate) fn awaits(&self, filter: &Filter) -> bool {
+        !filter.is_covered_by(&self.served)
+    }
+
     fn has_same_readers(&self, other: &Self) -> bool {
         self.served == other.served
             && self.absent == other.absent
@@ -185,7 +191,7 @@ impl DeferralLog {
             entries
                 .iter()
                 .filter(|(queue, _)| queue.group == group && queue.topic == topic)
-                .any(|(_, entry)| entry.ranges.iter().any(|range| range.absent.contains(filter)))
+                .any(|(_, entry)| entry.ranges.iter().any(|range| range.awaits(filter)))
         })
     }
 

@@ -65,14 +65,15 @@ impl CatchUp<'_> {
     /// Completes the start of a range. Returns false if its filters may still return.
     async fn advance(&self, queue: &ReadQueue, mut range: Deferral) -> Result<bool, Refusal> {
         let Pops { filters, log, tables, .. } = self.pops;
-        let group = tables.group(&queue.group).filter(|group| filters.applies(group, &queue.topic));
+        let group = tables.group(&queue.group).filter(|_| tables.topic(&queue.topic).is_some());
         let stored = filters.stored(&queue.group, &queue.topic);
-        let active = stored.map_or_else(Vec::new, |set| set.filters.to_vec());
+        let mut awaited = stored.map_or_else(Vec::new, |set| set.filters.to_vec());
+        awaited.retain(|filter| range.awaits(filter));
         let served = match group {
-            Some(group) if range.absent.iter().any(|filter| active.contains(filter)) => {
+            Some(group) if !awaited.is_empty() => {
                 let connected = filters.connected(&queue.group, &queue.topic, 1);
                 let mut returned = Vec::from_iter(connected.into_iter().map(|(filter, _)| filter));
-                returned.retain(|used| active.contains(used) && !used.is_covered_by(&range.served));
+                returned.retain(|used| awaited.contains(used));
                 if returned.is_empty() {
                     return Ok(false);
                 }
