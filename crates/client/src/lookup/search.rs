@@ -6,7 +6,10 @@ use futures_util::future::join_all;
 use message::{MessageExt, property, topic};
 
 use super::brokers::{Lookup, RECORDS_MAX, Source, key_query};
-use super::records::{destination, is_group_topic, is_same_message, is_staged, original_topic};
+use super::records::{
+    destination, is_delayed, is_group_topic, is_same_message, is_staged, original_topic,
+};
+use super::report::{Report, State};
 use crate::admin::Master;
 use crate::error::ClientError;
 use crate::health::Missed;
@@ -65,6 +68,17 @@ pub struct Matches {
     /// True if a broker denied the search of delayed and half messages, as RocketMQ and hotfire 0.3 do
     /// for most accounts.
     pub lacks_staged: bool,
+}
+
+impl Found {
+    /// Returns false for a cancelled message, and for a half message without a known commit.
+    pub fn is_published(&self, report: &Report) -> bool {
+        match report.state {
+            State::Available => true,
+            State::Cancelled => false,
+            _ => !is_staged(&self.record) || is_delayed(&self.record),
+        }
+    }
 }
 
 impl<'a> Search<'a> {

@@ -40,6 +40,25 @@ pub(super) async fn run(cx: &Context, search: &Search<'_>) -> Result<(Matches, G
     Ok((matches, Gathered { found, failed }))
 }
 
+/// Removes the cancelled, uncommitted and rolled-back messages from the matches in `topic`.
+pub(super) async fn retain_published(
+    cx: &Context,
+    topic: &str,
+    matches: &mut Matches,
+) -> Result<()> {
+    let lookup = Finder::new(cx).await.lookup;
+    let filtering = Box::pin(async {
+        for found in std::mem::take(&mut matches.found) {
+            if found.record.message.topic == topic
+                || found.is_published(&lookup.explain(&found).await)
+            {
+                matches.found.push(found);
+            }
+        }
+    });
+    cx.cluster.clock.timeout(SWEEP_TIMEOUT, filtering).await.map_err(|_| Error::timeout())
+}
+
 /// Returns the warning for a broker that denies the queries of its staging topics.
 pub(super) fn staged_denied() -> Text {
     t!(

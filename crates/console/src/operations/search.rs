@@ -331,7 +331,14 @@ async fn search_index(
     {
         return Err(error);
     }
-    let (matches, brokers) = lookup::run(cx, &search).await?;
+    let (mut matches, brokers) = lookup::run(cx, &search).await?;
+    // An item has no state, so a script would mistake a rolled-back message for a published message.
+    if cx.is_api
+        && matches!(term, Term::Key(_))
+        && let Some(topic) = search.topic
+    {
+        lookup::retain_published(cx, topic, &mut matches).await?;
+    }
     result.warnings = brokers.permitted()?.warnings();
     result.warnings.extend(matches.lacks_staged.then(lookup::staged_denied));
     let examined =

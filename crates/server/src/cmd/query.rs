@@ -4,9 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use futures_util::future::join_all;
-use hotfire_client::lookup::{
-    Found, Gap, Lookup, Report, Search, State, Term, is_delayed, is_staged, original_topic,
-};
+use hotfire_client::lookup::{Found, Gap, Lookup, Report, Search, Term, is_staged, original_topic};
 use serde_json::{Value, json};
 use text::{Position, preview, utc};
 
@@ -86,12 +84,9 @@ impl QueryArgs {
     /// Returns true if the message is a result. A script that uses `--id` or `--key` must not mistake a
     /// cancelled or uncommitted message for a published message.
     fn lists(&self, found: &Found, report: &Report) -> bool {
-        let record = &found.record;
         self.term.is_some()
-            || !is_staged(record)
-            || self.topic.as_ref() == Some(&record.message.topic)
-            || matches!(report.state, State::Available)
-            || is_delayed(record) && !matches!(report.state, State::Cancelled)
+            || self.topic.as_ref() == Some(&found.record.message.topic)
+            || found.is_published(report)
     }
 }
 
@@ -105,16 +100,7 @@ async fn query(tool: &Tool, args: &QueryArgs) -> Result<(), Failure> {
         lookup = lookup.with_traces(trace_topic);
     }
     let matches = lookup.search(&args.search()).await;
-    let surplus = matches.found.len().saturating_sub(args.max as usize);
-    let mut explained = Vec::new();
-    for batch in matches.found[surplus..].chunks(CONCURRENCY) {
-        let mut queries = Vec::new();
-        for found in batch {
-            queries.push(lookup.explain(found));
-        }
-        let reports = join_all(queries).await;
-        explained.extend(batch.iter().zip(reports));
-    }
+    let explained = explain_newest(&lookup, args, &matches.found).await;
     let listed = print(args, &explained)?;
 
     let mut warnings =
@@ -126,7 +112,7 @@ async fn query(tool: &Tool, args: &QueryArgs) -> Result<(), Failure> {
                 .insert("failed to read the trace topic; client traces are not shown".to_owned());
         }
     }
-    if surplus > 0 || matches.is_truncated {
+    if explained.len() < matches.found.len() || matches.is_truncated {
         warnings.insert("more messages may match; raise --max, or set --topic or --to".to_owned());
     }
     for warning in warnings {
@@ -154,6 +140,32 @@ async fn query(tool: &Tool, args: &QueryArgs) -> Result<(), Failure> {
     } else {
         failure.because("consumers cannot receive the messages above")
     })
+}
+
+/// Explains the newest messages until `--max` of them are results. Returns them oldest first.
+async fn explain_newest<'a>(
+    lookup: &Lookup,
+    args: &QueryArgs,
+    mut remaining: &'a [Found],
+) -> Vec<(&'a Found, Report)> {
+    let mut wanted = args.max as usize;
+    let mut explained = Vec::new();
+    while wanted > 0 && !remaining.is_empty() {
+        let start = remaining.len().saturating_sub(wanted.min(CONCURRENCY));
+        let (older, batch) = remaining.split_at(start);
+        remaining = older;
+        let mut queries = Vec::new();
+        for found in batch {
+            queries.push(lookup.explain(found));
+        }
+        let reports = join_all(queries).await;
+        for (found, report) in batch.iter().zip(reports).rev() {
+            wanted -= usize::from(args.lists(found, &report));
+            explained.push((found, report));
+        }
+    }
+    explained.reverse();
+    explained
 }
 
 /// Prints the messages and their reports, and returns the number of listed messages.

@@ -460,6 +460,19 @@ fn a_lookup_shows_nothing_of_other_teams() {
 }
 
 #[test]
+fn a_script_finds_the_published_message_before_an_uncommitted_message() {
+    let fixture = Fixture::start();
+    for task in [
+        "query -t team_orders --key team_orders-key --max 1 --json",
+        "/messages?topic=team_orders&key=team_orders-key",
+    ] {
+        let output = fixture.succeed("team-lead", task);
+        assert!(output.contains(r#""later""#), "{task}: {output}");
+        assert!(!output.contains(r#""half""#), "{task}: {output}");
+    }
+}
+
+#[test]
 fn a_lead_runs_benchmarks_with_its_context() {
     let fixture = Fixture::start();
     let home = tempfile::tempdir().unwrap();
