@@ -190,7 +190,13 @@ impl Lookup {
             searches.push(IndexMatches::fetch(self.source(broker), search));
         }
         let results = join_all(searches).await;
+        // Other teams' topics are always denied, but a wrong secret key denies every query.
+        let has_searched = results.iter().any(|result| result.has_searched);
         for (broker, result) in self.brokers.iter().zip(results) {
+            if !has_searched && let Some(denial) = result.denial {
+                matches.missed.push(Missed::broker(&broker.name, denial));
+                continue;
+            }
             matches.is_truncated |= result.is_truncated;
             matches.lacks_staged |= result.lacks_staged;
             matches.missed.extend(result.error.map(|error| Missed::broker(&broker.name, error)));
@@ -214,6 +220,10 @@ impl Lookup {
 struct IndexMatches {
     records: Vec<MessageExt>,
     error: Option<ClientError>,
+    /// The last denial of a topic other than a staging topic.
+    denial: Option<ClientError>,
+    /// True if any query has succeeded.
+    has_searched: bool,
     is_truncated: bool,
     lacks_staged: bool,
 }
@@ -268,7 +278,10 @@ impl IndexMatches {
                 match result {
                     Ok(records) => self.add(search, records),
                     Err(error) if search.topic == Some(name.as_str()) => return Err(error),
-                    Err(error) if error.is_denied() => self.lacks_staged |= staging.contains(name),
+                    Err(error) if error.is_denied() && staging.contains(name) => {
+                        self.lacks_staged = true;
+                    }
+                    Err(error) if error.is_denied() => self.denial = Some(error),
                     Err(error) => self.error = Some(error),
                 }
             }
@@ -281,6 +294,7 @@ impl IndexMatches {
     }
 
     fn add(&mut self, search: &Search<'_>, records: Vec<MessageExt>) {
+        self.has_searched = true;
         self.is_truncated |= records.len() >= RECORDS_MAX;
         for record in records {
             let is_recall = record.message.topic == topic::TIMER

@@ -473,6 +473,13 @@ fn a_script_finds_the_published_message_before_an_uncommitted_message() {
 }
 
 #[test]
+fn a_lookup_with_a_wrong_key_reports_the_denial() {
+    let error = Fixture::start().perform("no-such-account", "query first").unwrap_err();
+    assert!(error.contains("its secret key is wrong"), "{error}");
+    assert!(!error.contains("requires an administrator"), "{error}");
+}
+
+#[test]
 fn a_lead_runs_benchmarks_with_its_context() {
     let fixture = Fixture::start();
     let home = tempfile::tempdir().unwrap();
