@@ -153,26 +153,22 @@ impl Inspector {
     /// # Errors
     /// See [`Inspector::read`].
     pub async fn find(&self, query: &KeyQuery) -> Result<Vec<MessageExt>, ClientError> {
-        self.find_records(query, false).await
+        self.find_records(query, false, None).await
     }
 
-    /// Searches a [staging topic](message::topic::STAGING) like [`Inspector::find`], and omits the
-    /// records whose destination the account may not read.
-    ///
-    /// # Errors
-    /// See [`Inspector::read`]. RocketMQ and hotfire 0.3 deny the query unless the account may read
-    /// the whole staging topic.
-    pub async fn find_staged(&self, query: &KeyQuery) -> Result<Vec<MessageExt>, ClientError> {
-        self.find_records(query, true).await
-    }
-
-    async fn find_records(
+    /// Returns the matches of `query`. A query of a staging topic by destination omits the records that
+    /// the account may not read, and the records for another `destination`. RocketMQ and hotfire 0.3 omit
+    /// nothing, and deny that query unless the account may read the whole staging topic.
+    pub(crate) async fn find_records(
         &self,
         query: &KeyQuery,
         is_by_destination: bool,
+        destination: Option<&str>,
     ) -> Result<Vec<MessageExt>, ClientError> {
-        let response =
-            self.client.request_key_pages(&self.address, query, is_by_destination).await?;
+        let response = self
+            .client
+            .request_key_pages(&self.address, query, is_by_destination, destination)
+            .await?;
         let mut found = response.map_or(Ok(Vec::new()), |response| self.messages(response))?;
         // A RocketMQ broker also returns messages whose key has the same hash.
         found.retain(|MessageExt { message, .. }| {

@@ -12,6 +12,8 @@ use crate::transport::invalid_response;
 
 /// The field with which a broker requests another page, because it has not searched all packs.
 const BEFORE: &str = "hotfireBefore";
+/// The field that restricts a query of a staging topic to the records for one topic.
+const DESTINATION: &str = "hotfireDestination";
 
 /// The criteria for looking up messages by key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,7 +86,7 @@ impl Client {
             broker_name: broker_name.to_owned(),
             topic: query.topic.clone(),
         })?;
-        let Some(response) = self.request_key_pages(address, query, false).await? else {
+        let Some(response) = self.request_key_pages(address, query, false, None).await? else {
             return Ok(KeyAnswer::default());
         };
         let header: QueryMessageResponseHeader =
@@ -109,6 +111,7 @@ impl Client {
         address: &str,
         query: &KeyQuery,
         is_by_destination: bool,
+        destination: Option<&str>,
     ) -> Result<Option<RemotingCommand>, ClientError> {
         let (mut header, mut before) = (header(query), None::<u64>);
         let mut found: Option<RemotingCommand> = None;
@@ -116,6 +119,9 @@ impl Client {
             let mut command = RemotingCommand::request(RequestCode::QUERY_MESSAGE, &header);
             if is_by_destination {
                 command.ext_fields.insert(protocol::access::BY_DESTINATION, "true");
+            }
+            if let Some(destination) = destination {
+                command.ext_fields.insert(DESTINATION, destination);
             }
             if let Some(before) = before {
                 command.ext_fields.insert(BEFORE, before.to_string());

@@ -430,7 +430,19 @@ impl Store {
     /// Returns a [`ReadError`] if a read fails, or if nothing matches and a candidate record is
     /// corrupt.
     pub async fn query(&self, request: &QueryRequest<'_>) -> Result<QueryResult, ReadError> {
-        query(&self.0.index, &self.0.log, request).await
+        self.query_filtered(request, &|_| true).await
+    }
+
+    /// Like [`Store::query`], but skips the records that `accepts` rejects, without counting them.
+    ///
+    /// # Errors
+    /// See [`Store::query`].
+    pub async fn query_filtered(
+        &self,
+        request: &QueryRequest<'_>,
+        accepts: RecordFilter<'_>,
+    ) -> Result<QueryResult, ReadError> {
+        query(&self.0.index, &self.0.log, request, accepts).await
     }
 
     /// Returns the store time in ms of the log's first remaining message, or `None` if the log is

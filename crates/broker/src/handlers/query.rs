@@ -28,6 +28,8 @@ const OMITTED: &str = "hotfireOmitted";
 /// The field with the log offset before which packs remain to be searched. A client repeats its
 /// request with the value from the response.
 const BEFORE: &str = "hotfireBefore";
+/// The field that restricts a query of a staging topic to the records for one topic.
+const DESTINATION: &str = "hotfireDestination";
 /// How long a query waits for the bucket, so that the error arrives within a client's 3 s.
 const BUCKET_WAIT_MAX: std::time::Duration = std::time::Duration::from_millis(2_700);
 
@@ -91,26 +93,26 @@ pub(crate) async fn by_key(
     let before = before.map_err(|_| Refusal::system(format!("{BEFORE} is not a log offset")))?;
     let (history, is_unique) =
         (cx.history().within(BUCKET_WAIT_MAX), header.unique_key_query == Some(true));
-    let mut found = history.query(&query, is_unique, before).await;
+    // All topics share the staging topics, so records for other topics must not use up the limit.
+    let is_filtered = is_query_by_destination(request);
+    let caller = if is_filtered { sender(grant, request)? } else { None };
+    let code = request.request_code();
+    let destination = request.ext_fields.get(DESTINATION);
+    let accepts = |view: &View<'_>| {
+        let is_allowed = caller.is_none_or(|caller| caller.check_message(code, view).is_ok());
+        let is_wanted = destination.is_none() || text_of(view, property::REAL_TOPIC) == destination;
+        !is_filtered || is_wanted && is_allowed && !is_purged(cx, view)
+    };
+    let mut found = history.query(&query, &accepts, is_unique, before).await;
     let unbounded = QueryRequest { begin_ms: 0, end_ms: i64::MAX as u64, ..query };
     if is_unique
         && (query.begin_ms, query.end_ms) != (unbounded.begin_ms, unbounded.end_ms)
         && found.as_ref().is_ok_and(|(found, next)| found.messages.is_empty() && next.is_none())
     {
         // Clients derive the range from the ID, which depends on the producer's clock and time zone.
-        found = history.query(&unbounded, is_unique, before).await;
+        found = history.query(&unbounded, &accepts, is_unique, before).await;
     }
     let (mut found, next) = found?;
-    if is_query_by_destination(request) {
-        found.messages.retain(|record| !is_purged(cx, record));
-    }
-    if is_query_by_destination(request)
-        && let Some(caller) = sender(grant, request)?
-    {
-        let is_allowed =
-            |view: View<'_>| caller.check_message(request.request_code(), &view).is_ok();
-        found.messages.retain(|record| View::parse(record).is_ok_and(is_allowed));
-    }
     // Only hotfire's client accepts an empty page.
     if found.messages.is_empty() && (next.is_none() || !request.has_parts_flag()) {
         let remark = match found.cut_short && wanted > 0 {
@@ -137,9 +139,8 @@ pub(crate) async fn by_key(
 }
 
 /// Returns true if the destination of a delayed or half message has since been purged or deleted.
-fn is_purged(cx: &Context, record: &[u8]) -> bool {
-    let Ok(view) = View::parse(record) else { return false };
-    let destination = text_of(&view, property::REAL_TOPIC);
+fn is_purged(cx: &Context, view: &View<'_>) -> bool {
+    let destination = text_of(view, property::REAL_TOPIC);
     destination.is_some_and(|topic| cx.tables.route(topic, 0, view.physical_offset.0).is_none())
 }
 

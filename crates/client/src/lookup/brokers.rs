@@ -96,9 +96,19 @@ impl Source<'_> {
 
     /// Returns the records that match `query`, oldest first.
     pub(super) async fn find(self, query: KeyQuery) -> Result<Vec<MessageExt>, ClientError> {
+        self.find_for(query, None).await
+    }
+
+    /// Like [`Source::find`], but lets the broker omit the staged records for other topics than `wanted`.
+    pub(super) async fn find_for(
+        self,
+        query: KeyQuery,
+        wanted: Option<&str>,
+    ) -> Result<Vec<MessageExt>, ClientError> {
         let inspector = self.client.inspect(self.address);
         if topic::STAGING.contains(&query.topic.as_str()) {
-            self.timed(Box::pin(inspector.find_staged(&query))).await
+            let destination = wanted.filter(|name| *name != query.topic);
+            self.timed(Box::pin(inspector.find_records(&query, true, destination))).await
         } else {
             self.timed(Box::pin(inspector.find(&query))).await
         }

@@ -271,7 +271,7 @@ impl IndexMatches {
             }
             let mut queries = Vec::new();
             for name in batch {
-                queries.push(source.find(search.query(name)));
+                queries.push(source.find_for(search.query(name), search.topic));
             }
             let results = join_all(queries).await;
             for (name, result) in batch.iter().zip(results) {

@@ -480,6 +480,19 @@ fn a_lookup_with_a_wrong_key_reports_the_denial() {
 }
 
 #[test]
+fn delayed_messages_of_another_team_with_the_same_key_hide_nothing() {
+    let fixture = Fixture::start();
+    let produce = "produce -t payroll --key team_orders-key --delay 1h";
+    fixture.succeed(ADMIN, &format!("{produce}{}", " other".repeat(64)));
+    fixture.wait_for(ADMIN, "query -t payroll team_orders-key --max 64", "more messages may match");
+    for (role, task) in [("team-lead", "query"), (ADMIN, "query -t team_orders")] {
+        let output = fixture.succeed(role, &format!("{task} team_orders-key"));
+        assert!(output.contains("in team_orders: delayed until"), "{role}: {output}");
+        assert!(!output.contains("payroll"), "{role}: {output}");
+    }
+}
+
+#[test]
 fn a_lead_runs_benchmarks_with_its_context() {
     let fixture = Fixture::start();
     let home = tempfile::tempdir().unwrap();

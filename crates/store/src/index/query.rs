@@ -11,6 +11,7 @@ use super::key::{has_key, key_hash, keys_of};
 use super::set::{Head, Index};
 use crate::commit_log::CommitLog;
 use crate::error::ReadError;
+use crate::get::RecordFilter;
 use crate::search::referenced_record_at;
 
 /// The maximum number of messages in a query result. RocketMQ's `maxMsgsNumBatch`.
@@ -59,6 +60,7 @@ pub struct QueryResult {
 struct Lookup<'a> {
     log: &'a CommitLog,
     request: &'a QueryRequest<'a>,
+    accepts: RecordFilter<'a>,
     hash: u32,
     /// Whether the time range applies to store times. If false, it applies to born times.
     timed: bool,
@@ -75,14 +77,15 @@ pub(crate) async fn query(
     index: &Index,
     log: &CommitLog,
     request: &QueryRequest<'_>,
+    accepts: RecordFilter<'_>,
 ) -> Result<QueryResult, ReadError> {
     // Read this first, so that the lookup covers everything up to the reported position.
     let (index_timestamp, index_physical) = index.last_update();
-    let mut lookup = look(index, log, request, true).await?;
+    let mut lookup = look(index, log, request, accepts, true).await?;
     if lookup.found.is_empty() && lookup.corrupt.is_none() && request.is_bounded() {
         // Retry with born times. A client derives the start time from the message id, which uses
         // the producer's clock. If that clock is ahead, the store time falls before the range.
-        lookup = look(index, log, request, false).await?;
+        lookup = look(index, log, request, accepts, false).await?;
     }
     let cut_short = lookup.is_over();
     // The corrupt record may be the requested one, so do not report that nothing was found.
@@ -100,12 +103,14 @@ async fn look<'a>(
     index: &Index,
     log: &'a CommitLog,
     request: &'a QueryRequest<'a>,
+    accepts: RecordFilter<'a>,
     timed: bool,
 ) -> Result<Lookup<'a>, ReadError> {
     let hash = key_hash(request.topic, request.key.as_bytes());
     let entries_left = if timed { QUERY_ENTRIES_MAX } else { UNTIMED_ENTRIES_MAX };
     let found = Vec::new();
-    let mut lookup = Lookup { log, request, hash, timed, entries_left, found, corrupt: None };
+    let mut lookup =
+        Lookup { log, request, accepts, hash, timed, entries_left, found, corrupt: None };
     lookup.take_unwritten(index.unwritten(hash)).await?;
     for head in index.heads(hash) {
         if lookup.is_over() {
@@ -193,7 +198,10 @@ impl Lookup<'_> {
         let QueryRequest { topic, key, begin_ms, end_ms, .. } = *self.request;
         let time = if self.timed { view.store_timestamp } else { view.born_timestamp };
         let has_hash = keys_of(&view).any(|key| key_hash(view.topic, key) == self.hash);
-        if (begin_ms..=end_ms).contains(&time) && has_key(&view, topic, key.as_bytes()) {
+        if (begin_ms..=end_ms).contains(&time)
+            && has_key(&view, topic, key.as_bytes())
+            && (self.accepts)(&view)
+        {
             self.found.push((physical, record));
         }
         Ok(has_hash)

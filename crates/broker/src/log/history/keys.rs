@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use message::record::{View, views};
 use state::TierSegment;
-use store::{QUERY_COUNT_MAX, QueryRequest, QueryResult};
+use store::{QUERY_COUNT_MAX, QueryRequest, QueryResult, RecordFilter};
 use tier::Lookup;
 
 use super::view::{History, refuse, upload_of};
@@ -22,16 +22,17 @@ const SEARCH_TIME_MAX: Duration = Duration::from_millis(1_500);
 type Matches = BTreeMap<u64, (u64, Bytes)>;
 
 impl History<'_> {
-    /// Like [`store::Store::query`], for both tiers. With `before`, searches only the packs before
-    /// that log offset. Also returns the `before` of the next request if indexes remain.
+    /// Like [`store::Store::query_filtered`], for both tiers. With `before`, searches only the packs
+    /// before that log offset. Also returns the `before` of the next request if indexes remain.
     pub(crate) async fn query(
         &self,
         request: &QueryRequest<'_>,
+        accepts: RecordFilter<'_>,
         is_unique: bool,
         before: Option<u64>,
     ) -> Result<(QueryResult, Option<u64>), Refusal> {
         let mut result = match before {
-            None => self.replica.store.query(request).await?,
+            None => self.replica.store.query_filtered(request, accepts).await?,
             Some(_) => QueryResult::default(),
         };
         // The key index keeps purged and expired messages until their segment is deleted.
@@ -59,7 +60,7 @@ impl History<'_> {
                 next = Some(before);
                 break;
             }
-            self.search_segment(lookup, segment, request, &mut matches).await?;
+            self.search_segment(lookup, segment, request, accepts, &mut matches).await?;
             before = segment.base;
         }
         let older = matches.len().saturating_sub(count_max);
@@ -86,6 +87,7 @@ impl History<'_> {
         lookup: Lookup<'_>,
         segment: &TierSegment,
         request: &QueryRequest<'_>,
+        accepts: RecordFilter<'_>,
         matches: &mut Matches,
     ) -> Result<(), Refusal> {
         let (upload, QueryRequest { topic, key, .. }) = (upload_of(segment), *request);
@@ -104,6 +106,7 @@ impl History<'_> {
                     && overlaps(request, (time, time))
                     && tier::keys_of(&view).any(|own| own == key.as_bytes())
                     && self.is_unexpired(&view)
+                    && accepts(&view)
                 {
                     matches.insert(view.physical_offset.0, (time, records.slice_ref(record)));
                 }
