@@ -60,13 +60,15 @@ impl ApplicationSend {
             Some(String::from_utf8_lossy(value).into_owned())
         };
         let groups = Vec::from_iter(cx.clients.consumers().subscribers_of(name));
+        let is_relayed = connection.relay().is_some();
         Some(Self {
             id: text(property::UNIQ_KEY),
             key: text(property::KEYS),
             checksum: crc32fast::hash(body),
-            language: request.language,
+            // All gRPC SDKs follow the retry policy of the endpoint.
+            language: if is_relayed { Language::OTHER } else { request.language },
             is_oneway: request.is_oneway(),
-            is_relayed: connection.relay().is_some(),
+            is_relayed,
             groups,
             header,
         })
