@@ -186,11 +186,12 @@ fn failed_transfer_reaches_no_other_listener_after_its_filter_expires() {
         let new = join(&scene, "F").await;
         read(&old, RETRY, 0).await;
         pull(&old, 0).await;
+        scene.control.sleep(SECOND).await;
         leave(old).await;
         leave(new).await;
         scene.control.sleep(150 * SECOND).await;
-        assert!(read(&join(&scene, "A").await, RETRY, 0).await.is_empty());
-        let mut consumers = Vec::new();
+        let mut consumers = vec![join(&scene, "A").await];
+        assert!(read(&consumers[0], RETRY, 0).await.is_empty());
         for _ in 0..2 {
             assert!(losses(&scene).await.is_empty(), "a matching consumer may still connect");
             consumers.push(join(&scene, "A").await);

@@ -242,7 +242,9 @@ async fn try_lease(
         }
         if !selection.delivered.is_empty() {
             pops.record(leases, PopEventKind::Delivered, Some(pop.consumer), &selection.delivered);
-            record_expiries(pops, pop.group, &selection.delivered);
+            if !matches!(pop.purpose, Purpose::Relay) {
+                record_expiries(pops, pop.group, &selection.delivered);
+            }
             found.count += selection.delivered.len();
             found.offsets.push((id, selection.delivered.iter().map(|(at, _)| *at).collect()));
             found.records.extend(selection.records);
