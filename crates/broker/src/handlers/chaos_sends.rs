@@ -97,8 +97,8 @@ impl ApplicationSend {
         match self.language {
             Language::CPP => 5,
             Language::GO => 4,
-            // The Node.js client ali-ons identifies itself as Java, but sets no ID.
-            _ if self.id.is_none() => 4,
+            // The Node.js client ali-ons, which sets no ID, retries only on other brokers.
+            _ if self.id.is_none() => 1,
             _ => 3,
         }
     }

@@ -106,7 +106,7 @@ fn send_faults_store_the_message_and_spare_its_retry() {
 fn rejection_lasts_for_the_default_attempts_of_each_client() {
     for (language, properties, attempts) in [
         (Language::JAVA, ID, 3),
-        (Language::JAVA, "", 4),
+        (Language::JAVA, "", 1),
         (Language::GO, ID, 4),
         (Language::CPP, ID, 5),
     ] {
