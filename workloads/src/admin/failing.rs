@@ -10,7 +10,7 @@ use serde_json::json;
 use super::context::{Context, LONG_MS};
 use super::messages::log_offset;
 use super::pop::consumer::{Change, Consumer, Pop};
-use super::session::{Session, Step};
+use super::session::{Session, Step, with};
 
 /// The number of messages that await a retry.
 const RETRIED: usize = 3;
@@ -30,8 +30,11 @@ async fn fail_pulled(cx: &Context<'_>) -> Step {
     let mut offsets = Vec::new();
     let bodies = Vec::from_iter((0..FAILURES).map(|number| format!("m{number}")));
     let mut bodies = Vec::from_iter(bodies.iter().map(String::as_str));
-    for body in &bodies {
-        offsets.push(log_offset(&session.ok(session.send_request(body, &[])).await?)?);
+    for (index, body) in bodies.iter().enumerate() {
+        // The last of the 16 retries has the last level, and only its failure makes a dead letter.
+        let retries = if index < RETRIED { 15 } else { 16 };
+        let send = with(session.send_request(body, &[]), json!({ "reconsumeTimes": retries }));
+        offsets.push(log_offset(&session.ok(send).await?)?);
     }
     session.wait_for_messages(&session.name, FAILURES).await?;
     session.pulls(json!({}), &bodies).await?;
