@@ -20,6 +20,7 @@ pub(crate) mod ha_admin;
 pub(crate) mod heartbeat;
 pub(crate) mod loading;
 pub(crate) mod locks;
+mod message_routing;
 mod mixed_pull;
 pub(crate) mod offsets;
 pub(crate) mod overrides;

@@ -1,12 +1,15 @@
 //! Queries about the progress of POP groups: GET_POP_LAG (330030) and GET_POP_HISTORY (330031).
 
-use protocol::body::{PopHistory, PopLag, PopLagList};
+use message::PhysicalOffset;
+use protocol::body::{PopLag, PopLagList};
 use protocol::header::{GetPopHistoryRequestHeader, GetPopLagRequestHeader};
 use protocol::{RemotingCommand, ResponseCode};
 use runtime::sync::yield_now;
+use serde_json::json;
 
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
+use crate::handlers::message_routing::{self, LOG_OFFSET};
 use crate::handlers::progress::{consumed, unconsumed};
 use crate::services::pop::backlog;
 use crate::services::pop::service::GroupQueue;
@@ -48,12 +51,15 @@ pub(crate) async fn history(cx: &Context, request: &RemotingCommand) -> HandlerR
         return Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark));
     };
     let queue = GroupQueue { topic: &header.topic, group: &header.consumer_group, queue_id };
-    let first = unconsumed(cx, queue.group, queue.topic, queue_id).start;
-    // Any replica can report that the group does not pop, so pull groups do not need the leader.
-    let is_popped = cx.state().offsets.has_popped(queue.topic, queue.group);
-    let history = match is_popped {
-        true => backlog::describe(&cx.leader()?.pops, &queue, first, offset).await,
-        false => PopHistory::default(),
+    let history = message_routing::history_of(cx, &queue, offset).await?;
+    let Some(position) = request.ext_fields.get(LOG_OFFSET) else {
+        return Ok(success(request).with_body(history.encode()).into());
     };
-    Ok(success(request).with_body(history.encode()).into())
+    let position = position
+        .parse::<u64>()
+        .map_err(|_| Refusal::system(format!("{LOG_OFFSET} is not a log offset")))?;
+    let routing = Box::pin(message_routing::describe(cx, &queue, PhysicalOffset(position))).await?;
+    let mut body = json!(history);
+    body["routing"] = json!(routing);
+    Ok(success(request).with_body(body.to_string()).into())
 }

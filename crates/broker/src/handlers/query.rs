@@ -31,7 +31,7 @@ const BEFORE: &str = "hotfireBefore";
 /// The field that restricts a query of a staging topic to the records for one topic.
 const DESTINATION: &str = "hotfireDestination";
 /// How long a query waits for the bucket, so that the error arrives within a client's 3 s.
-const BUCKET_WAIT_MAX: std::time::Duration = std::time::Duration::from_millis(2_700);
+pub(super) const BUCKET_WAIT_MAX: std::time::Duration = std::time::Duration::from_millis(2_700);
 
 /// Returns the requested range of queue entries.
 pub(crate) async fn queue_entries(cx: &Context, request: &RemotingCommand) -> HandlerResult {

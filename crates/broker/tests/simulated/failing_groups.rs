@@ -18,14 +18,14 @@ use crate::retry::{all, join};
 use crate::scene::{SECOND, Scene, TOPIC, config, run, send_header};
 use crate::sdk::{Sdk, message};
 
-async fn awaiting_retry(scene: &Scene) -> Option<u64> {
+pub(crate) async fn awaiting_retry(scene: &Scene) -> Option<u64> {
     scene.control.sleep(2 * SECOND).await;
     let fields = json!({ "consumerGroup": "CG", (RetryCounts::FIELD): true });
     let response = scene.ask(request(RequestCode::GET_CONSUME_STATS, &fields)).await;
     RetryCounts::decode(&response.body).unwrap().of_group("CG")
 }
 
-async fn is_failing(scene: &Scene) -> bool {
+pub(crate) async fn is_failing(scene: &Scene) -> bool {
     let fields = json!({ "consumerGroup": "CG", (Diagnosis::FIELD): true });
     let response = scene.ask(request(RequestCode::GET_CONSUME_STATS, &fields)).await;
     let diagnosis = Diagnosis::decode(&response.body).unwrap();

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use hotfire_client::lookup::{Lookup, Reason, Search, Status, Term};
+use hotfire_client::{Client, ClientConfig};
 use protocol::body::{
     ConsumeType, ConsumerData, HeartbeatData, MessageModel, SubscriptionData,
     SubscriptionGroupConfig,
@@ -14,7 +16,8 @@ use runtime::sync::Mutex;
 use serde_json::{Value, json};
 use store::FlushMode;
 
-use crate::access_scene::{request, succeed};
+use crate::access_scene::{connect, credentials, request, run_with_accounts, succeed};
+use crate::failing_groups::{awaiting_retry, is_failing};
 use crate::mixed_groups::{diagnose, heartbeat, pull, send_tags};
 use crate::pop::{deliveries, header, pop_with};
 use crate::scene::{SECOND, Scene, TOPIC, config, pull_header, run, send_header};
@@ -53,6 +56,11 @@ async fn join_with(
     settings["PROP_CLIENT_VERSION"] = "V4_9_8".into();
     let listener = Arc::new(Listener { settings, calls: Mutex::default() });
     let client = scene.serving_client(listener.clone());
+    subscribe(&client, topic, tags).await;
+    (client, listener)
+}
+
+async fn subscribe(client: &Scene, topic: &str, tags: &str) {
     let subscriptions =
         [SubscriptionData::for_tags(topic, tags), SubscriptionData::for_tags(RETRY, "*")];
     let consumer = ConsumerData {
@@ -66,8 +74,7 @@ async fn join_with(
         ..HeartbeatData::default()
     };
     let command = RemotingCommand::request_without_header(RequestCode::HEART_BEAT);
-    succeed(&client, command.with_body(beat.encode())).await;
-    (client, listener)
+    succeed(client, command.with_body(beat.encode())).await;
 }
 
 async fn join(scene: &Scene, tags: &str) -> Scene {
@@ -326,5 +333,99 @@ fn broadcast_consumer_does_not_end_a_deferred_range() {
         scene.control.sleep(10 * SECOND).await;
         leave(other).await;
         assert_eq!(read(&join(&scene, "A||B").await, RETRY, 0).await, ["B"]);
+    });
+}
+
+/// Sends a message with the tag `B` and the key `order`, and lets the group start before it.
+async fn send_order(scene: &Scene) {
+    scene.send_as(&send_header("TAGS\u{1}B\u{2}KEYS\u{1}order\u{2}UNIQ_KEY\u{1}ID1"), "B").await;
+    commit(scene, 0).await;
+}
+
+async fn commit(scene: &Scene, offset: u64) {
+    let queue_id = pull_header(0).queue_id;
+    let fields = json!({ "consumerGroup": "CG", "topic": TOPIC, "queueId": queue_id, "commitOffset": offset });
+    succeed(scene, request(RequestCode::UPDATE_CONSUMER_OFFSET, &fields)).await;
+    scene.control.sleep(2 * SECOND).await;
+}
+
+async fn order_status(scene: &Scene, account: Option<&str>) -> Status {
+    let unsigned = ClientConfig::from("namesrv:9876");
+    let signed = ClientConfig { credentials: account.map(credentials), ..unsigned };
+    let client = Client::start(&scene.control.runtime(&scene.client), signed);
+    let lookup = Lookup::discover(&client, Some(TOPIC)).await.unwrap();
+    let matches = lookup.search(&Search::new(Term::Key("order"), Some(TOPIC))).await;
+    lookup.explain(&matches.found[0]).await.groups.remove(0).status
+}
+
+#[test]
+fn team_sees_a_waiting_transfer_without_a_failure() {
+    run_with_accounts(7_450, async |scene| {
+        let [root, old, new] = ["the-root"; 3].map(|account| connect(&scene, account).0);
+        send_order(&root).await;
+        subscribe(&old, TOPIC, "A").await;
+        subscribe(&new, TOPIC, "B").await;
+        read(&old, RETRY, 0).await;
+        pull(&old, 0).await;
+        commit(&old, 1).await;
+        leave(new).await;
+        // The direct delivery has no result, so its lease expires and the message is put back.
+        for _ in 0..2 {
+            for account in ["the-root", "the-shop"] {
+                let status = order_status(&scene, Some(account)).await;
+                assert!(
+                    matches!(status, Status::Retrying { failures: 0, .. }),
+                    "{account}: {status:?}"
+                );
+            }
+            assert_eq!(awaiting_retry(&root).await, Some(0));
+            scene.control.sleep(10 * SECOND).await;
+        }
+    });
+}
+
+#[test]
+fn unread_or_deferred_message_is_pending() {
+    run(7_451, config(FlushMode::Sync), async |scene| {
+        send_order(&scene).await;
+        let old = join(&scene, "A").await;
+        leave(join(&scene, "B").await).await;
+        let unread = order_status(&scene, None).await;
+        assert!(matches!(unread, Status::Pending { ahead: 0 }), "{unread:?}");
+        pull(&old, 0).await;
+        commit(&old, 1).await;
+        let deferred = order_status(&scene, None).await;
+        assert!(matches!(deferred, Status::Pending { ahead: 0 }), "{deferred:?}");
+    });
+}
+
+#[test]
+fn message_read_with_another_filter_is_not_filtered_out() {
+    run(7_452, config(FlushMode::Sync), async |scene| {
+        send_order(&scene).await;
+        let _old = join(&scene, "A").await;
+        let new = join(&scene, "B").await;
+        assert_eq!(pull(&new, 0).await.bodies(), ["B"]);
+        commit(&new, 1).await;
+        leave(new).await;
+        let status = order_status(&scene, None).await;
+        assert!(matches!(status, Status::Unknown { reason: Reason::FiltersDiffer }), "{status:?}");
+    });
+}
+
+#[test]
+fn successful_direct_deliveries_outweigh_failures() {
+    run(7_453, config(FlushMode::Sync), async |scene| {
+        let old = join(&scene, "A").await;
+        let (_new, listener) =
+            join_with(&scene, TOPIC, "B||F", json!({ "maxReconsumeTimes": "0" })).await;
+        read(&old, RETRY, 0).await;
+        for (from, tag, expected) in [(0, "F", true), (25, "B", false)] {
+            send_tags(&scene, &tag.repeat(25)).await;
+            pull(&old, from).await;
+            scene.control.sleep(5 * SECOND).await;
+            assert_eq!(listener.calls.lock().len() as i64, from + 25);
+            assert_eq!(is_failing(&scene).await, expected, "{tag}");
+        }
     });
 }

@@ -7,6 +7,7 @@ use protocol::body::{PopEvent, PopEventKind, PopHistory, PopStatus, Subscription
 use super::brokers::Source;
 use super::records::timer_due_ms;
 use super::report::{Reason, Status};
+use super::routing::{self, Routing, TRANSFERRED};
 use crate::error::ClientError;
 
 /// A message's status in one group, with the records from which it was derived.
@@ -41,13 +42,18 @@ async fn read_copies(
     group: &str,
     stored: &MessageExt,
     may_pop: bool,
+    routing: Option<&Routing>,
 ) -> Result<Vec<MessageExt>, ClientError> {
     let Some(id) = stored.message.unique_key() else { return Ok(Vec::new()) };
     let mut copies = source.find_by_id(&topic::retry(group), id).await?;
-    match source.find_by_id(&topic::pop_retry(group, &stored.message.topic), id).await {
-        // A rule with the group's exact name does not cover this topic, which only POP groups use.
-        Err(error) if error.is_denied() && !may_pop => {}
-        result => copies.extend(result?),
+    if let Some(routing) = routing {
+        copies.extend(routing.records(group, stored));
+    } else {
+        match source.find_by_id(&topic::pop_retry(group, &stored.message.topic), id).await {
+            // An exact group rule does not cover this topic. Older brokers use it only for POP groups.
+            Err(error) if error.is_denied() && !may_pop => {}
+            result => copies.extend(result?),
+        }
     }
     copies.extend(source.find_by_id(&topic::dead_letter(group), id).await?);
     // A resent dead letter has the ID of the first message, so exclude the earlier failures.
@@ -73,10 +79,11 @@ pub(super) async fn fetch(
     scheduled: Option<&MessageExt>,
 ) -> Result<Consumption, ClientError> {
     let broker = source.client.inspect(source.address);
-    let popped = broker.pop_history(group, stored).await?;
+    let (popped, routing) = routing::fetch(source, group, stored).await?;
     let may_pop = popped.as_ref().is_none_or(|history| history.status != PopStatus::Unknown);
     let popped = popped.filter(|_| may_pop);
-    let copies = read_copies(source, group, stored, may_pop).await?;
+    let copies = read_copies(source, group, stored, may_pop, routing.as_ref()).await?;
+    let routing = routing.unwrap_or_default();
     let newest = copies.last().map_or(stored.physical_offset, |copy| copy.physical_offset);
     let mut events = popped.as_ref().map(|history| history.events.clone());
     let scheduled = scheduled.filter(|retry| retry.physical_offset > newest);
@@ -91,17 +98,26 @@ pub(super) async fn fetch(
         (None, Some(copy)) => {
             // A retried dead letter starts again at zero failures.
             let failures = copies.iter().map(|it| it.reconsume_times).max().unwrap_or(0);
-            let retried = broker.pop_history(group, copy).await?.unwrap_or_default();
+            let retried = match routing.history_of(copy) {
+                Some(history) => history,
+                None => broker.pop_history(group, copy).await?.unwrap_or_default(),
+            };
             let is_done = match retried.status {
                 PopStatus::Unknown => matches!(distance(source, group, copy).await?, Some(..0)),
                 status => status == PopStatus::Done,
             };
+            // The broker drops a transfer whose filter has expired.
+            let may_be_dropped = is_done
+                && copy.message.properties.get(TRANSFERRED).is_some()
+                && retried.events.iter().all(|event| event.kind != PopEventKind::Acknowledged)
+                && rejecting_filter(source, group, stored, &routing).await?.is_some();
             let leased = lease_status(source, &retried);
             if !retried.events.is_empty() {
                 events.get_or_insert_default().extend(retried.events);
             }
             match leased {
                 Some(status) => status,
+                None if may_be_dropped => Status::Unknown { reason: Reason::FiltersDiffer },
                 None if is_done => Status::Retried { failures },
                 None => Status::Retrying {
                     failures,
@@ -110,7 +126,7 @@ pub(super) async fn fetch(
                 },
             }
         }
-        (None, None) => first_delivery(source, group, stored, popped).await?,
+        (None, None) => first_delivery(source, group, stored, popped, &routing).await?,
     };
     Ok(Consumption { status, copies, events })
 }
@@ -135,6 +151,7 @@ async fn first_delivery(
     group: &str,
     stored: &MessageExt,
     popped: Option<PopHistory>,
+    routing: &Routing,
 ) -> Result<Status, ClientError> {
     if let Some(status) = popped.as_ref().and_then(|history| lease_status(source, history)) {
         return Ok(status);
@@ -146,22 +163,37 @@ async fn first_delivery(
             failures => Status::Retried { failures },
         });
     }
-    let consumers = source.client.admin().members_at(source.address, group).await?;
-    let subscription =
-        consumers.and_then(|mut it| it.subscription_table.remove(&stored.message.topic));
-    if let Some(subscription) = subscription.filter(|it| !is_match(it, &stored.message)) {
-        return Ok(Status::Filtered { subscription: subscription.sub_string });
+    if let Some(subscription) = rejecting_filter(source, group, stored, routing).await? {
+        return Ok(Status::Filtered { subscription });
     }
-    if let Some(popped) = popped {
-        return Ok(popped
-            .ahead
-            .map_or(Status::Consumed, |it| Status::Pending { ahead: it as i64 }));
-    }
-    Ok(match distance(source, group, stored).await? {
-        Some(..0) => Status::Consumed,
-        Some(ahead) => Status::Pending { ahead },
+    let ahead = match popped {
+        Some(popped) => Some(popped.ahead.map_or(-1, |ahead| ahead as i64)),
+        None => distance(source, group, stored).await?,
+    };
+    Ok(match ahead {
+        Some(ahead @ 0..) => Status::Pending { ahead },
+        _ if routing.is_deferred => Status::Pending { ahead: 0 },
+        // The broker does not record the filter with which a message was read.
+        Some(_) if routing.rejecting > 0 => Status::Unknown { reason: Reason::FiltersDiffer },
+        Some(_) => Status::Consumed,
         None => Status::Unknown { reason: Reason::NoOffset },
     })
+}
+
+/// Returns a filter of the connected consumers if no filter of the group accepts the message.
+async fn rejecting_filter(
+    source: Source<'_>,
+    group: &str,
+    stored: &MessageExt,
+    routing: &Routing,
+) -> Result<Option<String>, ClientError> {
+    if routing.accepting > 0 {
+        return Ok(None);
+    }
+    let consumers = source.client.admin().members_at(source.address, group).await?;
+    let listed = consumers.and_then(|mut all| all.subscription_table.remove(&stored.message.topic));
+    let rejecting = listed.filter(|subscription| !is_match(subscription, &stored.message));
+    Ok(rejecting.map(|subscription| subscription.sub_string))
 }
 
 /// Returns true if the subscription's tags or SQL92 filter accept the message.

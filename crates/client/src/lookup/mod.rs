@@ -10,6 +10,7 @@ mod consumption;
 mod explain;
 mod records;
 mod report;
+mod routing;
 mod search;
 mod trace;
 

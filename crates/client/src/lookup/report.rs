@@ -126,7 +126,7 @@ pub enum Status {
     },
     /// A retry is scheduled or queued.
     Retrying {
-        /// The number of failed attempts, which is 0 for a manual redelivery.
+        /// The number of failed attempts, which is 0 for a manual redelivery or a transfer.
         failures: u32,
         /// The remaining invisible time of a popped message.
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -164,6 +164,9 @@ pub enum Reason {
     /// The group has no progress on the broker, like a broadcast group.
     #[error("the broker has no offset for this queue")]
     NoOffset,
+    /// The group has passed the message, and only some of its current or recent filters accept it.
+    #[error("the group's filters differ or have changed, so it may have skipped the message")]
+    FiltersDiffer,
     /// A query failed.
     #[error(transparent)]
     Failed(ClientError),

@@ -240,6 +240,9 @@ fn describe_reason(reason: &Reason) -> Text {
         Reason::Denied => t!("{reason}", "你的账号无法读取该消费者组的进度或重试"),
         Reason::RetriesUnknown => t!("{reason}", "读取待执行的重试失败"),
         Reason::NoOffset => t!("{reason}", "Broker 上没有该队列的消费位点"),
+        Reason::FiltersDiffer => {
+            t!("{reason}", "该消费者组的过滤条件不一致或已变更，可能跳过了这条消息")
+        }
         Reason::Failed(error) => Error::from(error).message,
         _ => Text::verbatim(reason),
     }

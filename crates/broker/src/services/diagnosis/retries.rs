@@ -104,7 +104,7 @@ fn group_and_origin(pops: &Pops, record: &[u8]) -> Option<(String, String)> {
     Some((group.to_owned(), origin.unwrap_or(destination).to_owned()))
 }
 
-/// Adds the popped messages that a consumer has returned.
+/// Adds the popped messages that a consumer has failed, under their original topics.
 async fn add_leases(pops: &Pops, only: Option<&str>, counts: &mut RetryCounts) {
     let groups = match only {
         Some(group) => BTreeMap::from([(group.to_owned(), pops.state().offsets.topics_of(group))]),
@@ -121,11 +121,14 @@ async fn add_leases(pops: &Pops, only: Option<&str>, counts: &mut RetryCounts) {
                 let Some(queue) = pops.store.find_queue(name, id) else { continue };
                 let stored = pops.history().first_offset(&queue)..u64::MAX;
                 let visit = pops.visit_leases(name, group, id, stored, |lease| {
-                    returned += u64::from(lease.status == LeaseStatus::AwaitingRetry);
+                    let is_returned = lease.status == LeaseStatus::AwaitingRetry;
+                    returned += u64::from(is_returned && !lease.is_suspended);
                 });
                 visit.await;
             }
-            counts.add(group, name, returned);
+            let origin = topic::pop_retry_origin(name, group)
+                .filter(|_| !pops.tables.is_retry_topic_of_a_group(name));
+            counts.add(group, origin.unwrap_or(name), returned);
             yield_now().await;
         }
     }

@@ -96,7 +96,13 @@ impl Listener {
             command.ext_fields.insert(OnMismatch::RESET_FIELD, position.to_string());
         }
         let response = self.connection.request(command, TIMEOUT).await;
-        match response.ok().and_then(|response| is_consumed(&response)) {
+        let result = response.ok().and_then(|response| is_consumed(&response));
+        if result.is_some() {
+            let size = (1, record.len() as u64);
+            let now = service.clock.monotonic();
+            service.pops.statistics.lock().record_delivery(group, &topic::retry(group), size, now);
+        }
+        match result {
             Some(true) => true,
             Some(false) => self.store_failure(service, group, view).await,
             None => false,

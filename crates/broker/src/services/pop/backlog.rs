@@ -50,6 +50,11 @@ pub(crate) async fn describe(
 ) -> PopHistory {
     let (GroupQueue { topic, group, queue_id }, mut history) = (queue, PopHistory::default());
     let next = pops.visit_leases(topic, group, *queue_id, offset..offset + 1, |lease| {
+        if lease.is_waiting {
+            history.status = PopStatus::Ready;
+            history.ahead = Some(0);
+            return;
+        }
         let is_invisible =
             matches!(lease.status, LeaseStatus::InFlight | LeaseStatus::AwaitingRetry);
         history.visible_in_ms = is_invisible.then_some(lease.visible_in.as_millis() as u64);
@@ -57,7 +62,7 @@ pub(crate) async fn describe(
         (history.status, history.deliveries) = (status_of(lease.status), Some(lease.deliveries));
     });
     let Some(next) = next.await else { return history };
-    if history.deliveries.is_none() {
+    if history.status == PopStatus::Unknown {
         history.ahead = offset.checked_sub(next.max(first));
         history.status = if history.ahead.is_some() { PopStatus::Ready } else { PopStatus::Done };
     }

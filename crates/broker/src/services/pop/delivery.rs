@@ -241,8 +241,13 @@ async fn try_lease(
             }
         }
         if !selection.delivered.is_empty() {
-            pops.record(leases, PopEventKind::Delivered, Some(pop.consumer), &selection.delivered);
             if !matches!(pop.purpose, Purpose::Relay) {
+                pops.record(
+                    leases,
+                    PopEventKind::Delivered,
+                    Some(pop.consumer),
+                    &selection.delivered,
+                );
                 record_expiries(pops, pop.group, &selection.delivered);
             }
             found.count += selection.delivered.len();

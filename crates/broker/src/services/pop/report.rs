@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use state::Phase;
 
+use crate::services::pop::foreign::is_unclaimed;
 use crate::services::pop::service::{GroupQueue, Pops};
 
 /// The status of a leased message.
@@ -14,7 +15,7 @@ pub(crate) enum LeaseStatus {
     InFlight,
     /// The consumer has returned the message, which is still invisible.
     AwaitingRetry,
-    /// The invisible time has ended.
+    /// The invisible time has ended, or the message waits for a consumer.
     Ready,
     /// The message is acknowledged, but an earlier message of its ordered batch is not.
     Acknowledged,
@@ -26,6 +27,10 @@ pub(crate) struct LeaseReport<'a> {
     pub(crate) consumer: Option<&'a str>,
     pub(crate) status: LeaseStatus,
     pub(crate) deliveries: u32,
+    /// True if the lease only keeps the message until the broker moves it or a consumer claims it.
+    pub(crate) is_waiting: bool,
+    /// True if the message was returned without a failure.
+    pub(crate) is_suspended: bool,
     pub(crate) visible_in: Duration,
 }
 
@@ -47,17 +52,20 @@ impl Pops {
         let (state, now) = (leases.state(), self.clock.monotonic());
         let entries = leases.with_deadlines(offsets.start);
         for (_, lease, deadline) in entries.take_while(|it| it.0 < offsets.end) {
+            let consumer = state.consumers.get(&lease.holder.consumer).map(String::as_str);
+            let is_waiting = is_unclaimed(&lease) || consumer == Some(self.tables.name.as_str());
             let status = match deadline {
                 None => LeaseStatus::Acknowledged,
-                Some(at) if at <= now => LeaseStatus::Ready,
+                Some(at) if at <= now || is_waiting => LeaseStatus::Ready,
                 Some(_) if lease.holder.phase == Phase::Retry => LeaseStatus::AwaitingRetry,
                 Some(_) => LeaseStatus::InFlight,
             };
             visit(LeaseReport {
-                consumer: state.consumers.get(&lease.holder.consumer).map(String::as_str),
+                consumer,
                 status,
                 deliveries: lease.deliveries,
-
+                is_waiting,
+                is_suspended: lease.is_suspended,
                 visible_in: deadline.unwrap_or(now).since(now),
             });
         }
