@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::disk::Tables;
 use crate::invariant::{Claim, Found, Rule};
+use crate::ledger::{Fault, Ledger};
 use crate::model::Model;
 
 pub(super) const RULES: &[Rule] = &[Rule(&TRUE_ENDS, lost_tail_is_true)];
@@ -16,10 +17,32 @@ const TRUE_ENDS: Claim = Claim {
     limits: "C3 checks that no necessary record is missing.",
 };
 
+/// Returns the log offset at which the role of a declaration's writer began.
+///
+/// A loss is numbered after that offset, or else after the previous loss. The previous loss has the
+/// higher number if the leader has adopted a snapshot that was ahead of its log.
+fn find_role_start(ledger: &Ledger, key: &(String, String, u64), at_ms: u64) -> u64 {
+    let (name, node, base) = key;
+    let mut declared = ledger.lost_tails.declared.keys();
+    if !declared.any(|(broker, _, earlier)| broker == name && earlier + 1 == *base) {
+        return *base;
+    }
+    // A starting leader can write before its role is reported, so the nearest report applies.
+    let reports = ledger.of(node).filter_map(|entry| match entry.fault {
+        Fault::Leads { held_to } if held_to <= *base => {
+            Some((entry.at_ms.abs_diff(at_ms), held_to))
+        }
+        _ => None,
+    });
+    reports.min().map_or(*base, |(_, log_end)| log_end)
+}
+
 fn lost_tail_is_true(model: &Model<'_>, found: &mut Found) {
-    for ((name, node, role_start), tail) in &model.ledger.lost_tails.declared {
+    for (key @ (name, node, _), tail) in &model.ledger.lost_tails.declared {
         let log = model.log(name);
-        found.check(log.may_have_lost_visible(log.tree.records[tail.index].at_ms()), [], || {
+        let at_ms = log.tree.records[tail.index].at_ms();
+        let role_start = find_role_start(model.ledger, key, at_ms);
+        found.check(log.may_have_lost_visible(at_ms), [], || {
             format!("{node} recorded a lost tail at log offset {role_start} without a cause")
         });
         let mut ends = BTreeMap::new();
@@ -27,7 +50,7 @@ fn lost_tail_is_true(model: &Model<'_>, found: &mut Found) {
         for record in log.tree.path_to(Some(tail.index)).into_iter().map(|written| &written.record)
         {
             tables.apply(record, [0; 3]);
-            if record.is_queued() && record.span().end <= *role_start {
+            if record.is_queued() && record.span().end <= role_start {
                 ends.insert((record.topic.clone(), record.queue_id), record.queue_offset + 1);
             }
         }
