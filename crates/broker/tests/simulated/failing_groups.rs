@@ -101,7 +101,7 @@ fn a_follower_reports_the_grpc_clients_that_it_denies_at_startup() {
         let follower = cluster.address(1, 8081);
         let guest = Sdk::connect(&cluster.control, &follower, Some(credentials("the-guest"))).await;
         let (_, _, reply) = guest.telemetry(consumer_settings()).await;
-        assert_eq!(reply.status.unwrap().code(), Code::FORBIDDEN);
+        assert_eq!(reply.status.unwrap().code(), Code::OK, "SDKs show only a denied receive");
         assert_eq!(kinds_after(6).await, [Kind::GroupDenied]);
         let (_, diagnosis) = admin.diagnose_group("CG").await.unwrap().reached.remove(0);
         assert_eq!(diagnosis.unwrap().findings[0].kind, "group-denied");

@@ -16,11 +16,13 @@ use runtime::sync::Mutex;
 use serde_json::{Value, json};
 use store::FlushMode;
 
-use crate::access_scene::{connect, credentials, request, run_with_accounts, succeed};
+use crate::access_scene::{
+    ACCOUNTS, FILE, config_with_acl, connect, credentials, request, succeed,
+};
 use crate::failing_groups::{awaiting_retry, is_failing};
 use crate::mixed_groups::{diagnose, heartbeat, pull, send_tags};
 use crate::pop::{deliveries, header, pop_with};
-use crate::scene::{SECOND, Scene, TOPIC, config, pull_header, run, send_header};
+use crate::scene::{SECOND, Scene, TOPIC, config, pull_header, run, run_with_file, send_header};
 
 const RETRY: &str = "%RETRY%CG";
 const DEAD_LETTERS: &str = "%DLQ%other";
@@ -360,7 +362,8 @@ async fn order_status(scene: &Scene, account: Option<&str>) -> Status {
 
 #[test]
 fn team_sees_a_waiting_transfer_without_a_failure() {
-    run_with_accounts(7_450, async |scene| {
+    let accounts = ACCOUNTS.replace("TopicTest=PUB|SUB,", "TopicTest=PUB|SUB, '%DLQ%CG=SUB',");
+    run_with_file(7_450, config_with_acl(), Some((FILE, &accounts)), async |scene| {
         let [root, old, new] = ["the-root"; 3].map(|account| connect(&scene, account).0);
         send_order(&root).await;
         subscribe(&old, TOPIC, "A").await;

@@ -27,6 +27,7 @@ fn links_redirects_and_the_session_stay_below_the_prefix() {
             ["/", "/topic?name=t", "/messages?topic=t", "/messages/tail?topic=t", "/nowhere"]
         {
             let page = fixture.get_with(path, &headers).await.body;
+            let page = page.replace(r#"aria-keyshortcuts="/""#, "");
             let urls: Vec<&str> = page.split("=\"/").skip(1).collect();
             assert!(urls.len() > 10 && urls.iter().all(|it| it.starts_with("mq/")), "{page}");
         }
