@@ -165,7 +165,7 @@ impl ActiveFilters {
             while let Some(ticket) = self.queue_missing(log, name, topic)? {
                 log.wait(ticket).await?;
             }
-            if !log.state().deferrals.is_empty() {
+            if !self.deferrals.is_empty(log) {
                 self.deferrals.returned.notify_one();
             }
             Ok(self.stored(name, topic))

@@ -177,6 +177,10 @@ impl DeferralLog {
         self.update(log, queue, |entry| entry.complete(done, served))
     }
 
+    pub(crate) fn is_empty(&self, log: &StateLog) -> bool {
+        self.with_entries(log, |entries| entries.is_empty())
+    }
+
     pub(crate) fn queues(&self, log: &StateLog) -> Vec<ReadQueue> {
         self.with_entries(log, |entries| entries.keys().cloned().collect())
     }
