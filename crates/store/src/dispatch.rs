@@ -480,6 +480,7 @@ impl Dispatcher {
         }
         if let Some(to) = self.log.quarantine.end_of(from) {
             self.at.position = to.min(limit);
+            self.delays.note_skipped(from..self.at.position);
             return Ok(());
         }
         let Some(segment) = self.log.segments.find(from) else {

@@ -15,6 +15,7 @@ use runtime::{Disk, EntryKind};
 use crate::checked_file;
 use crate::commit_log::{CommitLog, has_queue_offset};
 use crate::consume_queue::Queues;
+use crate::delay::{self, DelayIndex};
 use crate::error::if_exists;
 use crate::layout::{Layout, join};
 use crate::quarantine::Defect;
@@ -26,6 +27,7 @@ pub(crate) type Listed = BTreeSet<(String, u32)>;
 pub(crate) async fn restore(
     log: &CommitLog,
     queues: &Queues,
+    delays: &DelayIndex,
     disk: &Disk,
     layout: &Layout,
 ) -> io::Result<bool> {
@@ -60,6 +62,7 @@ pub(crate) async fn restore(
             }
             let rest = log.quarantine.release(range.from..range.from + bytes.len() as u64);
             rest.into_iter().for_each(|rest| ranges.push_front(rest));
+            apply_skipped(log, delays, &bytes);
             log.quarantine.write(disk).await?;
         }
         Ok(())
@@ -70,6 +73,20 @@ pub(crate) async fn restore(
         // restart.
         _ => Ok(needs_opening),
     }
+}
+
+/// Applies the repaired `records` that the delay index lacks. Its replay can start before the
+/// checkpoint, so it can lack a record that the queues contain.
+fn apply_skipped(log: &CommitLog, delays: &DelayIndex, mut records: &[u8]) {
+    let mut events = Vec::new();
+    while let Ok(record) = View::parse(records) {
+        let offset = record.physical_offset.0;
+        if delays.take_skipped(offset..offset + u64::from(record.store_size)) {
+            delay::note(&record, &log.config.delay_levels, &mut events);
+        }
+        records = &records[record.store_size as usize..];
+    }
+    delays.apply(&mut events, delays.from());
 }
 
 /// Durably adds `queues` to the queues that the next startup rebuilds.

@@ -91,6 +91,8 @@ struct State {
     is_corrupt: bool,
     /// Whether the last attempt to read the first entry of some run failed with an I/O error.
     is_unread: bool,
+    /// The quarantined ranges whose records dispatch has not applied.
+    skipped: Vec<std::ops::Range<u64>>,
 }
 
 /// A message whose delivery has failed.
@@ -245,6 +247,21 @@ impl DelayIndex {
         if is_over_limit {
             self.over_limit.raise_to(self.over_limit.reached() + 1);
         }
+    }
+
+    /// Records that dispatch has passed the quarantined `range`.
+    pub(crate) fn note_skipped(&self, range: std::ops::Range<u64>) {
+        self.state.lock().skipped.push(range.start.max(self.from)..range.end);
+    }
+
+    /// Returns true once for a repaired `record` that dispatch has skipped. A range is repaired from
+    /// its start.
+    pub(crate) fn take_skipped(&self, record: std::ops::Range<u64>) -> bool {
+        let mut state = self.state.lock();
+        let skipped = state.skipped.iter_mut().find(|range| range.contains(&record.start));
+        let Some(range) = skipped else { return false };
+        range.start = record.end;
+        true
     }
 
     /// Returns the log offset from which dispatch must apply records to this index.

@@ -255,7 +255,7 @@ impl Store {
     /// Returns an error if an I/O operation fails.
     pub async fn repair_quarantined(&self) -> io::Result<bool> {
         let Shared { log, queues, disk, layout, .. } = &*self.0;
-        crate::restore::restore(log, queues, disk, layout).await
+        crate::restore::restore(log, queues, self.delays().index(), disk, layout).await
     }
 
     /// Waits until a read is about to skip a quarantined message. The read waits briefly for the

@@ -162,3 +162,42 @@ fn message_due_during_segment_deletion_is_delivered_once() {
         });
     }
 }
+
+#[test]
+fn repaired_delayed_message_returns_to_the_delay_index() {
+    const SEGMENT: &str = "store/commitlog/00000000000000000000";
+    let world = World::new(9);
+    let node = world.node("store");
+    world.block_on(async {
+        let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
+        let due_ms = world.runtime(&node).clock.now_ms() + 60_000;
+        for number in 0..3 {
+            park(&store, number, due_ms).await;
+        }
+        append_other_messages(&world, &store, 20).await;
+        let offsets = store.delayed_offsets(9).await.unwrap().unwrap();
+        store.shutdown().await.unwrap();
+        world.restart(&node);
+        let valid = world.disk_image(&node).durable[SEGMENT].to_vec();
+        // The startup replays the delay index over the corrupt record, but keeps the queues.
+        world.runtime(&node).disk.remove_file("store/delay/manifest").await.unwrap();
+        assert!(fault::bit_rot::flip(&world, &node, SEGMENT, (offsets[1] + 5, 3)));
+        let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
+        world.sleep(Duration::from_secs(1)).await;
+        assert_eq!(store.delayed_offsets(9).await.unwrap(), Some(vec![offsets[0], offsets[2]]));
+
+        let mut corruptions = store.corruptions();
+        world.spawn_on(&node, async move {
+            let corruption = corruptions.recv().await.unwrap();
+            let range = corruption.range();
+            let bytes = valid[range.start as usize..range.end as usize].to_vec();
+            corruption.repair(bytes.into()).unwrap();
+        });
+        assert!(!store.repair_quarantined().await.unwrap());
+        deliver(&world, &node, &store);
+        world.sleep(Duration::from_secs(60)).await;
+        let mut seen = BTreeMap::new();
+        note_delivered(&store, &mut seen).await;
+        assert_eq!(seen.into_values().collect::<Vec<_>>(), [0, 1, 2]);
+    });
+}
