@@ -17,6 +17,8 @@ pub const GATEWAY: &str = "gateway";
 
 /// The share of the eligible seeds that have gateways. It gives one in eight of the default mix.
 const SHARE: f64 = 0.145;
+/// The share of the eligible seeds in which name servers can list different leaders.
+const SHARE_WITH_RIVALS: f64 = 2.5 * SHARE;
 /// A gateway polls the name servers four times per second, which makes a longer run too slow.
 const RUN_MS_MAX: u64 = 3_600_000;
 /// The maximum time from a gateway's exit to its restart, in ms.
@@ -58,7 +60,8 @@ impl Plan {
 /// faults, so that they do not depend on the gateways.
 pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
     let is_dedicated = plan.scenario.starts_with(GATEWAY);
-    let is_drawn = is_eligible(plan) && rng.chance(SHARE);
+    let share = if can_list_rivals(plan) { SHARE_WITH_RIVALS } else { SHARE };
+    let is_drawn = is_eligible(plan) && rng.chance(share);
     if !(is_dedicated || is_drawn) {
         return;
     }
@@ -137,11 +140,17 @@ fn add_faults(plan: &mut Plan, rng: &Rng) {
     }
 }
 
+/// Returns true if a leader fails in a cluster with a replica group and several name servers.
+fn can_list_rivals(plan: &Plan) -> bool {
+    plan.namesrvs.len() > 1
+        && plan.brokers.iter().any(|broker| broker.replication == Replication::Raft)
+        && plan.strikes.iter().any(|fault| fault.at_leader)
+}
+
 /// Partitions one of several name servers from the brokers just before a leader fails, so that it
 /// keeps listing the deposed leader.
 fn isolate_namesrv(plan: &mut Plan, rng: &Rng) {
-    let has_group = plan.brokers.iter().any(|broker| broker.replication == Replication::Raft);
-    if !has_group || plan.namesrvs.len() < 2 {
+    if !can_list_rivals(plan) {
         return;
     }
     let Some(first) = plan.strikes.iter().find(|fault| fault.at_leader) else { return };
