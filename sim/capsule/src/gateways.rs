@@ -15,7 +15,7 @@ use crate::plan::{GatewayPlan, Plan, Replication};
 /// The start of the names of gateway nodes, and of the scenarios that always have gateways.
 pub const GATEWAY: &str = "gateway";
 
-/// The share of the eligible seeds that have gateways. It gives one in eight of the default mix.
+/// The share of the eligible seeds that have gateways.
 const SHARE: f64 = 0.145;
 /// The share of the eligible seeds in which name servers can list different leaders.
 const SHARE_WITH_RIVALS: f64 = 2.5 * SHARE;
