@@ -254,8 +254,8 @@ impl DelayIndex {
         self.state.lock().skipped.push(range.start.max(self.from)..range.end);
     }
 
-    /// Returns true once for a repaired `record` that dispatch has skipped. A range is repaired from
-    /// its start.
+    /// Returns true once for a repaired `record` that dispatch has skipped. Repairs proceed in
+    /// log order.
     pub(crate) fn take_skipped(&self, record: std::ops::Range<u64>) -> bool {
         let mut state = self.state.lock();
         let skipped = state.skipped.iter_mut().find(|range| range.contains(&record.start));
