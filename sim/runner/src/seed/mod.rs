@@ -28,6 +28,7 @@ mod notes;
 mod observer;
 mod offline;
 mod phases;
+mod prepare;
 mod servers;
 mod tier;
 mod verdict;
