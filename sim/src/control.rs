@@ -90,11 +90,26 @@ impl Control {
 
     /// Returns the node named `name`, creating and starting it if it does not exist.
     pub fn node(&self, name: &str) -> Node {
+        self.find_or_create(name, false)
+    }
+
+    /// Like [`Control::node`], for a machine of another cluster on the same network. Its incidents and
+    /// removals are not reported, it triggers no trap, and its replica states are not compared.
+    pub fn foreign_node(&self, name: &str) -> Node {
+        self.find_or_create(name, true)
+    }
+
+    /// Returns true if `from` has ever attempted to connect to `to`.
+    pub fn has_dialed(&self, from: &Node, to: &Node) -> bool {
+        self.0.hub.has_dialed(from, to)
+    }
+
+    fn find_or_create(&self, name: &str, is_foreign: bool) -> Node {
         if let Some(node) = self.find(name) {
             return node;
         }
         let index = self.machines().len() as u32 + 1;
-        let node = Node::new(index, name);
+        let node = Node::new(index, name, is_foreign);
         let process = self.0.madsim.create_node().name(name).ip(node.ip()).build();
         self.0.hub.add(&node);
         let ids = (process.id(), node.clone());
@@ -358,7 +373,7 @@ impl Control {
 
     /// Records that the running node has reached the probe `name`.
     pub(crate) fn reach_probe(&self, name: &'static str) {
-        self.0.traps.reached(name, || self.here());
+        self.0.traps.reached(name, || self.here().filter(|node| !node.is_foreign()));
         self.0.branches.reached(name, &self.0.env, || self.here());
     }
 
@@ -416,12 +431,16 @@ impl Control {
 
     /// Removes and returns the disk faults that took effect since the previous call, oldest first.
     pub fn take_incidents(&self) -> Vec<Incident> {
-        self.0.env.incidents.take()
+        let mut incidents = self.0.env.incidents.take();
+        incidents.retain(|incident| !incident.node.is_foreign());
+        incidents
     }
 
     /// Removes and returns the records of the files deleted since the previous call, oldest first.
     pub fn take_removals(&self) -> Vec<Removal> {
-        self.0.env.removals.take()
+        let mut removals = self.0.env.removals.take();
+        removals.retain(|removal| !removal.node.is_foreign());
+        removals
     }
 
     /// Starts recording the writes and fsyncs of the mapped files whose path contains `fragment`.

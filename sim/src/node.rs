@@ -26,13 +26,14 @@ struct Tag {
     index: u32,
     name: String,
     ip: IpAddr,
+    is_foreign: bool,
 }
 
 impl Node {
-    pub(crate) fn new(index: u32, name: &str) -> Self {
+    pub(crate) fn new(index: u32, name: &str, is_foreign: bool) -> Self {
         let [_, high, middle, low] = index.to_be_bytes();
         let ip = IpAddr::V4(Ipv4Addr::new(10, high, middle, low));
-        Self(Arc::new(Tag { index, name: name.to_owned(), ip }))
+        Self(Arc::new(Tag { index, name: name.to_owned(), ip, is_foreign }))
     }
 
     /// Returns the node's index, counting from 1 in creation order.
@@ -48,6 +49,11 @@ impl Node {
     /// Returns the node's IP address.
     pub fn ip(&self) -> IpAddr {
         self.0.ip
+    }
+
+    /// Returns true if the node is outside the observed cluster.
+    pub fn is_foreign(&self) -> bool {
+        self.0.is_foreign
     }
 }
 

@@ -222,6 +222,9 @@ impl Observer for Probes {
             return;
         }
         let (node, at) = (self.control.here(), self.control.elapsed().as_secs_f64());
+        if node.as_ref().is_some_and(|node| node.is_foreign()) {
+            return;
+        }
         let name = node.as_ref().map_or("the world", |node| node.name());
         self.state.borrow_mut().replicas.add(report, name, at);
     }

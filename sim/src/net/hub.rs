@@ -38,6 +38,8 @@ pub(super) struct State {
     pub(super) connections: BTreeMap<u64, Arc<Connection>>,
     /// The node indexes and ports for which a firewall drops new connections.
     blocked_ports: BTreeSet<(u32, u16)>,
+    /// The node indexes of the source and the destination of all connection attempts.
+    dialed: BTreeSet<(u32, u32)>,
     numbers: u64,
 }
 
@@ -325,12 +327,17 @@ impl Hub {
         shape
     }
 
+    pub(crate) fn has_dialed(&self, from: &Node, to: &Node) -> bool {
+        self.state().dialed.contains(&(from.index(), to.index()))
+    }
+
     /// Handles one connection attempt by `from` at the moment it reaches the destination.
     pub(crate) fn try_connect(&self, from: &Node, to: SocketAddr) -> io::Result<ConnectResult> {
         let env = &self.0.env;
         let mut state = self.state();
         let target = state.host_at(from, to.ip());
         let Some(target) = target else { return Ok(ConnectResult::Silence) };
+        state.dialed.insert((from.index(), target.index()));
         if !state.is_open(env, from, &target)
             || state.blocked_ports.contains(&(target.index(), to.port()))
         {
