@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
+use crate::log_filter::LogFilter;
+
 /// Runs the whole cluster inside the deterministic simulator.
 #[derive(Parser)]
 #[command(name = "cargo sim", version, max_term_width = 100)]
@@ -208,6 +210,16 @@ pub(crate) struct ReplayOptions {
     /// Print every simulated event
     #[arg(long)]
     pub(crate) trace: bool,
+    /// Print the product's warnings and the log lines that match a list of LEVEL, MODULE=LEVEL or
+    /// NODE=LEVEL, such as info,ha=debug
+    #[arg(long, value_name = "FILTER")]
+    pub(crate) log: Option<LogFilter>,
+    /// Test a fix: also run the same plan with N other task orders and latencies; exit 1 if any fails
+    #[arg(long, value_name = "N", conflicts_with_all = ["trace", "log"])]
+    pub(crate) variants: Option<u64>,
+    /// With --variants, run this many processes in parallel [default: one per CPU]
+    #[arg(long)]
+    pub(crate) jobs: Option<usize>,
     /// Write a failure report below this directory, or below DIR/replayed when replaying a file
     #[arg(long, value_name = "DIR", default_value = "target/sim-failures")]
     pub(crate) reports: PathBuf,
@@ -365,6 +377,12 @@ pub(crate) struct OneOptions {
     /// Write only the events from this index up to the next hash checkpoint
     #[arg(long, value_name = "EVENT", default_value_t = 0, requires = "trace")]
     pub(crate) trace_from: u64,
+    /// Add the matching lines of the product's log to the trace
+    #[arg(long, value_name = "FILTER", requires = "trace")]
+    pub(crate) log: Option<LogFilter>,
+    /// Write only log lines, phases, faults and violations to the trace
+    #[arg(long, requires = "trace")]
+    pub(crate) log_only: bool,
 }
 
 fn shard(text: &str) -> Result<(u64, u64), String> {

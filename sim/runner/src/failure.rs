@@ -244,7 +244,7 @@ pub(crate) fn dir(reports: &Path, outcome: &SeedOutcome) -> PathBuf {
 ///
 /// # Errors
 /// Returns an error if a file cannot be written.
-fn write_details(reports: &Path, outcome: &SeedOutcome) -> Result<PathBuf, RunnerError> {
+pub(crate) fn write_details(reports: &Path, outcome: &SeedOutcome) -> Result<PathBuf, RunnerError> {
     let dir = dir(reports, outcome);
     std::fs::create_dir_all(&dir)
         .map_err(|source| RunnerError::File { path: dir.clone(), source })?;

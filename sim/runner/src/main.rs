@@ -22,6 +22,7 @@ mod fingerprint;
 mod host;
 mod job;
 mod lines;
+mod log_filter;
 mod meter;
 mod mutant_builder;
 mod mutant_file;

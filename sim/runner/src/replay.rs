@@ -1,5 +1,7 @@
 //! `cargo sim replay`: repeats one run exactly and shows what happened.
 
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::path::Path;
 
 use crate::cli::{ReplayOptions, ShrinkLimits};
@@ -7,9 +9,10 @@ use crate::entry;
 use crate::error::RunnerError;
 use crate::failure::{self, ReportOptions};
 use crate::host::this_program;
+use crate::job::Job;
 use crate::outcome::SeedOutcome;
-use crate::process;
 use crate::totals::percent_of;
+use crate::{pool, process, variant};
 
 /// Runs the seed three times and prints all injected faults. On a failure, writes the same report
 /// directory as `run`. Returns true if the seed passed and all three runs were identical.
@@ -21,11 +24,10 @@ pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
     // Report an invalid scenario or file here instead of in a child process.
     entry::plan_of(&job)?;
     let program = this_program()?;
-    let trace = std::env::temp_dir().join(format!("hotfire-{}.trace", std::process::id()));
-    let outcome = process::run(&program, &job, options.trace.then_some(trace.as_path()), &[]);
-    if options.trace {
-        show(&trace)?;
+    if let Some(count) = options.variants {
+        return replay_variants(&program, &job, count, options);
     }
+    let outcome = run_and_print_trace(&program, &job, options)?;
     let same = failure::verify(&outcome, &program);
     if outcome.passed() {
         println!("{job} passed");
@@ -76,9 +78,70 @@ fn print_faults(outcome: &SeedOutcome) {
     }
 }
 
-fn show(trace: &Path) -> Result<(), RunnerError> {
-    let file = |source| RunnerError::File { path: trace.to_owned(), source };
-    let text = std::fs::read_to_string(trace).map_err(file)?;
+/// Runs the job once, and prints its trace or its log if the options request either.
+fn run_and_print_trace(
+    program: &Path,
+    job: &Job,
+    options: &ReplayOptions,
+) -> Result<SeedOutcome, RunnerError> {
+    if !options.trace && options.log.is_none() {
+        return Ok(process::run(program, job, None, &[]));
+    }
+    let trace = std::env::temp_dir().join(format!("hotfire-{}.trace", std::process::id()));
+    let mut arguments = vec![OsStr::new("--trace"), trace.as_os_str()];
+    if let Some(filter) = &options.log {
+        arguments.extend(["--log", filter.as_str()].map(OsStr::new));
+    }
+    if !options.trace {
+        arguments.push(OsStr::new("--log-only"));
+    }
+    let outcome = process::run_with(program, job, &arguments, &[]);
+    let file_error = |source| RunnerError::File { path: trace.clone(), source };
+    let text = std::fs::read_to_string(&trace).map_err(file_error)?;
+    std::fs::remove_file(&trace).map_err(file_error)?;
     print!("{text}");
-    std::fs::remove_file(trace).map_err(file)
+    Ok(outcome)
+}
+
+/// Runs the job and `count` variants, and reports the failures. Returns true if all runs passed.
+fn replay_variants(
+    program: &Path,
+    job: &Job,
+    count: u64,
+    options: &ReplayOptions,
+) -> Result<bool, RunnerError> {
+    let reports = options.reports.join("variants");
+    let run = |variant: &Job| -> Result<SeedOutcome, RunnerError> {
+        let mut outcome = process::run(program, variant, None, &[]);
+        if !outcome.passed() {
+            // The variant's own file is temporary.
+            outcome.file = Some(failure::write_details(&reports, &outcome)?.join("capsule.toml"));
+        }
+        Ok(outcome)
+    };
+    let mut results = BTreeMap::new();
+    pool::work_all(
+        &Vec::from_iter(0..=count),
+        pool::width(options.jobs),
+        |step| (*step, variant::with(job, *step, run)),
+        |(step, result)| {
+            results.insert(step, result);
+            true
+        },
+    );
+    let mut outcomes = Vec::new();
+    for result in results.into_values() {
+        outcomes.push(result??);
+    }
+    let verdict = if outcomes[0].passed() { "passed" } else { "FAILED" };
+    let failed = outcomes[1..].iter().filter(|outcome| !outcome.passed()).count();
+    outcomes.retain(|outcome| !outcome.passed());
+    let limits = ShrinkLimits {
+        seconds: options.shrink_seconds,
+        jobs: options.jobs,
+        ..ShrinkLimits::default()
+    };
+    failure::report_all(&outcomes, &ReportOptions { reports: &reports, program, limits })?;
+    println!("{job} {verdict}; {failed} of {count} variants failed");
+    Ok(outcomes.is_empty())
 }

@@ -32,6 +32,8 @@ enum Form {
     /// The trace is discarded, after formatting a sample of its events.
     Discard,
     Lines(Arc<Mutex<BufWriter<File>>>),
+    /// Only the product's log is written, with the phases, faults and violations.
+    Log(Arc<Mutex<BufWriter<File>>>),
     Page(Recording),
 }
 
@@ -55,6 +57,14 @@ impl Sink {
         Ok(Self { path: path.to_owned(), from, form })
     }
 
+    /// Limits a text trace to the product's log, the phases, the faults and the violations.
+    pub(crate) fn log_only(self) -> Self {
+        match self.form {
+            Form::Lines(lines) => Self { form: Form::Log(lines), path: self.path, from: 0 },
+            _ => self,
+        }
+    }
+
     /// Starts receiving every event of `world`.
     pub(crate) fn watch(&self, world: &sim::World) {
         match &self.form {
@@ -65,6 +75,15 @@ impl Sink {
                 }
             }),
             Form::Page(recording) => recording.watch(world),
+            Form::Log(lines) => {
+                let lines = lines.clone();
+                world.trace().watch(move |event| {
+                    if let Some(line) = log_line(event) {
+                        // A write error is reported when the file is flushed at the end.
+                        let _ = writeln!(lines.lock(), "{line}");
+                    }
+                });
+            }
             Form::Lines(lines) => {
                 let lines = lines.clone();
                 let window = match self.from {
@@ -91,10 +110,21 @@ impl Sink {
         let written = match &self.form {
             Form::Discard => Ok(()),
             Form::Page(recording) => std::fs::write(&self.path, recording.page(outcome)),
-            Form::Lines(lines) => lines.lock().flush(),
+            Form::Lines(lines) | Form::Log(lines) => lines.lock().flush(),
         };
         written.map_err(|source| RunnerError::File { path: self.path, source })
     }
+}
+
+/// Formats an event for `replay --log`, or returns `None` if the log omits its kind.
+fn log_line(event: &sim::TraceEvent<'_>) -> Option<String> {
+    let label = match event.what {
+        "log" => "sim".to_owned(),
+        "phase" | "violation" => event.what.to_owned(),
+        other => other.strip_prefix("log-")?.to_uppercase(),
+    };
+    let node = event.node.map_or("world", sim::Node::name);
+    Some(format!("{:>9.3} s  {node:<12} {label:<5} {}", event.at.as_secs_f64(), event.detail))
 }
 
 #[cfg(test)]

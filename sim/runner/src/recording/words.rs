@@ -9,7 +9,7 @@ pub(super) fn class(what: &str, is_note: bool) -> Class {
     match what {
         "violation" => Class::Violation,
         "ledger" | "log" | "buggify" => Class::Fault,
-        "log-warn" | "log-error" => Class::Log,
+        "log-debug" | "log-info" | "log-warn" | "log-error" => Class::Log,
         "ledger-start" | "ledger-stop" | "inspection" => Class::Life,
         _ if is_note => Class::Client,
         "send" | "deliver" | "accept" | "connect" | "close" | "shutdown" => Class::Net,

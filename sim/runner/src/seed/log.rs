@@ -1,15 +1,20 @@
-//! Captures the product's log at level WARN and above. Every line goes into the trace, and each
-//! node's last lines go into the failure report.
+//! Captures the product's log. Warnings, errors and the lines that `--log` selects go into the
+//! trace. Each node's last warnings and errors also go into the failure report.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use runtime::sync::Mutex;
 use sim::Control;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber, span};
+
+use crate::log_filter::LogFilter;
+
+/// The argument of `--log`. A process executes only one run.
+pub(super) static FILTER: OnceLock<LogFilter> = OnceLock::new();
 
 /// The number of lines kept per node.
 const LAST_MAX: usize = 5;
@@ -19,13 +24,14 @@ const LAST_MAX: usize = 5;
 #[derive(Clone)]
 pub(crate) struct Log {
     control: Control,
+    filter: Option<LogFilter>,
     last: Arc<Mutex<BTreeMap<String, VecDeque<String>>>>,
 }
 
 impl Log {
     /// Creates an empty log.
     pub(crate) fn new(control: Control) -> Self {
-        Self { control, last: Arc::default() }
+        Self { control, filter: FILTER.get().cloned(), last: Arc::default() }
     }
 
     /// Captures everything that is logged on this thread while `run` executes.
@@ -42,11 +48,14 @@ impl Log {
 
 impl Subscriber for Log {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_event() && *metadata.level() <= Level::WARN
+        let level = *metadata.level();
+        let may_select = |filter: &LogFilter| filter.may_select(metadata.target(), level);
+        metadata.is_event()
+            && (level <= Level::WARN || self.filter.as_ref().is_some_and(may_select))
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        Some(LevelFilter::WARN)
+        Some(if self.filter.is_some() { LevelFilter::TRACE } else { LevelFilter::WARN })
     }
 
     fn event(&self, event: &Event<'_>) {
@@ -55,11 +64,21 @@ impl Subscriber for Log {
         let LogLine { message, fields } = words;
         let node = self.control.here();
         let name = node.as_ref().map_or("world", |node| node.name());
-        let level = event.metadata().level();
-        let what = if *level == Level::ERROR { "log-error" } else { "log-warn" };
+        let level = *event.metadata().level();
         let target = event.metadata().target();
+        let selects = |filter: &LogFilter| filter.selects(name, target, level);
+        let what = match level {
+            Level::ERROR => "log-error",
+            Level::WARN => "log-warn",
+            _ if !self.filter.as_ref().is_some_and(selects) => return,
+            Level::INFO => "log-info",
+            _ => "log-debug",
+        };
         let text = format_args!("{target}: {message}{fields}");
         self.control.note_of(node.as_ref(), what, [0, 0], text);
+        if level > Level::WARN {
+            return;
+        }
         let at = self.control.elapsed().as_secs_f64();
         let line = format!("{at:>9.3} s  {name:<12} {level} {target}: {message}{fields}");
         let mut last = self.last.lock();
@@ -108,6 +127,28 @@ impl Visit for LogLine {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn selected_lines_go_into_the_trace_but_not_into_the_report() {
+        let run = std::thread::spawn(|| {
+            let world = sim::World::new(1);
+            let (sender, trace) = std::sync::mpsc::channel();
+            world.trace().watch(move |event| sender.send(event.what).unwrap());
+            let log = Log { filter: "info,ha=debug".parse().ok(), ..Log::new(world.control()) };
+            log.watch(|| {
+                world.block_on(async {
+                    tracing::info!("selected by its level");
+                    tracing::debug!("not selected");
+                    tracing::debug!(target: "ha::leader", "selected by its module");
+                })
+            });
+            world.trace().unwatch();
+            let logged = Vec::from_iter(trace.try_iter().filter(|what| what.starts_with("log")));
+            assert_eq!(logged, ["log-info", "log-debug"]);
+            assert!(log.last().is_empty());
+        });
+        run.join().expect("the thread does not panic");
+    }
 
     #[test]
     fn the_last_warnings_of_each_node_are_kept() {

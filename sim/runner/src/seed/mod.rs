@@ -74,6 +74,10 @@ pub(crate) fn one(options: &OneOptions) -> Result<bool, RunnerError> {
     let plan = entry::plan_of(&options.which.job())?;
     let from = options.trace_from;
     let sink = options.trace.as_deref().map(|path| Sink::open(path, from)).transpose()?;
+    let sink = sink.map(|sink| if options.log_only { sink.log_only() } else { sink });
+    if let Some(filter) = &options.log {
+        log::FILTER.get_or_init(|| filter.clone());
+    }
     let listener = sink.clone();
     // Use a new thread, because madsim seeds a thread's hash maps on their first use.
     let run = spawn_run(move || {
