@@ -20,6 +20,31 @@ const HANDOVER_MS: u64 = 10_000;
 /// How long a restarted master waits for its slaves, in ms: 5 s on the fastest simulated clock.
 const SLAVE_WAIT_MS: u64 = 4_500;
 
+/// The share of the budget that an action needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Cost {
+    Free,
+    /// A token of the target, if this fault can lose acknowledged data in the target's mode.
+    Effect(Fault),
+    /// A token of the target.
+    Token,
+    /// No replica may lack data when the action begins, and no fault damages a file until it ends.
+    AllTokens,
+}
+
+impl Cost {
+    /// Returns true if this cost is no token in the mode of `node`.
+    pub(crate) fn is_free(&self, cluster: &Cluster, node: &str) -> bool {
+        match self {
+            Self::Free => true,
+            Self::Effect(fault) => {
+                find(cluster, node).is_none_or(|(broker, own)| !takes_token(broker, own, fault))
+            }
+            Self::Token | Self::AllTokens => false,
+        }
+    }
+}
+
 /// One replica's share of the budget.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Token {
@@ -38,6 +63,8 @@ pub(crate) struct Budget {
     tokens: BTreeMap<String, Token>,
     /// The members that were removed from their group at some time, which makes it smaller.
     removed: BTreeSet<String>,
+    /// The replicas whose tokens belong to running actions.
+    pinned: BTreeSet<String>,
 }
 
 impl Budget {
@@ -101,9 +128,18 @@ impl Budget {
         is_permitted
     }
 
+    /// Sets whether `node` keeps its token even when it is whole.
+    pub(crate) fn pin(&mut self, node: &str, is_pinned: bool) {
+        if is_pinned {
+            self.pinned.insert(node.to_owned());
+        } else {
+            self.pinned.remove(node);
+        }
+    }
+
     /// Returns the tokens of the replicas for which `is_whole` is true.
     pub(crate) fn release(&mut self, is_whole: impl Fn(&str, Token) -> bool) {
-        self.tokens.retain(|node, token| !is_whole(node, *token));
+        self.tokens.retain(|node, token| self.pinned.contains(node) || !is_whole(node, *token));
     }
 
     /// Accounts for the newest entry of the fault log.

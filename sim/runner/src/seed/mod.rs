@@ -1,6 +1,7 @@
 //! Executes one seed: builds the simulated world, runs the phases of the plan, and evaluates the
 //! result.
 
+mod actions;
 mod availability;
 mod bit_rot;
 mod budget;
@@ -27,6 +28,7 @@ mod newcomer;
 mod notes;
 mod observer;
 mod offline;
+mod operator;
 mod phases;
 mod prepare;
 mod servers;

@@ -16,7 +16,7 @@ use sim::{FileEvent, FileOperation};
 use store::Retention;
 use workloads::Recorder;
 
-use super::budget::Budget;
+use super::budget::{Budget, Cost};
 use super::{class, deletion, divergence, notes};
 
 /// The maximum number of disk incidents kept for a report.
@@ -180,6 +180,16 @@ impl Observer {
     /// Returns true if the run stays within the fault budget when `fault` hits `node`.
     pub(crate) fn permits(&self, node: &str, fault: &Fault) -> bool {
         self.budget.permits(self.watch.cluster(), node, fault)
+    }
+
+    /// See [`Cost::is_free`].
+    pub(crate) fn is_free(&self, node: &str, cost: &Cost) -> bool {
+        cost.is_free(self.watch.cluster(), node)
+    }
+
+    /// See [`Budget::pin`].
+    pub(crate) fn pin_token(&mut self, node: &str, is_pinned: bool) {
+        self.budget.pin(node, is_pinned);
     }
 
     /// Returns true if no replica may lack data.

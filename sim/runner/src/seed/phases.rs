@@ -15,12 +15,12 @@ use workloads::cluster::SCALER;
 use workloads::traffic::Traffic;
 use workloads::{Workload, probe, settle};
 
-use super::delayed;
 use super::director::{Client, Director};
 use super::log::Log;
 use super::prepare::prepare;
 use super::servers::Role;
 use super::tier::Tier;
+use super::{actions, delayed};
 use super::{chaos, expiry, health, migration, mistakes, newcomer, notes, offline, verdict};
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 
@@ -132,12 +132,10 @@ async fn play(
             return stalls.push(mistakes::violation(details));
         }
     } else {
-        director.plan(&plan.strikes);
         if let Some(tier) = tier {
             tier.plan_faults(director);
         }
-        let has_ended = |director: &Director| director.control.elapsed() >= director.heals_at;
-        director.run_for(Duration::from_millis(plan.phases.fault_ms), has_ended).await;
+        stalls.extend(actions::run(director, plan, tier.map(|tier| &tier.bucket)).await);
     }
     let dead: Vec<Node> =
         plan.stay_dead.iter().filter_map(|name| director.control.find(name)).collect();

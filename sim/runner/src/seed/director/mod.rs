@@ -2,6 +2,7 @@
 //! cluster.
 
 mod acl_edits;
+mod admission;
 mod any_file;
 mod branch;
 mod files;
@@ -11,8 +12,10 @@ mod manual;
 mod operations;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use invariants::history::What;
@@ -27,6 +30,7 @@ use workloads::scenario::NemesisKind;
 use workloads::{Recorder, Stage, Workload};
 
 use super::availability::{self, Served};
+use super::budget::Cost;
 use super::gateways::GatewayNode;
 use super::inject::CrashTrigger;
 use super::observer::Observer;
@@ -70,6 +74,8 @@ struct Operations {
     damaged_files: BTreeMap<Node, String>,
     /// See [`Director::has_shortened_a_queue`].
     has_shortened_a_queue: bool,
+    /// The cost of each running action, by its target.
+    reservations: BTreeMap<Node, Cost>,
 }
 
 /// A scheduled action.
@@ -105,7 +111,7 @@ pub(crate) struct Director {
     pub(crate) health_checks: u64,
     /// The number of reports of injected faults that were checked.
     pub(crate) chaos_checks: u64,
-    /// The time at which a branch ends the fault phase early.
+    /// The time from which no new fault or action begins. A branch can advance it.
     pub(crate) heals_at: Duration,
     /// Signals producers to stop sending.
     pub(crate) quiet: Stop,
@@ -284,6 +290,23 @@ impl Director {
     ) -> bool {
         let end = self.control.elapsed() + duration;
         loop {
+            let pause = match self.advance(end, &done) {
+                ControlFlow::Break(is_done) => return is_done,
+                ControlFlow::Continue(pause) => pause,
+            };
+            let woken = race(self.news.1.recv(), self.control.sleep(pause)).await;
+            self.wake(woken);
+        }
+    }
+
+    /// Executes the steps that are due. Returns the result of [`Director::run_for`], or the time
+    /// for which to wait for news.
+    pub(crate) fn advance(
+        &mut self,
+        end: Duration,
+        done: impl Fn(&Self) -> bool,
+    ) -> ControlFlow<bool, Duration> {
+        loop {
             self.record_possible_split_brain();
             self.observer.catch_up();
             if !self.has_mistakes {
@@ -292,7 +315,7 @@ impl Director {
             self.reset_diverged_slaves();
             self.attend_stopped_groups();
             if done(self) {
-                return true;
+                return ControlFlow::Break(true);
             }
             let now = self.control.elapsed();
             // Actions that are not yet due stay scheduled, for the heal or a later phase.
@@ -302,15 +325,22 @@ impl Director {
                 continue;
             }
             if end <= now {
-                return false;
+                return ControlFlow::Break(false);
             }
             let next = self.agenda.first_key_value().map_or(end, |((at, _), _)| (*at).min(end));
-            let pause = next.saturating_sub(now).min(Duration::from_secs(1));
-            let news = race(self.news.1.recv(), self.control.sleep(pause)).await;
-            self.check_readiness();
-            if let Either::Left(Some(news)) = news {
-                self.handle_news(news);
-            }
+            return ControlFlow::Continue(next.saturating_sub(now).min(Duration::from_secs(1)));
+        }
+    }
+
+    pub(crate) fn poll_news(&mut self, context: &mut Context<'_>) -> Poll<Option<News>> {
+        self.news.1.poll_recv(context)
+    }
+
+    /// Handles the news or the timeout that has ended a wait.
+    pub(crate) fn wake(&mut self, woken: Either<Option<News>, ()>) {
+        self.check_readiness();
+        if let Either::Left(Some(news)) = woken {
+            self.handle_news(news);
         }
     }
 
@@ -418,7 +448,7 @@ impl Director {
 
     /// Returns the broker in the replica group of `node` that most recently became leader and has
     /// not stepped down.
-    fn leader_beside(&self, node: &str) -> Option<&Node> {
+    pub(crate) fn leader_beside(&self, node: &str) -> Option<&Node> {
         let name = |at: &Node| self.broker_of(at).map(|(name, _)| name);
         let wanted = name(&self.control.find(node)?);
         let leaders = self.leading.iter().filter(|(at, _)| name(at) == wanted);

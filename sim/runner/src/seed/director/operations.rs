@@ -14,7 +14,6 @@ use sim_capsule::Strike;
 use workloads::scenario::NemesisKind;
 
 use super::super::bit_rot;
-use super::super::inject;
 use super::super::servers::{self, News, Role, Server};
 use super::{Director, Operations, Step};
 
@@ -52,28 +51,6 @@ impl Director {
         };
         let stage = self.stage(&self.stagehand);
         self.operate(async move { workloads::operator::transfer(&stage, &address).await });
-    }
-
-    /// Returns true if the budget permits this fault, which may first be reduced to a kill.
-    pub(super) fn fit_to_budget(&self, strike: &mut Strike) -> bool {
-        if self.control.elapsed() < self.operations.snapshot_until {
-            return false;
-        }
-        let permits_action = match strike.kind {
-            NemesisKind::Promote => self.observer.permits_promotion(),
-            NemesisKind::RestoreGroup => self.observer.is_budget_unused(),
-            _ => true,
-        };
-        let permits = |strike: &Strike| {
-            let loss = self.needs_peers(strike).then_some(Fault::DiskLost);
-            loss.or_else(|| inject::worst_effect(strike))
-                .is_none_or(|fault| self.observer.permits(&strike.node, &fault))
-        };
-        if permits(strike) && permits_action {
-            return true;
-        }
-        strike.kind = NemesisKind::Kill;
-        strike.at_leader && permits(strike)
     }
 
     /// Replaces a group member with an empty one on other ports, and lets an operator add the new
@@ -277,7 +254,8 @@ impl Director {
         let leader = self.leader_beside(&strike.node).filter(|_| strike.at_leader).cloned();
         let Some(node) = leader.or_else(|| self.control.find(&strike.node)) else { return };
         let Some((backup, identities)) = self.operations.backups.remove(&node) else { return };
-        if self.keeps_budget && !self.observer.permits(node.name(), &Fault::DiskLost) {
+        let resolved = Strike::new(strike.at, strike.kind, node.name().to_owned(), strike.lasts);
+        if self.keeps_budget && !self.admits(&resolved) {
             return;
         }
         // The manual replaces a lost master by a promotion instead of a restore.
@@ -375,7 +353,7 @@ impl Director {
         node.name().clone_into(&mut strike.node);
         if strike.heals {
             self.agenda.retain(|_, step| !matches!(step, Step::Strike(_)));
-            self.heals_at = self.control.elapsed() + strike.lasts;
+            self.heals_at = self.heals_at.min(self.control.elapsed() + strike.lasts);
         }
         self.strike(strike);
     }

@@ -1,0 +1,85 @@
+//! Executes the fault phase. Faults, mistakes, commands and restores are all entries of
+//! `Plan::strikes`, and share one fault budget.
+
+mod list;
+
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use sim::Bucket;
+use sim_capsule::{Plan, Strike};
+
+use self::list::{ACTIONS, Action};
+use super::director::Director;
+use super::operator::{Operator, SharedDirector, run_until, share};
+use crate::outcome::BrokenInvariant;
+
+/// The interval at which a waiting action checks its precondition and the budget.
+const ADMISSION_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Runs the actions of `plan`, and returns their violations after the last action has ended.
+pub(super) async fn run(
+    director: &mut Director,
+    plan: &Plan,
+    bucket: Option<&Bucket>,
+) -> Vec<BrokenInvariant> {
+    let duration = Duration::from_millis(plan.phases.fault_ms);
+    let mut faults = plan.strikes.clone();
+    faults.retain(|strike| action_of(strike).is_none());
+    faults.retain(|strike| strike.branch != 0 || strike.at <= duration);
+    director.plan(&faults);
+    let end = director.control.elapsed() + duration;
+    director.heals_at = end;
+
+    let director = share(director);
+    let actions = plan.strikes.iter().filter(|strike| strike.at < duration).filter_map(|strike| {
+        let action = action_of(strike)?;
+        let operator = Operator::new(director.clone(), plan, bucket.cloned(), strike.clone());
+        Some(execute(action, operator))
+    });
+    let phase = join(await_end(&director), join_all(actions));
+    let ((), violations) = run_until(&director, phase).await;
+    violations.into_iter().flatten().collect()
+}
+
+fn action_of(strike: &Strike) -> Option<&'static Action> {
+    ACTIONS.iter().find(|action| action.kind == strike.kind)
+}
+
+/// Waits for the end of the faults, which a branch can advance.
+async fn await_end(director: &SharedDirector<'_>) {
+    let control = director.borrow().control.clone();
+    loop {
+        let remaining = director.borrow().heals_at.saturating_sub(control.elapsed());
+        if remaining.is_zero() {
+            return;
+        }
+        control.sleep(remaining.min(Duration::from_secs(1))).await;
+    }
+}
+
+/// Runs `action` as soon as it is due and permitted, or skips it if the faults end first.
+async fn execute(action: &Action, mut operator: Operator<'_>) -> Option<BrokenInvariant> {
+    let due = operator.control.elapsed() + operator.strike.at;
+    loop {
+        let now = operator.control.elapsed();
+        if now >= operator.director().heals_at {
+            return None;
+        }
+        operator.resolve_target();
+        let is_ready = now >= due && (action.precondition)(&operator);
+        if is_ready && operator.director().reserve(&operator.node, &action.cost) {
+            break;
+        }
+        let wait = if now < due { due - now } else { ADMISSION_INTERVAL };
+        operator.sleep(wait).await;
+    }
+    let result = (action.run)(&operator).await;
+    operator.director().release(&operator.node, &action.cost);
+    Some(BrokenInvariant {
+        details: result.err()?,
+        id: action.claim.0.to_owned(),
+        sentence: action.claim.1.to_owned(),
+        events: Vec::new(),
+    })
+}
