@@ -11,7 +11,8 @@ use crate::stage::Stage;
 pub(crate) const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 const ROLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Connects to a leader of the first broker name. Also returns the address of another replica.
+/// Connects to a leader of the last broker name, which has the leader faults.
+/// Also returns the address of another replica.
 pub(crate) async fn find_leader(
     stage: &Stage,
     client: &Client,
@@ -19,7 +20,7 @@ pub(crate) async fn find_leader(
 ) -> Option<(Session, Option<String>)> {
     let brokers = client.admin().clusters().await.ok()?.broker_addr_table;
     // A name with `#` is a write name, which is an alias of a replica group.
-    let (name, broker) = brokers.into_iter().find(|(name, _)| !name.contains('#'))?;
+    let (name, broker) = brokers.into_iter().rfind(|(name, _)| !name.contains('#'))?;
     let addresses: Vec<String> = broker.broker_addrs.into_values().collect();
     for address in &addresses {
         let leader = async {

@@ -12,6 +12,7 @@ pub mod consume;
 pub mod create;
 pub mod delay;
 pub mod delete;
+mod feature;
 pub mod generator;
 pub mod grpc;
 mod leader_search;

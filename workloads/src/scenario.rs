@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::feature::Feature;
 pub use crate::nemesis::{Nemesis, NemesisKind, Target};
 pub use crate::span::Span;
 
@@ -17,6 +18,9 @@ pub struct Scenario {
     /// The scenario's relative share of the seeds in the default mix.
     #[serde(default = "one")]
     pub weight: u32,
+    /// The features of the run. A file lists only those that its other keys cannot express.
+    #[serde(default)]
+    pub features: Vec<Feature>,
     /// The servers to start.
     pub cluster: Cluster,
     /// The workloads to run.

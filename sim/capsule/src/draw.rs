@@ -4,11 +4,24 @@
 use std::collections::BTreeSet;
 
 use runtime::Rng;
-use workloads::generator::{DENSE, EXPIRY, MISTAKES, OPERATIONS, TIER};
+use workloads::generator::{ACTIONS, Feature};
 use workloads::scenario::{self, Group, Scenario};
 
 use crate::faults::strikes;
 use crate::plan::{BrokerPlan, ClockOff, CutOff, Flush, Phases, Plan, Replication};
+
+/// A feature, the name of its random stream, and the function that adds the feature to a plan.
+type Step = (Feature, &'static str, fn(&mut Plan, &Rng));
+
+/// The features that depend on the drawn nodes and traffic, in the order in which they are added.
+const STEPS: &[Step] = &[
+    (Feature::LeaderFaults, "leader faults", add_leader_faults),
+    (Feature::RollingRestart, "restarts", crate::operations::add_restarts),
+    (Feature::Bucket, "tier", crate::tier::add),
+    (Feature::Mistakes, "mistakes", crate::mistakes::add),
+    (Feature::Chaos, "chaos", crate::chaos::add),
+    (Feature::Gateway, "gateways", crate::gateways::add),
+];
 
 /// Generates the plan for `scenario` and `seed`. `rng` is the seed's random stream for plans; each
 /// part of the plan uses its own child stream.
@@ -20,17 +33,20 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         fault_ms: scenario.phases.fault * 1_000,
         settle_ms: scenario.phases.settle * 1_000,
     };
-    let is_dense = [DENSE, OPERATIONS, EXPIRY, TIER].contains(&scenario.name.as_str());
+    let has = |feature| scenario.features.contains(&feature);
+    let is_dense = has(Feature::LeaderFaults) || has(Feature::RollingRestart);
     let mut plan = Plan {
         scenario: scenario.name.clone(),
         title: scenario.title.clone(),
         seed,
+        features: scenario.features.clone(),
         buggify: rng.stream("buggify").chance(0.5),
         probes: rng.stream("probes").chance(0.5),
         skips: rng.stream("skips").chance(0.9),
         starts_directly: rng.stream("starts_directly").chance(0.5),
-        keeps_budget: is_dense,
-        checks_health: scenario.name != MISTAKES && rng.stream("health").chance(HEALTH_SHARE),
+        // Only the reference model knows which messages have expired.
+        keeps_budget: is_dense || has(Feature::Bucket) || has(Feature::TopicRetention),
+        checks_health: has(Feature::Health),
         downtime_ms_max: is_dense.then_some(3_000),
         // Each split wakes the reader once more, so most seeds have few.
         split_one_in: rng.stream("splits").chance(0.75).then_some(30),
@@ -58,35 +74,41 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
     plan.clocks_off = clocks_off(&plan.clients(), &rng.stream("clocks off"));
     let rng = rng.stream("strikes");
     plan.strikes = strikes(scenario, &plan.nodes(), &rng);
-    if is_dense {
-        plan.strikes.extend(crate::dense::strikes(&plan, &rng));
-        if scenario.name == DENSE {
-            crate::dense::add_early_promotions(&mut plan, &rng.stream("early promotions"));
-            crate::dense::add_absent_slaves(&mut plan, &rng.stream("absent slaves"));
-            crate::dense::add_slow_logs(&mut plan, &rng.stream("slow logs"));
-            crate::dense::add_tight_disk(&mut plan, &rng.stream("tight disk"));
-            crate::dense::stop_early(&mut plan, &rng.stream("early stop"));
-            crate::dense::add_returning_leader(&mut plan, &rng.stream("returning leader"));
+    for (feature, stream, add) in STEPS {
+        if plan.has(*feature) {
+            add(&mut plan, &rng.stream(stream));
+            plan.strikes.sort_by_key(|strike| strike.at);
         }
-        plan.strikes.sort_by_key(|strike| strike.at);
-    }
-    if scenario.name == MISTAKES {
-        crate::mistakes::add(&mut plan, &rng.stream("mistakes"));
-    }
-    if scenario.name == TIER {
-        crate::tier::add(&mut plan, &rng.stream("tier"));
     }
     crate::operations::adapt(&mut plan, &rng.stream("operations"));
     // The recovery checks cannot distinguish a lost file from a file that the store failed to write.
     plan.starts_directly |=
         plan.strikes.iter().any(|it| it.kind == scenario::NemesisKind::LoseFiles);
-    crate::gateways::add(&mut plan, &rng.stream("gateways"));
-    crate::chaos::add(&mut plan, &rng.stream("chaos"));
     plan
 }
 
-/// The share of the seeds without mistakes that end with the health phase.
-const HEALTH_SHARE: f64 = 0.045;
+/// Adds the episodes of leader faults, and in some seeds a situation that they rarely produce.
+fn add_leader_faults(plan: &mut Plan, rng: &Rng) {
+    let episodes = crate::dense::strikes(plan, rng);
+    plan.strikes.extend(episodes);
+    crate::dense::add_early_promotions(plan, &rng.stream("early promotions"));
+    crate::dense::add_absent_slaves(plan, &rng.stream("absent slaves"));
+    crate::dense::add_slow_logs(plan, &rng.stream("slow logs"));
+    // The remaining situations shorten the fault phase, or replace the retention and the segment size.
+    let has_any = |features: &[Feature]| features.iter().any(|feature| plan.has(*feature));
+    let needs_time = has_any(ACTIONS) || has_any(&[Feature::Scale, Feature::Change]);
+    let needs_settings = has_any(&[Feature::Bucket, Feature::EdgeCases]);
+    if !needs_settings {
+        crate::dense::add_tight_disk(plan, &rng.stream("tight disk"));
+    }
+    if !needs_time {
+        crate::dense::stop_early(plan, &rng.stream("early stop"));
+    }
+    if !needs_time && !needs_settings {
+        crate::dense::add_returning_leader(plan, &rng.stream("returning leader"));
+    }
+}
+
 /// The default limit on open `ConsumeQueue` files.
 const QUEUE_FILES_OPEN: u64 = 3;
 /// The default number of entries in an `IndexFile`.
@@ -251,10 +273,11 @@ mod tests {
 
     #[test]
     fn a_share_of_the_seeds_relays_applications_but_no_operator() {
-        let resets = scenario::named("resets").expect("the scenario exists");
         let mut relayed = 0;
         for seed in 0..=255 {
-            let plan = plan(&resets, 1, &Rng::from_seed([seed; 32]));
+            let rng = Rng::from_seed([seed; 32]);
+            let resets = workloads::generator::generate("resets", 1, &rng);
+            let plan = plan(&resets.expect("the scenario exists"), 1, &rng);
             relayed += usize::from(!plan.gateways.is_empty());
             let mut clients = plan.gateways.iter().flat_map(|gateway| &gateway.clients);
             assert!(clients.all(|name| !name.starts_with("operator-")), "{plan:?}");

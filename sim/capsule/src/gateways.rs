@@ -5,20 +5,16 @@ use std::time::Duration;
 
 use runtime::Rng;
 use workloads::cluster::Task;
-use workloads::generator::MISTAKES;
+use workloads::generator::Feature;
 use workloads::scenario::NemesisKind as Kind;
 use workloads::traffic::Traffic;
 
 use crate::faults::strike;
 use crate::plan::{GatewayPlan, Plan, Replication};
 
-/// The start of the names of gateway nodes, and of the scenarios that always have gateways.
+/// The start of the names of gateway nodes.
 pub const GATEWAY: &str = "gateway";
 
-/// The share of the eligible seeds that have gateways.
-const SHARE: f64 = 0.145;
-/// The share of the eligible seeds in which name servers can list different leaders.
-const SHARE_WITH_RIVALS: f64 = 2.5 * SHARE;
 /// A gateway polls the name servers four times per second, which makes a longer run too slow.
 const RUN_MS_MAX: u64 = 3_600_000;
 /// The maximum time from a gateway's exit to its restart, in ms.
@@ -47,6 +43,7 @@ impl Plan {
             smaller.strikes.retain(|fault| fault.node != gateway.node);
         }
         if smaller.gateways.is_empty() {
+            smaller.features.retain(|feature| *feature != Feature::Gateway);
             let namesrvs = &self.namesrvs;
             smaller
                 .strikes
@@ -56,30 +53,26 @@ impl Plan {
     }
 }
 
-/// Adds gateways to a share of the plans. It must follow the choices of servers, traffic and
+/// Adds one or two gateways. It must follow the choices of servers, traffic and
 /// faults, so that they do not depend on the gateways.
 pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
-    let is_dedicated = plan.scenario.starts_with(GATEWAY);
-    let share = if can_list_rivals(plan) { SHARE_WITH_RIVALS } else { SHARE };
-    let is_drawn = is_eligible(plan) && rng.chance(share);
-    if !(is_dedicated || is_drawn) {
-        return;
-    }
+    plan.skips |= plan.phases.settle_ms > RUN_MS_MAX;
     let mut direct: Vec<String> = plan.traffic.iter().flat_map(applications).collect();
     let mut relayed = Vec::new();
     while relayed.len() < direct.len() {
         relayed.push(direct.swap_remove(rng.below(direct.len() as u64) as usize));
     }
+    let is_list_managed =
+        plan.traffic.iter().any(|traffic| matches!(traffic, Traffic::Admin(_) | Traffic::State(_)));
     let count = if rng.chance(0.3) { 2 } else { 1 };
     for (number, clients) in relayed.chunks(relayed.len().div_ceil(count).max(1)).enumerate() {
         plan.gateways.push(GatewayPlan {
             node: format!("{GATEWAY}-{number}"),
             clients: clients.to_vec(),
-            // The operators of other scenarios manage the white list themselves.
-            is_white_listed: is_dedicated && rng.chance(0.5),
+            is_white_listed: !is_list_managed && rng.chance(0.5),
         });
     }
-    if is_dedicated {
+    if plan.has(Feature::SlowFailures) {
         prolong_failures(plan);
     }
     // Any unplanned fault would disable the checks of a calm run or of a rolling restart.
@@ -87,12 +80,6 @@ pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
         add_faults(plan, rng);
         isolate_namesrv(plan, rng);
     }
-}
-
-/// Returns false for a long run, and if an operator's mistakes change the broker names.
-fn is_eligible(plan: &Plan) -> bool {
-    let waits_ms = if plan.skips { 0 } else { plan.phases.settle_ms };
-    plan.scenario != MISTAKES && plan.phases.calm_ms + plan.phases.fault_ms + waits_ms <= RUN_MS_MAX
 }
 
 /// Returns the clients that may use a gateway. Admin tools and gRPC clients connect directly.
@@ -106,6 +93,7 @@ fn applications(traffic: &Traffic) -> Vec<String> {
             | Traffic::Resend(_)
             | Traffic::Delay(_)
             | Traffic::Transact(_)
+            | Traffic::Rollout(_)
     );
     let mut clients = traffic.clients();
     clients.retain(|name| is_application && !name.starts_with("operator-"));
@@ -114,7 +102,6 @@ fn applications(traffic: &Traffic) -> Vec<String> {
 
 /// Makes listeners fail often and slowly, so that send-backs are pending during a switch.
 fn prolong_failures(plan: &mut Plan) {
-    plan.skips = true;
     for traffic in &mut plan.traffic {
         let Traffic::Consume(consumers) = traffic else { continue };
         let members = consumers.groups.iter_mut().flat_map(|group| &mut group.members);

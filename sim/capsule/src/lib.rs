@@ -28,3 +28,4 @@ pub use plan::{
 };
 pub use strike::{Danger, Mistake, Strike};
 pub use tier::BUCKET;
+pub use workloads::generator::Feature;

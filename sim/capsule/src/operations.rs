@@ -24,15 +24,17 @@ impl Plan {
     }
 }
 
+/// Replaces the faults with a graceful restart of each broker.
+pub(crate) fn add_restarts(plan: &mut Plan, rng: &Rng) {
+    let nodes = rotated(plan.brokers.iter().map(|broker| broker.node.clone()), rng);
+    plan.phases.fault_ms = nodes.len() as u64 * RESTART_INTERVAL_MS;
+    plan.strikes = Vec::from_iter((0..).zip(nodes).map(|(step, node)| {
+        let at = Duration::from_millis(step * RESTART_INTERVAL_MS + rng.below(1_000));
+        Strike::new(at, NemesisKind::Stop, node, Duration::ZERO)
+    }));
+}
+
 pub(crate) fn adapt(plan: &mut Plan, rng: &Rng) {
-    if plan.operator(Task::Restart).is_some() {
-        let nodes = rotated(plan.brokers.iter().map(|broker| broker.node.clone()), rng);
-        plan.phases.fault_ms = nodes.len() as u64 * RESTART_INTERVAL_MS;
-        plan.strikes = Vec::from_iter((0..).zip(nodes).map(|(step, node)| {
-            let at = Duration::from_millis(step * RESTART_INTERVAL_MS + rng.below(1_000));
-            Strike::new(at, NemesisKind::Stop, node, Duration::ZERO)
-        }));
-    }
     if plan.operator(Task::Scale).is_some() {
         // A decommission succeeds only after every name server has forgotten the broker.
         plan.stay_dead.retain(|node| !plan.namesrvs.contains(node));

@@ -1,6 +1,7 @@
 //! The plan of a run: everything that is decided before the run starts.
 
 use serde::{Deserialize, Serialize};
+use workloads::generator::Feature;
 use workloads::traffic::Traffic;
 
 use crate::strike::Strike;
@@ -17,6 +18,9 @@ pub struct Plan {
     pub title: String,
     /// The seed of the random streams used during the run.
     pub seed: u64,
+    /// The features that were drawn. Older reproducers have none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub features: Vec<Feature>,
     /// The faults that the brokers inject, in the syntax of `hotfire chaos --faults`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chaos: Option<String>,
@@ -56,7 +60,7 @@ pub struct Plan {
     pub together: bool,
     /// The duration of each phase.
     pub phases: Phases,
-    /// The node names of the name servers.
+    /// The node names of the name servers that do not run in a broker's process.
     pub namesrvs: Vec<String>,
     /// The nodes that stay dead after the heal.
     #[serde(default)]
@@ -310,6 +314,19 @@ pub struct BucketStrike {
 }
 
 impl Plan {
+    /// Returns true if `feature` was drawn.
+    pub fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    /// Returns the nodes that run a name server, alone or in the process of a broker.
+    pub fn namesrv_hosts(&self) -> Vec<String> {
+        let group = self.brokers.last().filter(|_| self.has(Feature::NodeNamesrv));
+        let name = group.map(BrokerPlan::name);
+        let members = self.brokers.iter().filter(|broker| Some(broker.name()) == name);
+        self.namesrvs.iter().chain(members.map(|broker| &broker.node)).cloned().collect()
+    }
+
     /// Returns every node that a fault can target, in creation order.
     pub fn nodes(&self) -> Vec<String> {
         let servers = self.namesrvs.iter().chain(self.brokers.iter().map(|broker| &broker.node));

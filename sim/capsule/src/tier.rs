@@ -1,8 +1,9 @@
-//! Generates the settings of the tier, the faults of its bucket and the restores.
+//! Generates the settings of the tier and the faults of its bucket.
 
 use std::time::Duration;
 
 use runtime::Rng;
+use workloads::generator::Feature;
 use workloads::scenario::NemesisKind as Kind;
 
 use crate::faults::strike;
@@ -65,7 +66,10 @@ pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
         faults.push(BucketStrike { fault, at_ms, lasts_ms, percent: 100 });
         plan.strikes.push(pause);
     }
-    plan.strikes.sort_by_key(|strike| strike.at);
+    if plan.has(Feature::RollingRestart) {
+        // Any other entry in the fault log would disable the check of the sends.
+        plan.strikes.retain(|strike| strike.kind == Kind::Stop);
+    }
     // A slave that lags by more than the delay can need an object after its promotion.
     let is_pair = |it| matches!(it, Replication::AsyncMaster | Replication::SyncMaster);
     let has_slave = plan.brokers.iter().any(|broker| is_pair(broker.replication));
@@ -74,7 +78,7 @@ pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
         upload_interval_ms: pick(&[1_000, 3_000, 10_000]),
         delete_delay_ms: if has_slave { 60_000 } else { pick(&[5_000, 20_000]) },
         cache_bytes: pick(&[16 << 10, 256 << 10, 256 << 20]),
-        drills_ms: (0..rng.below(3)).map(|_| rng.below(phase_ms)).collect(),
+        drills_ms: Vec::new(),
         takes_over: rng.chance(0.5),
         faults,
     });

@@ -2,17 +2,11 @@
 
 use std::path::PathBuf;
 
-use sim_capsule::{Phases, Plan, draw};
-use workloads::generator::{
-    self, DENSE, EXPIRY, GENERATED, GENERATED_ALL, MISTAKES, OPERATIONS, TIER,
-};
+use sim_capsule::{Plan, draw};
+use workloads::generator::{self, PRESETS};
 use workloads::scenario;
 
 use crate::error::RunnerError;
-
-/// The name of the scenario that has only the health phase.
-const HEALTH: &str = "health";
-const HEALTH_TITLE: &str = "the cluster check with hung and slow devices";
 
 /// A run to execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,34 +58,23 @@ pub(crate) struct ScenarioEntry {
     pub(crate) weight: u32,
 }
 
-/// Returns the named scenarios and the generated ones. The named scenarios together are about a third
-/// of the default mix, however many are added.
+/// Returns the scenario files and the presets of the generator. The presets keep their shares of the
+/// default mix, however many files are added.
 pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
-    let mut entries: Vec<ScenarioEntry> = scenario::all()
-        .into_iter()
-        .map(|named| ScenarioEntry { name: named.name, title: named.title, weight: named.weight })
-        .collect();
-    let named_weight: u32 = entries.iter().map(|entry| entry.weight).sum();
-    let generated = [
-        (GENERATED, "a random topology, workloads, faults and settings", named_weight / 2),
-        (DENSE, "a dozen leader faults, many kinds of client, and retention", named_weight),
-        (
-            OPERATIONS,
-            "rolling restarts, cluster-wide changes, join and decommission",
-            named_weight / 5,
-        ),
-        (EXPIRY, "like `dense`, with retention by topic", named_weight / 36),
-        (TIER, "like `expiry`, with a faulty bucket and restores", named_weight / 12),
-        (MISTAKES, "an operator confuses settings, stores and commands", named_weight * 3 / 10),
-        (GENERATED_ALL, "like `generated`, including combinations without a guarantee", 0),
-        (HEALTH, HEALTH_TITLE, 0),
-    ];
-    entries.extend(generated.map(|(name, title, weight)| ScenarioEntry {
-        name: name.to_owned(),
-        title: title.to_owned(),
-        weight,
-    }));
-    entries
+    let files = scenario::all();
+    let files_weight: u32 = files.iter().map(|file| file.weight).sum();
+    let files_percent = 100 - PRESETS.iter().map(|preset| preset.percent).sum::<u32>();
+    let files = files.into_iter().map(|file| ScenarioEntry {
+        name: file.name,
+        title: file.title,
+        weight: file.weight,
+    });
+    let presets = PRESETS.iter().map(|preset| ScenarioEntry {
+        name: preset.name.to_owned(),
+        title: preset.title.to_owned(),
+        weight: (preset.percent * files_weight).div_ceil(files_percent),
+    });
+    files.chain(presets).collect()
 }
 
 /// Generates the plan for a scenario name and a seed.
@@ -99,11 +82,8 @@ pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
 /// # Errors
 /// Returns an error if the scenario is unknown.
 pub(crate) fn draw(name: &str, seed: u64) -> Result<Plan, RunnerError> {
-    if name == HEALTH {
-        return health_plan(seed);
-    }
     let rng = sim::root(seed).stream("plan");
-    match generator::generate(name, &rng.stream("scenario")).or_else(|| scenario::named(name)) {
+    match generator::generate(name, seed, &rng.stream("scenario")) {
         Some(scenario) => Ok(draw::plan(&scenario, seed, &rng)),
         None => {
             let all = scenarios();
@@ -112,22 +92,4 @@ pub(crate) fn draw(name: &str, seed: u64) -> Result<Plan, RunnerError> {
             Err(RunnerError::UnknownScenario { name: name.to_owned(), known })
         }
     }
-}
-
-/// Returns a plan without traffic or faults that ends with the health phase.
-fn health_plan(seed: u64) -> Result<Plan, RunnerError> {
-    let calm = draw("calm", seed)?;
-    Ok(Plan {
-        scenario: HEALTH.to_owned(),
-        title: HEALTH_TITLE.to_owned(),
-        checks_health: true,
-        phases: Phases { calm_ms: 0, fault_ms: 0, ..calm.phases },
-        traffic: Vec::new(),
-        stay_dead: Vec::new(),
-        cut_off: Vec::new(),
-        clocks_off: Vec::new(),
-        gateways: Vec::new(),
-        chaos: None,
-        ..calm
-    })
 }

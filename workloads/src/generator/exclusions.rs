@@ -1,10 +1,9 @@
-//! The combinations that `generated` avoids because the manual gives no guarantee for them.
+//! The combinations that no generated run has, each with its reason.
 //!
-//! `generated_all` ignores the table. A combination that fails despite a documented guarantee is a bug,
-//! and does not belong here.
+//! A combination that fails despite a documented guarantee is a bug, and does not belong here.
 
-use super::feature::Feature::{self, *};
-use super::tables::{AnyOf, PAIRS};
+use super::tables::{ACTIONS, AnyOf, PAIRS};
+use crate::feature::Feature::{self, *};
 use crate::scenario::NemesisKind as Kind;
 
 const DISK_LOSS: AnyOf = &[Fault(Kind::WipeDisk), Fault(Kind::ReplaceMachine)];
@@ -17,38 +16,85 @@ const WRONG_CLOCK: AnyOf = &[
 
 /// A combination of features. It matches a scenario that contains a feature from each list.
 #[derive(Debug)]
-pub(super) struct Exclusion(&'static [AnyOf]);
+pub(super) struct Exclusion {
+    lists: &'static [AnyOf],
+    pub(super) reason: &'static str,
+}
 
 impl Exclusion {
     /// Returns true if `features` contain the combination.
     pub(super) fn matches(&self, features: &[Feature]) -> bool {
-        self.0.iter().all(|any_of| any_of.iter().any(|feature| features.contains(feature)))
+        self.lists.iter().all(|any_of| any_of.iter().any(|feature| features.contains(feature)))
     }
 }
 
-/// The excluded combinations, each with the documented limit that it exceeds.
+const fn exclude(lists: &'static [AnyOf], reason: &'static str) -> Exclusion {
+    Exclusion { lists, reason }
+}
+
+/// The excluded combinations.
 pub(super) const EXCLUSIONS: &[Exclusion] = &[
-    // durability.md, With replication: the loss of two disks exceeds what a pair or a group of three
-    // tolerates. The scenario for `accept-loss` covers the recovery of a group.
-    Exclusion(&[
-        &[AsyncPair, SyncPair, Raft3],
-        &[Fault(Kind::WipeDisk)],
-        &[Fault(Kind::ReplaceMachine)],
-    ]),
-    // durability.md: a group continues if a minority has lost its disks. After a member of a group of
-    // five is removed, two of the four voters are not a minority.
-    Exclusion(&[
-        &[Fault(Kind::RemoveMember)],
-        &[Fault(Kind::WipeDisk)],
-        &[Fault(Kind::ReplaceMachine)],
-    ]),
-    // A pair also has no guarantee if the master fails while its slave is on an empty disk.
-    Exclusion(&[PAIRS, DISK_LOSS, &[Fault(Kind::Promote)]]),
-    // guarantees.md, Deduplication: a resent message is stored again under another broker name, after
-    // the clock has jumped past the window, and if the original is corrupt.
-    Exclusion(&[&[Resend], &[SecondBroker]]),
-    Exclusion(&[&[Resend], WRONG_CLOCK]),
-    Exclusion(&[&[Resend], &[Fault(Kind::BitRot), Fault(Kind::MisdirectedWrite)]]),
+    // Combinations that the product does not have.
+    exclude(&[&[SecondSlave], &[Single, Raft3, Raft5]], "only a master has slaves"),
+    exclude(&[&[FlowControl], &[Single]], "a single broker does not replicate"),
+    exclude(&[&[Pool], &[SyncFlush]], "the buffer pool applies only to ASYNC_FLUSH"),
+    exclude(
+        &[&[NodeNamesrv, PreferredLeader, Routes], &[Single, AsyncPair, SyncPair]],
+        "`hotfire node`, preferred leaders and stable routes need a replica group",
+    ),
+    // Combinations for which the manual gives no guarantee.
+    exclude(
+        &[&[RollingRestart], &[SyncPair]],
+        "a synchronous master cannot acknowledge sends while its slave restarts",
+    ),
+    exclude(
+        &[&[RollingRestart], &[Chaos, Mistakes, Devices]],
+        "a rolling restart guarantees successful sends only without faults",
+    ),
+    exclude(&[&[Scale], &[Routes]], "a join and a decommission change the writable queues"),
+    exclude(
+        &[&[Scale], &[Broadcast]],
+        "a decommission cannot wait for broadcast consumers, which store their own offsets",
+    ),
+    exclude(
+        &[&[Scale, Change], &[Single], &[AsyncFlush]],
+        "a power failure may undo a step that a single broker with ASYNC_FLUSH has acknowledged",
+    ),
+    exclude(&[&[Resend], &[SecondBroker]], "each broker name deduplicates only its own messages"),
+    exclude(&[&[Resend], WRONG_CLOCK], "a wrong clock can end the window of deduplication"),
+    exclude(
+        &[&[Resend], &[Fault(Kind::BitRot), Fault(Kind::MisdirectedWrite)]],
+        "a resent message is stored again if the original is corrupt",
+    ),
+    exclude(
+        &[&[AsyncPair, SyncPair, Raft3], &[Fault(Kind::WipeDisk)], &[Fault(Kind::ReplaceMachine)]],
+        "a pair or a group of three does not tolerate the loss of two disks",
+    ),
+    exclude(
+        &[&[Fault(Kind::RemoveMember)], &[Fault(Kind::WipeDisk)], &[Fault(Kind::ReplaceMachine)]],
+        "after the removal of a member, two of the four voters are not a minority",
+    ),
+    exclude(
+        &[PAIRS, DISK_LOSS, &[Fault(Kind::Promote)]],
+        "a pair has no guarantee if the master fails while its slave is on an empty disk",
+    ),
+    // Gaps of the simulator. The product supports these combinations.
+    exclude(
+        &[&[MixedFaults, RollingRestart], ACTIONS],
+        "the simulator schedules actions only among leader faults, which keep the fault budget",
+    ),
+    exclude(
+        &[&[MixedFaults, RollingRestart], &[Scale, Change]],
+        "the simulator runs cluster-wide commands only among leader faults",
+    ),
+    exclude(
+        &[&[Scale], &[Admin, State, Quota, Rollout, Create, Delete, Change, Mistakes]],
+        "the simulator's operators and auditors assume a fixed set of broker names",
+    ),
+    exclude(
+        &[&[Chaos], &[Resend]],
+        "the simulator's history has one attempt for all sends of a resent message",
+    ),
 ];
 
 #[cfg(test)]

@@ -1,12 +1,9 @@
-//! The choices of the generator. A new topology weight, option, workload or fault is one row.
+//! The choices of the generator. A new feature or fault is one row.
 
-use super::feature::Feature::{
-    self, AsyncFlush, AsyncPair, Broadcast, ClusterSecret, Consume, Create, Delay, Delete,
-    DuplicateWindow, EdgeCases, Fault, FlowControl, LateGroup, Lookup, OffsetResets, Ordered, Pool,
-    Pop, PreferredLeader, Produce, Raft3, Raft5, Resend, Retention, Retry, SecondBroker,
-    SecondSlave, Single, SyncPair, Transact, Watch,
-};
-use crate::scenario::{NemesisKind as Kind, Run, Span, Target};
+use runtime::Rng;
+
+use crate::feature::Feature::{self, *};
+use crate::scenario::{NemesisKind as Kind, Span, Target};
 
 /// A list of features, of which a scenario must contain at least one.
 pub(super) type AnyOf = &'static [Feature];
@@ -15,81 +12,121 @@ pub(super) const PAIRS: AnyOf = &[AsyncPair, SyncPair];
 pub(super) const RAFT: AnyOf = &[Raft3, Raft5];
 pub(super) const REPLICATED: AnyOf = &[AsyncPair, SyncPair, Raft3, Raft5];
 
-/// Topologies and their weights.
-pub(super) const TOPOLOGIES: &[(Feature, u64)] =
-    &[(Single, 15), (AsyncPair, 18), (SyncPair, 24), (Raft3, 35), (Raft5, 8)];
+/// The features whose actions have a precondition and a cost in the fault budget.
+pub const ACTIONS: &[Feature] = &[Mistakes, Devices, Copies, Restores, Joins];
+/// Every run has a producer and a consumer. The first of each list is the fallback.
+pub(super) const PRODUCERS: AnyOf = &[Produce, EdgeCases, Delay, Transact, Resend];
+pub(super) const CONSUMERS: AnyOf =
+    &[Consume, Ordered, OffsetResets, Broadcast, LateGroup, Retry, Pop, Grpc];
 
-/// A cluster option: the feature, its probability in percent, and its prerequisites.
-pub(super) type OptionRow = (Feature, u64, AnyOf);
-
-pub(super) const OPTIONS: &[OptionRow] = &[
-    (SecondBroker, 12, &[]),
-    (SecondSlave, 30, PAIRS),
-    (Retention, 25, &[]),
-    (Pool, 15, &[AsyncFlush]),
-    (DuplicateWindow, 25, &[]),
-    (PreferredLeader, 30, RAFT),
-    (FlowControl, 30, REPLICATED),
-    (ClusterSecret, 20, &[]),
+/// The fault schedules, topologies and flush modes, with their weights. A run has one of each.
+pub(super) const CHOICES: [&[(Feature, u64)]; 3] = [
+    &[(LeaderFaults, 80), (MixedFaults, 16), (RollingRestart, 4)],
+    &[(Single, 16), (AsyncPair, 10), (SyncPair, 21), (Raft3, 48), (Raft5, 5)],
+    &[(SyncFlush, 45), (AsyncFlush, 55)],
 ];
 
-/// A workload: the feature, its probability in percent, its prerequisites, and its traffic.
-pub(super) type WorkloadRow = (Feature, u64, AnyOf, Run);
-
-const ONE: Span = exactly(1);
-const FEW: Span = span(1, 2);
-
-/// Workloads that send messages. The first row is the fallback if a seed draws none.
-pub(super) const PRODUCERS: &[WorkloadRow] = &[
-    (Produce, 55, &[], produce(false)),
-    (EdgeCases, 12, &[], produce(true)),
-    (Delay, 13, &[], Run::Delay { producers: FEW, messages: span(10, 40), far: false }),
-    (Transact, 14, &[], Run::Transact { producers: FEW, messages: span(10, 40), members: FEW }),
-    (Resend, 30, &[DuplicateWindow], Run::Resend),
-];
-
-/// Workloads that consume messages. The first row is the fallback if a seed draws none.
-pub(super) const CONSUMERS: &[WorkloadRow] = &[
-    (Consume, 30, &[], consume(Consume)),
-    (Ordered, 12, &[], consume(Ordered)),
-    (OffsetResets, 6, &[], consume(OffsetResets)),
-    (Broadcast, 5, &[], consume(Broadcast)),
-    (LateGroup, 5, &[], consume(LateGroup)),
-    (Retry, 3, &[], Run::Retry { groups: ONE, members: FEW }),
-    (Pop, 12, &[], Run::Pop { groups: ONE, members: span(1, 3) }),
-];
-
-/// Optional workloads that query or administer the cluster, or that use gRPC.
-pub(super) const OPERATORS: &[WorkloadRow] = &[
-    (Lookup, 8, &[], Run::Lookup { users: ONE, operations: span(15, 40) }),
-    (Create, 6, &[], Run::Create { creators: FEW, creations: span(5, 15) }),
-    (Delete, 6, &[], Run::Delete { operators: ONE, deletions: span(2, 5) }),
-    (Watch, 6, &[], Run::Watch { watchers: ONE }),
-    (Feature::Admin, 40, &[], Run::Admin { procedures: span(6, 14) }),
-    (Feature::State, 30, &[], Run::State { rounds: span(4, 9) }),
-    (Feature::Grpc, 15, &[], Run::Grpc { producers: FEW, messages: span(15, 40), members: FEW }),
-];
-
-const fn produce(odd: bool) -> Run {
-    Run::Produce { producers: FEW, messages: span(20, 70), body: span(1, 3_000), odd }
+/// One independent draw of an optional feature.
+#[derive(Clone, Copy)]
+pub(super) struct FeatureRow {
+    pub(super) feature: Feature,
+    /// The usual probability, and the probability in the short runs with `MixedFaults`.
+    pub(super) percent: [u64; 2],
+    /// The feature without which this draw is skipped.
+    pub(super) given: Option<Feature>,
+    /// The feature that is always added with this feature. Only a feature's first row sets it.
+    pub(super) requires: Option<Feature>,
 }
 
-pub(super) const fn consume(variant: Feature) -> Run {
-    Run::Consume {
-        groups: ONE,
-        members: if matches!(variant, Ordered | LateGroup) { span(2, 3) } else { FEW },
-        odd: false,
-        orderly: matches!(variant, Ordered),
-        resets: if matches!(variant, OffsetResets) { span(1, 4) } else { exactly(0) },
-        broadcast: matches!(variant, Broadcast),
-        late: matches!(variant, LateGroup),
+const fn row(feature: Feature, usual: u64, mixed: u64) -> FeatureRow {
+    FeatureRow { feature, percent: [usual, mixed], given: None, requires: None }
+}
+
+impl FeatureRow {
+    const fn given(self, feature: Feature) -> Self {
+        Self { given: Some(feature), ..self }
     }
+
+    const fn requires(self, feature: Feature) -> Self {
+        Self { requires: Some(feature), ..self }
+    }
+}
+
+/// The optional features. A second row raises a probability where two features interact most.
+pub(super) const FEATURES: &[FeatureRow] = &[
+    // Operations. A rolling restart is one of the choices above.
+    row(RollingRestart, 0, 0).requires(SecondBroker),
+    row(Scale, 4, 0).requires(SecondBroker),
+    row(Change, 2, 0).requires(SecondBroker),
+    // The cluster.
+    row(SecondBroker, 3, 12),
+    row(SecondSlave, 8, 30),
+    row(NodeNamesrv, 12, 12),
+    row(Acl, 12, 8),
+    row(Acl, 35, 0).given(Change),
+    row(Tls, 3, 4),
+    row(ClusterSecret, 10, 20),
+    row(Gateway, 18, 12),
+    row(Bucket, 7, 3).requires(Retention),
+    row(Retention, 68, 25),
+    row(TopicRetention, 3, 2),
+    row(TopicRetention, 50, 50).given(Bucket),
+    row(Pool, 10, 15),
+    row(DuplicateWindow, 12, 25),
+    row(PreferredLeader, 15, 30),
+    row(FlowControl, 5, 30),
+    // Actions.
+    row(Mistakes, 19, 0).requires(SecondBroker),
+    row(Devices, 7, 0).requires(Health),
+    row(Copies, 8, 0),
+    row(Restores, 50, 0).given(Bucket).requires(Bucket),
+    row(Joins, 8, 0),
+    // Applications.
+    row(Produce, 100, 55),
+    row(EdgeCases, 1, 12),
+    row(Delay, 30, 13),
+    row(Transact, 30, 14),
+    row(Resend, 35, 30).given(DuplicateWindow).requires(DuplicateWindow),
+    row(Consume, 20, 30),
+    row(Ordered, 10, 12),
+    row(OffsetResets, 6, 6),
+    row(Broadcast, 1, 5),
+    row(LateGroup, 4, 5),
+    row(LateGroup, 40, 0).given(Scale),
+    row(Retry, 3, 3),
+    row(Pop, 30, 12),
+    row(Grpc, 20, 15),
+    row(Rollout, 15, 2),
+    row(Quota, 8, 2),
+    row(Lookup, 14, 8),
+    // Operators and auditors.
+    row(Create, 3, 6),
+    row(Delete, 11, 6),
+    row(Watch, 1, 6),
+    row(Routes, 10, 2),
+    row(Routes, 100, 0).given(RollingRestart),
+    row(Admin, 28, 40),
+    row(State, 60, 30),
+    row(Health, 7, 7),
+    row(Chaos, 10, 10),
+];
+
+/// Returns the features that the generator draws, in ascending order.
+pub fn features() -> Vec<Feature> {
+    let options = CHOICES.into_iter().flatten().map(|(option, _)| *option);
+    let mut all = Vec::from_iter(options.chain(FEATURES.iter().map(|row| row.feature)));
+    all.sort();
+    all.dedup();
+    all
 }
 
 /// The shortest fault phase, in seconds, in which a feature takes effect.
 pub(super) const FAULT_PHASE_MIN_S: &[(Feature, u64)] = &[
     (Fault(Kind::NearlyFullDisk), 50),
+    (LeaderFaults, 84),
+    (RollingRestart, 60),
     (Retention, 70),
+    (TopicRetention, 56),
     (Fault(Kind::StalledDisk), 60),
     (Fault(Kind::Absence), 200),
 ];
@@ -191,6 +228,17 @@ pub(super) const FAULTS: &[FaultRow] = &[
     fault(Kind::ClockDrift, Target::Broker, 2, span(1, 2)),
     fault(Kind::ClockDrift, Target::Client, 1, span(1, 2)),
 ];
+
+/// The faults that accompany cluster-wide commands. Leader faults hit only the last broker name.
+pub(super) const OPERATION_FAULTS: &[FaultRow] = &[
+    fault(Kind::Kill, Target::Broker, 1, span(2, 6)),
+    fault(Kind::PowerFail, Target::Broker, 1, span(0, 2)),
+    fault(Kind::Kill, Target::Namesrv, 1, span(0, 1)),
+];
+
+pub(super) fn pick<T: Copy>(values: &[T], rng: &Rng) -> T {
+    values[rng.below(values.len() as u64) as usize]
+}
 
 pub(super) const fn span(low: u64, high: u64) -> Span {
     Span { low, high }
