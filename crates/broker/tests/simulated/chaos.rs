@@ -19,6 +19,7 @@ use store::FlushMode;
 
 use crate::access_scene::request;
 use crate::admin::heartbeat;
+use crate::chaos_application::{Application, DELAY_MS};
 use crate::grpc::{ADDRESS, with_grpc};
 use crate::pop::{deliveries, pop};
 use crate::retry::all;
@@ -335,6 +336,42 @@ fn route_query_creates_the_topics_that_the_settings_allow() {
                 let response = scene.control.on(&scene.client, querying).await.unwrap().unwrap();
                 assert_eq!(response.response_code() == ResponseCode::SUCCESS, exists, "{topic}");
             }
+        });
+    }
+}
+
+#[test]
+fn report_lists_exactly_the_faults_that_a_correct_application_observes() {
+    const FAULTS: &str = "duplicate,unknown-outcome=15,lost-response=10,weak-ack=20,lost-commit,\
+                          early-check=50,lost-ack=50,rejected-send=50";
+    const HOUR_MS: u64 = 3_600_000;
+    for (seed, speed) in (1..=16).zip([300, 1_000, 7_000, Plan::SPEED_MAX].into_iter().cycle()) {
+        let plan = Plan::new(seed).with_faults(FAULTS.parse().unwrap()).with_speed(speed).unwrap();
+        let speed = u64::from(speed);
+        let config = BrokerConfig {
+            chaos: Some(Chaos::new(plan)),
+            // Every check is then an injected fault.
+            transaction_timeout_ms: HOUR_MS * speed,
+            ..config(FlushMode::Async)
+        };
+        run(seed, config, async |scene| {
+            let runtime = scene.control.runtime(&scene.broker);
+            let address = scene.config.listen.clone();
+            let chaos = chaos(&scene);
+            let running = scene.control.on(&scene.broker, async move {
+                let observed = Application::new(&runtime, address, speed).run(18).await.unwrap();
+                (observed, chaos.finish().await)
+            });
+            let (observed, report) = running.await.unwrap();
+            let mut reported =
+                Vec::from_iter(report.faults.iter().map(|fault| (fault.number, fault.fault)));
+            reported.sort_unstable();
+            assert_eq!(reported, observed, "seed {seed}");
+            assert_eq!(observed[0].0, 0, "the first message has no fault with seed {seed}");
+            let delays = report.shortened_delays.iter();
+            let delays = Vec::from_iter(delays.map(|delay| (delay.requested_ms, delay.applied_ms)));
+            assert_eq!(delays, [(DELAY_MS, DELAY_MS.div_ceil(speed))]);
+            assert!(report.is_complete && report.findings.is_empty(), "{:?}", report.findings);
         });
     }
 }

@@ -13,6 +13,7 @@ mod admin;
 mod aged;
 mod backup;
 mod chaos;
+mod chaos_application;
 mod clean;
 mod client_library;
 mod clients;

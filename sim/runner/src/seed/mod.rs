@@ -51,7 +51,7 @@ fn claims() -> Vec<(&'static str, &'static str)> {
         wholeness::CLAIM,
         mistakes::CLAIM,
         health::CLAIM,
-        chaos::phase::CLAIM,
+        chaos::report::CLAIM,
     ];
     claims.map(|claim| (claim.id, claim.sentence)).chain(own).collect()
 }

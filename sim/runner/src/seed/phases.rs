@@ -67,6 +67,7 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
         }
         chaos::layer::disable(&director);
         director.observer.catch_up();
+        stalls.extend(chaos::report::check(&mut director));
         if plan.has_mistakes() {
             return (director, stalls);
         }
@@ -85,10 +86,6 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
             }
             if plan.checks_health && stalls.is_empty() {
                 stalls.extend(health::check(&mut director).await);
-            }
-            if plan.chaos.is_some() && stalls.is_empty() {
-                director.chaos_checks += 1;
-                stalls.extend(chaos::phase::check(world).await);
             }
         }
         (director, stalls)

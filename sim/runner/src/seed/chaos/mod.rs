@@ -1,5 +1,4 @@
-//! The faults of `hotfire chaos`: under the model during a run, and in a final phase that checks the report.
+//! The faults of `hotfire chaos`: their injection into a run, and the check of their report.
 
-mod application;
 pub(super) mod layer;
-pub(super) mod phase;
+pub(super) mod report;

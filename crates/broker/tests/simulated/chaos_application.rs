@@ -20,7 +20,7 @@ use runtime::{Boxed, Clock, Runtime};
 const TOPIC: &str = "Orders";
 const GROUP: &str = "billing";
 /// The delay of level 16, which timers use too.
-pub(super) const DELAY_MS: u64 = 1_800_000;
+pub(crate) const DELAY_MS: u64 = 1_800_000;
 const INVISIBLE_MS: i64 = 3_600_000;
 /// The time limit of a response or a delivery. It exceeds every divided delay.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -51,7 +51,7 @@ impl Service for Observations {
     }
 }
 
-pub(super) struct Application {
+pub(crate) struct Application {
     client: Client,
     /// The broker's clock.
     clock: Clock,
@@ -64,7 +64,7 @@ pub(super) struct Application {
 }
 
 impl Application {
-    pub(super) fn new(runtime: &Runtime, address: String, speed: u64) -> Self {
+    pub(crate) fn new(runtime: &Runtime, address: String, speed: u64) -> Self {
         let observed = Arc::new(Observations::default());
         let service: Arc<dyn Service> = observed.clone();
         Self {
@@ -79,7 +79,7 @@ impl Application {
     }
 
     /// Sends and consumes `count` messages. Returns the observed faults, sorted by number.
-    pub(super) async fn run(mut self, count: u64) -> Result<Vec<(u64, FaultKind)>, String> {
+    pub(crate) async fn run(mut self, count: u64) -> Result<Vec<(u64, FaultKind)>, String> {
         for number in 0..count {
             self.send(number).await?;
             let deadline = self.clock.monotonic() + TIMEOUT;
