@@ -34,7 +34,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         return;
     }
     for (path, text) in &disk.image {
-        if is_table(path.trim_end_matches(BACKUP)) {
+        if is_table(path) {
             found.check(is_whole_json(text), [], || {
                 format!("{path} is not a complete JSON object ({} bytes)", text.len())
             });
@@ -69,9 +69,9 @@ pub(super) fn are_corrupted(world: &World<'_>, node: &str) -> bool {
     })
 }
 
-/// Returns true if `path` matches `config/*.json`.
+/// Returns true if `path` matches `config/*.json` or `config/*.json.bak`.
 fn is_table(path: &str) -> bool {
-    let mut parts = path.rsplit('/');
+    let mut parts = path.trim_end_matches(BACKUP).rsplit('/');
     parts.next().is_some_and(|name| name.ends_with(".json")) && parts.next() == Some("config")
 }
 
@@ -96,6 +96,20 @@ mod tests {
             let mut run = Run::new(CHECK, Flush::Sync);
             run.restart(Fault::PowerLoss, with(name, text), disk(&[]));
             run.assert_no_violation();
+        }
+    }
+
+    #[test]
+    fn injected_corruption_of_a_table_or_its_backup_explains_a_zeroed_backup() {
+        for (damaged, is_explained) in [
+            ("store/config/topics.json.bak", true),
+            ("store/config/topics.json", true),
+            ("store/election.json.bak", false),
+        ] {
+            let mut run = Run::new(CHECK, Flush::Sync);
+            run.fault(Fault::BitRot { path: damaged.into(), offset: 0, len: 2 });
+            run.restart(Fault::ProcessKill, with("topics.json.bak", "\0\0"), disk(&[]));
+            assert_eq!(run.has_violation(), !is_explained, "{damaged}");
         }
     }
 
