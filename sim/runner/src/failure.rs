@@ -8,6 +8,7 @@ use crate::cli::ShrinkLimits;
 use crate::combine::ACTIVE_VARIABLE;
 use crate::entry;
 use crate::error::RunnerError;
+use crate::fold;
 use crate::host::{this_program, write};
 use crate::job::Job;
 use crate::outcome::{BrokenInvariant, SeedOutcome};
@@ -174,21 +175,7 @@ pub(crate) fn summary(
         Some(false) => "NOT DETERMINISTIC: a replay had a different history",
         None => "not replayed",
     };
-    let mut lines = vec![
-        format!("{} FAILED", outcome.job()),
-        format!("  replay: {command} replay {arguments}    ({tried})"),
-    ];
-    match shrunk {
-        None => lines.extend([
-            format!("  shrink: {command} shrink {arguments}"),
-            format!("  view:   {command} timeline {arguments} -o run.html"),
-        ]),
-        Some(ShrunkFiles { capsule, page, sum }) => lines.extend([
-            format!("  shrunk: {command} replay {}", capsule.display()),
-            format!("          {sum}"),
-            format!("  view:   {}", page.display()),
-        ]),
-    }
+    let mut lines = vec![format!("{} FAILED", outcome.job())];
     let mut part = |indent: &str, from: &[String], most: usize| {
         let shown = from.iter().take(most).map(|line| {
             let line: String = line.chars().take(COLUMNS_MAX).collect();
@@ -200,7 +187,7 @@ pub(crate) fn summary(
         }
     };
     if let Some(first) = outcome.broken.first() {
-        let details: Vec<String> = first.details.lines().map(str::to_owned).collect();
+        let details: Vec<String> = first.details.lines().flat_map(wrap).collect();
         part("  ", &wrap(&format!("{}: {}", first.id, first.sentence)), 2);
         part("    ", &details, DETAILS_MAX);
         let mut ids = BTreeSet::from([&first.id]);
@@ -219,6 +206,7 @@ pub(crate) fn summary(
         let sum = format!("{faults} entries in the fault log, {disks} disk faults");
         part("  ", &[sum], 1);
         for (of, from) in [("response", &culprit.answers), ("log", &culprit.log)] {
+            let from = fold::adjacent(from);
             let skip = from.len().saturating_sub(LAST_MAX);
             part(&format!("  {of:<9}"), &from[skip..], LAST_MAX);
         }
@@ -230,6 +218,18 @@ pub(crate) fn summary(
     let print = outcome.fingerprint();
     let (hash, events) = (&outcome.hash, outcome.events);
     part("  ", &[format!("hash {hash} after {events} events, fingerprint {print}")], 1);
+    lines.push(format!("  replay: {command} replay {arguments}    ({tried})"));
+    match shrunk {
+        None => lines.extend([
+            format!("  shrink: {command} shrink {arguments}"),
+            format!("  view:   {command} timeline {arguments} -o run.html"),
+        ]),
+        Some(ShrunkFiles { capsule, page, sum }) => lines.extend([
+            format!("  shrunk: {command} replay {}", capsule.display()),
+            format!("          {sum}"),
+            format!("  view:   {}", page.display()),
+        ]),
+    }
     assert!(lines.len() <= LINES_MAX, "{} lines", lines.len());
     lines
 }
@@ -320,6 +320,7 @@ mod tests {
         let bug = Path::new("target/mutants/M07");
         let lines = summary(&outcome, bug, Some(true), Some(&shrunk));
         assert!(lines.len() < LINES_MAX, "{}", lines.join("\n"));
+        assert_eq!(lines[1], "  D1: It stays.");
         for expected in [
             "target/mutants/M07 replay",
             "300 disk faults",

@@ -19,6 +19,7 @@ mod entry;
 mod error;
 mod failure;
 mod fingerprint;
+mod fold;
 mod host;
 mod job;
 mod lines;

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use crate::fingerprint;
+use crate::fold;
 use crate::job::Job;
 
 /// An invariant violation, formatted for display.
@@ -159,8 +160,10 @@ impl SeedOutcome {
         let mut lines = Vec::new();
         for same in self.broken.chunk_by(|one, next| one.id == next.id) {
             lines.push(format!("{}: {}", same[0].id, same[0].sentence));
-            let details = same.iter().flat_map(|violation| violation.details.lines());
-            lines.extend(details.map(|line| format!("  {line}")));
+            let details = Vec::from_iter(same.iter().map(|violation| violation.details.clone()));
+            for text in fold::repeated(&details) {
+                lines.extend(text.lines().map(|line| format!("  {line}")));
+            }
         }
         lines
     }

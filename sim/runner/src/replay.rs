@@ -12,7 +12,7 @@ use crate::host::this_program;
 use crate::job::Job;
 use crate::outcome::SeedOutcome;
 use crate::totals::percent_of;
-use crate::{pool, process, variant};
+use crate::{fold, pool, process, variant};
 
 /// Runs the seed three times and prints all injected faults. On a failure, writes the same report
 /// directory as `run`. Returns true if the seed passed and all three runs were identical.
@@ -31,7 +31,7 @@ pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
     let same = failure::verify(&outcome, &program);
     if outcome.passed() {
         println!("{job} passed");
-        outcome.world.iter().for_each(|line| println!("  | {line}"));
+        fold::adjacent(&outcome.world).iter().for_each(|line| println!("  | {line}"));
         let SeedOutcome { acknowledged, excused, processed, .. } = outcome;
         let share = percent_of(excused, acknowledged);
         println!(
@@ -53,9 +53,9 @@ pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
         let limits = ShrinkLimits { seconds: options.shrink_seconds, ..ShrinkLimits::default() };
         let reporting = ReportOptions { reports: &reports, program: &program, limits };
         let (dir, summary) = failure::write_report(&outcome, &reporting, Some(same))?;
-        print_faults(&outcome);
         summary.iter().for_each(|line| println!("{line}"));
         println!("  report: {} (start with violations.txt)", dir.display());
+        print_faults(&outcome);
     }
     let verdict = if same { "the same hash" } else { "NOT DETERMINISTIC: a different history" };
     println!("  replayed in two other processes: {verdict}");
@@ -64,17 +64,18 @@ pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
 
 /// Prints the complete faults and violations of a failed run, which its summary abbreviates.
 fn print_faults(outcome: &SeedOutcome) {
-    let buggify = outcome.buggify_lines();
-    let mut sections = vec![("cluster and injected faults", &outcome.world), ("buggify", &buggify)];
+    let mut sections = vec![
+        ("violations", outcome.violation_lines()),
+        ("cluster and injected faults", fold::adjacent(&outcome.world)),
+        ("buggify", outcome.buggify_lines()),
+    ];
     if let Some(culprit) = &outcome.culprit {
-        sections.extend([("fault log", &culprit.ledger), ("disk faults", &culprit.disks)]);
+        sections.push(("fault log", fold::adjacent(&culprit.ledger)));
+        sections.push(("disk faults", fold::repeated(&culprit.disks)));
     }
-    let violations = outcome.violation_lines();
-    sections.push(("violations", &violations));
     for (title, lines) in sections.into_iter().filter(|(_, lines)| !lines.is_empty()) {
-        println!("{title}");
+        println!("\n{title}");
         lines.iter().for_each(|line| println!("  | {line}"));
-        println!();
     }
 }
 

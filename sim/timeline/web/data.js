@@ -20,7 +20,7 @@ const END = Math.max(R.end, N ? T[N - 1] : 0, 1);
 // The view state. Everything that is drawn is derived from it and from the record.
 const S = {
   time: 0, event: -1, lane: -1, hidden: new Set(), follow: new Set(), terms: [], hits: [], hit: -1,
-  from: 0, to: 1, warp: false, hover: null,
+  from: 0, to: 1, warp: false, hover: null, focus: false,
 };
 
 // The class of each kind, as its index in CLASSES.
@@ -84,6 +84,11 @@ function stateAt(lane, key, time) {
   return index < 0 ? "" : changes[index].value;
 }
 
+// The focus keeps the followed events, and the violations with their evidence.
+const evidence = new Set(R.violations.flatMap((found) => found.events));
+const isInFocus = (event) => followed(R.events[event][ABOUT]) || evidence.has(event)
+  || classOf(event) === "violation";
+
 // The events that pass the filters. Stepping and the event list use only these.
 let shown = new Int32Array(0);
 function refilter() {
@@ -91,6 +96,7 @@ function refilter() {
   for (let event = 0; event < N; event++) {
     const row = R.events[event];
     if (S.lane >= 0 && row[LANE] !== S.lane && !followed(row[ABOUT])) continue;
+    if (S.focus && S.follow.size > 0 && !isInFocus(event)) continue;
     if (S.hidden.has(R.kinds[row[KIND]].class)) continue;
     all.push(event);
   }

@@ -21,6 +21,7 @@ function step(by) {
 }
 function setLane(lane) {
   S.lane = clamp(lane, -1, R.lanes.length - 1);
+  S.focus = false;
   refilter(); showPanel(); redraw();
 }
 
@@ -46,17 +47,23 @@ function nextHit(by) {
     S.hit = by > 0 ? behind % count : (behind - 1 + count) % count;
   } else S.hit = (S.hit + by + count) % count;
   showHits();
+  if (S.focus && !isInFocus(S.hits[S.hit])) setFocus(false);
   goTo(S.hits[S.hit]);
 }
 
 function follow(subjects) {
   S.follow = new Set(subjects);
+  if (!subjects.length) S.focus = false;
   refilter(); showPanel(); redraw();
 }
 // Follows `subjects`, or stops following them if they are already followed.
 function toggleFollow(subjects) {
   const same = subjects.length === S.follow.size && subjects.every((one) => S.follow.has(one));
   follow(same ? [] : subjects);
+}
+function setFocus(on) {
+  S.focus = on && S.follow.size > 0;
+  refilter(); showPanel(); redraw();
 }
 let violation = -1;
 function nextViolation(by) {
@@ -65,7 +72,16 @@ function nextViolation(by) {
   violation = (violation + by + count) % count;
   const found = R.violations[violation];
   S.follow = new Set(found.about);
+  S.focus = found.about.length > 0;
   refilter(); showViolation();
-  const first = found.events.length ? found.events[0] : above(N, (at) => T[at], found.at) - 1;
-  goTo(first);
+  const before = shown.filter((event) => T[event] <= found.at);
+  if (!before.length) { goToTime(found.at); return; }
+  goTo(found.events.length ? found.events[0] : before.at(-1));
+  if (!S.focus) return;
+  const from = placeOf(T[before[0]]), to = placeOf(found.at);
+  const margin = Math.max((to - from) / 10, 1000);
+  look(from - margin, to + margin);
+  // Drawing determines the height of the lanes.
+  draw();
+  scroll.scrollTop = AXIS + (LANES[S.event] + 1) * laneHeight - high;
 }

@@ -18,7 +18,8 @@ const KEYS = [
   [["p", "N"], "p", "Go to the previous search result", () => nextHit(-1)],
   [["f"], "f", "Start or stop following this event's messages",
     () => { if (S.event >= 0) toggleFollow(R.events[S.event][ABOUT]); }],
-  [["v"], "v", "Go to the next violation and follow its message", () => nextViolation(1)],
+  [["o"], "o", "List only the followed events, or all events", () => setFocus(!S.focus)],
+  [["v"], "v", "Go to the next violation and follow its message, file or node", () => nextViolation(1)],
   [["w"], "w", "Toggle compression of idle time", () => setWarp(!S.warp)],
   [["t"], "t", "Toggle the light or dark theme", () => setTheme(!S.dark)],
   [["Escape"], "Esc", "Clear the search, followed messages and process filter", () => reset()],
@@ -44,7 +45,7 @@ function onKey(key) {
 }
 function reset() {
   $("search").value = "";
-  S.follow = new Set(); S.lane = -1;
+  S.follow = new Set(); S.lane = -1; S.focus = false;
   refilter(); search(""); showPanel(); redraw();
 }
 function toggleHelp() {

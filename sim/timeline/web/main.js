@@ -67,6 +67,7 @@ overview.addEventListener("pointermove", (event) => { if (event.buttons) overvie
 list.addEventListener("scroll", () => showList());
 document.addEventListener("keydown", onKey);
 $("search").addEventListener("input", () => search($("search").value));
+$("focus-box").addEventListener("change", () => setFocus($("focus-box").checked));
 $("b-next").addEventListener("click", () => nextHit(1));
 $("b-prev").addEventListener("click", () => nextHit(-1));
 $("b-in").addEventListener("click", () => zoom(0.5));

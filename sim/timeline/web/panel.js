@@ -37,7 +37,13 @@ function showHead() {
   }
 }
 
-function showPanel() { showNow(); showStates(); showList(true); }
+function showFocus() {
+  $("focus").hidden = S.follow.size === 0;
+  $("focus-box").checked = S.focus;
+  $("focus-name").textContent = "only " + [...S.follow].map((subject) => R.subjects[subject]).join(" ");
+}
+
+function showPanel() { showFocus(); showNow(); showStates(); showList(true); }
 
 // Expands only the selected violation.
 function showViolation() {
@@ -66,7 +72,7 @@ function showNow() {
   row[ABOUT].slice(0, 12).forEach((subject) => {
     const chip = element("button", "chip" + (S.follow.has(subject) ? " on" : ""),
       R.subjects[subject]);
-    chip.title = "Follow this message (f)";
+    chip.title = "Follow this message, file or node (f)";
     chip.addEventListener("click", () => toggleFollow([subject]));
     chips.append(chip);
   });

@@ -7,6 +7,7 @@ use sim::{Aspect, Passage, TraceEvent};
 use timeline::{Event, Kind, Lane, Record, Violation};
 
 use super::bands::{Bands, LaneEvent};
+use super::focus;
 use super::frames::{Frames, Piece};
 use super::words::{class, identities, words};
 use crate::outcome::SeedOutcome;
@@ -44,6 +45,7 @@ struct ReportedViolation {
     id: String,
     sentence: String,
     events: Vec<usize>,
+    node: Option<String>,
     details: String,
 }
 
@@ -88,8 +90,8 @@ impl RecordBuilder {
             "inspection" => {
                 return self.happened(event, self.record.events[index as usize].lane, index);
             }
-            "ledger" | "ledger-start" | "ledger-stop" | "log" | "log-warn" | "log-error"
-            | "buggify" => return,
+            "ledger" | "ledger-start" | "ledger-stop" | "buggify" => return,
+            what if what.starts_with("log") => return,
             _ => {}
         }
         self.history.insert(event.numbers[0], index);
@@ -230,7 +232,7 @@ impl RecordBuilder {
         let mut record = std::mem::take(&mut self.record);
         (record.bands, record.states) = std::mem::take(&mut self.bands).finish(record.end);
         record.arrows = by_departure(std::mem::take(&mut self.frames.arrows));
-        record.violations = self.violations(&record, outcome);
+        record.violations = self.violations(&mut record, outcome);
         let name = &outcome.scenario;
         record.title = format!("{name}, seed {}", outcome.seed);
         record.passed = outcome.passed();
@@ -252,7 +254,7 @@ impl RecordBuilder {
         record
     }
 
-    fn violations(&mut self, record: &Record, outcome: &SeedOutcome) -> Vec<Violation> {
+    fn violations(&mut self, record: &mut Record, outcome: &SeedOutcome) -> Vec<Violation> {
         let reported = std::mem::take(&mut self.broken);
         let mut found: Vec<Violation> = Vec::new();
         for (at, broken) in reported.into_iter().take(VIOLATIONS_MAX) {
@@ -269,6 +271,14 @@ impl RecordBuilder {
             about.extend(named.iter().filter_map(|name| self.subjects.get(name)));
             about.sort_unstable();
             about.dedup();
+            if about.is_empty() {
+                let lane = broken.node.as_ref().and_then(|node| self.lanes.get(node).copied());
+                let witness = events.last().and_then(|event| record.events[*event as usize].lane);
+                let subject = focus::add_subject(record, lane, &broken.details);
+                about.extend(
+                    subject.or_else(|| focus::add_subject(record, witness, &broken.details)),
+                );
+            }
             let ReportedViolation { id, sentence, details, .. } = broken;
             found.push(Violation { at, id, sentence, details, events, about });
         }
@@ -277,8 +287,11 @@ impl RecordBuilder {
             if found.len() < VIOLATIONS_MAX && !found.iter().any(|known| known.id == broken.id) {
                 let (id, sentence) = (broken.id.clone(), broken.sentence.clone());
                 let (at, details) = (record.end, broken.details.clone());
-                let (events, about) = (Vec::new(), Vec::new());
-                found.push(Violation { at, id, sentence, details, events, about });
+                let named = identities(details.as_bytes());
+                let message = named.iter().find_map(|name| self.subjects.get(name).copied());
+                let subject = message.or_else(|| focus::add_subject(record, None, &details));
+                let about = Vec::from_iter(subject);
+                found.push(Violation { at, id, sentence, details, events: Vec::new(), about });
             }
         }
         found

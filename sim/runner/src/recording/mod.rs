@@ -5,6 +5,7 @@
 
 mod bands;
 mod build;
+mod focus;
 mod frames;
 mod words;
 

@@ -1,0 +1,57 @@
+//! Folds the repeated lines of a report.
+
+use std::collections::BTreeMap;
+
+/// Keeps the first of the lines that are equal apart from a leading time such as `12.345 s`, and
+/// appends their count and the last time.
+pub(crate) fn repeated(lines: &[String]) -> Vec<String> {
+    let mut groups: Vec<Vec<&str>> = Vec::new();
+    let mut positions = BTreeMap::new();
+    for line in lines {
+        let position = *positions.entry(split_time(line).1).or_insert(groups.len());
+        groups.resize_with(groups.len().max(position + 1), Vec::new);
+        groups[position].push(line);
+    }
+    groups.iter().map(|group| summarize(group)).collect()
+}
+
+/// Like [`repeated`], but folds only adjacent lines, so that the order of events stays visible.
+pub(crate) fn adjacent(lines: &[String]) -> Vec<String> {
+    lines
+        .chunk_by(|line, next| split_time(line).1 == split_time(next).1)
+        .flat_map(repeated)
+        .collect()
+}
+
+fn summarize(group: &[&str]) -> String {
+    let [first, .., last] = group else { return group.concat() };
+    match split_time(last).0 {
+        Some(time) => format!("{first} ({} times, until {time} s)", group.len()),
+        None => format!("{first} ({} times)", group.len()),
+    }
+}
+
+fn split_time(line: &str) -> (Option<&str>, &str) {
+    match line.trim_start().split_once(" s ") {
+        Some((time, text)) if time.parse::<f64>().is_ok() => (Some(time), text),
+        _ => (None, line),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_that_differ_only_in_their_time_are_folded() {
+        let lines =
+            [" 9.000 s  a", "10.500 s  a", "waits 1 s more", "waits 2 s more", "11.000 s  a"];
+        let lines = lines.map(str::to_owned);
+        assert_eq!(
+            repeated(&lines),
+            [" 9.000 s  a (3 times, until 11.000 s)", "waits 1 s more", "waits 2 s more"]
+        );
+        assert_eq!(adjacent(&lines)[0], " 9.000 s  a (2 times, until 10.500 s)");
+        assert_eq!(adjacent(&lines)[1..], lines[2..]);
+    }
+}
