@@ -17,6 +17,7 @@ mod operations;
 mod plan;
 pub mod shrink;
 mod strike;
+mod target;
 mod tier;
 
 pub use capsule::{Capsule, Expected, FORMAT, NotACapsule};
@@ -27,5 +28,6 @@ pub use plan::{
     TOGETHER, TierPlan,
 };
 pub use strike::{Danger, Mistake, Strike};
+pub use target::{Damage, Target};
 pub use tier::BUCKET;
 pub use workloads::generator::Feature;

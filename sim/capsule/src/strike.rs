@@ -5,6 +5,8 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use workloads::scenario::NemesisKind;
 
+use crate::target::Target;
+
 /// One fault to inject. Each kind of fault uses only some of the parameters; the others are zero
 /// and are not serialized.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +89,12 @@ pub struct Strike {
     /// Whether all faults end after this `at_probe` fault, so that no later restart repairs its effect.
     #[serde(default, skip_serializing_if = "is_false")]
     pub heals: bool,
+    /// The target that the fault had in the recorded run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<Target>,
+    /// The fault's position in the plan, which the runner sets in order to record the target.
+    #[serde(skip)]
+    pub index: Option<usize>,
     /// All parameters encoded in one number, as in file format 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     amount: Option<i64>,
@@ -151,8 +159,15 @@ impl Strike {
             task: String::new(),
             mistake: None,
             heals: false,
+            target: None,
+            index: None,
             amount: None,
         }
+    }
+
+    /// Returns the path of the file that the fault hit in the recorded run.
+    pub fn recorded_file(&self) -> Option<&str> {
+        self.target.as_ref()?.file.as_deref()
     }
 
     /// Sets the fault's parameters by decoding them from one number. Files of format 1 use this
@@ -256,6 +271,14 @@ mod tests {
         assert!(!read("one_way", 7, "amount = 0").outwards);
         let slow = read("slow_reader", 7, "amount = 4");
         assert_eq!((slow.bytes, slow.delay_ms), (512, 10));
+    }
+
+    #[test]
+    fn a_target_round_trips_through_toml() {
+        let target = "target = { file = 'store/a', damage = { kind = 'zero_sector', offset = 3 } }";
+        let fault = read("lose_files", 7, target);
+        assert_eq!(fault.recorded_file(), Some("store/a"));
+        assert_eq!(toml::from_str::<Strike>(&toml::to_string(&fault).unwrap()).unwrap(), fault);
     }
 
     #[test]

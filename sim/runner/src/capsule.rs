@@ -27,8 +27,13 @@ pub(crate) fn save(options: &CapsuleOptions) -> Result<bool, RunnerError> {
     Ok(true)
 }
 
-/// Builds a reproducer from a plan and its outcome.
-pub(crate) fn of(plan: Plan, outcome: &SeedOutcome) -> Capsule {
+/// Builds a reproducer from a plan and its outcome, which supplies the targets of the faults.
+pub(crate) fn of(mut plan: Plan, outcome: &SeedOutcome) -> Capsule {
+    for (index, target) in &outcome.targets {
+        if let Some(strike) = plan.strikes.get_mut(*index) {
+            strike.target = Some(target.clone());
+        }
+    }
     let (hash, events) = (outcome.hash.clone(), outcome.events);
     let expected = Expected { hash, events, fingerprint: outcome.fingerprint() };
     Capsule::new(COMMIT.unwrap_or_default(), expected, plan)

@@ -32,7 +32,9 @@ fn summarize(group: &[&str]) -> String {
 }
 
 fn split_time(line: &str) -> (Option<&str>, &str) {
-    match line.trim_start().split_once(" s ") {
+    // An entry of the fault log has its index before the time.
+    let entry = line.strip_prefix("fault ").and_then(|entry| entry.split_once(" at "));
+    match entry.map_or(line, |(_, rest)| rest).trim_start().split_once(" s ") {
         Some((time, text)) if time.parse::<f64>().is_ok() => (Some(time), text),
         _ => (None, line),
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use sim_capsule::Target;
 
 use crate::fingerprint;
 use crate::fold;
@@ -113,6 +114,9 @@ pub(crate) struct SeedOutcome {
     pub(crate) broken: Vec<BrokenInvariant>,
     /// A short description of the run: its scenario, its nodes, and its faults with their times.
     pub(crate) world: Vec<String>,
+    /// The position in the plan and the target of each injected fault.
+    #[serde(default)]
+    pub(crate) targets: Vec<(usize, Target)>,
     /// Diagnostic details, present if the seed failed.
     #[serde(default)]
     pub(crate) culprit: Option<Diagnosis>,

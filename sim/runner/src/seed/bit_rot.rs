@@ -83,19 +83,35 @@ pub(crate) fn truncate_segment(control: &Control, node: &Node, place: u64) -> Op
 
 /// Flips one bit. Returns `None` if there is no bit whose corruption the store could detect.
 pub(crate) fn strike(control: &Control, node: &Node, strike: &Strike) -> Option<Fault> {
-    let place = strike.place;
-    let places = bit_rot::places(control, node);
-    let in_queue = || select_bit(&places, "/consumequeue/", place, queue_bit(control, node, place));
-    let in_metadata =
-        || select_bit(&places, "/commitlog/", place, metadata_bit(control, node, place));
-    let in_log = || {
-        let targeted = (place >> 12).is_multiple_of(METADATA_EVERY).then(in_metadata).flatten();
-        targeted.or_else(|| select_bit(&places, "/commitlog/", place, log_bit(place)))
-    };
-    let of_queue = (place >> 37).is_multiple_of(QUEUE_EVERY);
-    let (path, offset, bit) = if of_queue { in_queue().or_else(in_log)? } else { in_log()? };
+    let mut places = bit_rot::places(control, node);
+    let mut selected = select(control, node, &places, strike.place);
+    if let Some(file) = strike.recorded_file()
+        && selected.as_ref().is_none_or(|(path, ..)| path != file)
+    {
+        places.retain(|(path, _)| path == file);
+        selected = select(control, node, &places, strike.place).or(selected);
+    }
+    let (path, offset, bit) = selected?;
     bit_rot::flip(control, node, &path, (offset, bit));
     Some(Fault::BitRot { path, offset, len: 1 })
+}
+
+/// Returns the path, the byte and the bit that `place` selects among the pages in `places`.
+fn select(
+    control: &Control,
+    node: &Node,
+    places: &[(String, u64)],
+    place: u64,
+) -> Option<(String, u64, u8)> {
+    let in_queue = || select_bit(places, "/consumequeue/", place, queue_bit(control, node, place));
+    let in_metadata =
+        || select_bit(places, "/commitlog/", place, metadata_bit(control, node, place));
+    let in_log = || {
+        let targeted = (place >> 12).is_multiple_of(METADATA_EVERY).then(in_metadata).flatten();
+        targeted.or_else(|| select_bit(places, "/commitlog/", place, log_bit(place)))
+    };
+    let of_queue = (place >> 37).is_multiple_of(QUEUE_EVERY);
+    if of_queue { in_queue().or_else(in_log) } else { in_log() }
 }
 
 /// Selects a page of a file whose path contains `kind`, and returns the path and the byte and bit

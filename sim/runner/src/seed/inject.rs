@@ -195,15 +195,20 @@ fn apply_disk_fault(control: &Control, node: &Node, strike: &Strike) -> Option<V
         NemesisKind::ReadError => io_error::reads(control, node, chance),
         NemesisKind::WriteError => io_error::writes(control, node, chance),
         NemesisKind::BadSector => {
-            return add_bad_sector(control, node, strike.place).then(Vec::new);
+            let (path, offset) = select_sector(control, node, strike)?;
+            return bad_sector::page(control, node, &path, offset).then(Vec::new);
         }
         _ => {}
     }
     Some(Vec::new())
 }
 
-/// Makes one page of a store file unreadable. Returns false if there is no such file.
-fn add_bad_sector(control: &Control, node: &Node, place: u64) -> bool {
+/// Returns the path and the offset of a bad sector, or `None` if the store has no suitable file.
+pub(crate) fn select_sector(
+    control: &Control,
+    node: &Node,
+    strike: &Strike,
+) -> Option<(String, u64)> {
     let image = control.disk_image(node).cache;
     let of_store = |path: &&String| path.contains("/commitlog/") || path.contains("queue/");
     let files: Vec<(&String, u64)> = image
@@ -211,10 +216,9 @@ fn add_bad_sector(control: &Control, node: &Node, place: u64) -> bool {
         .filter(|(path, bytes)| of_store(path) && !bytes.is_empty())
         .map(|(path, bytes)| (path, bytes.len() as u64))
         .collect();
-    match files.get((place % files.len().max(1) as u64) as usize) {
-        Some((path, len)) => bad_sector::page(control, node, path, place % len),
-        None => false,
-    }
+    let recorded = files.iter().find(|(path, _)| Some(path.as_str()) == strike.recorded_file());
+    let drawn = files.get((strike.place % files.len().max(1) as u64) as usize);
+    recorded.or(drawn).map(|(path, len)| ((*path).clone(), strike.place % len))
 }
 
 /// Makes the page with the last byte of the CommitLog unreadable, if the log is not empty.

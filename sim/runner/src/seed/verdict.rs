@@ -88,6 +88,7 @@ pub(crate) fn outcome(
         goals: goals.map(|(name, count)| (name.to_owned(), count.held)).collect(),
         broken,
         world: describe_run(plan, director),
+        targets: Vec::from_iter(director.targets.clone()),
         culprit,
         ..SeedOutcome::default()
     }

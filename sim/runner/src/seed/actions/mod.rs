@@ -25,6 +25,9 @@ pub(super) async fn run(
 ) -> Vec<BrokenInvariant> {
     let duration = Duration::from_millis(plan.phases.fault_ms);
     let mut faults = plan.strikes.clone();
+    for (index, fault) in faults.iter_mut().enumerate() {
+        fault.index = Some(index);
+    }
     faults.retain(|strike| action_of(strike).is_none());
     faults.retain(|strike| strike.branch != 0 || strike.at <= duration);
     director.plan(&faults);
@@ -32,10 +35,10 @@ pub(super) async fn run(
     director.heals_at = end;
 
     let director = share(director);
-    let actions = plan.strikes.iter().filter(|strike| strike.at < duration).filter_map(|strike| {
-        let action = action_of(strike)?;
+    let actions = plan.strikes.iter().enumerate().filter_map(|(index, strike)| {
+        let action = action_of(strike).filter(|_| strike.at < duration)?;
         let operator = Operator::new(director.clone(), plan, bucket.cloned(), strike.clone());
-        Some(execute(action, operator))
+        Some(execute(action, index, operator))
     });
     let phase = join(await_end(&director), join_all(actions));
     let ((), violations) = run_until(&director, phase).await;
@@ -59,7 +62,11 @@ async fn await_end(director: &SharedDirector<'_>) {
 }
 
 /// Runs `action` as soon as it is due and permitted, or skips it if the faults end first.
-async fn execute(action: &Action, mut operator: Operator<'_>) -> Option<BrokenInvariant> {
+async fn execute(
+    action: &Action,
+    index: usize,
+    mut operator: Operator<'_>,
+) -> Option<BrokenInvariant> {
     let due = operator.control.elapsed() + operator.strike.at;
     loop {
         let now = operator.control.elapsed();
@@ -74,6 +81,7 @@ async fn execute(action: &Action, mut operator: Operator<'_>) -> Option<BrokenIn
         let wait = if now < due { due - now } else { ADMISSION_INTERVAL };
         operator.sleep(wait).await;
     }
+    operator.director().record_target(index, &operator.node);
     let result = (action.run)(&operator).await;
     operator.director().release(&operator.node, &action.cost);
     Some(BrokenInvariant {

@@ -9,6 +9,7 @@ use invariants::ledger::Fault;
 use runtime::Rng;
 use sim::Node;
 use sim::fault::lost_files;
+use sim_capsule::{Damage, Strike};
 
 use super::super::corruption::pick;
 use super::Director;
@@ -23,7 +24,7 @@ const IRREPLACEABLE: [&str; 5] =
 
 impl Director {
     /// Kills a broker, and changes one digit in a file, zeroes one of its sectors or deletes it.
-    pub(super) fn damage_any_file(&mut self, node: &Node) {
+    pub(super) fn damage_any_file(&mut self, node: &Node, strike: &Strike) {
         let has_budget = self.observer.permits(node.name(), &Fault::DiskLost);
         let is_member = !self.has_static_role(node);
         // Outside a group, the budget is one file, because a second could be that file's copy.
@@ -40,9 +41,18 @@ impl Director {
         files.retain(|path, _| {
             has_peers || !IRREPLACEABLE.iter().any(|start| path.starts_with(start))
         });
-        let Some(path) = choose(&files, &self.rng) else { return };
+        // The fault has its own stream, so a recorded target changes no other random choice.
+        let rng = self.control.stream(&format!("fault/file/{}/{:?}", strike.node, strike.at));
+        let Some(path) = choose(&files, strike.recorded_file(), &rng) else { return };
         let mut bytes = files[path].to_vec();
-        let changed = damage(&mut bytes, &self.rng);
+        let recorded = strike.target.as_ref().and_then(|target| target.damage);
+        let damage = recorded.unwrap_or_else(|| draw_damage(&bytes, &rng));
+        if let Some(index) = strike.index {
+            let target = self.record_target(index, node);
+            target.file = Some(path.clone());
+            target.damage = Some(damage);
+        }
+        let changed = apply(damage, &mut bytes);
         self.log(
             node,
             &match &changed {
@@ -91,7 +101,17 @@ impl Director {
 }
 
 /// Chooses a directory of the root or the root itself, and then a file, because most files are queues.
-fn choose<'a>(files: &'a DiskImage, rng: &Rng) -> Option<&'a String> {
+///
+/// A replay chooses the recorded file, or else the most similar path, because many names end with an
+/// offset, a time or a hash.
+fn choose<'a>(files: &'a DiskImage, recorded: Option<&str>, rng: &Rng) -> Option<&'a String> {
+    if let Some(recorded) = recorded {
+        let common_len = |path: &&String| {
+            path.bytes().zip(recorded.bytes()).take_while(|(left, right)| left == right).count()
+        };
+        // Of several equal matches, this returns the first path, so a file precedes its backup.
+        return files.keys().rev().filter(|path| path.starts_with(ROOT)).max_by_key(common_len);
+    }
     let mut by_directory = BTreeMap::<_, Vec<_>>::new();
     for path in files.keys() {
         if let Some(name) = path.strip_prefix(ROOT) {
@@ -105,25 +125,70 @@ fn choose<'a>(files: &'a DiskImage, rng: &Rng) -> Option<&'a String> {
     pick(pick(&directories, rng)?, rng).copied()
 }
 
-/// Changes `bytes` and returns the changed range, or `None` if the file must be deleted instead.
-fn damage(bytes: &mut [u8], rng: &Rng) -> Option<Range<usize>> {
-    let is_text = bytes.is_ascii() && !bytes.contains(&0);
-    let is_target =
-        |at: &usize| if is_text { bytes[*at].is_ascii_digit() } else { bytes[*at] != 0 };
-    let at = *pick(&Vec::from_iter((0..bytes.len()).filter(is_target)), rng)?;
+fn is_text(bytes: &[u8]) -> bool {
+    bytes.is_ascii() && !bytes.contains(&0)
+}
+
+/// Returns the offsets of the digits of a text file, or of the nonzero bytes of a binary file.
+fn data_offsets(bytes: &[u8]) -> Vec<usize> {
+    let is_text = is_text(bytes);
+    let is_data = |at: &usize| if is_text { bytes[*at].is_ascii_digit() } else { bytes[*at] != 0 };
+    (0..bytes.len()).filter(is_data).collect()
+}
+
+fn draw_damage(bytes: &[u8], rng: &Rng) -> Damage {
+    let Some(offset) = pick(&data_offsets(bytes), rng).copied() else { return Damage::Delete };
     match rng.below(3) {
-        0 => None,
-        1 => {
-            let start = at - at % SECTOR_LEN;
+        0 => Damage::Delete,
+        1 => Damage::ZeroSector { offset },
+        _ => Damage::ChangeByte { offset, step: 1 + rng.below(9) as u8 },
+    }
+}
+
+/// Changes `bytes` and returns the changed range, or `None` if the file must be deleted instead.
+fn apply(damage: Damage, bytes: &mut [u8]) -> Option<Range<usize>> {
+    let offsets = data_offsets(bytes);
+    let next = |offset: usize| offsets.iter().find(|at| **at >= offset).or(offsets.last()).copied();
+    match damage {
+        Damage::ZeroSector { offset } => {
+            let start = next(offset)? / SECTOR_LEN * SECTOR_LEN;
             let sector = start..bytes.len().min(start + SECTOR_LEN);
             bytes[sector.clone()].fill(0);
             Some(sector)
         }
-        _ => {
-            let step = 1 + rng.below(9) as u8;
+        Damage::ChangeByte { offset, step } => {
+            let at = next(offset)?;
+            let old = bytes[at];
             bytes[at] =
-                if is_text { b'0' + (bytes[at] - b'0' + step) % 10 } else { bytes[at] ^ step };
+                if is_text(bytes) { b'0' + (old - b'0' + step % 10) % 10 } else { old ^ step };
             Some(at..at + 1)
         }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replay_chooses_the_recorded_file_or_its_successor() {
+        let paths =
+            ["store/a.json", "store/a.json.bak", "store/state/groups-7", "store/state/topics-9"];
+        let files = DiskImage::from_iter(paths.map(|path| (path.to_owned(), Default::default())));
+        let chosen = |recorded| choose(&files, Some(recorded), &Rng::from_seed([1; 32])).unwrap();
+        for path in paths {
+            assert_eq!(chosen(path), path);
+        }
+        assert_eq!(chosen("store/state/topics-2"), "store/state/topics-9");
+    }
+
+    #[test]
+    fn recorded_damage_applies_to_a_file_with_other_contents() {
+        let mut text = *b"{a:1,b:9}";
+        assert_eq!(apply(Damage::ChangeByte { offset: 4, step: 3 }, &mut text), Some(7..8));
+        assert_eq!(&text, b"{a:1,b:2}");
+        assert_eq!(apply(Damage::ZeroSector { offset: 900 }, &mut text), Some(0..9));
+        assert_eq!(text, [0; 9]);
     }
 }

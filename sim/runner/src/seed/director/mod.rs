@@ -10,6 +10,7 @@ mod gateways;
 mod groups;
 mod manual;
 mod operations;
+mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -24,7 +25,7 @@ use invariants::promise::Replication;
 use runtime::Rng;
 use runtime::sync::{Either, Stop, race};
 use sim::{Control, DiskImages, Life, Node};
-use sim_capsule::{CutOff, Strike};
+use sim_capsule::{CutOff, Strike, Target};
 use tokio::sync::mpsc;
 use workloads::scenario::NemesisKind;
 use workloads::{Recorder, Stage, Workload};
@@ -162,6 +163,8 @@ pub(crate) struct Director {
     /// The node that runs the director's background tasks, such as server startups.
     stagehand: Node,
     rng: Rng,
+    /// The target of each injected fault, by its position in the plan.
+    pub(crate) targets: BTreeMap<usize, Target>,
     /// The director's actions, for the failure report.
     pub(crate) log: Vec<String>,
 }
@@ -214,6 +217,7 @@ impl Director {
             news: mpsc::unbounded_channel(),
             stagehand,
             rng,
+            targets: BTreeMap::new(),
             log: Vec::new(),
         }
     }
@@ -464,6 +468,7 @@ impl Director {
         }
         let Some(node) = self.control.find(&strike.node) else { return };
         if self.gateways.contains_key(&node) {
+            self.record_injection(&strike, &node, &[]);
             return self.strike_gateway(&node, strike);
         }
         if self.replaces_retired_replica(&node, &strike) {
@@ -473,6 +478,7 @@ impl Director {
             return;
         }
         if strike.kind == NemesisKind::BitRot && !strike.files.is_empty() {
+            self.record_injection(&strike, &node, &[]);
             return self.corrupt_stopped(&node, &strike);
         }
         self.edit_accounts(&node);
@@ -480,6 +486,7 @@ impl Director {
         if strike.kind == NemesisKind::Stop && !self.request_shutdown(&node) {
             return;
         }
+        self.record_injection(&strike, &node, &faults);
         if let Some(class) = class::of_strike(&strike) {
             self.observer.count(&class);
         }
@@ -500,7 +507,7 @@ impl Director {
             NemesisKind::RemoveMember => self.remove_for(&node, strike.lasts),
             NemesisKind::Transfer => self.transfer(&node, strike.place),
             NemesisKind::LoseFiles if strike.files == sim_capsule::ANY_FILE => {
-                self.damage_any_file(&node)
+                self.damage_any_file(&node, &strike)
             }
             NemesisKind::LoseFiles => self.lose_files(&node, &strike),
             NemesisKind::RestoreGroup => self.restore_group(&strike),
