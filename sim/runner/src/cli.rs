@@ -258,7 +258,7 @@ pub(crate) struct ShrinkLimits {
     /// Try at most this many candidate runs
     #[arg(long, default_value_t = TRIES_MAX)]
     pub(crate) tries: u64,
-    /// Stop after this many seconds and keep the smallest run found
+    /// Stop after this many seconds, including the final verification, and keep the smallest run found
     #[arg(long, default_value_t = 60)]
     pub(crate) seconds: u64,
     /// Run this many processes in parallel [default: one per CPU]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use crate::capsule;
 use crate::cli::ShrinkLimits;
@@ -105,8 +106,13 @@ fn shrink(
     if reporting.limits.seconds == 0 || outcome.broken.first().is_none_or(cannot) {
         return Ok(None);
     }
-    let minimized =
-        shrink::minimize(reporting.program, &outcome.job(), outcome, &reporting.limits)?;
+    let minimized = shrink::minimize(
+        reporting.program,
+        &outcome.job(),
+        outcome,
+        &reporting.limits,
+        Instant::now(),
+    )?;
     let (capsule, page) = (dir.join("shrunk.toml"), dir.join("run.html"));
     write(&capsule, &minimized.capsule.text())?;
     write(&dir.join("shrunk.txt"), &join_lines(&minimized.lines))?;
@@ -114,7 +120,7 @@ fn shrink(
     let figures =
         serde_json::to_string(&minimized.figures).expect("the statistics are serializable");
     write(&dir.join("shrunk.json"), &figures)?;
-    let doubt = if minimized.holds { "" } else { "; VERIFICATION FAILED: see shrunk.txt" };
+    let doubt = if minimized.holds { "" } else { "; NOT VERIFIED: see shrunk.txt" };
     let sum = format!("{}{doubt}", minimized.figures);
     Ok(Some(ShrunkFiles { capsule, page, sum }))
 }

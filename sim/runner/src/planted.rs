@@ -19,7 +19,7 @@ use crate::mutants::HINT_SEEDS;
 use crate::outcome::SeedOutcome;
 use crate::pool;
 use crate::process;
-use crate::shrink::Figures;
+use crate::shrink::{Figures, UNCHECKED};
 use crate::{schedule, search};
 
 /// The maximum number of terminal lines for a failure, including the line with the report's path.
@@ -38,6 +38,9 @@ struct Planted {
     family: String,
     /// A prefix of the mutant's name.
     mutant: String,
+    /// Whether the failure must shrink to a single fault, which damages a file.
+    #[serde(default)]
+    one_file: bool,
 }
 
 /// The result for one family.
@@ -83,7 +86,7 @@ pub(crate) fn run(options: &PlantedOptions) -> Result<bool, RunnerError> {
 
 impl Planted {
     fn missing(&self) -> String {
-        let Self { family, mutant } = self;
+        let Self { family, mutant, .. } = self;
         format!("| {family} | {mutant} | NOT DETECTED | | | | | | | |")
     }
 }
@@ -111,7 +114,11 @@ fn plant(
     let figures = serde_json::from_str(&read(&dir.join("shrunk.json"))?).map_err(|error| {
         RunnerError::Malformed { path: dir.join("shrunk.json"), problem: error.to_string() }
     })?;
-    let problems = problems(&failed, &built.program, &dir)?;
+    let mut problems = problems(&failed, &built.program, &dir)?;
+    let faults = crate::entry::capsule(&dir.join("shrunk.toml"))?.plan.strikes;
+    if planted.one_file && !matches!(&faults[..], [fault] if fault.recorded_file().is_some()) {
+        problems.push("the failure did not shrink to one damaged file");
+    }
     let lines = lines(&dir)?;
     let (family, mutant) = (planted.family.clone(), built.name.to_owned());
     Ok(Some(Row { family, mutant, failed, figures, lines, problems }))
@@ -133,7 +140,11 @@ fn problems(
     if again.fingerprint() != failed.fingerprint() || !failure::verify(&again, program) {
         problems.push("the reproducer does not reproduce the failure");
     }
-    if read(&dir.join("shrunk.txt"))?.contains("not needed") {
+    let verification = read(&dir.join("shrunk.txt"))?;
+    if verification.contains(UNCHECKED) {
+        problems.push("the verification did not finish");
+    }
+    if verification.contains("not needed") {
         problems.push("an unnecessary fault remains");
     }
     let first = failed.broken.first().map_or("", |broken| broken.id.as_str());
@@ -222,7 +233,7 @@ mod tests {
         let root = workspace_root();
         let list: List = toml::from_str(&read(&root.join("ci/planted.toml")).unwrap()).unwrap();
         let names = crate::mutants::names(&root).concat();
-        for Planted { family, mutant } in list.planted {
+        for Planted { family, mutant, .. } in list.planted {
             assert!(names.iter().any(|name| name.starts_with(&mutant)), "{family} {mutant}");
         }
     }
