@@ -121,6 +121,8 @@ pub enum Feature {
     Restores,
     /// A foreign or misconfigured broker that tries to join.
     Joins,
+    /// The offline tools on a copy of a broker's disk.
+    Tools,
     /// Listeners that fail often and slowly. Only scenario files select this feature.
     SlowFailures,
     /// The `rebalance` fault of `hotfire chaos`. Only scenario files select this feature.

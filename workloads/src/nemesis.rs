@@ -153,6 +153,16 @@ pub enum NemesisKind {
     LoseFiles,
     /// An operator restores a whole replica group from backups, as the manual describes.
     RestoreGroup,
+    /// Copies of a broker name's stores run with their own name servers, and can reach the original.
+    StartCopy,
+    /// An operator restores the backup on another machine, without a takeover.
+    RestoreBackup,
+    /// A new broker with one wrong setting attempts to replicate from this broker.
+    JoinMisconfigured,
+    /// A new slave replicates a simulated RocketMQ master that has this broker's log.
+    JoinRocketmq,
+    /// An operator runs the offline tools on a copy of this broker's disk.
+    InspectStore,
 }
 
 impl NemesisKind {

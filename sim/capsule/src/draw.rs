@@ -19,6 +19,10 @@ const STEPS: &[Step] = &[
     (Feature::RollingRestart, "restarts", crate::operations::add_restarts),
     (Feature::Bucket, "tier", crate::tier::add),
     (Feature::Mistakes, "mistakes", crate::mistakes::add),
+    (Feature::Copies, "copies", crate::staging::add_copies),
+    (Feature::Restores, "restores", crate::staging::add_restores),
+    (Feature::Joins, "joins", crate::staging::add_joins),
+    (Feature::Tools, "tools", crate::staging::add_tools),
     (Feature::Chaos, "chaos", crate::chaos::add),
     (Feature::Gateway, "gateways", crate::gateways::add),
 ];

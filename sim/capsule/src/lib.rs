@@ -16,6 +16,7 @@ mod mistakes;
 mod operations;
 mod plan;
 pub mod shrink;
+mod staging;
 mod strike;
 mod target;
 mod tier;

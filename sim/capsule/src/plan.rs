@@ -291,7 +291,7 @@ pub struct TierPlan {
     pub delete_delay_ms: u64,
     /// `tierCacheBytes`.
     pub cache_bytes: u64,
-    /// The times of the restores beside the running cluster.
+    /// Ignored. A restore beside the running cluster is now a `restore_backup` action.
     pub drills_ms: Vec<u64>,
     /// Whether the restore at the end of the run takes over.
     pub takes_over: bool,

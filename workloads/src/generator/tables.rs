@@ -79,8 +79,10 @@ pub(super) const FEATURES: &[FeatureRow] = &[
     row(Mistakes, 19, 0).requires(SecondBroker),
     row(Devices, 7, 0).requires(Health),
     row(Copies, 8, 0),
+    row(Copies, 12, 0).given(Bucket),
     row(Restores, 50, 0).given(Bucket).requires(Bucket),
     row(Joins, 8, 0),
+    row(Tools, 20, 30),
     // Applications.
     row(Produce, 100, 55),
     row(EdgeCases, 1, 12),

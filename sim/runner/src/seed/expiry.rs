@@ -43,6 +43,12 @@ impl CompleteLog {
         })
     }
 
+    /// Returns the part of the log before the offset `end`.
+    pub(super) fn until(&self, end: u64) -> Self {
+        let records = self.records.iter().filter(|(_, record)| record.address < end);
+        Self { records: records.cloned().collect(), ..*self }
+    }
+
     /// Returns the changes of one kind, each with its true time.
     pub(super) fn changes(&self, kind: &str) -> Vec<(u64, Value)> {
         let of_record = |(at_ms, record): &(u64, Record)| {

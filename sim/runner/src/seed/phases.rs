@@ -21,7 +21,7 @@ use super::prepare::prepare;
 use super::servers::Role;
 use super::tier::Tier;
 use super::{actions, delayed};
-use super::{chaos, expiry, health, migration, mistakes, newcomer, notes, offline, verdict};
+use super::{chaos, expiry, health, migration, mistakes, notes, verdict};
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 
 /// The node of the client that waits for consumers to drain and reads all queues back.
@@ -77,11 +77,9 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
             if plan.traffic.iter().any(|it| matches!(it, Traffic::Retention(_))) {
                 stalls.extend(expiry::check(&mut director, plan));
             }
-            stalls.extend(offline::inspect(&director).await);
             if let Some(tier) = &tier {
-                stalls.extend(tier.check(&mut director).await);
+                stalls.extend(tier.check(&mut director, plan).await);
             } else {
-                stalls.extend(newcomer::join(&director).await);
                 stalls.extend(migration::migrate(&director).await);
             }
             if plan.checks_health && stalls.is_empty() {
@@ -130,7 +128,7 @@ async fn play(
         }
     } else {
         if let Some(tier) = tier {
-            tier.plan_faults(director);
+            tier.plan_faults();
         }
         stalls.extend(actions::run(director, plan, tier.map(|tier| &tier.bucket)).await);
     }

@@ -6,6 +6,7 @@ use workloads::scenario::NemesisKind;
 
 use crate::seed::budget::Cost;
 use crate::seed::operator::{Operator, Step};
+use crate::seed::staging;
 
 /// An action that runs concurrently with the other actions and faults.
 pub(super) struct Action {
@@ -19,4 +20,41 @@ pub(super) struct Action {
     pub(super) run: for<'a, 'run> fn(&'a Operator<'run>) -> LocalBoxFuture<'a, Step>,
 }
 
-pub(super) const ACTIONS: &[Action] = &[];
+pub(super) const ACTIONS: &[Action] = &[
+    Action {
+        kind: NemesisKind::StartCopy,
+        cost: Cost::Free,
+        precondition: staging::source::is_whole,
+        claim: staging::copy::CLAIM,
+        run: |operator| Box::pin(staging::copy::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::RestoreBackup,
+        cost: Cost::Free,
+        precondition: staging::source::is_configured,
+        claim: staging::restore::CLAIM,
+        run: |operator| Box::pin(staging::restore::drill(operator)),
+    },
+    Action {
+        kind: NemesisKind::JoinMisconfigured,
+        // A replica with a wrong file of its own could agree with the new broker.
+        cost: Cost::AllTokens,
+        precondition: staging::source::is_configured,
+        claim: staging::join::CLAIM,
+        run: |operator| Box::pin(staging::join::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::JoinRocketmq,
+        cost: Cost::Free,
+        precondition: staging::source::has_valid_files,
+        claim: staging::join::CLAIM,
+        run: |operator| Box::pin(staging::rocketmq::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::InspectStore,
+        cost: Cost::Free,
+        precondition: staging::source::has_valid_files,
+        claim: staging::tools::CLAIM,
+        run: |operator| Box::pin(staging::tools::run(operator)),
+    },
+];

@@ -35,6 +35,7 @@ use super::budget::Cost;
 use super::gateways::GatewayNode;
 use super::inject::CrashTrigger;
 use super::observer::Observer;
+use super::restored::Restore;
 use super::servers::{self, DOWN, Inspections, News, Server};
 use super::wholeness::Wholeness;
 use super::{class, inject};
@@ -119,6 +120,8 @@ pub(crate) struct Director {
     /// Signals clients to shut down.
     pub(crate) leave: Stop,
     pub(crate) wholeness: Wholeness,
+    /// The restores beside the running cluster, which are judged at the end.
+    pub(crate) drills: Vec<Restore>,
     /// When an operator last read the status of the replica groups, in ms of true time.
     attended_ms: u64,
     servers: BTreeMap<Node, Server>,
@@ -193,6 +196,7 @@ impl Director {
             quiet: Stop::new(),
             leave: Stop::new(),
             wholeness: Wholeness::default(),
+            drills: Vec::new(),
             attended_ms: 0,
             servers: BTreeMap::new(),
             gateways: BTreeMap::new(),

@@ -12,8 +12,10 @@ use runtime::sync::{Either, race};
 use store::{ReplicationMode, StoreConfig};
 
 use self::target::Target;
+use super::corruption::pick;
 use super::director::Director;
-use super::offline::pick_broker;
+use super::servers::Role;
+use super::staging::source::has_disk_fault;
 use crate::outcome::BrokenInvariant;
 
 /// The share of the seeds that run a migration.
@@ -24,7 +26,14 @@ const TIME_MAX: Duration = Duration::from_secs(600);
 /// Runs an import or a rollback in a share of the seeds, and returns the violation, if any.
 pub(super) async fn migrate(director: &Director) -> Option<BrokenInvariant> {
     let (control, rng) = (&director.control, director.control.stream("migration"));
-    let (source, broker) = pick_broker(director, SHARE, &rng)?;
+    if !rng.chance(SHARE) || has_disk_fault(director.observer.watch().ledger()) {
+        return None;
+    }
+    let brokers = Vec::from_iter(director.servers().filter_map(|server| match &server.role {
+        Role::Broker(config) => Some((&server.node, config)),
+        Role::Namesrv(_) => None,
+    }));
+    let (source, broker) = *pick(&brokers, &rng)?;
     let files = control.disk_image(source).cache;
     let (copies, retention) = (ReplicationMode::Ignored, Default::default());
     let config = StoreConfig { copies, retention, ..broker.store.clone() };

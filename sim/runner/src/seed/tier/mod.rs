@@ -5,33 +5,30 @@
 
 mod objects;
 mod restore;
-mod site;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use broker::BrokerConfig;
 use protocol::body::TierReport;
 use sim::{Bucket, BucketFault, Control};
-use sim_capsule::{BUCKET, Plan};
+use sim_capsule::{BUCKET, Feature, Plan, Strike, TierPlan};
+use workloads::scenario::NemesisKind;
 
-pub(super) use self::site::Tier;
-use self::site::{POLL_INTERVAL, Site, status};
+use self::objects::POLL_INTERVAL;
 use super::config::CREDENTIALS_FILE;
 use super::director::Director;
 use super::expiry::CompleteLog;
+use super::operator::{Operator, Step, share};
+use super::staging;
 use crate::outcome::BrokenInvariant;
 
+/// How long the broker of the final restore runs before it is read.
+const SUCCESSOR_TIME: Duration = Duration::from_secs(5);
 /// The time limit for the backup to reach the end of the log when there are no faults.
 const CATCH_UP_MAX: Duration = Duration::from_secs(60);
 
 const NEEDED: (&str, &str) =
     ("OBJECTS", "No object is deleted while the log references it, and no key gets other bytes.");
-const RESTORE: (&str, &str) = (
-    "RESTORE",
-    "A restored log is a prefix of the committed log that reaches the reported backup, it serves \
-     every unexpired message, and it changes no existing object unless it takes over.",
-);
 const CONVERGES: (&str, &str) =
     ("BACKUP", "After the faults end, the backup catches up, and unused objects are deleted.");
 
@@ -44,12 +41,20 @@ fn violation((id, sentence): (&str, &str), details: String) -> BrokenInvariant {
     }
 }
 
+/// The bucket of a run.
+#[derive(Clone)]
+pub(crate) struct Tier {
+    control: Control,
+    plan: TierPlan,
+    pub(crate) bucket: Bucket,
+}
+
 impl Tier {
     /// Starts the bucket, if the plan has one.
     pub(super) fn start(control: &Control, plan: &Plan) -> Option<Self> {
         let plan = plan.tier.clone()?;
         let bucket = Bucket::start(control, &control.node(BUCKET));
-        Some(Self { control: control.clone(), plan, bucket, drills: Arc::default() })
+        Some(Self { control: control.clone(), plan, bucket })
     }
 
     /// Adds the settings of the tier to a broker's configuration.
@@ -72,8 +77,8 @@ impl Tier {
         }
     }
 
-    /// Schedules the faults and the drills, relative to the current time.
-    pub(super) fn plan_faults(&self, director: &Director) {
+    /// Schedules the faults, relative to the current time.
+    pub(super) fn plan_faults(&self) {
         for strike in self.plan.faults.clone() {
             let fault = BucketFault::ALL.into_iter().find(|it| format!("{it:?}") == strike.fault);
             let (fault, tier) =
@@ -85,50 +90,57 @@ impl Tier {
                 tier.bucket.inject(fault, 0.0);
             });
         }
-        for (number, at_ms) in self.plan.drills_ms.iter().enumerate() {
-            let node = self.control.node(&format!("drill-{number}"));
-            let drill = restore::drill(self.clone(), node.clone(), Site::of(director), *at_ms);
-            self.control.spawn_on(&node, drill);
-        }
     }
 
     /// Checks the writes and deletions so far. This also runs after another violation, because a
     /// wrong deletion is the cause of failed reads.
     pub(super) fn check_objects(&self, director: &mut Director) -> Option<BrokenInvariant> {
-        let log = CompleteLog::of(director, &Site::of(director).config.name);
-        let deletions = log.map_or(Ok(()), |log| objects::check_deletions(&self.bucket, &log));
+        let names = Vec::from_iter(director.observer.watch().cluster().keys().cloned());
+        let mut logs = names.iter().filter_map(|name| CompleteLog::of(director, name));
+        let deletions = logs.try_for_each(|log| objects::check_deletions(&self.bucket, &log));
         Some(violation(NEEDED, objects::check_immutable(&self.bucket).and(deletions).err()?))
     }
 
-    /// Checks the backup and a restore at the end of a run, and returns the first violation.
-    pub(super) async fn check(&self, director: &mut Director) -> Option<BrokenInvariant> {
-        let (claim, details) = self.check_all(director).await.err()?;
-        Some(violation(claim, details))
-    }
-
-    async fn check_all(
+    /// Checks the backup and the restores of each broker name at the end of a run.
+    pub(super) async fn check(
         &self,
         director: &mut Director,
-    ) -> Result<(), ((&'static str, &'static str), String)> {
-        let site = Site::of(director);
-        restore::check_harmless(self).map_err(|it| (RESTORE, it))?;
-        let Some(log) = CompleteLog::of(director, &site.config.name) else { return Ok(()) };
-        let report = self.await_backup(&site).await.map_err(|it| (CONVERGES, it))?;
-        objects::await_cleanup(self, &log).await.map_err(|it| (CONVERGES, it))?;
-        restore::check(self, director, site, report).await.map_err(|it| (RESTORE, it))
+        plan: &Plan,
+    ) -> Option<BrokenInvariant> {
+        let director = share(director);
+        for (place, broker) in (0..).zip(&plan.brokers).filter(|(_, broker)| broker.id == 0) {
+            let kind = NemesisKind::RestoreBackup;
+            let mut strike = Strike::new(Duration::ZERO, kind, broker.node.clone(), SUCCESSOR_TIME);
+            strike.place = place;
+            let operator = Operator::new(director.clone(), plan, Some(self.bucket.clone()), strike);
+            let log = CompleteLog::of(&mut operator.director(), broker.name())?;
+            let report = match self.await_convergence(&operator, &log).await {
+                Ok(report) => report,
+                Err(details) => return Some(violation(CONVERGES, details)),
+            };
+            // A reproducer of an earlier version lists no features.
+            if (plan.has(Feature::Restores) || plan.features.is_empty())
+                && let Err(details) = self.check_restores(&operator, report).await
+            {
+                return Some(violation(staging::restore::CLAIM, details));
+            }
+        }
+        None
     }
 
-    /// Waits until the backup contains the current log, and returns the leader's report.
-    async fn await_backup(&self, site: &Site) -> Result<TierReport, String> {
-        let (node, deadline) =
-            (self.control.node("monitor"), self.control.elapsed() + CATCH_UP_MAX);
+    /// Waits until the backup contains `log` and no unused object, and returns the leader's report.
+    async fn await_convergence(
+        &self,
+        operator: &Operator<'_>,
+        log: &CompleteLog,
+    ) -> Step<TierReport> {
+        let deadline = self.control.elapsed() + CATCH_UP_MAX;
         let mut end = None;
         loop {
-            let (runtime, site) = (self.control.runtime(&node), site.clone());
-            let query = async move { status(&runtime, &site).await };
-            match self.control.on(&node, query).await.flatten() {
-                Some(it) if it.backed_up_to >= Some(*end.get_or_insert(it.log_end)) => {
-                    return Ok(it);
+            match staging::restore::status(operator).await {
+                Some(report) if report.backed_up_to >= Some(*end.get_or_insert(report.log_end)) => {
+                    objects::await_cleanup(&self.control, &self.bucket, &self.plan, log).await?;
+                    return Ok(report);
                 }
                 report if self.control.elapsed() >= deadline => {
                     return Err(format!("the backup did not reach offset {end:?}: {report:?}"));
@@ -136,5 +148,34 @@ impl Tier {
                 _ => self.control.sleep(POLL_INTERVAL).await,
             }
         }
+    }
+
+    /// Restores the final backup, and compares it and the drills with the committed log. Only this
+    /// restore may take over, because a takeover fences the original.
+    async fn check_restores(&self, operator: &Operator<'_>, report: TierReport) -> Step {
+        let replicas = operator.replicas(&operator.node);
+        let config = replicas.iter().find_map(|replica| operator.config(replica));
+        let config = config.expect("a replica has reported the backup");
+        let name = config.name.clone();
+        let retention_ms = config.store.retention.reserved_ms;
+        let last =
+            staging::restore::restore(operator, config, report, self.plan.takes_over).await?;
+        let last = last.ok_or("the restore failed without a fault")?;
+        // A decommissioned broker does not register, so a client cannot read it.
+        let is_retired = operator.director().observer.watch().history().is_decommissioned(&name);
+        if let Some(error) = last.result.as_ref()?.read_error.as_ref().filter(|_| !is_retired) {
+            return Err(format!("failed to read the restored {name}: {error}"));
+        }
+        let Some(log) = CompleteLog::of(&mut operator.director(), &name) else { return Ok(()) };
+        let mut drills = Vec::from_iter(
+            operator.director().drills.extract_if(.., |drill| drill.report.broker == name),
+        );
+        drills.retain(|drill| !restore::may_have_other_history(operator, drill));
+        for drill in &drills {
+            runtime::sometimes!("runner: a backup was restored beside the cluster");
+            restore::check(operator, drill, &log, retention_ms)
+                .map_err(|cause| format!("in a drill: {cause}"))?;
+        }
+        restore::check(operator, &last, &log, retention_ms)
     }
 }

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use message::topic::{SCHEDULE, TIMER, TRANS_HALF, TRANS_OP_HALF};
 use serde_json::Value;
-use sim::Bucket;
+use sim::{Bucket, Control};
+use sim_capsule::TierPlan;
 
-use super::site::{POLL_INTERVAL, Tier};
 use crate::seed::expiry::CompleteLog;
 
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The time limit for a deletion, in addition to three times `tierDeleteDelay`.
 const CLEANUP_MAX: Duration = Duration::from_secs(60);
 
@@ -22,7 +23,7 @@ struct Reference {
 }
 
 /// Returns a key without the prefix, the cluster name and the broker name.
-pub(super) fn relative(key: &str) -> &str {
+fn relative(key: &str) -> &str {
     key.splitn(4, '/').last().unwrap_or_default()
 }
 
@@ -106,7 +107,12 @@ fn is_kept_by(marker: &str, key: &str) -> bool {
 }
 
 /// Waits until the objects that are unused at the end of `log` have been deleted.
-pub(super) async fn await_cleanup(tier: &Tier, log: &CompleteLog) -> Result<(), String> {
+pub(super) async fn await_cleanup(
+    control: &Control,
+    bucket: &Bucket,
+    plan: &TierPlan,
+    log: &CompleteLog,
+) -> Result<(), String> {
     let (references, starts) = (references(log), log.starts());
     let has_expired = |segment: &Range<u64>| {
         let records = log.records.iter().map(|(_, record)| record);
@@ -133,18 +139,17 @@ pub(super) async fn await_cleanup(tier: &Tier, log: &CompleteLog) -> Result<(), 
     };
     // The `tierAdd` record of a recent upload can be after the end of `log`.
     let recent_ms = log.now_ms - POLL_INTERVAL.as_millis() as u64;
-    let mut unused: Vec<String> = tier.bucket.objects().into_keys().collect();
-    let recent =
-        Vec::from_iter(tier.bucket.changes().into_iter().filter(|it| it.at_ms > recent_ms));
+    let mut unused: Vec<String> = bucket.objects().into_keys().collect();
+    let recent = Vec::from_iter(bucket.changes().into_iter().filter(|it| it.at_ms > recent_ms));
     unused.retain(|key| is_unused(key) && recent.iter().all(|it| it.key != *key));
-    let limit = Duration::from_millis(3 * tier.plan.delete_delay_ms) + CLEANUP_MAX;
-    let deadline = tier.control.elapsed() + limit;
+    let limit = Duration::from_millis(3 * plan.delete_delay_ms) + CLEANUP_MAX;
+    let deadline = control.elapsed() + limit;
     while !unused.is_empty() {
-        if tier.control.elapsed() >= deadline {
+        if control.elapsed() >= deadline {
             return Err(format!("these objects are unused, but remain: {unused:?}"));
         }
-        tier.control.sleep(POLL_INTERVAL).await;
-        let objects = tier.bucket.objects();
+        control.sleep(POLL_INTERVAL).await;
+        let objects = bucket.objects();
         let markers = objects.keys().filter_map(|key| relative(key).strip_prefix(&store));
         let markers = Vec::from_iter(markers.filter(|name| name.starts_with("forks/")));
         unused.retain(|key| {

@@ -1,14 +1,11 @@
-//! Starts an additional broker on an empty disk at the end of a run.
-//!
-//! The broker either migrates the log and the topics of a simulated RocketMQ master, or attempts to
-//! join the cluster with a wrong configuration, in which case it must not receive any record.
+//! Serves a copy of a broker's log from a simulated RocketMQ master, which a new slave replicates.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Broker, BrokerConfig, Role};
+use broker::{Broker, BrokerConfig};
 use bytes::Bytes;
 use invariants::disk::LogScan;
 use message::MessageQueue;
@@ -18,24 +15,15 @@ use remoting::{Connection, Reply, Service};
 use runtime::sync::{Either, race};
 use runtime::{Boxed, Rng, Runtime, Stream};
 use serde_json::json;
-use sim::{Control, Node};
-use store::{ReplicationMode, StoreConfig};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::config::{BROKER_PORT, SLAVES_PORT, secret};
-use super::director::Director;
-use super::offline::pick_broker;
-use super::servers::{self, Server};
-use crate::outcome::BrokenInvariant;
+use super::cluster::Staging;
+use super::join::slave_config;
+use crate::seed::config::{BROKER_PORT, SLAVES_PORT};
+use crate::seed::operator::{Operator, Step};
 
-/// The share of the seeds that start an additional broker.
-const SHARE: f64 = 0.12;
-/// The corresponding share of the seeds that have a cluster secret.
-const SHARE_WITH_SECRET: f64 = 0.5;
 /// The time limit for a migration.
 const MIGRATION_MAX: Duration = Duration::from_secs(120);
-/// The time for which a misconfigured broker attempts to join.
-const JOIN_TIME: Duration = Duration::from_secs(2);
 /// The path of the topic table.
 const TOPICS: &str = "store/config/topics.json";
 
@@ -46,119 +34,17 @@ const EXPIRED_QUEUE: (u32, i64) = (9_999, 77);
 /// The contents of a disk by path.
 type Files = BTreeMap<String, Bytes>;
 
-/// Starts the broker in a share of the seeds, and returns the violation that it reveals, if any.
-pub(super) async fn join(director: &Director) -> Option<BrokenInvariant> {
-    let (control, rng) = (&director.control, director.control.stream("newcomer"));
-    let has_secret = |server: &Server| matches!(server.role, servers::Role::Namesrv(Some(_)));
-    let share = if director.servers().any(has_secret) { SHARE_WITH_SECRET } else { SHARE };
-    let (source, config) = pick_broker(director, share, &rng)?;
-    let node = control.node("newcomer");
-    let result = if config.cluster_secret.is_some() && rng.chance(0.7) {
-        join_without_secret(director, &node, config, &rng).await
-    } else if config.ha_listen.is_some() && rng.chance(0.5) {
-        join_misconfigured(control, &node, config, &rng).await
-    } else {
-        migrate(control, &node, config, control.disk_image(source).cache).await
-    };
-    Some(BrokenInvariant {
-        id: "JOIN".to_owned(),
-        sentence: "A new slave replicates a RocketMQ master's log and topics exactly, and a \
-            misconfigured broker receives no records."
-            .to_owned(),
-        details: format!("with the log of {source}: {}", result.err()?),
-        events: Vec::new(),
-    })
-}
-
-/// Returns the configuration of a slave on `node` that has the name and file sizes of `master`.
-fn slave_config(node: &Node, master: &BrokerConfig) -> BrokerConfig {
-    let (copies, retention) = (ReplicationMode::Followed, Default::default());
-    let store = StoreConfig { copies, retention, pool: None, ..master.store.clone() };
-    BrokerConfig {
-        role: Role::Slave,
-        id: 9,
-        configured_id: 9,
-        listen: format!("{}:{BROKER_PORT}", node.ip()),
-        ha_listen: Some(format!("{}:{SLAVES_PORT}", node.ip())),
-        ha_master: master.ha_listen.clone(),
-        ..BrokerConfig::new(&master.name, store)
-    }
-}
-
-/// Starts a broker with one wrong setting next to `existing`, and checks that its log stays empty.
-async fn join_misconfigured(
-    control: &Control,
-    node: &Node,
-    existing: &BrokerConfig,
-    rng: &Rng,
-) -> Result<(), String> {
-    let mut config = slave_config(node, existing);
-    config.cluster_secret.clone_from(&existing.cluster_secret);
-    if let Some(mut peers) = existing.peers.clone().filter(|_| rng.chance(0.7)) {
-        // The broker either claims the ID of a member, or lists itself as an additional member.
-        peers.own = if rng.chance(0.5) { peers.own } else { 9 };
-        peers.addresses.insert(peers.own, format!("{}:{SLAVES_PORT}", node.ip()));
-        config.peers = Some(peers);
-    }
-    let mistake = match rng.below(3) {
-        0 => {
-            config.store.segment_size *= 2;
-            "segment size"
-        }
-        1 if existing.peers.is_some() => "membership",
-        _ => {
-            config.cluster = "OtherCluster".to_owned();
-            "cluster name"
-        }
-    };
-    check_receives_nothing(control, node, config, mistake).await
-}
-
-/// Starts a broker with no secret or a wrong one, and checks that its log stays empty. In a replica
-/// group, the broker uses the ID of a member, so that only the secret distinguishes it.
-async fn join_without_secret(
-    director: &Director,
-    node: &Node,
-    existing: &BrokerConfig,
-    rng: &Rng,
-) -> Result<(), String> {
-    let mut config = slave_config(node, existing);
-    config.cluster_secret = rng.chance(0.3).then(|| secret("the-secret-of-another-cluster"));
-    if let Some(peers) = &existing.peers {
-        config.id = peers.addresses.keys().find(|id| **id != peers.own).map_or(1, |id| *id as i64);
-    }
-    check_receives_nothing(&director.control, node, config, "cluster secret").await
-}
-
-/// Runs a broker whose setting `mistake` is wrong, and checks that its log stays empty.
-async fn check_receives_nothing(
-    control: &Control,
-    node: &Node,
-    config: BrokerConfig,
-    mistake: &str,
-) -> Result<(), String> {
-    let runtime = control.runtime(node);
-    control.spawn_on(node, async move {
-        // A failed startup is also a valid way to reject the configuration.
-        let _ = Broker::run(&runtime, &config, &()).await;
-    });
-    control.sleep(JOIN_TIME).await;
-    match LogScan::of(&control.disk_image(node).cache).records.len() {
-        0 => Ok(()),
-        count => Err(format!("a broker with a wrong {mistake} received {count} records")),
-    }
-}
-
-/// Replicates `files` from a simulated RocketMQ master, and compares the slave's disk with them.
-async fn migrate(
-    control: &Control,
-    node: &Node,
-    source: &BrokerConfig,
-    files: Files,
-) -> Result<(), String> {
+/// Replicates the target's current files, and compares the slave's disk with them.
+pub(crate) async fn run(operator: &Operator<'_>) -> Step {
+    let control = &operator.control;
+    let source = &operator.config(&operator.node).expect("the precondition requires it");
+    let files = control.disk_image(&operator.node).cache;
     let log = LogScan::of(&files);
     let Some(end) = log.records.last().map(|record| record.span().end) else { return Ok(()) };
-    let master_node = control.node("rocketmq");
+    let staging = Staging::new(control, "rocketmq", 2);
+    let master_node = &staging.machines[0];
+    let node = &staging.machines[1];
+    operator.log(&operator.node, &format!("is copied to the RocketMQ master {master_node}"));
     let segments = files.iter().filter(|(path, _)| path.starts_with("store/commitlog/"));
     let mut bytes = segments.map(|(_, bytes)| &bytes[..]).collect::<Vec<_>>().concat();
     bytes.truncate((end - log.start) as usize);
@@ -170,7 +56,7 @@ async fn migrate(
         log: bytes,
         files,
     });
-    control.spawn_on(&master_node, master.clone().run(control.runtime(&master_node)));
+    control.spawn_on(master_node, master.clone().run(control.runtime(master_node)));
     let config = BrokerConfig {
         namesrv: vec![master.address.clone()],
         ha_master: Some(master.ha_address.clone()),
@@ -182,6 +68,7 @@ async fn migrate(
         Either::Right(()) => return Err(format!("the slave did not reach offset {end}")),
     }
 
+    runtime::sometimes!("runner: a slave replicated a RocketMQ master");
     let copy = control.disk_image(node).cache;
     let records = |log: LogScan| log.records.into_iter().map(|it| (it.address, it.bytes));
     if !records(log).eq(records(LogScan::of(&copy))) {
@@ -218,7 +105,7 @@ async fn replicate(runtime: Runtime, config: BrokerConfig, end: u64) -> Result<(
             if has_expired && next != EXPIRED_QUEUE.1 {
                 let (queue, expected) = EXPIRED_QUEUE;
                 return Err(format!(
-                    "a slave that joined after the run continues the expired queue {queue} of \
+                    "the new slave continues the expired queue {queue} of \
                      topic {topic} at offset {next} instead of {expected}"
                 ));
             }

@@ -1,17 +1,13 @@
-//! Runs the offline tools (`store check`, `dump` and `repair`) on a copy of a broker's disk at the
-//! end of a run.
+//! Runs the offline tools (`store check`, `dump` and `repair`) on a copy of a broker's disk, which
+//! is taken while that broker runs.
 //!
 //! The copy is checked as it is and after a graceful shutdown, and its dump is compared with the
 //! independent decoder of `invariants`. Then a file is corrupted. The check must report the
 //! corruption, and a repair and a restart must restore every file that can be rebuilt.
 
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
 
-use broker::BrokerConfig;
 use invariants::disk::NodeDisk;
-use invariants::ledger::Fault;
-use runtime::sync::{Either, race};
 use runtime::{Rng, Runtime};
 use sim::{Control, Node};
 use store::inspect::{
@@ -19,74 +15,39 @@ use store::inspect::{
 };
 use store::{ReplicationMode, Store, StoreConfig, StoreHandles};
 
-use super::corruption::{self, Corruption, Outcome, pick};
-use super::director::Director;
-use super::servers::Role;
-use crate::outcome::BrokenInvariant;
+use super::cluster::Staging;
+use crate::seed::corruption::{self, Corruption, Outcome, pick};
+use crate::seed::operator::{Operator, Step};
 
-/// The share of the seeds that run the tools.
-const SHARE: f64 = 0.3;
-/// The node that receives the copy.
-const INSPECTOR: &str = "inspector";
-/// The time limit for all steps together.
-const TIME_MAX: Duration = Duration::from_secs(600);
+pub(crate) const CLAIM: (&str, &str) = (
+    "TOOLS",
+    "The offline tools accept a valid store, report corruption, and repair every file that can be \
+     rebuilt.",
+);
 
-/// The result of a step, with the description of a violation as the error.
-type Step<T = ()> = Result<T, String>;
-
-/// Runs the tools in a share of the seeds, and returns the violation that they reveal, if any.
-pub(super) async fn inspect(director: &Director) -> Option<BrokenInvariant> {
-    let (control, rng) = (&director.control, director.control.stream("offline"));
-    let (source, BrokerConfig { store: config, .. }) = pick_broker(director, SHARE, &rng)?;
+pub(crate) async fn run(operator: &Operator<'_>) -> Step {
+    let Operator { control, node: source, .. } = operator;
+    let mut config = operator.config(source).expect("the precondition requires it").store;
     let files = control.disk_image(source).cache;
-    let log = format!("{}/commitlog/", config.root);
-    files.keys().find(|path| path.starts_with(&log))?;
-    let node = control.node(INSPECTOR);
-    for (path, bytes) in &files {
-        control.lay_file(&node, path, bytes).expect("the path is from another simulated disk");
+    if !files.keys().any(|path| path.contains("/commitlog/")) {
+        return Ok(());
     }
+    let staging = Staging::new(control, "inspector", 1);
+    let node = &staging.machines[0];
+    staging.copy_files(node, &files);
+    operator.log(source, &format!("is copied to {node} for the offline tools"));
     // Without retention and replicas, the copy changes only through the steps below.
-    let config = StoreConfig {
-        copies: ReplicationMode::Ignored,
-        retention: Default::default(),
-        ..config.clone()
+    config.copies = ReplicationMode::Ignored;
+    config.retention = Default::default();
+    let inspector = Inspector {
+        control: control.clone(),
+        node: node.clone(),
+        runtime: control.runtime(node),
+        config,
+        rng: operator.rng.clone(),
     };
-    let runtime = control.runtime(&node);
-    let copy = Inspector { control: control.clone(), node: node.clone(), runtime, config, rng };
-    let steps = control.on(&node, async move { copy.run().await });
-    let problem = match race(steps, control.sleep(TIME_MAX)).await {
-        Either::Left(result) => result?.err()?,
-        Either::Right(()) => "the tools or the store hung".to_owned(),
-    };
-    Some(BrokenInvariant {
-        id: "TOOLS".to_owned(),
-        sentence: "The offline tools accept a valid store, report corruption, and repair every \
-            file that can be rebuilt."
-            .to_owned(),
-        details: format!("on a copy of {source}: {problem}"),
-        events: Vec::new(),
-    })
-}
-
-/// Returns a random broker with probability `share`. Returns `None` if the run had a disk error or
-/// corruption on any node, because a replica can receive corrupt bytes from another broker.
-pub(super) fn pick_broker<'a>(
-    director: &'a Director,
-    share: f64,
-    rng: &Rng,
-) -> Option<(&'a Node, &'a BrokerConfig)> {
-    let ledger = director.observer.watch().ledger();
-    let is_of_disk = |fault: &Fault| fault.is_disk_error() || fault.damage().is_some();
-    if !rng.chance(share) || ledger.entries().iter().any(|entry| is_of_disk(&entry.fault)) {
-        return None;
-    }
-    let brokers: Vec<_> = (director.servers())
-        .filter_map(|server| match &server.role {
-            Role::Broker(config) => Some((&server.node, &**config)),
-            Role::Namesrv(_) => None,
-        })
-        .collect();
-    pick(&brokers, rng).copied()
+    let result = operator.run_on(node, Box::pin(async move { Ok(inspector.run().await?) })).await;
+    result.map_err(|problem| format!("on a copy of {source}: {problem}"))
 }
 
 /// A record in a dump.
@@ -118,6 +79,7 @@ impl Inspector {
         else {
             return Ok(());
         };
+        runtime::sometimes!("runner: the offline tools met a corrupt file");
         let repaired = self.corrupt_and_repair(&corruption, &queue).await;
         repaired.map_err(|problem| format!("{problem}\nthe corruption was {corruption:?}"))
     }
@@ -192,7 +154,7 @@ impl Inspector {
     /// records of its queue, or `None` if the log has no such record.
     async fn compare_dumps(&self) -> Step<Option<(Located, Vec<Located>)>> {
         let NodeDisk { log: scan, deleted, .. } =
-            NodeDisk::new(INSPECTOR, self.control.disk_image(&self.node).cache);
+            NodeDisk::new(self.node.name(), self.control.disk_image(&self.node).cache);
         let log: Vec<Located> = (scan.records.into_iter())
             .filter(|it| it.topic != message::topic::STATE)
             .map(|it| Located {
