@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
+use workloads::generator::{self, Feature};
 
 use crate::log_filter::LogFilter;
 
@@ -55,6 +56,12 @@ pub(crate) struct RunOptions {
     /// Run these scenarios [default: all, by weight]
     #[arg(long, value_name = "NAME", num_args = 1..)]
     pub(crate) scenario: Vec<String>,
+    /// Run only the seeds that have all of these features, such as `bucket,grpc`
+    #[arg(long, value_name = "FEATURE", num_args = 1.., value_delimiter = ',', value_parser = feature)]
+    pub(crate) with: Vec<Feature>,
+    /// Print the seeds with their scenarios and features instead of running them
+    #[arg(long)]
+    pub(crate) list: bool,
     /// Run this many seeds
     #[arg(long, default_value_t = 200)]
     pub(crate) seeds: u64,
@@ -133,6 +140,15 @@ impl Range {
     pub(crate) fn first(&self) -> u64 {
         self.seeds_of.unwrap_or(self.from).saturating_add(self.skip)
     }
+}
+
+/// Parses the name of a feature, ignoring case, hyphens and underscores.
+fn feature(text: &str) -> Result<Feature, String> {
+    let letters = |name: &str| name.trim().replace(['-', '_'], "").to_lowercase();
+    let all = generator::features();
+    let names = Vec::from_iter(all.iter().map(Feature::to_string));
+    let index = names.iter().position(|name| letters(name) == letters(text));
+    index.map(|index| all[index]).ok_or_else(|| format!("expected one of {}", names.join(", ")))
 }
 
 /// Derives a first seed from the first nine digits of a commit hash. Each commit gets a range of

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde::Deserialize;
+use workloads::generator::PAIR_SEEDS;
 
 use crate::cli::CoverageOptions;
 use crate::error::RunnerError;
@@ -135,6 +136,9 @@ impl Floors {
             ));
         }
         missed.extend(self.missed_density(totals));
+        if seeds >= PAIR_SEEDS {
+            missed.extend(totals.pairs.missing());
+        }
         missed
     }
 
@@ -172,6 +176,7 @@ pub(crate) fn coverage(options: &CoverageOptions) -> Result<bool, RunnerError> {
         return crate::lines::measure(seeds, &options.of_lines, &Floors::read()?.lines);
     }
     let report = Report::read(&options.reports)?;
+    report.totals.pairs.lines().iter().for_each(|line| println!("{line}"));
     let missed = evaluate(&report.totals)?;
     if let Some(words) = &missed {
         words.iter().for_each(|words| println!("{words}"));
@@ -302,6 +307,15 @@ mod tests {
         for (name, misses) in [("exact_percent", 0), ("aged_percent", 1), ("misspelled", 1)] {
             let floors = Floors { density: [(name.to_owned(), 30.0)].into(), ..floors() };
             assert_eq!(floors.missed(&totals(1), &["D1"], &BTreeSet::new()).len(), misses);
+        }
+    }
+
+    #[test]
+    fn a_missing_pair_fails_a_run_that_is_large_enough_for_all_pairs() {
+        for (passed, is_reported) in [(PAIR_SEEDS - 1, false), (PAIR_SEEDS, true)] {
+            let missed = floors().missed(&Totals { passed, ..totals(1) }, &[], &BTreeSet::new());
+            let pair = "no seed had both bucket and grpc".to_owned();
+            assert_eq!(missed.contains(&pair), is_reported);
         }
     }
 

@@ -21,6 +21,9 @@ pub(crate) enum RunnerError {
         /// The names of all scenarios.
         known: String,
     },
+    /// No seed has the requested features.
+    #[error("failed to find seeds with these features: {0}")]
+    NoSeeds(&'static str),
     /// A file such as a mutant or a regression entry is malformed.
     #[error("{}: {problem}", path.display())]
     Malformed {

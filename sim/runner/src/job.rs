@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use sim_capsule::{Plan, draw};
-use workloads::generator::{self, PRESETS};
+use workloads::generator::{self, Feature, PRESETS};
 use workloads::scenario;
 
 use crate::error::RunnerError;
@@ -75,6 +75,12 @@ pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
         weight: (preset.percent * files_weight).div_ceil(files_percent),
     });
     files.chain(presets).collect()
+}
+
+/// Returns the features of a seed without drawing its plan. An unknown scenario has none.
+pub(crate) fn features(name: &str, seed: u64) -> Vec<Feature> {
+    let rng = sim::root(seed).stream("plan").stream("scenario");
+    generator::generate(name, seed, &rng).map(|scenario| scenario.features).unwrap_or_default()
 }
 
 /// Generates the plan for a scenario name and a seed.

@@ -32,6 +32,7 @@ mod mutant_search;
 mod mutant_site;
 mod mutants;
 mod outcome;
+mod pairs;
 mod planted;
 mod pool;
 mod process;

@@ -50,6 +50,9 @@ pub(crate) struct SeedOutcome {
     pub(crate) scenario: String,
     /// The seed.
     pub(crate) seed: u64,
+    /// The features of the plan.
+    #[serde(default)]
+    pub(crate) features: Vec<sim_capsule::Feature>,
     /// The file from which the plan was read, if any.
     #[serde(default)]
     pub(crate) file: Option<PathBuf>,

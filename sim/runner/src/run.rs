@@ -1,5 +1,6 @@
 //! `cargo sim run`: runs seeds in parallel, prints the totals, and exits with 1 on any violation.
 
+use std::io::Write;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use crate::coverage::Floors;
 use crate::error::RunnerError;
 use crate::failure::{self, ReportOptions};
 use crate::host::{progress, this_program, write};
-use crate::job::Job;
+use crate::job::{self, Job};
 use crate::outcome::SeedOutcome;
 use crate::report::Report;
 use crate::totals::Totals;
@@ -31,6 +32,10 @@ const CANARY: &str = "canary";
 /// Returns an error if a scenario is unknown, a report cannot be written, or the canary passes.
 pub(crate) fn run(options: &RunOptions) -> Result<bool, RunnerError> {
     let mut jobs = schedule::jobs(options)?;
+    if options.list {
+        list(&jobs);
+        return Ok(true);
+    }
     if options.canary {
         jobs.push(Job::seed(CANARY, options.range.first()));
     }
@@ -73,6 +78,17 @@ pub(crate) fn run(options: &RunOptions) -> Result<bool, RunnerError> {
     let reporting = ReportOptions { reports: &options.reports, program: &program, limits };
     failure::report_all(&report.failures, &reporting)?;
     finish(options, &report, took, is_complete)
+}
+
+/// Prints each seed with its scenario and its features, until the output is closed.
+fn list(jobs: &[Job]) {
+    for job in jobs {
+        let Job::Seed { scenario, seed } = job else { continue };
+        let names = Vec::from_iter(job::features(scenario, *seed).iter().map(ToString::to_string));
+        if writeln!(std::io::stdout(), "{seed} {scenario}: {}", names.join(" ")).is_err() {
+            return;
+        }
+    }
 }
 
 /// Adds an outcome to the report. The canary's expected failure is counted separately; if the
@@ -132,7 +148,7 @@ fn finish(
             Vec::from_iter(vacuous.iter().map(|id| crate::seed::describe_invariant(id))).join("; ")
         );
     }
-    if options.scenario.is_empty()
+    if options.is_default_mix()
         && let Some(words) = Floors::read()?.over_budget(totals)
     {
         println!("CPU budget exceeded: {words}");
@@ -142,7 +158,11 @@ fn finish(
         first.saturating_add(count).saturating_sub(1),
         if is_complete { "" } else { ", stopped early" },
     );
-    println!("seeds {first} to {last}{end}");
+    if options.with.is_empty() {
+        println!("seeds {first} to {last}{end}");
+    } else {
+        println!("{count} seeds with the requested features, from seed {first}{end}");
+    }
     println!("{} passed, {} failed", totals.passed, totals.failed + u64::from(!vacuous.is_empty()));
     match totals.canary_error() {
         Some(words) => Err(RunnerError::CanaryMissed(words)),
@@ -153,7 +173,7 @@ fn finish(
 /// Returns the invariants that checked nothing. This applies only to a large run of all scenarios,
 /// which must exercise every invariant.
 fn vacuous(options: &RunOptions, totals: &Totals) -> Vec<String> {
-    if !options.scenario.is_empty() || totals.passed + totals.failed < VACUITY_SEEDS_MIN {
+    if !options.is_default_mix() || totals.passed + totals.failed < VACUITY_SEEDS_MIN {
         return Vec::new();
     }
     totals.vacuous(&crate::seed::invariant_ids())

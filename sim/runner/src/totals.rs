@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::density::Density;
 use crate::outcome::SeedOutcome;
+use crate::pairs::Pairs;
 use crate::seed::describe_invariant;
 use crate::table;
 
@@ -56,6 +57,9 @@ pub(crate) struct Totals {
     /// The distribution of work and replication events over the seeds.
     #[serde(default)]
     pub(crate) density: Density,
+    /// The number of seeds with each pair of features.
+    #[serde(default)]
+    pub(crate) pairs: Pairs,
     /// The totals of each scenario.
     pub(crate) scenarios: BTreeMap<String, ScenarioTotals>,
     /// The number of checks that each invariant performed.
@@ -87,6 +91,7 @@ impl Totals {
         self.productive += u64::from(outcome.productive);
         self.again += outcome.again;
         self.density.add(outcome);
+        self.pairs.add(&outcome.features);
         if let Some(cpu_ns) = outcome.cpu_ns {
             scenario.cpu_ns += cpu_ns;
             self.cpu_ns += cpu_ns;
@@ -130,6 +135,7 @@ impl Totals {
         self.again += other.again;
         self.elapsed_ms += other.elapsed_ms;
         self.density.merge(&other.density);
+        self.pairs.merge(&other.pairs);
         self.canaries.0 += other.canaries.0;
         self.canaries.1 += other.canaries.1;
         self.cpu_ns += other.cpu_ns;
