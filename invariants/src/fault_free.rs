@@ -78,7 +78,9 @@ impl World<'_> {
             Faults::All => true,
             Faults::OnNode(name) => node == name,
             Faults::OnRegistration(name) => {
-                !is_role_change && (node == name || node.starts_with("namesrv"))
+                let has_namesrv =
+                    node.starts_with("namesrv") || self.ledger.namesrv_hosts.contains(&entry.node);
+                !is_role_change && (node == name || has_namesrv)
             }
             Faults::Unplanned => match fault {
                 Fault::Network { what, .. } => what != "Transfer",

@@ -314,6 +314,8 @@ pub struct Ledger {
     pub(crate) adoptions: BTreeMap<u64, Adoption>,
     /// See [`Watch::retain_transactions`](crate::Watch::retain_transactions).
     pub(crate) transaction_retention_ms: u64,
+    /// See [`Watch::locate_namesrvs`](crate::Watch::locate_namesrvs).
+    pub(crate) namesrv_hosts: Vec<String>,
 }
 
 impl Ledger {

@@ -247,6 +247,11 @@ impl Watch {
         self.ledger.transaction_retention_ms = for_ms;
     }
 
+    /// Sets the nodes that run a name server. A fault of such a broker also hits its name server.
+    pub fn locate_namesrvs(&mut self, hosts: Vec<String>) {
+        self.ledger.namesrv_hosts = hosts;
+    }
+
     /// Records that the faults exceed what the configuration tolerates. The reference model then
     /// does not apply.
     pub fn exceed_budget(&mut self, reason: String) {

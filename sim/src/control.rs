@@ -1,7 +1,7 @@
 //! The control handle for creating, crashing and inspecting the nodes of a world.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use madsim::runtime::{Handle, NodeHandle};
@@ -41,7 +41,10 @@ struct Shared {
     nodes: Mutex<Vec<(NodeId, Node)>>,
     traps: Traps,
     branches: Branches,
+    wrapper: OnceLock<Wrapper>,
 }
+
+type Wrapper = Box<dyn Fn(&Control, &Node, Runtime) -> Runtime + Send + Sync>;
 
 /// The devices and process state of a node.
 struct Machine {
@@ -85,6 +88,7 @@ impl Control {
             nodes,
             traps: Traps::default(),
             branches: Branches::default(),
+            wrapper: OnceLock::new(),
         }))
     }
 
@@ -150,6 +154,25 @@ impl Control {
     /// Returns the runtime handles of the node's current process. After the process is killed,
     /// operations on them return errors.
     pub fn runtime(&self, node: &Node) -> Runtime {
+        let devices = self.devices(node);
+        match self.0.wrapper.get() {
+            Some(wrap) => wrap(self, node, devices),
+            None => devices,
+        }
+    }
+
+    /// Passes every later result of [`Control::runtime`] through `wrap`, for example to add TLS.
+    ///
+    /// # Panics
+    /// Panics if the world already has a wrapper.
+    pub fn wrap_runtimes(
+        &self,
+        wrap: impl Fn(&Control, &Node, Runtime) -> Runtime + Send + Sync + 'static,
+    ) {
+        assert!(self.0.wrapper.set(Box::new(wrap)).is_ok(), "the world already has a wrapper");
+    }
+
+    fn devices(&self, node: &Node) -> Runtime {
         self.with(node, |machine| {
             let env = &self.0.env;
             let product = env.stream(&format!("product/{node}/{}", machine.incarnation));

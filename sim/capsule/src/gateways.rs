@@ -59,6 +59,10 @@ pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
     plan.skips |= plan.phases.settle_ms > RUN_MS_MAX;
     let mut direct: Vec<String> = plan.traffic.iter().flat_map(applications).collect();
     let mut relayed = Vec::new();
+    // Few runs have both a gateway and a filter change, so those always meet.
+    for rollout in plan.traffic.iter().filter(|traffic| matches!(traffic, Traffic::Rollout(_))) {
+        relayed.extend(rollout.clients());
+    }
     while relayed.len() < direct.len() {
         relayed.push(direct.swap_remove(rng.below(direct.len() as u64) as usize));
     }
@@ -93,7 +97,6 @@ fn applications(traffic: &Traffic) -> Vec<String> {
             | Traffic::Resend(_)
             | Traffic::Delay(_)
             | Traffic::Transact(_)
-            | Traffic::Rollout(_)
     );
     let mut clients = traffic.clients();
     clients.retain(|name| is_application && !name.starts_with("operator-"));

@@ -73,8 +73,12 @@ pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
     // A slave that lags by more than the delay can need an object after its promotion.
     let is_pair = |it| matches!(it, Replication::AsyncMaster | Replication::SyncMaster);
     let has_slave = plan.brokers.iter().any(|broker| is_pair(broker.replication));
+    // A retention of seconds leaves nothing to read from the bucket, unless topics override it. It would
+    // also expire the messages of an admin procedure between two of its steps.
+    let may_be_short = plan.has(Feature::TopicRetention) && !plan.has(Feature::Admin);
+    let is_long = !may_be_short || rng.chance(0.3);
     plan.tier = Some(TierPlan {
-        default_retention_ms: rng.chance(0.5).then(|| pick(&[100_000, 72 * 3_600_000])),
+        default_retention_ms: is_long.then(|| pick(&[100_000, 72 * 3_600_000])),
         upload_interval_ms: pick(&[1_000, 3_000, 10_000]),
         delete_delay_ms: if has_slave { 60_000 } else { pick(&[5_000, 20_000]) },
         cache_bytes: pick(&[16 << 10, 256 << 10, 256 << 20]),

@@ -77,7 +77,7 @@ pub(super) const FEATURES: &[FeatureRow] = &[
     row(FlowControl, 5, 30),
     // Actions.
     row(Mistakes, 19, 0).requires(SecondBroker),
-    row(Devices, 7, 0).requires(Health),
+    row(Devices, 10, 0).requires(Health),
     row(Copies, 8, 0),
     row(Copies, 12, 0).given(Bucket),
     row(Restores, 50, 0).given(Bucket).requires(Bucket),
@@ -126,6 +126,7 @@ pub fn features() -> Vec<Feature> {
 pub(super) const FAULT_PHASE_MIN_S: &[(Feature, u64)] = &[
     (Fault(Kind::NearlyFullDisk), 50),
     (LeaderFaults, 84),
+    (Devices, 168),
     (RollingRestart, 60),
     (Retention, 70),
     (TopicRetention, 56),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
+use workloads::generator::Feature;
 use workloads::smaller::Number;
 use workloads::traffic::Traffic;
 
@@ -20,6 +21,7 @@ pub struct Axis {
 /// All axes, starting with those that shrink a plan the most.
 pub const AXES: &[Axis] = &[
     Axis { count: |plan| plan.strikes.len(), without: without_strikes },
+    Axis { count: |plan| usize::from(plan.has(Feature::Tls)), without: without_tls },
     Axis { count: |plan| plan.gateways.len(), without: Plan::without_gateways },
     Axis { count: |plan| usize::from(plan.chaos.is_some()), without: without_chaos },
     Axis { count: |plan| plan.clients().len(), without: without_clients },
@@ -37,6 +39,13 @@ pub const AXES: &[Axis] = &[
 fn without_strikes(plan: &Plan, range: Range<usize>) -> Plan {
     let mut smaller = plan.clone();
     smaller.strikes.drain(range);
+    smaller
+}
+
+/// Removes TLS, which hides the requests from the timeline.
+fn without_tls(plan: &Plan, range: Range<usize>) -> Plan {
+    let mut smaller = plan.clone();
+    smaller.features.retain(|feature| range.is_empty() || *feature != Feature::Tls);
     smaller
 }
 

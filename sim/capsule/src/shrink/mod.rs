@@ -120,7 +120,7 @@ fn along(axis: &Axis, grain: usize, mut best: Trial, oracle: &mut dyn Oracle) ->
 fn is_legal(plan: &Plan) -> bool {
     let is_cut = |name: &String| plan.cut_off.iter().any(|cut| cut.node == *name);
     let lives = |name: &String| !plan.stay_dead.contains(name) && !is_cut(name);
-    plan.namesrvs.iter().any(lives) && plan.brokers.iter().any(|broker| lives(&broker.node))
+    plan.namesrv_hosts().iter().any(lives) && plan.brokers.iter().any(|broker| lives(&broker.node))
 }
 
 /// Returns one plan per fault in `plan`, each with that fault removed, in the order of the faults.

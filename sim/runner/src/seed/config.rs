@@ -66,7 +66,8 @@ pub(crate) const WRONG_KEY_CLIENT: &str = "producer-0";
 /// messages may be stored.
 pub(crate) fn credentials(client: &str) -> Credentials {
     let secret_key = if client == WRONG_KEY_CLIENT { "87654321" } else { "12345678" };
-    let is_operator = ["admin-", "auditor-", "stagehand"].iter().any(|it| client.starts_with(it));
+    let operators = ["admin-", "auditor-", "creator-", "operator-", "retention-", "stagehand"];
+    let is_operator = operators.iter().any(|kind| client.starts_with(kind));
     let access_key = if is_operator { "operator" } else { "everybody" };
     Credentials { access_key: access_key.to_owned(), secret_key: secret_key.to_owned() }
 }

@@ -33,6 +33,7 @@ mod restored;
 mod servers;
 mod staging;
 mod tier;
+mod transport;
 mod verdict;
 mod wholeness;
 

@@ -30,7 +30,9 @@ pub(super) fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Di
         control.shape_net(|shape| shape.split_one_in = one_in);
     }
     let namesrvs: Vec<Node> = plan.namesrvs.iter().map(|name| control.node(name)).collect();
-    let addresses = super::config::namesrv_addresses(&namesrvs);
+    let hosts = Vec::from_iter(plan.namesrv_hosts().iter().map(|name| control.node(name)));
+    let addresses = super::config::namesrv_addresses(&hosts);
+    super::transport::install(control, plan);
     let mut cluster = Cluster::new();
     let mut brokers: Vec<(Node, BrokerConfig)> = Vec::new();
     for broker in &plan.brokers {
@@ -42,6 +44,7 @@ pub(super) fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Di
             let members = plan.brokers.iter().filter(|other| other.name() == broker.name());
             let members: Vec<Node> = members.map(|other| control.node(&other.node)).collect();
             super::config::elect(&mut config, &node, &members, broker.preferred_leader);
+            config.follow_member_name_servers(super::config::NAMESRV_PORT);
         }
         if plan.traffic.iter().any(|traffic| matches!(traffic, Traffic::Admin(_))) {
             super::config::enable_optional_features(
@@ -95,6 +98,7 @@ pub(super) fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Di
     } else {
         Watch::new(cluster, invariants::all())
     };
+    watch.locate_namesrvs(plan.namesrv_hosts());
     watch.retain_transactions(brokers.first().map_or(0, |it| it.1.store.retention.reserved_ms));
     // All brokers of a run have the same retention policy.
     let policy = plan.brokers.first().map(super::config::retention).unwrap_or_default();

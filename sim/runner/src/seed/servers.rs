@@ -14,7 +14,7 @@ use namesrv::{Namesrv, NamesrvConfig};
 use runtime::Clock;
 use runtime::sync::{Either, Stop, race};
 use sim::{Control, Life, Node};
-use sim_capsule::{GATEWAY, Strike};
+use sim_capsule::Strike;
 use store::{Store, StoreConfig, StoreHandles};
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -194,6 +194,11 @@ pub(crate) async fn start(
     }
 }
 
+fn namesrv_config(node: &Node, cluster_secret: Option<broker::ClusterSecret>) -> NamesrvConfig {
+    let listen = format!("{}:{NAMESRV_PORT}", node.ip());
+    NamesrvConfig { listen, cluster_secret, ..NamesrvConfig::default() }
+}
+
 async fn start_namesrv(
     control: &Control,
     node: Node,
@@ -201,11 +206,10 @@ async fn start_namesrv(
     to: UnboundedSender<News>,
 ) {
     let runtime = control.runtime(&node);
-    let listen = format!("{}:{NAMESRV_PORT}", node.ip());
+    let config = namesrv_config(&node, cluster_secret);
     let incarnation = control.incarnation(&node);
     let (about, news) = (node.clone(), to);
     control.spawn_on(&node, async move {
-        let config = NamesrvConfig { listen, cluster_secret, ..NamesrvConfig::default() };
         let started = Namesrv::start(&runtime, config).await;
         let end = started.as_ref().map(|_| ()).map_err(ToString::to_string);
         // The receiver is gone once the run is over.
@@ -255,13 +259,7 @@ async fn start_broker(
         // Report this first, because the broker serves clients before its startup returns.
         let _ = to.send(News::Revived { node: node.clone(), recovery: seen });
     }
-    // The operators also act as load balancers.
-    let world = control.clone();
-    let is_trusted = move |peer| {
-        let is_proxy = |name: &str| name.starts_with("admin-") || name.starts_with(GATEWAY);
-        world.nodes().iter().any(|other| other.ip() == peer && is_proxy(other.name()))
-    };
-    let runtime = remoting::proxy_protocol::accepting(control.runtime(&node), is_trusted);
+    let runtime = control.runtime(&node);
     let incarnation = control.incarnation(&node);
     let shuts_down_on_failure =
         control.stream(&format!("fault/failed/{node}/{incarnation}")).chance(0.5);
@@ -281,8 +279,23 @@ async fn start_broker(
         to,
     };
     control.spawn_on(&node, async move {
-        let result = Broker::run(&runtime, &reporter.config, &reporter).await;
         let node = reporter.node.clone();
+        // Like `hotfire node`, the process starts its name server first, and stops it last.
+        let own = namesrv_config(&node, reporter.config.cluster_secret.clone());
+        let mut namesrv = None;
+        if reporter.config.namesrv.contains(&own.listen) {
+            match Namesrv::start(&runtime, own).await {
+                Ok(started) => namesrv = Some(started),
+                Err(error) => {
+                    let end = Err(error.to_string());
+                    return reporter.send(News::Started { node, incarnation, end, recovery: None });
+                }
+            }
+        }
+        let result = Broker::run(&runtime, &reporter.config, &reporter).await;
+        if let Some(namesrv) = namesrv.filter(|_| result.is_ok()) {
+            namesrv.shutdown().await;
+        }
         match result {
             Ok(()) => reporter.send(News::Stopped { node, incarnation, clean: true }),
             Err(RunError::Shutdown(_)) => {

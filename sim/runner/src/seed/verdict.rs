@@ -69,6 +69,7 @@ pub(crate) fn outcome(
     SeedOutcome {
         scenario: plan.scenario.clone(),
         seed: world.seed(),
+        features: plan.features.clone(),
         file: None,
         events: world.trace().events(),
         failed_at_ms: failed.map(|(at, _)| at.as_millis() as u64),
@@ -229,7 +230,7 @@ fn describe_run(plan: &Plan, director: &Director) -> Vec<String> {
         format!("{}: {}", plan.scenario, plan.title),
         format!(
             "{} name servers, {} brokers, {} flush; {}",
-            plan.namesrvs.len(),
+            plan.namesrv_hosts().len(),
             plan.brokers.len(),
             flushes.into_iter().collect::<Vec<_>>().join(" and "),
             plan.nodes().join(" ")
