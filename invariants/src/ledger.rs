@@ -1,9 +1,10 @@
 //! The fault log: the faults that were actually injected. An invariant may excuse a loss only by
 //! citing an entry of this log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use bytes::Bytes;
 use serde::Serialize;
 
 use crate::disk::Tables;
@@ -259,6 +260,13 @@ pub(crate) struct Adoption {
     pub(crate) tables: Tables,
 }
 
+/// A period of true time in which a replica ran as a single broker.
+#[derive(Clone, Debug)]
+pub(crate) struct Detachment {
+    pub(crate) node: String,
+    pub(crate) period: (u64, u64),
+}
+
 /// One entry of the fault log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Entry {
@@ -309,6 +317,9 @@ pub struct Ledger {
     pub(crate) lost_files: Vec<(String, String)>,
     /// The nodes and true times at which a store was replaced by a copy.
     pub(crate) restores: Vec<(String, u64)>,
+    pub(crate) detachments: Vec<Detachment>,
+    /// The node and the bytes of each record that is set aside and reported at the end of the run.
+    pub(crate) set_aside: BTreeSet<(String, Bytes)>,
     pub(crate) lost_tails: LostTails,
     /// The adoption of each base.
     pub(crate) adoptions: BTreeMap<u64, Adoption>,
@@ -351,6 +362,19 @@ impl Ledger {
             let next_end = self.of(node).find(|entry| entry.index >= *from && entry.fault.ends());
             next_end.is_some_and(|entry| entry.index == end.index)
         })
+    }
+
+    /// Returns true if the replica on `node` has run as a single broker.
+    pub fn was_detached(&self, node: &str) -> bool {
+        self.detachments.iter().any(|detachment| detachment.node == node)
+    }
+
+    /// Returns true if the disk of `node` was full, corrupt or replaced. Its set-aside records have no
+    /// other copy.
+    pub fn may_have_lost_set_aside(&self, node: &str) -> bool {
+        self.of(node).any(|entry| matches!(entry.fault, Fault::DiskLost | Fault::NoSpace))
+            || self.log_rot(node).is_some()
+            || self.full_disks.iter().chain(&self.restores).any(|(other, _)| other == node)
     }
 
     /// Returns all entries, oldest first.

@@ -9,7 +9,7 @@ use crate::disk::{DiskImage, LogScan, NodeDisk, Record, Tables};
 use crate::history::Sent;
 use crate::history::{History, What};
 use crate::invariant::{Found, Invariant};
-use crate::ledger::{Adoption, Fault, Ledger, Release};
+use crate::ledger::{Adoption, Detachment, Fault, Ledger, Release};
 use crate::model::{LogTree, Losses, Model};
 use crate::promise::{Cluster, Excuse, Owed};
 use crate::violation::Violation;
@@ -95,6 +95,16 @@ impl Watch {
     /// Records that an operator has replaced the store of `node` with a complete copy.
     pub fn restored(&mut self, node: &str, at_ms: u64) {
         self.ledger.restores.push((node.to_owned(), at_ms));
+    }
+
+    /// Records that the replica on `node` runs as a single broker during a `period` of true time.
+    pub fn detached(&mut self, node: &str, period: (u64, u64)) {
+        self.ledger.detachments.push(Detachment { node: node.to_owned(), period });
+    }
+
+    /// Records that `records` are readable in a reported set-aside directory of `node` at the end.
+    pub fn set_aside(&mut self, node: &str, records: impl Iterator<Item = Record>) {
+        self.ledger.set_aside.extend(records.map(|record| (node.to_owned(), record.bytes)));
     }
 
     /// Returns the history, the fault log and the configuration.

@@ -163,6 +163,18 @@ pub enum NemesisKind {
     JoinRocketmq,
     /// An operator runs the offline tools on a copy of this broker's disk.
     InspectStore,
+    /// A broker runs for a while with omitted, outdated or copied lines in its configuration file.
+    WrongSettings,
+    /// Brokers run for a while on empty directories, on another volume, or on a second machine.
+    WrongStore,
+    /// A replica runs for a while without its oldest segment.
+    MissingSegments,
+    /// A slave is promoted, and the former master later runs while its successor is down.
+    ReplacedMaster,
+    /// Administrative commands are interrupted, repeated or run concurrently.
+    MisusedCommands,
+    /// The retention of a topic is shortened while a worker has one of its messages.
+    ShortenedRetention,
 }
 
 impl NemesisKind {

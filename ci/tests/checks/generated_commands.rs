@@ -23,13 +23,15 @@ const NOT_GENERATED: &[(&str, &str)] = &[
     ),
     (
         "create_account_at create_user_at update_account_at delete_account_at",
-        "the scenario has no access control, because the binary resolves the account files",
+        "the `admin` and `state` workloads change the accounts and check them",
     ),
-    ("forget_gateway", "the scenario has no gateways, and the next report undoes the change"),
+    ("forget_gateway", "the next report undoes the change"),
+    ("join decommission", "the `cluster` workload runs them, and the model must know the result"),
+    ("forget_slaves end_lost_tail", "the command gives up a guarantee that the checks require"),
     ("set_on_mismatch_at", "its only change is one call of `put_group_at`"),
     (
         "retry_dead_letters delete_dead_letters_through",
-        "the scenario has no dead letters, for which a consumer must fail for hours",
+        "the scratch group has no dead letters, for which a consumer must fail for hours",
     ),
 ];
 

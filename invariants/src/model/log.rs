@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use message::{MessageQueue, PhysicalOffset};
 
+use super::detachment;
 use super::tree::{LogTree, Written};
 use super::truncation::{self, Cause, Level, Truncated};
 use crate::disk::{DiskImage, LogScan, NodeDisk, QueueKey, Record, Tables};
@@ -74,7 +75,14 @@ impl<'a> Log<'a> {
         let (mut lost, mut by_id) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
         for it in &tree.records {
             if kept.binary_search_by_key(&it.index, |kept| kept.index).is_err() {
-                lost.insert(it.index, truncation::of_record(it, broker, ledger));
+                let causes = [
+                    detachment::truncation_of(it, broker, ledger),
+                    truncation::of_record(it, broker, ledger),
+                ];
+                lost.insert(
+                    it.index,
+                    causes.into_iter().flatten().max_by_key(|cause| cause.permits),
+                );
             }
             if let Some(id) = it.record.id {
                 by_id.entry(id).or_default().push(it);
@@ -82,6 +90,7 @@ impl<'a> Log<'a> {
         }
         let mut truncations = truncation::without_records(&kept, broker, ledger);
         truncations.extend(lost.values().flatten());
+        truncations.extend(detachment::split_brains(&kept, broker, ledger));
         for fork in lost.keys().filter(|_| broker.replication != Replication::Raft) {
             truncations.extend(truncation::before_fork(
                 &tree.records[*fork],
@@ -111,7 +120,12 @@ impl<'a> Log<'a> {
                 .deletions(&only.node)
                 .map(|it| Trimmed { at_ms: it.at_ms, end: it.end })
                 .collect(),
-            _ => releases.iter().map(|it| Trimmed { at_ms: it.at_ms, end: it.to }).collect(),
+            _ => {
+                let released = releases.iter().map(|it| Trimmed { at_ms: it.at_ms, end: it.to });
+                let deleted = detachment::deletions(broker, ledger)
+                    .map(|deletion| Trimmed { at_ms: deletion.at_ms, end: deletion.end });
+                released.chain(deleted).collect()
+            }
         };
         let mut complete = NodeDisk::new(name, DiskImage::new());
         complete.log = LogScan {
@@ -219,6 +233,7 @@ impl<'a> Log<'a> {
     pub(crate) fn was_truncatable(&self, written: &Written) -> bool {
         self.tree.equal_to(&written.record).any(|it| {
             truncation::of_record(it, self.broker, self.ledger).is_some()
+                || detachment::truncation_of(it, self.broker, self.ledger).is_some()
                 || truncation::has_two_writers(it, self.broker, self.ledger)
         })
     }
@@ -331,6 +346,12 @@ impl<'a> Log<'a> {
                 Flush::Sync => copy.flushed_ms <= at_ms,
                 Flush::Async => copy.written_ms <= at_ms,
             });
+        if stored
+            .clone()
+            .any(|copy| detachment::was_served_alone(copy, self.broker, self.ledger, at_ms))
+        {
+            return true;
+        }
         let stored = stored.count();
         match (level, self.broker.replication) {
             (Level::Appended, _) => true,

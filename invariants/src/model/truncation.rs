@@ -7,7 +7,8 @@
 //! | The writer exited while a full disk blocked the rest of a write | `Appended` | `Appended` |
 //! | A replica without the record became the leader | `Local` | `Appended` |
 //!
-//! No cause permits the loss of a `Replicated` record within the fault budget.
+//! None of these causes permits the loss of a `Replicated` record. `detachment.rs` has the rules for a
+//! replica that ran as a single broker.
 
 use super::tree::Written;
 use crate::ledger::{Entry, Fault, Ledger};
@@ -36,8 +37,10 @@ pub(crate) enum Cause {
     Buffer,
     /// Another replica became the leader.
     Failover,
-    /// A pair had two masters.
+    /// A pair had two masters, or a replica ran as a single broker.
     SplitBrain,
+    /// A replica that ran as a single broker has rejoined its peers.
+    SetAside,
 }
 
 /// A legal loss of the changes that one replica made during a period.
@@ -193,6 +196,10 @@ pub(super) fn may_have_lost_visible(broker: &Broker, ledger: &Ledger, at_ms: u64
         let identity = (replica.node.clone(), "store/identity.json".to_owned());
         ledger.of(&replica.node).any(is_cause)
             || ledger.restores.iter().any(is_restore)
+            || ledger
+                .detachments
+                .iter()
+                .any(|detachment| detachment.node == replica.node && detachment.period.0 <= at_ms)
             || broker.copies.len() == 1 && ledger.lost_files.contains(&identity)
     })
 }

@@ -1,82 +1,67 @@
-//! Generates the sequence of an operator's mistakes. The runner draws their details, because only it
-//! can list the product's settings, stores and commands.
+//! Adds an operator's mistakes to the faults of a plan. The runner draws their details, because only
+//! it can list the product's settings, stores and commands.
 
 use std::time::Duration;
 
 use runtime::Rng;
-use workloads::scenario::NemesisKind;
-use workloads::traffic::Traffic;
+use workloads::scenario::NemesisKind::{self, *};
 
 use crate::dense::pick;
-use crate::plan::{Plan, TierPlan};
-use crate::strike::{Mistake, Strike};
+use crate::plan::{Plan, Replication};
+use crate::strike::Strike;
 
-/// The inventories with their weights. A device takes the time of five other mistakes.
-const INVENTORIES: [(Mistake, usize); 4] =
-    [(Mistake::Settings, 6), (Mistake::Stores, 6), (Mistake::Commands, 2), (Mistake::Devices, 1)];
+/// The mistakes in each topology. A kind that is listed twice is twice as likely.
+const OF_SINGLE: &[NemesisKind] = &[WrongSettings, WrongStore];
+const OF_PAIR: &[NemesisKind] = &[WrongSettings, WrongSettings, WrongStore, MissingSegments];
+const OF_GROUP: &[NemesisKind] =
+    &[WrongSettings, WrongSettings, WrongSettings, WrongStore, WrongStore, MissingSegments];
 
-/// Longer than every timeout, of which a name server's 120 s for a silent broker is the longest.
-const DEVICE_MS: u64 = 135_000;
 /// The expected time for the preparation of a mistake and for the recovery from it.
-const OVERHEAD_MS: u64 = 12_000;
+const OVERHEAD_MS: u64 = 10_000;
 
 impl Plan {
     /// Returns true if an operator makes mistakes in this run.
     pub fn has_mistakes(&self) -> bool {
-        self.strikes.iter().any(|strike| strike.mistake.is_some())
+        self.strikes.iter().any(|strike| {
+            OF_GROUP.contains(&strike.kind)
+                || matches!(strike.kind, ReplacedMaster | MisusedCommands | ShortenedRetention)
+        })
     }
 }
 
-/// Fills the fault phase with mistakes, and adds a bucket in half of the seeds.
+/// Spreads mistakes on the last broker name over the fault phase.
 pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
-    let name = plan.brokers.last().map(|broker| broker.name());
-    let replicas = plan.brokers.iter().filter(|broker| Some(broker.name()) == name);
+    let Some(target) = plan.brokers.last() else { return };
+    let replicas = plan.brokers.iter().filter(|broker| broker.name() == target.name());
     let nodes = Vec::from_iter(replicas.map(|broker| broker.node.clone()));
-    let draw = |mistake, at_ms, lasts_ms| {
+    let draw = |kind, at_ms| {
+        let lasts_ms = 4_000 + rng.below(pick(&[8_000, 15_000, 30_000], rng));
         let [at, lasts] = [at_ms, lasts_ms].map(Duration::from_millis);
-        let mut strike = Strike::new(at, NemesisKind::Stop, pick(&nodes, rng), lasts);
-        strike.mistake = Some(mistake);
-        strike.at_leader = rng.chance(0.3);
+        let mut strike = Strike::new(at, kind, pick(&nodes, rng), lasts);
+        strike.at_leader = matches!(kind, ReplacedMaster | MissingSegments) || rng.chance(0.5);
         strike.place = rng.below(1 << 32);
         strike
     };
-    let inventories = INVENTORIES.map(|(inventory, weight)| vec![inventory; weight]).concat();
-    let mut at_ms = 0;
-    while at_ms + OVERHEAD_MS < plan.phases.fault_ms {
-        // Replacing a master takes over a minute, so the traffic would end during a later episode.
-        let starts_with_stores = at_ms == 0 && nodes.len() == 2 && rng.chance(0.4);
-        let mistake = if starts_with_stores { Mistake::Stores } else { pick(&inventories, rng) };
-        let lasts_ms = match mistake {
-            Mistake::Devices => DEVICE_MS,
-            _ => 3_000 + rng.below(pick(&[8_000, 15_000, 45_000], rng)),
-        };
-        plan.strikes.push(draw(mistake, at_ms, lasts_ms));
-        at_ms += lasts_ms + OVERHEAD_MS;
+    let kinds = match target.replication {
+        Replication::Alone => OF_SINGLE,
+        Replication::AsyncMaster | Replication::SyncMaster => OF_PAIR,
+        Replication::Raft => OF_GROUP,
+    };
+    // These two mistakes take over a minute, so they begin first.
+    if kinds == OF_PAIR && rng.chance(0.3) {
+        plan.strikes.push(draw(ReplacedMaster, 0));
     }
     if rng.chance(0.5) {
-        // A single broker trusts its clock for retention only after ten minutes.
-        plan.strikes.push(draw(Mistake::Restore, at_ms, 640_000));
-        plan.tier = Some(TierPlan {
-            default_retention_ms: None,
-            upload_interval_ms: pick(&[1_000, 3_000], rng),
-            delete_delay_ms: pick(&[10_000, 60_000], rng),
-            cache_bytes: 16 << 20,
-            drills_ms: Vec::new(),
-            takes_over: rng.chance(0.5),
-            faults: Vec::new(),
-        });
+        plan.strikes.push(draw(ShortenedRetention, 0));
     }
-    // A consumer that rejoins its group forgets the offsets that a mistake has made stale.
-    for traffic in &mut plan.traffic {
-        if let Traffic::Consume(consume) = traffic
-            && rng.chance(0.7)
-        {
-            let members = consume.groups.iter_mut().flat_map(|group| &mut group.members);
-            members.for_each(|member| member.stays.clear());
-        }
+    if rng.chance(0.4) {
+        plan.strikes.push(draw(MisusedCommands, rng.below(plan.phases.fault_ms.max(1))));
     }
-    plan.stay_dead.clear();
-    plan.cut_off.clear();
-    plan.skips = true;
+    let mut at_ms = 1 + rng.below(5_000);
+    while at_ms < plan.phases.fault_ms {
+        let mistake = draw(pick(kinds, rng), at_ms);
+        at_ms += mistake.lasts.as_millis() as u64 + OVERHEAD_MS;
+        plan.strikes.push(mistake);
+    }
     plan.starts_directly = true;
 }

@@ -82,8 +82,7 @@ pub struct Strike {
     /// The name of the task that starts late.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub task: String,
-    /// If set, this fault is an operator's mistake, which is corrected after `lasts`. The runner
-    /// ignores `kind`, and draws the details from the stream that `place` selects.
+    /// An operator's mistake in the files of earlier versions, which is read as a `kind`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mistake: Option<Mistake>,
     /// Whether all faults end after this `at_probe` fault, so that no later restart repairs its effect.
@@ -100,7 +99,7 @@ pub struct Strike {
     amount: Option<i64>,
 }
 
-/// The inventory from which the runner generates an operator's mistake.
+/// The kind of an operator's mistake in the files of earlier versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -222,6 +221,13 @@ impl Serialize for Strike {
 impl<'de> Deserialize<'de> for Strike {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let mut strike = Strike::deserialize(from)?;
+        strike.kind = match strike.mistake.take() {
+            Some(Mistake::Settings) => NemesisKind::WrongSettings,
+            Some(Mistake::Stores) => NemesisKind::WrongStore,
+            Some(Mistake::Commands) => NemesisKind::MisusedCommands,
+            Some(Mistake::Devices) => NemesisKind::StalledDisk,
+            Some(Mistake::Restore) | None => strike.kind,
+        };
         Ok(match strike.amount.take() {
             Some(amount) => strike.with_amount(amount),
             None => strike,
@@ -279,6 +285,12 @@ mod tests {
         let fault = read("lose_files", 7, target);
         assert_eq!(fault.recorded_file(), Some("store/a"));
         assert_eq!(toml::from_str::<Strike>(&toml::to_string(&fault).unwrap()).unwrap(), fault);
+    }
+
+    #[test]
+    fn a_mistake_of_an_earlier_file_becomes_a_kind() {
+        let strike = read("stop", 7, "mistake = \"stores\"");
+        assert_eq!((strike.kind, strike.mistake), (NemesisKind::WrongStore, None));
     }
 
     #[test]

@@ -8,7 +8,6 @@ mod budget;
 mod chaos;
 mod class;
 mod config;
-mod config_file;
 mod corruption;
 mod delayed;
 mod deletion;
@@ -31,6 +30,7 @@ mod phases;
 mod prepare;
 mod restored;
 mod servers;
+mod set_aside;
 mod staging;
 mod tier;
 mod transport;
@@ -50,7 +50,7 @@ fn claims() -> Vec<(&'static str, &'static str)> {
     let own = [
         verdict::EQUAL_STATE,
         wholeness::CLAIM,
-        mistakes::CLAIM,
+        set_aside::CLAIM,
         health::CLAIM,
         chaos::report::CLAIM,
     ];

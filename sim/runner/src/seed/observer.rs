@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use invariants::Watch;
 use invariants::disk::LogScan;
-use invariants::disk::NodeDisk;
+use invariants::disk::{NodeDisk, Record};
 use invariants::ledger::{Deletion, Fault};
 use invariants::outcome::Class;
 use invariants::world::Recovery;
 use invariants::world::World;
 use sim::{Control, Incident, IncidentKind, Node};
-use sim::{FileEvent, FileOperation};
+use sim::{FileEvent, FileOperation, Removal};
 use store::Retention;
 use workloads::Recorder;
 
@@ -44,6 +44,8 @@ pub(crate) struct Observer {
     faults: BTreeMap<String, u64>,
     /// The first `INCIDENTS_MAX` disk incidents, oldest first.
     incidents: Vec<Incident>,
+    /// The set-aside files that brokers have deleted.
+    set_aside_removals: Vec<Removal>,
     /// When the first fault occurred and when the cluster was healed, in ms of true time.
     first_fault_ms: Option<u64>,
     healed_at_ms: Option<u64>,
@@ -74,6 +76,7 @@ impl Observer {
             reviewed_ms: 0,
             lost_checkpoint: BTreeSet::new(),
             incidents: Vec::new(),
+            set_aside_removals: Vec::new(),
             first_fault_ms: None,
             healed_at_ms: None,
             reported,
@@ -172,6 +175,23 @@ impl Observer {
         self.watch.restored(node, self.control.now_true_ms());
     }
 
+    /// Records that a replica now runs as a single broker for `duration`.
+    pub(crate) fn detached(&mut self, node: &str, duration: Duration) {
+        let now_ms = self.control.now_true_ms();
+        // A timer can fire slightly late.
+        self.watch.detached(node, (now_ms, now_ms + duration.as_millis() as u64 + 2));
+    }
+
+    /// See [`Watch::set_aside`].
+    pub(crate) fn set_aside(&mut self, node: &str, records: impl Iterator<Item = Record>) {
+        self.watch.set_aside(node, records);
+    }
+
+    /// Returns the set-aside files that brokers have deleted.
+    pub(crate) fn set_aside_removals(&self) -> &[Removal] {
+        &self.set_aside_removals
+    }
+
     /// Shows the model the tables of a new master.
     pub(crate) fn became_master(&mut self, node: &Node) {
         self.watch.became_master(&NodeDisk::new(node.name(), self.control.disk_image(node).cache));
@@ -230,13 +250,15 @@ impl Observer {
     }
 
     /// Returns the disk incidents and deletions since the previous call, ordered by true time.
-    fn disk_events(&self, epoch_ms: u64) -> Vec<(u64, Node, DiskEvent)> {
+    fn disk_events(&mut self, epoch_ms: u64) -> Vec<(u64, Node, DiskEvent)> {
         let at_ms = |at: Duration| epoch_ms + at.as_millis() as u64;
         let incidents = self.control.take_incidents().into_iter().map(|incident| {
             (at_ms(incident.at), incident.node.clone(), DiskEvent::Incident(incident))
         });
-        let removals = self.control.take_removals().into_iter();
-        let deletions = removals.filter_map(|removal| {
+        let removals = self.control.take_removals();
+        let set_aside = removals.iter().filter(|removal| removal.path.contains("/set-aside/"));
+        self.set_aside_removals.extend(set_aside.filter(|removal| !removal.is_moved).cloned());
+        let deletions = removals.into_iter().filter_map(|removal| {
             let at_ms = at_ms(removal.at);
             let deletion = deletion::of(&removal, at_ms, &self.policy)?;
             let event = if removal.is_moved { DiskEvent::SetAside } else { DiskEvent::Deletion };

@@ -21,7 +21,7 @@ use super::prepare::prepare;
 use super::servers::Role;
 use super::tier::Tier;
 use super::{actions, delayed};
-use super::{chaos, expiry, health, migration, mistakes, notes, verdict};
+use super::{chaos, expiry, health, migration, notes, set_aside, verdict};
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 
 /// The node of the client that waits for consumers to drain and reads all queues back.
@@ -68,9 +68,6 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
         chaos::layer::disable(&director);
         director.observer.catch_up();
         stalls.extend(chaos::report::check(&mut director));
-        if plan.has_mistakes() {
-            return (director, stalls);
-        }
         stalls.extend(director.outage().map(|outage| verdict::stall(&outage, &director)));
         stalls.extend(tier.as_ref().and_then(|tier| tier.check_objects(&mut director)));
         if plan.cut_ms.is_none() && stalls.is_empty() && director.observer.failed().is_none() {
@@ -98,12 +95,6 @@ async fn play(
     stalls: &mut Vec<BrokenInvariant>,
 ) {
     notes::phase(&director.control, "prepare");
-    let mut site = plan.has_mistakes().then(|| mistakes::Site::new(&director.control, plan, tier));
-    if let Some(site) = &mut site
-        && let Err(details) = mistakes::install(site, director).await
-    {
-        return stalls.push(mistakes::violation(details));
-    }
     if !director.run_for(PREPARE_MAX, Director::all_up).await {
         stalls.push(verdict::stall("the servers did not start", director));
         return;
@@ -122,16 +113,10 @@ async fn play(
     notes::phase(&director.control, "calm");
     director.run_for(Duration::from_millis(plan.phases.calm_ms), |_| false).await;
     notes::phase(&director.control, "faults");
-    if let Some(site) = &mut site {
-        if let Err(details) = mistakes::make_all(site, director).await {
-            return stalls.push(mistakes::violation(details));
-        }
-    } else {
-        if let Some(tier) = tier {
-            tier.plan_faults();
-        }
-        stalls.extend(actions::run(director, plan, tier.map(|tier| &tier.bucket)).await);
+    if let Some(tier) = tier {
+        tier.plan_faults();
     }
+    stalls.extend(actions::run(director, plan, tier.map(|tier| &tier.bucket)).await);
     let dead: Vec<Node> =
         plan.stay_dead.iter().filter_map(|name| director.control.find(name)).collect();
     notes::phase(&director.control, "heal");
@@ -143,12 +128,8 @@ async fn play(
     if settle(director, (limit, plan), &workloads, stalls).await {
         let rests = plan.traffic.iter().any(Traffic::stores_later);
         read_back(director, &workloads, stalls).await;
-        match &mut site {
-            Some(site) => {
-                stalls.extend(mistakes::judge(site, director).await.err().map(mistakes::violation))
-            }
-            None => check_disks(director, rests).await,
-        }
+        stalls.extend(set_aside::check(director, plan).await);
+        check_disks(director, rests).await;
     }
 }
 

@@ -19,7 +19,7 @@ use super::director::Director;
 use super::observer::Observer;
 use super::servers::{Role, Server};
 use super::tier::Tier;
-use super::{chaos, latencies, mistakes, notes};
+use super::{chaos, latencies, notes};
 
 /// The interval between two passes of the scrub in a run with corruption, in ms.
 const SCRUB_INTERVAL_MS: u64 = 20_000;
@@ -91,13 +91,7 @@ pub(super) fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Di
     let recorder = Recorder::new(move || truth.now_true_ms()).overheard(notes::listener(control));
     chaos::layer::enable(plan, &mut brokers, &recorder);
     latencies::vary(control, brokers.iter().map(|(node, _)| node));
-    let mut watch = if plan.has_mistakes() {
-        // The operator starts the brokers from their configuration files.
-        brokers.clear();
-        mistakes::watch(cluster)
-    } else {
-        Watch::new(cluster, invariants::all())
-    };
+    let mut watch = Watch::new(cluster, invariants::all());
     watch.locate_namesrvs(plan.namesrv_hosts());
     watch.retain_transactions(brokers.first().map_or(0, |it| it.1.store.retention.reserved_ms));
     // All brokers of a run have the same retention policy.
@@ -106,7 +100,6 @@ pub(super) fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Di
     let mut director = Director::new(control.clone(), observer, recorder);
     director.namesrv = addresses;
     director.starts_directly = plan.starts_directly;
-    director.has_mistakes = plan.has_mistakes();
     director.keeps_budget = plan.keeps_budget;
     director.is_rolling = plan.operator(Task::Restart).is_some();
     director.downtime_max =

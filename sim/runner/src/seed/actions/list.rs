@@ -6,7 +6,7 @@ use workloads::scenario::NemesisKind;
 
 use crate::seed::budget::Cost;
 use crate::seed::operator::{Operator, Step};
-use crate::seed::staging;
+use crate::seed::{mistakes, set_aside, staging};
 
 /// An action that runs concurrently with the other actions and faults.
 pub(super) struct Action {
@@ -56,5 +56,47 @@ pub(super) const ACTIONS: &[Action] = &[
         precondition: staging::source::has_valid_files,
         claim: staging::tools::CLAIM,
         run: |operator| Box::pin(staging::tools::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::WrongSettings,
+        cost: Cost::AllTokens,
+        precondition: mistakes::steps::is_running,
+        claim: set_aside::CLAIM,
+        run: |operator| Box::pin(mistakes::settings::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::WrongStore,
+        cost: Cost::AllTokens,
+        precondition: mistakes::stores::is_possible,
+        claim: set_aside::CLAIM,
+        run: |operator| Box::pin(mistakes::stores::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::MissingSegments,
+        cost: Cost::AllTokens,
+        precondition: mistakes::segments::is_possible,
+        claim: set_aside::CLAIM,
+        run: |operator| Box::pin(mistakes::segments::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::ReplacedMaster,
+        cost: Cost::AllTokens,
+        precondition: mistakes::replaced_master::is_possible,
+        claim: set_aside::CLAIM,
+        run: |operator| Box::pin(mistakes::replaced_master::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::MisusedCommands,
+        cost: Cost::Free,
+        precondition: mistakes::commands::is_possible,
+        claim: set_aside::CLAIM,
+        run: |operator| Box::pin(mistakes::commands::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::ShortenedRetention,
+        cost: Cost::Free,
+        precondition: mistakes::job::is_possible,
+        claim: set_aside::CLAIM,
+        run: |operator| Box::pin(mistakes::job::run(operator)),
     },
 ];

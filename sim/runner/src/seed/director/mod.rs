@@ -78,6 +78,10 @@ struct Operations {
     has_shortened_a_queue: bool,
     /// The cost of each running action, by its target.
     reservations: BTreeMap<Node, Cost>,
+    /// The brokers that an operator keeps down.
+    switched_off: BTreeSet<Node>,
+    /// The configurations with which an operator has started brokers by mistake.
+    wrong_configs: BTreeMap<Node, broker::BrokerConfig>,
 }
 
 /// A scheduled action.
@@ -105,9 +109,7 @@ pub(crate) struct Director {
     pub(crate) downtime_max: Duration,
     /// The number of faults that hit a leader or master.
     pub(crate) leader_faults: u64,
-    /// Whether an operator makes mistakes, during which the cluster may refuse to serve.
-    pub(crate) has_mistakes: bool,
-    /// The number of acknowledgements that were checked after those mistakes.
+    /// The number of set-aside messages that were readable at the end.
     pub(crate) kept_checks: u64,
     /// The number of cluster checks in the health phase.
     pub(crate) health_checks: u64,
@@ -188,7 +190,6 @@ impl Director {
             is_rolling: false,
             downtime_max: DOWN.1,
             leader_faults: 0,
-            has_mistakes: false,
             kept_checks: 0,
             health_checks: 0,
             chaos_checks: 0,
@@ -317,9 +318,7 @@ impl Director {
         loop {
             self.record_possible_split_brain();
             self.observer.catch_up();
-            if !self.has_mistakes {
-                self.check_availability();
-            }
+            self.check_availability();
             self.reset_diverged_slaves();
             self.attend_stopped_groups();
             if done(self) {
@@ -449,6 +448,7 @@ impl Director {
             // A node that was hit twice while down has two startups scheduled. The second would
             // kill the process without an entry in the fault log.
             Step::Start(node) if self.lives(&node) => {}
+            Step::Start(node) if self.operations.switched_off.contains(&node) => {}
             Step::Start(node) if self.gateways.contains_key(&node) => self.restart_gateway(&node),
             Step::Start(node) => self.start(&node),
         }
@@ -475,7 +475,9 @@ impl Director {
             self.record_injection(&strike, &node, &[]);
             return self.strike_gateway(&node, strike);
         }
-        if self.replaces_retired_replica(&node, &strike) {
+        if self.replaces_retired_replica(&node, &strike)
+            || self.operations.switched_off.contains(&node)
+        {
             return;
         }
         if self.keeps_budget && !self.fit_to_budget(&mut strike) {
@@ -631,7 +633,7 @@ impl Director {
     }
 
     /// Simulates an operator who promotes a slave if the failed broker on `node` was its master.
-    fn promote_slave_of(&self, node: &Node) {
+    pub(crate) fn promote_slave_of(&self, node: &Node) {
         let Some((name, gone)) = self.broker_of(node) else { return };
         let members = self.servers.keys().filter_map(|node| self.broker_of(node));
         let others = members.filter(|(other, listen)| *other == name && *listen != gone);
@@ -704,7 +706,7 @@ impl Director {
         // Record the startup now, because a broker serves requests while its startup call still
         // waits for registration. A failed startup is recorded as a kill.
         self.observer.fault(node.name(), Fault::Started);
-        if let Some(server) = self.servers.get(node).cloned() {
+        if let Some(server) = self.configured_server(node) {
             self.install_acl_file(node);
             if servers::is_master(&self.control, &server) {
                 self.starting_masters.insert(node.clone(), self.control.now_true_ms());

@@ -1,53 +1,79 @@
-//! A message that a worker has received and not acknowledged when a mistake begins.
+//! Shortens the retention of a message that a worker has received and not acknowledged.
 //!
 //! Its topic is new, so a retention in the wrong unit deletes nothing at once and needs no confirmation.
 
 use std::time::Duration;
 
 use hotfire_client::{
-    Client, Message, MessageQueue, PopConsumer, PopOptions, Producer, ProducerConfig, Subscription,
+    Client, GroupChange, Message, MessageQueue, PopConsumer, PopOptions, Producer, ProducerConfig,
+    Subscription,
 };
+use invariants::fault_free::Faults;
 use protocol::body::TopicConfig;
+use sim_capsule::{Flush, Replication};
 
-use super::operator::{Attempt, Operator, Step};
+use super::commands::{self, topic_config};
+use crate::seed::operator::{Attempt, Operator, Step};
 
+/// The topic of the message, and the group of the worker.
+const JOBS: &str = "Jobs";
 /// The time after which retention no longer waits for a worker.
-pub(super) const ABANDONED_AFTER: Duration = Duration::from_secs(90);
+const ABANDONED_AFTER: Duration = Duration::from_secs(90);
 
-/// Creates a topic on the broker `name`, and leases its only message to a group with the topic's name.
-pub(super) async fn begin(operator: &mut Operator<'_>, name: &str, config: &TopicConfig) -> Step {
-    let result =
-        operator.repeat(&|client| Box::pin(send(client, name.to_owned(), config.clone()))).await;
-    result.map_err(|error| format!("a job could not be sent: {error}"))?;
-    check(operator, &config.topic_name).await
+/// Returns true if the target guarantees a lease despite faults, and keeps a dead letter until the end.
+pub(crate) fn is_possible(operator: &Operator<'_>) -> bool {
+    commands::is_possible(operator) && {
+        let broker = operator.broker(&operator.node);
+        let is_durable = broker.replication == Replication::Raft
+            || broker.replication.is_alone() && broker.flush == Flush::Sync;
+        is_durable && broker.kept_ms.is_none()
+    }
 }
 
-/// Checks that the worker receives the message, or finds it among its dead letters.
-pub(super) async fn check(operator: &mut Operator<'_>, topic: &str) -> Step {
-    let result = operator.repeat(&|client| Box::pin(receive(client, topic.to_owned()))).await;
-    result.map_err(|error| format!("the unacknowledged message of {topic} is lost: {error}"))
+/// Checks that the worker receives the message again, or finds it among its dead letters.
+pub(crate) async fn run(operator: &Operator<'_>) -> Step {
+    let name = operator.broker(&operator.node).name();
+    if let Err(error) = operator.run(&|client| Box::pin(begin(client, name.to_owned()))).await {
+        operator.log(&operator.node, &format!("failed to lease a job: {error}"));
+        return Ok(());
+    }
+    operator.report(&operator.node, "shortened_retention", "a leased message expires in 60 s");
+    operator.sleep(ABANDONED_AFTER).await;
+    let result = operator.repeat(&|client| Box::pin(receive(client))).await;
+
+    // As in R12, a broker that cannot read the message or store a dead letter still frees its disk.
+    let director = operator.director();
+    let watch = director.observer.watch();
+    if watch.beyond_budget().is_some() || !watch.world().is_fault_free(Faults::Disks, (0, u64::MAX))
+    {
+        return Ok(());
+    }
+    result.map_err(|error| format!("the unacknowledged message of {JOBS} is lost: {error}"))
 }
 
-async fn send(client: Client, name: String, config: TopicConfig) -> Attempt {
-    let masters = client.admin().masters().await?;
-    let master = masters.iter().find(|master| master.name == name).ok_or("no master")?;
-    client.admin().put_topic_at(&master.address, &config).await?;
+/// Creates the topic on the broker `name`, leases its only message, and then shortens its retention.
+async fn begin(client: Client, name: String) -> Attempt {
+    let admin = client.admin().with_retention_confirmed(false);
+    let masters = admin.masters().await?;
+    let address = &masters.iter().find(|master| master.name == name).ok_or("no master")?.address;
+    admin.put_topic_at(address, &topic_config(JOBS, 1, TopicConfig::DEFAULT_RETENTION)).await?;
+    admin.change_group_at(address, JOBS, &GroupChange::default()).await?;
     let producer = Producer::start(&client, "jobs", ProducerConfig::default())?;
-    let topic = config.topic_name.as_str();
-    producer.send_to(&MessageQueue::new(topic, name, 0), Message::new(topic, "a job")).await?;
-    Ok(())
+    producer.send_to(&MessageQueue::new(JOBS, name, 0), Message::new(JOBS, "a job")).await?;
+    receive(client.clone()).await?;
+    Ok(admin.put_topic_at(address, &topic_config(JOBS, 1, "60s")).await?)
 }
 
-async fn receive(client: Client, topic: String) -> Attempt {
+async fn receive(client: Client) -> Attempt {
     let options = PopOptions {
         lasts: Duration::from_secs(2),
-        hold: Duration::ZERO,
+        hold: Duration::from_secs(1),
         from_first: true,
         ..PopOptions::default()
     };
-    let worker = PopConsumer::new(&client, &topic)?;
-    let popped = worker.pop(&Subscription::all(topic.as_str()), &options).await?;
-    if popped.is_empty() && client.dead_letters(&topic, 1).await?.is_empty() {
+    let worker = PopConsumer::new(&client, JOBS)?;
+    let popped = worker.pop(&Subscription::all(JOBS), &options).await?;
+    if popped.is_empty() && client.dead_letters(JOBS, 1).await?.is_empty() {
         return Err("it is neither delivered nor a dead letter".into());
     }
     Ok(())

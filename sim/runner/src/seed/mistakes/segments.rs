@@ -1,53 +1,47 @@
-//! Moves the oldest segments out of a stopped replica, and later returns them.
+//! Moves the oldest segment out of a stopped replica, and later returns it. E6 checks that the other
+//! replicas keep the segment.
 
-use invariants::disk::{DiskImage, LogScan};
-use sim::Node;
+use std::slice;
+
+use bytes::Bytes;
+use invariants::ledger::Fault;
 use sim::fault::lost_files;
 
-use super::operator::{Operator, Step};
+use super::steps;
+use crate::seed::operator::{Operator, Step};
 
 const LOG: &str = "store/commitlog/";
-/// The age from which a segment has no pending delayed message, in ms.
-const SETTLED_MS: u64 = 86_400_000;
 
-/// Checks that the other replicas keep the segments. Does nothing with a bucket, where segments are
-/// released within seconds.
-pub(super) async fn remove_oldest(operator: &mut Operator<'_>, node: &Node) -> Step {
-    let mut others = operator.site.replicas(node);
-    others.retain(|other| other != node);
-    let removed = choose(operator, node);
-    if removed.is_empty() || others.is_empty() || operator.site.bucket.is_some() {
-        return Ok(());
-    }
-    operator.report(node, "missing_segments", &format!("it lacks the oldest {}", removed.len()));
-    operator.stop(node);
-    lost_files::remove(&operator.control, node, |path| removed.contains_key(path));
-    operator.start(node);
-    operator.endure(node).await;
-    for other in others {
-        let files = operator.control.disk_image(&other).cache;
-        if let Some(path) = removed.keys().find(|path| !files.contains_key(*path)) {
-            return Err(format!("{other} removed {path}, which was missing only on {node}"));
-        }
-    }
-    operator.stop(node);
-    for (path, bytes) in &removed {
-        operator.control.lay_file(node, path, bytes).expect("the path is from this disk");
-    }
-    operator.correct(std::slice::from_ref(node));
-    operator.await_recovery().await
+/// Returns true if the target has a closed segment and another replica. A single broker treats a
+/// removed segment as deleted, as RocketMQ does.
+pub(crate) fn is_possible(operator: &Operator<'_>) -> bool {
+    steps::is_running(operator)
+        && !steps::peers(operator).is_empty()
+        && oldest_segment(operator).is_some()
 }
 
-/// Returns up to two of the oldest closed segments.
-fn choose(operator: &Operator<'_>, node: &Node) -> DiskImage {
-    let mut segments = operator.control.disk_image(node).cache;
+pub(crate) async fn run(operator: &Operator<'_>) -> Step {
+    let node = &operator.node;
+    let (path, bytes) = oldest_segment(operator).expect("the precondition is true");
+    operator.report(node, "missing_segments", &path);
+    operator.director().switch_off(node);
+    lost_files::remove(&operator.control, node, |other| other == path);
+    // The segment is unreadable for a while, but its records are not lost.
+    operator.director().observer.fault(node.name(), Fault::InputOutputError { path: path.clone() });
+    operator.director().switch_on(node, None);
+    steps::endure(operator).await;
+
+    operator.director().switch_off(node);
+    if !operator.control.disk_image(node).cache.contains_key(&path) {
+        operator.control.lay_file(node, &path, &bytes).expect("the path is from this disk");
+    }
+    steps::correct(operator, slice::from_ref(node)).await;
+    Ok(())
+}
+
+/// Returns the oldest segment if a closed, an active and a prepared segment follow it.
+fn oldest_segment(operator: &Operator<'_>) -> Option<(String, Bytes)> {
+    let mut segments = operator.control.disk_image(&operator.node).cache;
     segments.retain(|path, _| path.starts_with(LOG));
-    // The last two files can be the active segment and a prepared one.
-    let count = segments.len().saturating_sub(2).min(operator.pick(&[1, 2]));
-    let cutoff_ms = operator.control.now_true_ms() - SETTLED_MS;
-    let settled = segments.into_iter().take(count).take_while(|segment| {
-        let log = LogScan::of(&[segment.clone()].into());
-        log.records.iter().all(|record| record.store_timestamp < cutoff_ms)
-    });
-    settled.collect()
+    segments.pop_first().filter(|_| segments.len() >= 3)
 }

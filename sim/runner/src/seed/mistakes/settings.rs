@@ -2,19 +2,20 @@
 //!
 //! The inventory is the parser's table of keys. An outdated value follows from a key's type.
 
-use server_config::{Effect, Key, Kind, Role, known};
-use sim::Node;
+use std::slice;
 
-use super::operator::Operator;
-use crate::seed::config_file::{ConfigFile, Section};
+use broker::BrokerConfig;
+use server_config::{Effect, Key, Kind, Role, known};
+
+use super::config_file::{ConfigFile, Section};
+use super::steps::{self, LAG_TIME};
+use crate::seed::operator::{Operator, Step};
 
 /// The outdated value of each text key. No node has an address in 192.0.2.0/24.
 const OUTDATED_TEXTS: &[(&str, &str)] = &[
     ("brokerClusterName", "former"),
     ("brokerName", "broker-former"),
     ("namesrvAddr", "192.0.2.1:9876"),
-    ("bindAddress", "127.0.0.1"),
-    ("brokerIP1", "192.0.2.2"),
     ("brokerIP2", "192.0.2.2"),
     ("haMasterAddress", "192.0.2.3:10912"),
     ("dLegerGroup", "former"),
@@ -22,14 +23,8 @@ const OUTDATED_TEXTS: &[(&str, &str)] = &[
     ("dLegerSelfId", "n1"),
     ("preferredLeaderId", "n2"),
     ("clusterSecret", "the-former-secret-of-this-cluster"),
-    ("regionId", "former"),
     ("zoneName", "former"),
-    ("configBlackList", "fileReservedTime"),
-    ("metricsPromExporterHost", "192.0.2.2"),
     ("deleteWhen", "16"),
-    ("diskSpaceCleanForciblyRatio", "0.5"),
-    ("diskSpaceWarningLevelRatio", "0.95"),
-    ("messageDelayLevel", "1s 2s 30s"),
     ("tierUrl", "s3://tier/former"),
     ("tierEndpoint", "http://192.0.2.7:9000"),
     ("tierCredentialsFile", "/former-credentials"),
@@ -55,6 +50,77 @@ const NOT_GENERATED: &[(&[&str], &str)] = &[
         "the binary resolves the account files on the real machine",
     ),
     (&["directIo"], "direct I/O is below the `Disk` trait"),
+    (
+        &[
+            "flush",
+            "commit",
+            "transientStore",
+            "syncFlush",
+            "unflushed",
+            "brokerRole",
+            "inSync",
+            "minInSync",
+            "totalReplicas",
+            "allAck",
+            "disk",
+            "cleanFile",
+            "deleteCommitLog",
+            "tierLocalTime",
+            "tierDeleteDelay",
+        ],
+        "the key selects the durability or the retention that the checks require",
+    ),
+    (
+        &[
+            "bindAddress",
+            "brokerIP1",
+            "advertisedPort",
+            "listenPort",
+            "haListenPort",
+            "vipPort",
+            "grpc",
+            "metrics",
+        ],
+        "the workloads and the faults identify a broker by its addresses",
+    ),
+    (
+        &[
+            "accessMessage",
+            "autoCreate",
+            "brokerFastFailure",
+            "brokerPermission",
+            "cold",
+            "configBlackList",
+            "consumerStall",
+            "default",
+            "dLegerWriteNames",
+            "duplicate",
+            "enableProperty",
+            "longPolling",
+            "maxHashSlot",
+            "maxIndex",
+            "maxMessage",
+            "maxMsgs",
+            "maxTransfer",
+            "message",
+            "notify",
+            "osPageCache",
+            "pop",
+            "pull",
+            "regionId",
+            "reject",
+            "rocketmq.",
+            "send",
+            "shortPolling",
+            "slaveRead",
+            "storeReply",
+            "trace",
+            "transaction",
+            "waitTime",
+            "warm",
+        ],
+        "the key configures the handling of requests, for which the checks know one value per run",
+    ),
 ];
 
 /// Returns the keys that take effect in a simulated broker.
@@ -87,22 +153,58 @@ fn outdated_values(key: &Key, current: &str) -> Vec<String> {
     values
 }
 
-/// Restarts `node` with a wrong file, and later with its correct file.
-pub(super) async fn make(operator: &mut Operator<'_>, node: &Node) {
-    let peer = operator.pick_other(operator.site.replicas(node), node);
-    if peer != *node {
-        operator.maybe_lag(&peer).await;
+/// Restarts the target with a wrong file, and later with its correct file.
+pub(crate) async fn run(operator: &Operator<'_>) -> Step {
+    let node = &operator.node;
+    let peers = steps::peers(operator);
+    if !peers.is_empty() && operator.rng.chance(0.4) {
+        let lagging = operator.pick(&peers);
+        operator.log(&lagging, "is down before the mistake");
+        operator.director().switch_off(&lagging);
+        operator.sleep(LAG_TIME).await;
+        operator.director().switch_on(&lagging, None);
     }
-    let file = spoil(operator, node, operator.site.files[node].clone());
-    operator.start_mistaken(node, file);
-    operator.endure(node).await;
-    operator.correct(std::slice::from_ref(node));
+    let correct = steps::correct_config(operator, node);
+    let file = spoil(operator, ConfigFile::of(&correct));
+    operator.director().switch_off(node);
+    match file.apply(node, correct.clone()) {
+        Ok(wrong) => {
+            start(operator, wrong, &correct);
+            steps::endure(operator).await;
+            operator.director().switch_off(node);
+            steps::block_clients(operator, node, false);
+        }
+        Err(error) => operator.log(node, &format!("refuses its file: {error}")),
+    }
+    steps::correct(operator, slice::from_ref(node)).await;
+    Ok(())
+}
+
+fn start(operator: &Operator<'_>, mut wrong: BrokerConfig, correct: &BrokerConfig) {
+    let node = &operator.node;
+    let is_single = wrong.ha_listen.is_none();
+    if is_single && correct.ha_listen.is_some() {
+        operator.report(node, "detached_replica", "it runs as a single broker");
+        operator.director().observer.detached(node.name(), operator.strike.lasts);
+    }
+    // A file determines the retention unless a replicated log has recorded another value.
+    if is_single || !steps::has_closed_segment(operator) {
+        wrong.store.retention.reserved_ms = correct.store.retention.reserved_ms;
+    }
+    // The model has no log for a response under another name.
+    if wrong.name != correct.name || wrong.cluster != correct.cluster {
+        wrong.namesrv.clear();
+        steps::block_clients(operator, node, true);
+    }
+    operator.director().switch_on(node, Some(wrong));
 }
 
 /// Returns `file` with a mistake in one line, in one section or in many lines.
-pub(super) fn spoil(operator: &mut Operator<'_>, node: &Node, mut file: ConfigFile) -> ConfigFile {
+fn spoil(operator: &Operator<'_>, mut file: ConfigFile) -> ConfigFile {
+    let node = &operator.node;
     let correct = file.clone();
-    let other = operator.site.files[&operator.pick_other(operator.site.brokers(), node)].clone();
+    let neighbour = operator.pick_other(operator.brokers(), node);
+    let other = operator.config(&neighbour).map_or(file.clone(), |config| ConfigFile::of(&config));
     let class = match operator.rng.below(4) {
         0 | 1 => {
             let keys = select_lines(operator, &file);
@@ -139,8 +241,8 @@ fn select_lines(operator: &Operator<'_>, file: &ConfigFile) -> Vec<&'static str>
     }
     let first = operator.pick(&sections);
     match operator.rng.below(5) {
-        0 | 1 => return vec![operator.pick(&file.0).key],
-        2 | 3 => sections = vec![first],
+        0 => return vec![operator.pick(&file.0).key],
+        1..=3 => sections = vec![first],
         _ => sections.retain(|section| *section == first || operator.rng.chance(0.5)),
     }
     file.0.iter().filter(|line| sections.contains(&line.section)).map(|line| line.key).collect()
@@ -149,15 +251,11 @@ fn select_lines(operator: &Operator<'_>, file: &ConfigFile) -> Vec<&'static str>
 fn make_outdated(operator: &Operator<'_>, mut file: ConfigFile) -> ConfigFile {
     let all = inventory();
     let present = Vec::from_iter(all.iter().copied().filter(|key| file.get(key.name).is_some()));
-    let (keys, count) = operator.pick(&[(&present, 1), (&all, 4), (&all, 16)]);
+    let (keys, count) = operator.pick(&[(&present, 1), (&all, 2), (&all, 5)]);
     for _ in 0..count {
         let key = operator.pick(keys);
         let value = operator.pick(&outdated_values(key, file.get(key.name).unwrap_or(key.default)));
-        file = file.with(Section::Storage, &[(key.name, &value)]);
-    }
-    // With a buffer pool, the kill that ends the mistake would take a second token of the fault budget.
-    if file.get("flushDiskType") != Some("SYNC_FLUSH") {
-        file.0.retain(|line| line.key != "transientStorePoolEnable");
+        file = file.with(Section::Storage, key.name, value);
     }
     file
 }

@@ -1,67 +1,72 @@
-//! Attaches stores to the wrong broker, leaves them unmounted, and starts copies of them.
+//! Starts brokers on the wrong volume, on an empty directory, or on a second machine.
+//!
+//! The model knows one log for each broker name. A process on another store therefore reaches its
+//! peers and the name servers but has no clients, and the fault log shows its replica as down.
 
+use std::slice;
 use std::time::Duration;
 
+use broker::Role;
+use hotfire_client::Message;
 use invariants::disk::LogScan;
+use invariants::fault_free::Faults;
 use sim::Node;
-use sim_capsule::Replication;
+use store::Retention;
 
-use super::operator::{Operator, Step};
-use super::staging::Staging;
-use crate::seed::config_file::Section;
-use crate::seed::servers::replica_state;
+use super::steps::{self, LAG_TIME};
+use crate::seed::operator::{Operator, Step};
+use crate::seed::staging::cluster::Staging;
 
-/// The time after which every producer has refreshed its route, and no longer avoids a failed broker.
-const FAILOVER_TIME: Duration = Duration::from_secs(55);
-/// The time in which a resumed consumer finds the new master and commits there.
-const COMMIT_TIME: Duration = Duration::from_secs(12);
+/// The time in which a new cluster elects a leader and registers.
+const STARTUP_TIME: Duration = Duration::from_secs(7);
 
-/// Makes a mistake with the store of `node`. A single broker has no token for an empty disk, and cannot
-/// distinguish another cluster's store with the same names from a replaced disk.
-pub(super) async fn make(operator: &mut Operator<'_>, node: &Node) -> Step {
-    let kinds = match operator.site.broker(node).replication {
-        Replication::Alone => 3,
-        Replication::Raft => 11,
-        // The operator of a pair replaces masters by hand.
-        _ => 14,
-    };
-    match operator.rng.below(kinds) {
-        0 => swap_within_cluster(operator, node).await,
-        1 => start_copy(operator, node, true).await,
-        2 => start_copy(operator, node, operator.rng.chance(0.3)).await,
-        3 | 4 => leave_unmounted(operator, node).await,
-        5 | 6 => return attach_foreign_store(operator, node).await,
-        7 | 8 => return rehearse_restore(operator, node).await,
-        _ => return switch_on_replaced(operator, node).await,
+/// Returns true if no fault is in progress on the replicas of the target.
+pub(crate) fn is_possible(operator: &Operator<'_>) -> bool {
+    let now_ms = operator.control.now_true_ms();
+    steps::is_running(operator) && {
+        let faults = Faults::OnBroker(operator.broker(&operator.node).name());
+        operator.director().observer.watch().world().is_fault_free(faults, (now_ms, now_ms))
+    }
+}
+
+/// A single broker or a master cannot distinguish an empty or foreign store with its own names from a
+/// replaced disk, so it only gets the store of another broker name.
+pub(crate) async fn run(operator: &Operator<'_>) -> Step {
+    let node = &operator.node;
+    let is_member = steps::is_member(operator);
+    let is_slave = steps::correct_config(operator, node).role == Role::Slave
+        && operator.leader(node).as_ref() != Some(node);
+    match operator.rng.below(10) {
+        0..=3 if is_member => leave_unmounted(operator).await,
+        4 if is_member => start_duplicate(operator).await,
+        5..=8 if is_member || is_slave => return attach_foreign_store(operator).await,
+        _ => attach_neighbour_store(operator).await,
     }
     Ok(())
 }
 
-/// Starts `node` on the volume of any other broker, which starts on the volume of `node` or stays down.
-async fn swap_within_cluster(operator: &mut Operator<'_>, node: &Node) {
-    let both = [node.clone(), operator.pick_other(operator.site.brokers(), node)];
-    let started = &both[..operator.pick(&[1, 2])];
-    operator.report(node, "swapped_store", &format!("with {}; {} start", both[1], started.len()));
-    swap(operator, node, &both[1]);
-    for broker in started {
-        operator.start_mistaken(broker, operator.site.files[broker].clone());
-    }
-    operator.endure(node).await;
-    swap(operator, node, &both[1]);
-    operator.correct(&both);
+/// Starts the target on a snapshot of the volume of another broker name.
+async fn attach_neighbour_store(operator: &Operator<'_>) {
+    let node = &operator.node;
+    let replicas = operator.replicas(node);
+    let Some(owner) = operator.brokers().into_iter().find(|other| !replicas.contains(other)) else {
+        return;
+    };
+    let staging = snapshot_of(operator, &owner);
+    operator.report(node, "swapped_store", &format!("it has the volume of {owner}"));
+    run_on_volumes(operator, &staging, slice::from_ref(node), &staging.machines).await;
 }
 
-/// Starts `node` on a volume of another cluster, which must keep its messages too.
-async fn attach_foreign_store(operator: &mut Operator<'_>, node: &Node) -> Step {
-    let owner = Staging::create_store(operator, node).await;
-    let mut lost = LogScan::of(&operator.control.disk_image(&owner).cache).records;
+/// Starts the target on a volume of another cluster, which must keep its messages too.
+async fn attach_foreign_store(operator: &Operator<'_>) -> Step {
+    let node = &operator.node;
+    let staging = create_foreign_stores(operator).await;
+    let owner = &staging.machines[operator.broker(node).id as usize];
+    let mut lost = LogScan::of(&operator.control.disk_image(owner).durable).records;
     operator.report(node, "foreign_store", &format!("it has the volume of {owner}"));
-    swap(operator, node, &owner);
-    operator.start_mistaken(node, operator.site.files[node].clone());
-    operator.endure(node).await;
-    swap(operator, node, &owner);
-    operator.correct(std::slice::from_ref(node));
-    let log = LogScan::of(&operator.control.disk_image(&owner).cache);
+    run_on_volumes(operator, &staging, slice::from_ref(node), slice::from_ref(owner)).await;
+
+    let log = LogScan::of(&operator.control.disk_image(owner).cache);
     lost.retain(|record| record.is_queued());
     lost.retain(|record| log.records.iter().all(|kept| kept.bytes != record.bytes));
     match lost.len() {
@@ -70,139 +75,95 @@ async fn attach_foreign_store(operator: &mut Operator<'_>, node: &Node) -> Step 
     }
 }
 
-/// Starts one or several replicas on empty directories, and mounts their volumes later.
-async fn leave_unmounted(operator: &mut Operator<'_>, node: &Node) {
-    let mut nodes = operator.site.replicas(node);
-    let mounted = operator.pick_other(nodes.clone(), node);
-    nodes.retain(|other| other == node || *other != mounted && operator.rng.chance(0.6));
-    operator.maybe_lag(&mounted).await;
-    let volumes = Vec::from_iter(nodes.iter().map(|_| operator.spare()));
-    for (node, volume) in nodes.iter().zip(&volumes) {
-        operator.report(node, "unmounted_store", "it starts on an empty directory");
-        swap(operator, node, volume);
-        operator.start_mistaken(node, operator.site.files[node].clone());
-    }
-    operator.endure(node).await;
-    for (node, volume) in nodes.iter().zip(&volumes) {
-        swap(operator, node, volume);
-    }
-    operator.correct(&nodes);
-}
-
-/// Starts a copy of the store with the same bucket, in a staging cluster or with the unchanged file.
-async fn start_copy(operator: &mut Operator<'_>, node: &Node, is_staging: bool) {
-    let copy = operator.spare();
-    for (path, bytes) in &operator.control.disk_image(node).cache {
-        operator.control.lay_file(&copy, path, bytes).expect("the path is from another disk");
-    }
-    operator.sleep(Duration::from_millis(operator.rng.below(8_000))).await;
-    let cluster = if is_staging { "a staging" } else { "the same" };
-    operator.report(node, "copied_store", &format!("it also runs on {copy}, in {cluster} cluster"));
-    if !is_staging {
-        return run_beside(operator, node, copy).await;
-    }
-    let staging = Staging::start(operator);
-    operator.start_with(&copy, staging.file_like(operator, node));
-    staging.exercise(operator).await;
-    // Objects are deleted only after `tierDeleteDelay`.
-    operator.sleep(Duration::from_secs(15)).await;
-    operator.endure(node).await;
-    operator.stop(&copy);
-    operator.stop(&staging.node);
-}
-
-/// Starts copies of all replicas of `node` in a staging cluster that can reach production. Neither
-/// cluster may use a replica of the other as its peer.
-async fn rehearse_restore(operator: &mut Operator<'_>, node: &Node) -> Step {
-    let control = operator.control.clone();
-    let originals = operator.site.replicas(node);
-    let copies = Vec::from_iter(originals.iter().map(|_| operator.spare()));
-    let is_snapshot = operator.rng.chance(0.5);
-    for (original, copy) in originals.iter().zip(&copies) {
-        for (path, bytes) in &control.disk_image(original).cache {
-            let snapshot = if is_snapshot { without_file_identity(bytes) } else { None };
-            let contents = snapshot.as_deref().unwrap_or(&bytes[..]);
-            control.lay_file(copy, path, contents).expect("the path is from another disk");
+/// Runs the broker name of the target on new machines for a while, and stops them.
+async fn create_foreign_stores(operator: &Operator<'_>) -> Staging {
+    let replicas = operator.replicas(&operator.node);
+    let staging = Staging::new(&operator.control, "foreign", replicas.len());
+    // Each restart raises the epoch, which can then outrank that of production.
+    for _ in 0..operator.pick(&[1, 1, 3]) {
+        for (machine, original) in staging.machines.iter().zip(&replicas) {
+            let mut config = staging.relocate(machine, steps::correct_config(operator, original));
+            config.properties.retain(|(key, _)| !key.starts_with("tier"));
+            config.store.retention = Retention::default();
+            config.auto_create_topic = true;
+            staging.start_namesrv(machine, &config).await;
+            staging.spawn_broker(machine, config);
         }
+        operator.sleep(STARTUP_TIME).await;
     }
-    operator.sleep(Duration::from_millis(operator.rng.below(8_000))).await;
-    operator.report(node, "copied_store", "its restore is rehearsed in a staging cluster");
-    let staging = Staging::start(operator);
-    let mode = operator.site.broker(node).replication;
-    for (own, copy) in copies.iter().enumerate() {
-        let file = staging.file_like(operator, node).without(Section::Tier);
-        operator.start_with(copy, file.with_replication(mode, &copies, own));
-    }
-    staging.exercise(operator).await;
-    operator.endure(node).await;
-    copies.iter().chain([&staging.node]).for_each(|machine| operator.stop(machine));
-    for (replicas, others) in [(&originals, &copies), (&copies, &originals)] {
-        for replica in replicas {
-            let state = replica_state(&control.disk_image(replica).cache).unwrap_or_default();
-            let is_on =
-                |address: &String, host: &Node| address.starts_with(&format!("{}:", host.ip()));
-            // A copy that has saved nothing still has the file of its original.
-            let is_own_file = state.address.as_ref().is_some_and(|own| is_on(own, replica));
-            for peer in state.confirmed_peers() {
-                if is_own_file && others.iter().any(|other| is_on(&peer, other)) {
-                    return Err(format!(
-                        "a replica has a peer in another cluster\n{replica} uses {peer}"
-                    ));
+    let result = operator
+        .run_at(staging.namesrv(), &|client| {
+            Box::pin(async move {
+                let producer = client.producer("staging").start()?;
+                for _ in 0..3 {
+                    producer.send(Message::new("Staging", "a test")).await?;
                 }
-            }
-        }
+                Ok(())
+            })
+        })
+        .await;
+    operator.log(&staging.machines[0], &format!("is a staging cluster that was used: {result:?}"));
+    staging.machines.iter().for_each(|machine| operator.control.kill(machine));
+    staging
+}
+
+/// Starts all members except the lagging target before their volumes are mounted.
+async fn leave_unmounted(operator: &Operator<'_>) {
+    let peers = steps::peers(operator);
+    operator.director().switch_off(&operator.node);
+    operator.sleep(LAG_TIME).await;
+    for peer in &peers {
+        operator.report(peer, "unmounted_store", "it starts on an empty directory");
     }
-    Ok(())
+    operator.director().switch_on(&operator.node, None);
+    let staging = Staging::new(&operator.control, "empty", peers.len());
+    run_on_volumes(operator, &staging, &peers, &staging.machines).await;
 }
 
-/// Returns a JSON file without its recorded file identity, if it has one. Like a disk snapshot, the
-/// result is not recognised as a copy.
-fn without_file_identity(file: &[u8]) -> Option<Vec<u8>> {
-    let mut fields: serde_json::Map<String, serde_json::Value> =
-        serde_json::from_slice(file).ok()?;
-    fields.remove("identity")?;
-    fields.remove("fileChecksum");
-    serde_json::to_vec(&fields).ok()
+/// Runs a snapshot of the target on a second machine, with the same peers and name servers.
+async fn start_duplicate(operator: &Operator<'_>) {
+    let node = &operator.node;
+    let staging = snapshot_of(operator, node);
+    let machine = &staging.machines[0];
+    operator.sleep(LAG_TIME).await;
+    operator.report(node, "duplicated_store", &format!("its snapshot also runs on {machine}"));
+    let original = steps::correct_config(operator, node);
+    let mut config = staging.relocate(machine, original.clone());
+    config.namesrv = original.namesrv;
+    config.peers = original.peers;
+    steps::block_clients(operator, machine, true);
+    staging.spawn_broker(machine, config);
+    steps::endure(operator).await;
 }
 
-/// Replaces a replica as the manual describes, and later switches its former machine on.
-async fn switch_on_replaced(operator: &mut Operator<'_>, node: &Node) -> Step {
-    let is_pair = operator.site.broker(node).replication == Replication::SyncMaster;
-    if let Some(master) = operator.leader(node).await.filter(|_| is_pair) {
-        let successor = operator.pick_other(operator.site.replicas(node), &master);
-        operator.maybe_lag(&successor).await;
-        operator.stop(&master);
-        operator.sleep(Duration::from_secs(1)).await;
-        operator.promote(&successor).await;
-        operator.sleep(FAILOVER_TIME).await;
-        operator.resume_consumers();
-        operator.sleep(COMMIT_TIME).await;
-        operator.report(&master, "replaced_store", "it returns while its successor is down");
-        operator.stop(&successor);
-        operator.start_mistaken(&master, operator.site.files[&master].clone());
-        operator.endure(&master).await;
-        operator.correct(&[successor]);
-        return Ok(());
+/// Returns a new machine with a disk snapshot of `node`.
+fn snapshot_of(operator: &Operator<'_>, node: &Node) -> Staging {
+    let control = &operator.control;
+    let staging = Staging::new(control, "snapshot", 1);
+    staging.copy_files(&staging.machines[0], &control.disk_image(node).cache);
+    control.set_file_identities(&staging.machines[0], &control.file_identities(node));
+    staging
+}
+
+/// Runs `nodes` on the disks of `volumes`, and later on their own disks again.
+async fn run_on_volumes(
+    operator: &Operator<'_>,
+    staging: &Staging,
+    nodes: &[Node],
+    volumes: &[Node],
+) {
+    for (node, volume) in nodes.iter().zip(volumes) {
+        operator.director().end_faults(node);
+        operator.director().switch_off(node);
+        steps::block_clients(operator, node, true);
+        operator.control.swap_disks(node, volume);
+        operator.control.restart(node);
+        staging.spawn_broker(node, steps::correct_config(operator, node));
     }
-    let former = operator.spare();
-    swap(operator, node, &former);
-    operator.start(node);
-    operator.await_recovery().await?;
-    operator.report(node, "replaced_store", &format!("its former disk starts on {former}"));
-    run_beside(operator, node, former).await;
-    Ok(())
-}
-
-/// Runs the store on `machine` with the unchanged file of `original`.
-async fn run_beside(operator: &mut Operator<'_>, original: &Node, machine: Node) {
-    operator.start_mistaken(&machine, operator.site.files[original].clone());
-    operator.endure(original).await;
-    operator.stop(&machine);
-    operator.episode.copies.push(machine);
-}
-
-fn swap(operator: &mut Operator<'_>, one: &Node, other: &Node) {
-    operator.stop(one);
-    operator.stop(other);
-    operator.control.swap_disks(one, other);
+    steps::endure(operator).await;
+    for (node, volume) in nodes.iter().zip(volumes) {
+        operator.control.swap_disks(node, volume);
+        steps::block_clients(operator, node, false);
+    }
+    steps::correct(operator, nodes).await;
 }

@@ -11,30 +11,30 @@ use crate::seed::config::{
 };
 
 /// The machines of one action. Dropping the value stops them.
-pub(super) struct Staging {
+pub(crate) struct Staging {
     control: Control,
-    pub(super) machines: Vec<Node>,
+    pub(crate) machines: Vec<Node>,
 }
 
 impl Staging {
     /// Creates `count` machines with empty disks, whose names start with `purpose`.
-    pub(super) fn new(control: &Control, purpose: &str, count: usize) -> Self {
+    pub(crate) fn new(control: &Control, purpose: &str, count: usize) -> Self {
         let create = |_| control.foreign_node(&format!("{purpose}-{}", control.nodes().len()));
         Self { control: control.clone(), machines: (0..count).map(create).collect() }
     }
 
-    pub(super) fn namesrv(&self) -> Vec<String> {
+    pub(crate) fn namesrv(&self) -> Vec<String> {
         namesrv_addresses(&self.machines)
     }
 
-    pub(super) fn copy_files(&self, machine: &Node, files: &DiskImage) {
+    pub(crate) fn copy_files(&self, machine: &Node, files: &DiskImage) {
         for (path, bytes) in files {
             self.control.lay_file(machine, path, bytes).expect("the path is from another disk");
         }
     }
 
     /// Returns the configuration of a production broker without any address of production.
-    pub(super) fn relocate(&self, machine: &Node, mut config: BrokerConfig) -> BrokerConfig {
+    pub(crate) fn relocate(&self, machine: &Node, mut config: BrokerConfig) -> BrokerConfig {
         config.listen = format!("{}:{BROKER_PORT}", machine.ip());
         config.ha_listen = config.ha_listen.map(|_| replication_address(machine));
         config.namesrv = self.namesrv();
@@ -62,7 +62,7 @@ impl Staging {
     }
 
     /// Replaces the process on `machine` with a name server for the broker of `config`.
-    pub(super) async fn start_namesrv(&self, machine: &Node, config: &BrokerConfig) {
+    pub(crate) async fn start_namesrv(&self, machine: &Node, config: &BrokerConfig) {
         self.control.restart(machine);
         let runtime = self.control.runtime(machine);
         let config = NamesrvConfig {
@@ -84,7 +84,7 @@ impl Staging {
     }
 
     /// Runs a broker that may refuse its store or its configuration.
-    pub(super) fn spawn_broker(&self, machine: &Node, config: BrokerConfig) {
+    pub(crate) fn spawn_broker(&self, machine: &Node, config: BrokerConfig) {
         self.install(machine, &config);
         let runtime = self.control.runtime(machine);
         self.control.spawn_on(machine, async move {

@@ -3,7 +3,7 @@
 //! These machines are outside the model. They excuse nothing, so any effect on the cluster fails one
 //! of the ordinary checks.
 
-mod cluster;
+pub(super) mod cluster;
 pub(super) mod copy;
 pub(super) mod join;
 pub(super) mod restore;

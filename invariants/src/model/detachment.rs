@@ -1,0 +1,83 @@
+//! The guarantees of a replica that an operator has started without its replication settings.
+//!
+//! Such a *detached* replica serves clients as a single broker. When it rejoins, it may remove its own
+//! records, but it must set their messages aside and report them.
+
+use super::tree::{StoredCopy, Written};
+use super::truncation::{Cause, Level, Truncated};
+use crate::ledger::{Deletion, Detachment, Fault, Ledger};
+use crate::promise::{Broker, Flush};
+
+/// Returns the detachments of `broker`, each with the index of its replica.
+fn all<'a>(
+    broker: &'a Broker,
+    ledger: &'a Ledger,
+) -> impl Iterator<Item = (usize, &'a Detachment)> {
+    ledger.detachments.iter().filter_map(|detachment| {
+        let replica = broker.copies.iter().position(|replica| replica.node == detachment.node)?;
+        Some((replica, detachment))
+    })
+}
+
+/// Returns true if a replica can have served `copy` as a single broker by `at_ms`.
+pub(super) fn was_served_alone(
+    copy: &StoredCopy,
+    broker: &Broker,
+    ledger: &Ledger,
+    at_ms: u64,
+) -> bool {
+    all(broker, ledger).any(|(replica, Detachment { period, .. })| {
+        replica == copy.replica && copy.written_ms <= period.1 && period.0 <= at_ms
+    })
+}
+
+/// Returns the truncation of a record that only a detached replica has guaranteed.
+pub(super) fn truncation_of(lost: &Written, broker: &Broker, ledger: &Ledger) -> Option<Truncated> {
+    all(broker, ledger).find_map(|(replica, Detachment { node, period })| {
+        let copy = lost.copy_on(replica).filter(|copy| copy.written_ms <= period.1)?;
+        let permits = if copy.written_ms < period.0 {
+            // A single broker shows the tail that its group had not committed.
+            (lost.copies.len() <= broker.copies.len() / 2).then_some(Level::Replicated)?
+        } else {
+            let unflushed = copy.written_ms..=copy.flushed_ms;
+            let has_lost_power = ledger
+                .of(node)
+                .any(|entry| entry.fault == Fault::PowerLoss && unflushed.contains(&entry.at_ms));
+            let is_legal = lost.record.id.is_none()
+                || has_lost_power && broker.copies[replica].flush == Flush::Async
+                || ledger.set_aside.contains(&(node.clone(), lost.record.bytes.clone()))
+                || ledger.may_have_lost_set_aside(node);
+            if is_legal { Level::Replicated } else { Level::Appended }
+        };
+        Some(Truncated { cause: Cause::SetAside, permits, period: *period })
+    })
+}
+
+/// Returns the periods in which a detached replica had another state than the final log `kept`. Each
+/// begins with the first record that the replica had not received.
+pub(super) fn split_brains(kept: &[&Written], broker: &Broker, ledger: &Ledger) -> Vec<Truncated> {
+    let mut truncations = Vec::new();
+    for (replica, Detachment { period, .. }) in all(broker, ledger) {
+        let shared = kept.iter().rfind(|written| {
+            written.copy_on(replica).is_some_and(|copy| copy.written_ms <= period.0)
+        });
+        truncations.push(Truncated {
+            cause: Cause::SplitBrain,
+            permits: Level::Replicated,
+            period: (shared.map_or(0, |written| written.at_ms()), period.1),
+        });
+    }
+    truncations
+}
+
+/// Returns the segments that detached replicas have deleted. A single broker needs no release record.
+pub(super) fn deletions<'a>(
+    broker: &'a Broker,
+    ledger: &'a Ledger,
+) -> impl Iterator<Item = &'a Deletion> {
+    all(broker, ledger).flat_map(|(_, Detachment { node, period })| {
+        ledger
+            .deletions(node)
+            .filter(move |deletion| (period.0..=period.1).contains(&deletion.at_ms))
+    })
+}
