@@ -30,7 +30,7 @@ pub(crate) enum Command {
     Timeline(TimelineOptions),
     /// Minimize a failing run to the smallest reproducer that fails in the same way
     Shrink(ShrinkOptions),
-    /// Check that every regression entry in seeds/ passes, and show whether it kills its mutant
+    /// Check that every regression entry in seeds/ passes and kills its mutant; exit 1 otherwise
     Seeds(SeedsOptions),
     /// Run each seed twice, in separate processes with different environments, and compare the runs
     CheckDeterminism(DeterminismOptions),
@@ -39,7 +39,7 @@ pub(crate) enum Command {
     /// List faults, probes and invariants that were exercised too rarely, or measure line coverage;
     /// exit 1 if a floor is missed
     Coverage(CoverageOptions),
-    /// Run the mutants (deliberate bugs) and show which invariant kills each, after how many seeds
+    /// Run the mutants (deliberate bugs) and show which seed or directed test kills each
     Mutants(MutantOptions),
     /// Test failure reporting end to end: find, replay, shrink and draw one bug per invariant
     /// family
@@ -288,6 +288,9 @@ impl Default for ShrinkLimits {
     }
 }
 
+/// The default number of variants within which a regression entry must kill its mutant.
+pub(crate) const ENTRY_VARIANTS: u64 = 200;
+
 #[derive(Args)]
 pub(crate) struct SeedsOptions {
     /// Check only entries whose path contains this string
@@ -297,8 +300,17 @@ pub(crate) struct SeedsOptions {
     #[arg(long)]
     pub(crate) without_mutants: bool,
     /// Try each entry's mutant with up to this many consecutive seeds of the entry's plan
-    #[arg(long, value_name = "SEEDS", default_value_t = 100)]
+    #[arg(long, value_name = "SEEDS", default_value_t = ENTRY_VARIANTS)]
     pub(crate) budget: u64,
+    /// Replace each entry's run with the first variant that kills its mutant
+    #[arg(long, conflicts_with = "without_mutants")]
+    pub(crate) refresh: bool,
+    /// Use this runner from `mutants --build` instead of building a runner
+    #[arg(long, value_name = "RUNNER", conflicts_with = "without_mutants")]
+    pub(crate) runner: Option<PathBuf>,
+    /// Run this many processes in parallel [default: one per CPU]
+    #[arg(long)]
+    pub(crate) jobs: Option<usize>,
     /// Ignored; all mutants are now in one build
     #[arg(long = "built", hide = true)]
     _built: bool,
@@ -334,10 +346,19 @@ pub(crate) struct MutantOptions {
     /// between them without rebuilding
     #[arg(long, value_name = "DIR", num_args = 1.., conflicts_with_all = ["fresh", "table"])]
     pub(crate) dir: Vec<PathBuf>,
-    /// Ignore the mutants' scenario hints
+    /// Run only the required mutants
+    #[arg(long)]
+    pub(crate) required: bool,
+    /// Run only the directed tests, and no seeds
+    #[arg(long, conflicts_with_all = ["default_mix", "budget", "alone", "build", "runner"])]
+    pub(crate) directed: bool,
+    /// Use this runner from `mutants --build` instead of building a runner
+    #[arg(long, value_name = "RUNNER", conflicts_with = "build")]
+    pub(crate) runner: Option<PathBuf>,
+    /// Ignore the mutants' regression entries, scenario hints and directed tests
     #[arg(long)]
     pub(crate) default_mix: bool,
-    /// Search only a few seeds, and skip the mutants that have a directed test; required mutants
+    /// Search only a few seeds, and none for a mutant with a directed test; required mutants
     /// keep their budget
     #[arg(long, conflicts_with_all = ["default_mix", "budget", "table"])]
     pub(crate) quick: bool,

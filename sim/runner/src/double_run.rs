@@ -38,9 +38,15 @@ pub(crate) fn run(program: &Path, job: &Job) -> SeedOutcome {
 
 /// Runs a job twice. A differing history is reported as a violation.
 pub(crate) fn pair(program: &Path, job: &Job) -> SeedOutcome {
-    let mut outcome = process::run(program, job, None, &[]);
+    pair_with(program, job, &[])
+}
+
+/// Like [`pair`], with `environment` added to the environment variables of both runs.
+pub(crate) fn pair_with(program: &Path, job: &Job, environment: &[(&str, &str)]) -> SeedOutcome {
+    let mut outcome = process::run(program, job, None, environment);
     if !outcome.hash.is_empty() {
-        let second = run_in_alternate_env(program, job);
+        let alternate = [environment, ALTERNATE_ENV.as_slice()].concat();
+        let second = process::run(program, job, Some(Path::new(DISCARD_PATH)), &alternate);
         if is_same_history(&outcome, &second) {
             outcome.again += 1;
         } else {

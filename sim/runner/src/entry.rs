@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use sim_capsule::{Capsule, Expected, Plan};
 
 use crate::error::RunnerError;
@@ -14,10 +14,8 @@ use crate::job::{self, Job};
 #[serde(deny_unknown_fields)]
 pub(crate) struct Entry {
     /// A one-line summary.
-    #[expect(dead_code, reason = "documentation that every entry must have")]
     pub(crate) title: String,
     /// A few sentences on what happened, why, and how it was fixed.
-    #[expect(dead_code, reason = "documentation that every entry must have")]
     pub(crate) story: String,
     /// The scenario's name.
     scenario: Option<String>,
@@ -32,9 +30,8 @@ pub(crate) struct Entry {
     /// The reproducer, as an alternative to a scenario and a seed.
     capsule: Option<Capsule>,
     /// The id of the invariant that was violated at the time. It may no longer exist.
-    #[expect(dead_code, reason = "documentation that every entry must have")]
     pub(crate) invariant: String,
-    /// The mutant that reintroduces the bug, if any.
+    /// The mutant that reintroduces the bug. Only entries of older releases lack it.
     pub(crate) mutant: Option<String>,
 }
 
@@ -45,6 +42,26 @@ impl Entry {
     /// Returns an error if the file cannot be read or is malformed.
     pub(crate) fn read(path: &Path) -> Result<Self, RunnerError> {
         toml::from_str(&read(path)?).map_err(|error| malformed(path, error.to_string()))
+    }
+
+    /// Returns true if the entry contains its plan, instead of a scenario and a seed.
+    pub(crate) fn has_reproducer(&self) -> bool {
+        self.capsule.is_some()
+    }
+
+    /// Serializes the entry with `capsule` as its run.
+    pub(crate) fn text_with(&self, capsule: &Capsule) -> String {
+        #[derive(Serialize)]
+        struct Saved<'a> {
+            title: &'a str,
+            story: &'a str,
+            invariant: &'a str,
+            mutant: Option<&'a str>,
+            capsule: &'a Capsule,
+        }
+        let Self { title, story, invariant, mutant, .. } = self;
+        let saved = Saved { title, story, invariant, mutant: mutant.as_deref(), capsule };
+        toml::to_string(&saved).expect("an entry is serializable")
     }
 
     fn capsule(self, path: &Path) -> Result<Capsule, RunnerError> {
@@ -111,12 +128,17 @@ pub(crate) fn all(dir: &Path) -> Result<Vec<(PathBuf, Entry)>, RunnerError> {
 
 /// Returns the sorted paths of the TOML files below `dir`, or nothing if `dir` does not exist.
 pub(crate) fn toml_files(dir: &Path) -> Vec<PathBuf> {
+    files_with_extension(dir, "toml")
+}
+
+/// Returns the sorted paths of the files below `dir` that have the extension `wanted`.
+pub(crate) fn files_with_extension(dir: &Path, wanted: &str) -> Vec<PathBuf> {
     let Ok(listing) = std::fs::read_dir(dir) else { return Vec::new() };
     let mut files = Vec::new();
     for path in listing.flatten().map(|entry| entry.path()) {
         if path.is_dir() {
-            files.extend(toml_files(&path));
-        } else if path.extension().is_some_and(|extension| extension == "toml") {
+            files.extend(files_with_extension(&path, wanted));
+        } else if path.extension().is_some_and(|extension| extension == wanted) {
             files.push(path);
         }
     }
@@ -124,7 +146,11 @@ pub(crate) fn toml_files(dir: &Path) -> Vec<PathBuf> {
     files
 }
 
-fn read(path: &Path) -> Result<String, RunnerError> {
+/// Reads a text file.
+///
+/// # Errors
+/// Returns an error that includes the path if the file cannot be read.
+pub(crate) fn read(path: &Path) -> Result<String, RunnerError> {
     std::fs::read_to_string(path)
         .map_err(|source| RunnerError::File { path: path.to_owned(), source })
 }
@@ -136,6 +162,16 @@ fn malformed(path: &Path, problem: String) -> RunnerError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_refreshed_entry_keeps_its_description_and_replaces_its_run() {
+        let text = "title = 'a'\nstory = 'b'\nscenario = 'kill'\nseed = 1\ninvariant = 'D1'\nmutant = 'M01'";
+        let old: Entry = toml::from_str(text).unwrap();
+        let variant = Capsule::new("", Expected::default(), job::draw("kill", 2).unwrap());
+        let new: Entry = toml::from_str(&old.text_with(&variant)).unwrap();
+        assert_eq!((&new.title, &new.story, &new.mutant), (&old.title, &old.story, &old.mutant));
+        assert_eq!(new.capsule(Path::new("entry.toml")).unwrap(), variant);
+    }
 
     #[test]
     fn every_regression_entry_describes_a_run() {

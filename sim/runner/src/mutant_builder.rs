@@ -1,17 +1,19 @@
-//! Builds mutants in copies of the workspace: one copy that contains all combinable mutants, and
-//! one for mutants that must be built separately.
+//! Builds mutants in copies of the workspace: one copy that contains all combinable mutants, one
+//! for mutants that must be built separately, and one for the directed tests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 
 use serde::Deserialize;
 
 use crate::combine::{self, Combined};
+use crate::entry::read;
 use crate::error::RunnerError;
+use crate::test_index::TestProgram;
 
-/// The paths to copy. Building the runner needs nothing else.
-const PARTS: [&str; 10] = [
+/// The paths to copy. Building the runner and the tests needs nothing else.
+const PARTS: [&str; 11] = [
     "Cargo.toml",
     "Cargo.lock",
     ".cargo",
@@ -20,9 +22,17 @@ const PARTS: [&str; 10] = [
     "workloads",
     "invariants",
     "ci",
+    "docs",
     "seeds",
     "xtask",
 ];
+
+/// The directory of the copies, relative to the target directory.
+const COPIES: &str = "mutants/tree";
+
+/// The packages that every test build selects. They give the dependencies the same features as
+/// `cargo test --workspace` does, so that cargo compiles no dependency again.
+const FEATURE_PACKAGES: [&str; 3] = ["shared-features", "sim-runner", "election"];
 
 /// The runner's manifest. Each copy gives the binary a different name.
 const MANIFEST: &str = "sim/runner/Cargo.toml";
@@ -34,7 +44,7 @@ const PREFIX: &str = "sim-runner-";
 const PROFILE_VARIABLE: &str = "HOTFIRE_MUTANT_PROFILE";
 
 /// A search-and-replace edit of a source file.
-#[derive(Debug, PartialEq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
 pub(crate) struct Edit {
     /// The string to replace, which must occur exactly once in the file.
     find: String,
@@ -87,6 +97,7 @@ impl Bug<'_> {
 }
 
 /// The result of adding a mutant to the combined build.
+#[derive(Clone)]
 pub(crate) enum Placed {
     /// The mutant was built and is active in `program`. `functions` identifies the mutated bodies.
     Ready { program: PathBuf, functions: Vec<String> },
@@ -94,6 +105,16 @@ pub(crate) enum Placed {
     Alone(String),
     /// The mutant does not apply, because its file or its search string does not match.
     Unfit(String),
+}
+
+/// Test programs that contain mutants.
+pub(crate) struct TestBuild {
+    /// The copy of the workspace.
+    pub(crate) tree: PathBuf,
+    /// The executable of each program.
+    pub(crate) executables: BTreeMap<TestProgram, PathBuf>,
+    /// The mutants that the programs do not contain, each with the reason.
+    pub(crate) omitted: BTreeMap<String, Placed>,
 }
 
 /// Replacement file contents, keyed by path relative to the workspace root.
@@ -113,6 +134,11 @@ impl MutantBuilder {
         Self { root: root.to_owned(), target }
     }
 
+    /// Returns the directory of all builds with mutants.
+    pub(crate) fn output_dir(&self) -> PathBuf {
+        self.target.join("mutants")
+    }
+
     /// Returns the path of the combined runner with no active mutant. It exists after
     /// [`Self::build_all`].
     pub(crate) fn baseline(&self) -> PathBuf {
@@ -129,6 +155,79 @@ impl MutantBuilder {
         bugs: &[Bug<'_>],
     ) -> Result<BTreeMap<String, Placed>, RunnerError> {
         let mut placed = BTreeMap::new();
+        let (built, files) =
+            self.build_combined(bugs, &mut placed, |overlay| self.build("all", overlay))?;
+        self.link(&built, None)?;
+        for (file, combined) in files {
+            for (name, bodies) in combined.functions {
+                let program = self.link(&built, Some(&name))?;
+                let functions = function_ids(&file, &bodies);
+                placed.insert(name, Placed::Ready { program, functions });
+            }
+        }
+        Ok(placed)
+    }
+
+    /// Describes `bug` as a part of `program`, a combined runner that is already built.
+    ///
+    /// # Errors
+    /// Returns an error if the mutated file cannot be parsed.
+    pub(crate) fn locate(&self, bug: &Bug<'_>, program: &Path) -> Result<Placed, RunnerError> {
+        let mut placed = BTreeMap::new();
+        let ((), files) =
+            self.build_combined(std::slice::from_ref(bug), &mut placed, |_| Ok(Ok(())))?;
+        Ok(placed.remove(bug.name).unwrap_or_else(|| Placed::Ready {
+            program: program.to_owned(),
+            functions: function_ids(bug.file, &files[bug.file].functions[bug.name]),
+        }))
+    }
+
+    /// Builds `programs` with all of `bugs`.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::build_all`].
+    pub(crate) fn build_tests(
+        &self,
+        bugs: &[Bug<'_>],
+        programs: &BTreeSet<&TestProgram>,
+    ) -> Result<TestBuild, RunnerError> {
+        // Cargo applies a selector to all selected packages, so each selector has its own command.
+        let mut packages: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        for program in programs {
+            let selected = packages.entry(program.selector.as_str());
+            selected.or_insert_with(|| FEATURE_PACKAGES.into()).insert(program.package.as_str());
+        }
+        let mut omitted = BTreeMap::new();
+        let ((tree, executables), _) = self.build_combined(bugs, &mut omitted, |overlay| {
+            let tree = self.copy_workspace("tests", &overlay)?;
+            let mut executables = BTreeMap::new();
+            for (selector, packages) in &packages {
+                let mut command = cargo("test", &tree, &self.output_dir().join("build-tests"));
+                command.arg("--no-run").arg(selector);
+                command.args(packages.iter().map(|package| format!("--package={package}")));
+                // The workspace's build directory has the compiled dependencies. A wrapper changes
+                // the file names of the copy's own crates, so they replace no ordinary artifact.
+                command.env("CARGO_BUILD_BUILD_DIR", &self.target);
+                command.env("RUSTC_WORKSPACE_WRAPPER", "env");
+                let output = output_of(&mut command)?;
+                if !output.status.success() {
+                    return Ok(Err(BuildError::of(&output)));
+                }
+                executables.extend(test_executables(&output, programs));
+            }
+            Ok(Ok((tree, executables)))
+        })?;
+        Ok(TestBuild { tree, executables, omitted })
+    }
+
+    /// Calls `build` with the combined sources, and again without the mutants that caused compiler
+    /// errors. Adds every omitted mutant to `placed`.
+    fn build_combined<T>(
+        &self,
+        bugs: &[Bug<'_>],
+        placed: &mut BTreeMap<String, Placed>,
+        build: impl Fn(Overlay) -> Result<Result<T, BuildError>, RunnerError>,
+    ) -> Result<(T, BTreeMap<PathBuf, Combined>), RunnerError> {
         let mut by_file: BTreeMap<&Path, Vec<(String, String)>> = BTreeMap::new();
         for bug in bugs {
             match bug.text(&self.root) {
@@ -138,17 +237,18 @@ impl MutantBuilder {
                 }
             }
         }
-        let (built, files) = loop {
-            let (overlay, files) = self.combined(&by_file, &mut placed)?;
-            let error = match self.build("all", overlay)? {
-                Ok(built) => break (built, files),
+        loop {
+            let (overlay, files) = self.combined(&by_file, placed)?;
+            let error = match build(overlay)? {
+                Ok(built) => return Ok((built, files)),
                 Err(error) => error,
             };
             let blamed = error.blamed(&files);
             if blamed.is_empty() {
-                let mutant = "the combined mutant runner".to_owned();
+                let mutant = "the combined mutants".to_owned();
                 return Err(RunnerError::Build { mutant, output: error.text() });
             }
+            eprint!("{}", error.text());
             for name in blamed {
                 by_file.values_mut().for_each(|bugs| bugs.retain(|(other, _)| *other != name));
                 placed.insert(
@@ -156,17 +256,7 @@ impl MutantBuilder {
                     Placed::Alone("the mutant does not compile in the combined build".to_owned()),
                 );
             }
-        };
-        self.link(&built, None)?;
-        for (file, combined) in files {
-            for (name, bodies) in combined.functions {
-                let program = self.link(&built, Some(&name))?;
-                let functions =
-                    bodies.iter().map(|at| format!("{}#{at}", file.display())).collect();
-                placed.insert(name, Placed::Ready { program, functions });
-            }
         }
-        Ok(placed)
     }
 
     /// Builds a runner with a single mutant and returns its path.
@@ -225,21 +315,34 @@ impl MutantBuilder {
         if self.root.join(&library).exists() { library } else { source.join("main.rs") }
     }
 
+    /// Updates the copy with the name `copy`, and returns its path.
+    fn copy_workspace(&self, copy: &str, overlay: &Overlay) -> Result<PathBuf, RunnerError> {
+        if self.root.parent().is_some_and(|parent| parent.ends_with(COPIES)) {
+            let problem = "these sources already contain mutants; run the command in a checkout";
+            return Err(RunnerError::Malformed {
+                path: self.root.clone(),
+                problem: problem.into(),
+            });
+        }
+        let tree = self.target.join(COPIES).join(copy);
+        for part in PARTS {
+            copy_changed(&self.root, &tree, Path::new(part), overlay)?;
+        }
+        Ok(tree)
+    }
+
     /// Builds a copy of the workspace with `overlay` applied.
     fn build(
         &self,
         copy: &str,
         mut overlay: Overlay,
     ) -> Result<Result<PathBuf, BuildError>, RunnerError> {
-        let tree = self.target.join("mutants/tree").join(copy);
         let binary = format!("sim-mutants-{copy}");
         let manifest = read(&self.root.join(MANIFEST))?;
         let manifest =
             format!("{manifest}\n[[bin]]\nname = \"{binary}\"\npath = \"src/main.rs\"\n");
         overlay.insert(MANIFEST.into(), manifest);
-        for part in PARTS {
-            copy_changed(&self.root, &tree, Path::new(part), &overlay)?;
-        }
+        let tree = self.copy_workspace(copy, &overlay)?;
         // Each copy needs its own target directory, because cargo would confuse the artifacts of
         // two copies.
         let target = self.target.join(match copy {
@@ -248,13 +351,8 @@ impl MutantBuilder {
         });
         let profile = std::env::var(PROFILE_VARIABLE).unwrap_or_else(|_| "sim".to_owned());
         let profile_dir = if profile == "dev" { "debug" } else { &profile };
-        let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-            .args(["build", "--quiet", "--profile", &profile, "--package", "sim-runner"])
-            .args(["--message-format", "json", "--target-dir"])
-            .arg(&target)
-            .current_dir(&tree)
-            .output()
-            .map_err(|source| RunnerError::File { path: "cargo".into(), source })?;
+        let mut command = cargo("build", &tree, &target);
+        let output = output_of(command.args(["--profile", &profile, "--package", "sim-runner"]))?;
         Ok(match output.status.success() {
             true => Ok(target.join(profile_dir).join(binary)),
             false => Err(BuildError::of(&output)),
@@ -276,6 +374,38 @@ impl MutantBuilder {
             .map_err(failed)?;
         Ok(program)
     }
+}
+
+/// Returns an identifier for each of the function `bodies` of `file`.
+fn function_ids(file: &Path, bodies: &[usize]) -> Vec<String> {
+    bodies.iter().map(|at| format!("{}#{at}", file.display())).collect()
+}
+
+/// Returns a cargo command that runs in `tree` and prints JSON.
+fn cargo(subcommand: &str, tree: &Path, target: &Path) -> Command {
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    command.args([subcommand, "--quiet", "--message-format", "json", "--target-dir"]);
+    command.arg(target).current_dir(tree);
+    command
+}
+
+fn output_of(cargo: &mut Command) -> Result<Output, RunnerError> {
+    cargo.output().map_err(|source| RunnerError::File { path: "cargo".into(), source })
+}
+
+/// Returns the executables of `programs` that cargo's output lists.
+fn test_executables(
+    output: &Output,
+    programs: &BTreeSet<&TestProgram>,
+) -> Vec<(TestProgram, PathBuf)> {
+    let parse = |line: &str| {
+        let artifact: serde_json::Value = serde_json::from_str(line).ok()?;
+        let executable = PathBuf::from(artifact["executable"].as_str()?);
+        let source = Path::new(artifact["target"]["src_path"].as_str()?);
+        let program = programs.iter().copied().find(|program| source.ends_with(&program.source))?;
+        artifact["profile"]["test"].as_bool()?.then(|| (program.clone(), executable))
+    };
+    String::from_utf8_lossy(&output.stdout).lines().filter_map(parse).collect()
 }
 
 /// The output of a failed build.
@@ -301,7 +431,7 @@ struct Span {
 }
 
 impl BuildError {
-    fn of(output: &std::process::Output) -> Self {
+    fn of(output: &Output) -> Self {
         #[derive(Deserialize)]
         struct Line {
             message: Option<Message>,
@@ -381,13 +511,24 @@ fn copy_changed(
     std::fs::write(&to, bytes).map_err(|source| RunnerError::File { path: to, source })
 }
 
-fn read(path: &Path) -> Result<String, RunnerError> {
-    std::fs::read_to_string(path)
-        .map_err(|source| RunnerError::File { path: path.to_owned(), source })
+/// Returns the root of the checkout that contains the working directory. Outside a checkout, it
+/// returns the directory in which the runner was built, which is a copy for a runner with mutants.
+pub(crate) fn workspace_root() -> PathBuf {
+    let current = std::env::current_dir().unwrap_or_default();
+    let checkout = current.ancestors().find(|dir| dir.join(MANIFEST).exists());
+    let package = Path::new(env!("CARGO_MANIFEST_DIR"));
+    checkout.or_else(|| package.ancestors().nth(2)).unwrap_or(package).to_owned()
 }
 
-/// Returns the root directory of the workspace in which the runner was built.
-pub(crate) fn workspace_root() -> PathBuf {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
-    here.ancestors().nth(2).unwrap_or(here).to_owned()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_is_never_the_source_of_a_build() {
+        let target = PathBuf::from("/nonexistent/target");
+        let builder = MutantBuilder { root: target.join(COPIES).join("all"), target };
+        let error = builder.copy_workspace("all", &Overlay::new()).unwrap_err();
+        assert!(error.to_string().contains("already contain mutants"), "{error}");
+    }
 }

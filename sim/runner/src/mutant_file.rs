@@ -11,7 +11,7 @@ use crate::error::RunnerError;
 use crate::mutant_builder::{Bug, Edit};
 
 /// The contents of a mutant file.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Mutant {
     /// The file to mutate, relative to the workspace root.
     file: PathBuf,
@@ -53,7 +53,7 @@ impl Mutant {
             return Err("a mutant cannot be pinned to a run; remove `from` and `reproducer`".into());
         }
         let test = text.lines().find_map(|line| line.strip_prefix("# Directed test: "));
-        Ok(Self { directed_test: test.map(str::to_owned), ..mutant })
+        Ok(Self { directed_test: test.map(|test| test.trim().to_owned()), ..mutant })
     }
 
     /// Returns the mutant's source changes.

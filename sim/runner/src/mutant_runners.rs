@@ -19,7 +19,7 @@ const DIRS_VARIABLE: &str = "HOTFIRE_MUTANT_DIRS";
 /// A run with mutants is hung if it exceeds both this time and `SLOWDOWN_MAX` times the duration of
 /// the run without mutants.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
-const SLOWDOWN_MAX: u32 = 10;
+pub(crate) const SLOWDOWN_MAX: u32 = 10;
 
 /// A mutant that is ready to run.
 pub(crate) struct Built<'a> {
@@ -27,7 +27,8 @@ pub(crate) struct Built<'a> {
     pub(crate) name: &'a str,
     /// The contents of the mutant's file.
     pub(crate) mutant: &'a Mutant,
-    /// The runner binary in which only this mutant is active.
+    /// The runner binary that contains the mutant. Its file name activates the mutant, unless the
+    /// runner was prebuilt.
     pub(crate) program: PathBuf,
     /// The mutated functions, or `None` if the mutant cannot run together with others.
     pub(crate) functions: Option<Vec<String>>,
@@ -36,30 +37,51 @@ pub(crate) struct Built<'a> {
 /// The built runners for all mutants.
 pub(crate) struct Runners {
     builder: MutantBuilder,
-    /// The mutants, by name.
-    pub(crate) mutants: BTreeMap<String, Mutant>,
+    /// The combined runner.
+    baseline: PathBuf,
+    mutants: BTreeMap<String, Mutant>,
+    /// The results of the build, which are empty for a prebuilt runner.
     placed: BTreeMap<String, Placed>,
 }
 
+/// Reads the mutants of the workspace, of `HOTFIRE_MUTANT_DIRS` and of `more_dirs`, by name.
+///
+/// # Errors
+/// Returns an error if a mutant file is malformed.
+pub(crate) fn read_mutants(
+    root: &Path,
+    more_dirs: &[PathBuf],
+) -> Result<BTreeMap<String, Mutant>, RunnerError> {
+    let mut dirs = SUITES.map(|suite| root.join(suite.dir)).to_vec();
+    let listed = std::env::var_os(DIRS_VARIABLE).unwrap_or_default();
+    dirs.extend(std::env::split_paths(&listed).filter(|dir| !dir.as_os_str().is_empty()));
+    dirs.extend_from_slice(more_dirs);
+    mutant_file::read_all(&dirs)
+}
+
 impl Runners {
-    /// Builds one runner with the mutants of the workspace, of `HOTFIRE_MUTANT_DIRS` and of
-    /// `more_dirs`.
+    /// Builds one runner with `mutants`, unless `prebuilt` is the path of such a runner.
     ///
     /// # Errors
-    /// Returns an error if a mutant file is malformed, or if the build fails and the failure cannot
-    /// be attributed to a mutant.
-    pub(crate) fn build(root: &Path, more_dirs: &[PathBuf]) -> Result<Self, RunnerError> {
-        let mut dirs = SUITES.map(|suite| root.join(suite.dir)).to_vec();
-        let listed = std::env::var_os(DIRS_VARIABLE).unwrap_or_default();
-        dirs.extend(std::env::split_paths(&listed).filter(|dir| !dir.as_os_str().is_empty()));
-        dirs.extend_from_slice(more_dirs);
-        let mutants = mutant_file::read_all(&dirs)?;
+    /// Returns an error if the prebuilt runner does not exist, or if the build fails and the
+    /// failure cannot be attributed to a mutant.
+    pub(crate) fn new(
+        root: &Path,
+        mutants: BTreeMap<String, Mutant>,
+        prebuilt: Option<&Path>,
+    ) -> Result<Self, RunnerError> {
         let builder = MutantBuilder::new(root);
+        if let Some(path) = prebuilt {
+            let baseline = path
+                .canonicalize()
+                .map_err(|source| RunnerError::File { path: path.to_owned(), source })?;
+            return Ok(Self { builder, baseline, mutants, placed: BTreeMap::new() });
+        }
         eprintln!("building one runner with {} mutants", mutants.len());
         let bugs: Vec<Bug<'_>> = mutants.iter().map(|(name, mutant)| mutant.bug(name)).collect();
         let placed = builder.build_all(&bugs)?;
         drop(bugs);
-        Ok(Self { builder, mutants, placed })
+        Ok(Self { baseline: builder.baseline(), builder, mutants, placed })
     }
 
     /// Returns the mutant whose name starts with `id`. A mutant that could not be combined with the
@@ -70,12 +92,16 @@ impl Runners {
     pub(crate) fn of(&self, id: &str) -> Result<Built<'_>, RunnerError> {
         let found = self.mutants.iter().find(|(name, _)| matches_id(name, id));
         let (name, mutant) = found.ok_or_else(|| unknown(id))?;
-        let (program, functions) = match &self.placed[name] {
+        let placed = match self.placed.get(name) {
+            Some(placed) => placed.clone(),
+            None => self.builder.locate(&mutant.bug(name), &self.baseline)?,
+        };
+        let (program, functions) = match placed {
             Placed::Ready { program, functions } => {
-                (program.clone(), (!mutant.run_twice).then(|| functions.clone()))
+                (program, (!mutant.run_twice).then_some(functions))
             }
             Placed::Unfit(problem) => {
-                return Err(RunnerError::Malformed { path: name.into(), problem: problem.clone() });
+                return Err(RunnerError::Malformed { path: name.into(), problem });
             }
             Placed::Alone(why) => {
                 eprintln!("{name}: building separately because {why}");
@@ -87,18 +113,20 @@ impl Runners {
 
     /// Runs `job` with the mutants in `active`, which may be empty.
     pub(crate) fn run(&self, active: &[&Built<'_>], job: &Job) -> SeedOutcome {
-        let baseline = self.builder.baseline();
+        let baseline = &self.baseline;
         let program = match active {
-            [] => return process::run(&baseline, job, None, &[(ACTIVE_VARIABLE, "")]),
+            [] => return process::run(baseline, job, None, &[(ACTIVE_VARIABLE, "")]),
             [only] if only.mutant.run_twice => {
                 // Nondeterminism that also occurs without the mutant must not kill it.
-                return match double_run::pair(&baseline, job).passed() {
-                    true => double_run::pair(&only.program, job),
+                return match double_run::pair(baseline, job).passed() {
+                    true => {
+                        double_run::pair_with(&only.program, job, &[(ACTIVE_VARIABLE, only.name)])
+                    }
                     false => self.run(&[], job),
                 };
             }
             [only] => &only.program,
-            _ => &baseline,
+            _ => baseline,
         };
         let names = active.iter().map(|built| built.name).collect::<Vec<_>>().join(SEPARATOR);
         let run =
@@ -128,7 +156,7 @@ pub(crate) fn unknown(id: &str) -> RunnerError {
 
 /// Returns true if `name` starts with `id` and the number matches exactly, so that M16 does not
 /// match M160.
-fn matches_id(name: &str, id: &str) -> bool {
+pub(crate) fn matches_id(name: &str, id: &str) -> bool {
     name.strip_prefix(id).is_some_and(|rest| !rest.starts_with(|next: char| next.is_ascii_digit()))
 }
 

@@ -18,6 +18,8 @@ const VARIANTS: u64 = 6;
 
 /// A mutant to kill.
 pub(crate) struct Target<'a> {
+    /// A run that is likely to kill the mutant, and precedes the search.
+    pub(crate) first: Option<Run<'a>>,
     /// The scenario to search first.
     pub(crate) hint: Option<&'a str>,
     /// The number of seeds of that scenario to search.
@@ -112,7 +114,7 @@ pub(crate) fn search<'a>(
         let seeds = |count: u64| 1..=count.min(target.budget);
         let hinted =
             seeds(target.hint_seeds).filter_map(|seed| Some(Run::Hint(target.hint?, seed)));
-        hinted.chain(seeds(ALONE_SEEDS).map(Run::Mix)).collect()
+        target.first.into_iter().chain(hinted).chain(seeds(ALONE_SEEDS).map(Run::Mix)).collect()
     });
     search.run_groups();
     let mut remaining = Vec::from_iter(search.alive.iter().copied());
@@ -240,6 +242,7 @@ mod tests {
 
     fn targets<'a>(count: usize) -> Vec<Target<'a>> {
         let target = |_| Target {
+            first: None,
             hint: None,
             hint_seeds: 150,
             budget: 500,

@@ -1,21 +1,23 @@
 //! `cargo sim mutants`: inserts deliberate bugs into a copy of the product and reports the share
-//! that the simulator detects.
+//! that seeds or directed tests detect.
 
-use std::collections::BTreeSet;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::cli::MutantOptions;
+use crate::cli::{ENTRY_VARIANTS, MutantOptions};
 use crate::coverage::Floors;
+use crate::entry::Entry;
 use crate::error::RunnerError;
 use crate::host::write;
 use crate::job::Job;
-use crate::mutant_builder::workspace_root;
+use crate::mutant_builder::{MutantBuilder, workspace_root};
+use crate::mutant_cache::KillCache;
 use crate::mutant_file::{Mutant, names_in};
-use crate::mutant_runners::{Built, Runners, unknown};
+use crate::mutant_runners::{Built, Runners, matches_id, read_mutants, unknown};
 use crate::mutant_search::{self, Finding, Run, Target};
 use crate::score::{self, Fate, Kill, SUITES, Verdict};
-use crate::{pool, schedule, variant};
+use crate::{directed, entry, pool, schedule, seeds, variant};
 
 /// The number of runs between progress lines.
 const RUNS_PER_LINE: u64 = 200;
@@ -34,12 +36,13 @@ const QUICK_BUDGET: u64 = 150;
 /// attributed to a mutant.
 pub(crate) fn run(options: &MutantOptions) -> Result<bool, RunnerError> {
     let root = workspace_root();
-    let (chosen, floor) = (chosen(&root, options)?, floor_percent(options)?);
-    let runners = Runners::build(&root, &options.dir)?;
+    let mutants = read_mutants(&root, &options.dir)?;
+    let chosen = chosen(&root, &mutants, options)?;
+    let floor = floor_percent(options)?;
     let names = names(&root);
     let mut verdicts = Vec::new();
     let mut report = |name: &str, fate: Fate| {
-        let mutant = &runners.mutants[name];
+        let mutant = &mutants[name];
         let verdict = Verdict {
             name: name.to_owned(),
             source: mutant.source.clone(),
@@ -55,34 +58,101 @@ pub(crate) fn run(options: &MutantOptions) -> Result<bool, RunnerError> {
         verdicts.push(verdict);
         options.json.iter().try_for_each(|path| write(path, &score::json_lines(&verdicts)))
     };
-    let mut candidates = Vec::new();
-    for name in &chosen {
-        // A mutant that no longer applies is a failure, but the other mutants are still tested.
-        match runners.of(name) {
-            Ok(built) if options.build => println!("{}", built.program.display()),
-            Ok(built) => match replacing_test(built.mutant, options) {
-                Some(test) => report(name, Fate::Skipped { test: test.to_owned() })?,
-                None => candidates.push(built),
-            },
-            Err(error) => {
-                eprintln!("{error}");
-                report(name, Fate::Unbuilt)?;
+    let for_tests = if options.directed {
+        chosen
+    } else {
+        let runners = Runners::new(&root, mutants.clone(), options.runner.as_deref())?;
+        let mut candidates = Vec::new();
+        for name in &chosen {
+            // A mutant that no longer applies is a failure, but the other mutants are still tested.
+            match runners.of(name) {
+                Ok(built) if options.build => println!("{}", built.program.display()),
+                Ok(built) => candidates.push(built),
+                Err(error) => {
+                    eprintln!("{error}");
+                    report(name, Fate::Unbuilt)?;
+                }
             }
         }
-    }
-    if options.build {
-        return Ok(verdicts.is_empty());
-    }
-    find_killers(&runners, &candidates, options, &mut report)?;
+        if options.build {
+            return Ok(verdicts.is_empty());
+        }
+        run_seeds(&root, &runners, candidates, options, &mut report)?
+    };
+    directed::run(&root, &mutants, &for_tests, pool::width(options.jobs), &mut report)?;
     let (lines, passes) = score::evaluate(&verdicts, floor);
     lines.iter().for_each(|line| println!("{line}"));
     Ok(passes)
 }
 
+/// Runs the regression entries and the search. Returns the mutants that are left for their directed
+/// tests, and reports all others.
+fn run_seeds(
+    root: &Path,
+    runners: &Runners,
+    candidates: Vec<Built<'_>>,
+    options: &MutantOptions,
+    report: &mut impl FnMut(&str, Fate) -> Result<(), RunnerError>,
+) -> Result<Vec<String>, RunnerError> {
+    let entries = entry::all(&root.join("seeds"))?;
+    let mut for_tests = Vec::new();
+    let mut for_search = Vec::new();
+    for built in candidates {
+        if let Some(fate) = kill_by_entry(root, runners, &built, &entries, options)? {
+            report(built.name, fate)?;
+        } else if options.quick && can_use_test(built.mutant, options) {
+            for_tests.push(built.name.to_owned());
+        } else {
+            for_search.push(built);
+        }
+    }
+    let mut cache = KillCache::read(&MutantBuilder::new(root).output_dir());
+    let targets: Vec<Target<'_>> =
+        for_search.iter().map(|built| target(built, &cache, options)).collect();
+    let mut on_result = |built: &Built<'_>, fate: Fate| -> Result<(), RunnerError> {
+        if let Fate::Killed(kill) = &fate {
+            cache.save(built.name, kill)?;
+        } else if can_use_test(built.mutant, options) {
+            for_tests.push(built.name.to_owned());
+            return Ok(());
+        }
+        report(built.name, fate)
+    };
+    find_killers(runners, &for_search, &targets, options, &mut on_result)?;
+    Ok(for_tests)
+}
+
+/// Runs the regression entries that name the mutant, and returns the first kill.
+fn kill_by_entry(
+    root: &Path,
+    runners: &Runners,
+    built: &Built<'_>,
+    entries: &[(PathBuf, Entry)],
+    options: &MutantOptions,
+) -> Result<Option<Fate>, RunnerError> {
+    if needs_default_mix(built.mutant, options) {
+        return Ok(None);
+    }
+    let variants = options.budget.unwrap_or(u64::MAX).min(ENTRY_VARIANTS);
+    for (path, entry) in entries {
+        if entry.mutant.as_deref().is_some_and(|id| matches_id(built.name, id))
+            && let Some(found) = seeds::find_variant(runners, built, path, variants, options.jobs)?
+        {
+            return Ok(Some(Fate::KilledByEntry {
+                entry: path.strip_prefix(root).unwrap_or(path).display().to_string(),
+                variant: found.step,
+                invariant: found.invariant,
+            }));
+        }
+    }
+    Ok(None)
+}
+
 /// Returns the percentage of the selected mutants that must be killed. The floors describe
 /// `ci/mutants`, so any other selection must be killed completely.
 fn floor_percent(options: &MutantOptions) -> Result<f64, RunnerError> {
-    if options.fresh || !options.dir.is_empty() || !options.only.is_empty() {
+    let is_subset = options.required || options.directed || !options.only.is_empty();
+    if options.fresh || !options.dir.is_empty() || is_subset {
         return Ok(100.0);
     }
     let floors = Floors::read()?.mutants;
@@ -93,7 +163,11 @@ fn floor_percent(options: &MutantOptions) -> Result<f64, RunnerError> {
 }
 
 /// Returns the names of the mutants that the options select.
-fn chosen(root: &Path, options: &MutantOptions) -> Result<Vec<String>, RunnerError> {
+fn chosen(
+    root: &Path,
+    mutants: &BTreeMap<String, Mutant>,
+    options: &MutantOptions,
+) -> Result<Vec<String>, RunnerError> {
     let MutantOptions { only, shard, dir, .. } = options;
     let suite = vec![root.join(SUITES[usize::from(options.fresh)].dir)];
     let dirs = if dir.is_empty() { &suite } else { dir };
@@ -101,9 +175,18 @@ fn chosen(root: &Path, options: &MutantOptions) -> Result<Vec<String>, RunnerErr
     if let Some(id) = only.iter().find(|id| !names.iter().any(|name| name.starts_with(*id))) {
         return Err(unknown(id));
     }
-    let is_selected = |name: &String| only.is_empty() || only.iter().any(|id| name.starts_with(id));
+    let is_selected = |name: &String| {
+        (only.is_empty() || only.iter().any(|id| name.starts_with(id)))
+            && (!options.required || mutants[name].required)
+            && (!options.directed || mutants[name].directed_test.is_some())
+    };
+    let names: Vec<String> = names.into_iter().filter(is_selected).collect();
+    if names.is_empty() {
+        let problem = "no mutant matches all options".to_owned();
+        return Err(RunnerError::Malformed { path: dirs[0].clone(), problem });
+    }
     let (k, n) = shard.unwrap_or((1, 1));
-    let selected = names.into_iter().filter(is_selected).zip(1..);
+    let selected = names.into_iter().zip(1..);
     Ok(selected.filter(|(_, number)| number % n == k % n).map(|(name, _)| name).collect())
 }
 
@@ -118,30 +201,38 @@ fn budget(mutant: &Mutant, options: &MutantOptions) -> u64 {
     if options.quick && !mutant.required { budget.min(QUICK_BUDGET) } else { budget }
 }
 
-/// Returns the directed test that replaces the search for `mutant`, if the options allow that.
-fn replacing_test<'a>(mutant: &'a Mutant, options: &MutantOptions) -> Option<&'a str> {
-    mutant.directed_test.as_deref().filter(|_| options.quick && !mutant.required)
+/// Returns true if only a seed of the default mix can kill `mutant`.
+fn needs_default_mix(mutant: &Mutant, options: &MutantOptions) -> bool {
+    options.default_mix || mutant.required
 }
 
-fn target<'a>(built: &'a Built<'_>, options: &MutantOptions) -> Target<'a> {
+/// Returns true if a directed test can kill `mutant` instead of a seed.
+fn can_use_test(mutant: &Mutant, options: &MutantOptions) -> bool {
+    mutant.directed_test.is_some() && !needs_default_mix(mutant, options)
+}
+
+fn target<'a>(built: &'a Built<'_>, cache: &KillCache, options: &MutantOptions) -> Target<'a> {
     let mutant = built.mutant;
-    Target {
-        hint: mutant.scenario.as_deref().filter(|_| !options.default_mix && !mutant.required),
+    let target = Target {
+        first: None,
+        hint: mutant.scenario.as_deref().filter(|_| !needs_default_mix(mutant, options)),
         budget: budget(mutant, options),
         hint_seeds: if options.quick { QUICK_HINT_SEEDS } else { HINT_SEEDS },
         is_required: mutant.required,
         functions: built.functions.as_deref().filter(|_| !options.alone),
-    }
+    };
+    // The complete search reports the number of seeds that a kill needs, so it keeps their order.
+    Target { first: cache.last_kill(built.name, &target).filter(|_| options.quick), ..target }
 }
 
 /// Runs the search in child processes and reports the result of each candidate.
 fn find_killers(
     runners: &Runners,
     candidates: &[Built<'_>],
+    targets: &[Target<'_>],
     options: &MutantOptions,
-    report: &mut impl FnMut(&str, Fate) -> Result<(), RunnerError>,
+    report: &mut impl FnMut(&Built<'_>, Fate) -> Result<(), RunnerError>,
 ) -> Result<(), RunnerError> {
-    let targets: Vec<Target<'_>> = candidates.iter().map(|built| target(built, options)).collect();
     let hints: Vec<String> = targets.iter().filter_map(|it| it.hint.map(str::to_owned)).collect();
     // Report an unknown scenario here instead of in a child process.
     schedule::scenarios(&hints)?;
@@ -170,7 +261,7 @@ fn find_killers(
         Some(id)
     };
     let mut reported = Ok(());
-    mutant_search::search(&targets, pool::width(options.jobs), &execute, &mut |finding| {
+    mutant_search::search(targets, pool::width(options.jobs), &execute, &mut |finding| {
         let (mutant, fate) = match finding {
             Finding::Killed { mutant, run, invariant } => {
                 let ((scenario, seed), by_hint) = (resolve(run), matches!(run, Run::Hint(..)));
@@ -183,7 +274,7 @@ fn find_killers(
                 return;
             }
         };
-        if let Err(error) = report(candidates[mutant].name, fate) {
+        if let Err(error) = report(&candidates[mutant], fate) {
             reported = Err(error);
         }
     });
@@ -202,16 +293,16 @@ mod tests {
     fn a_quick_search_shortens_only_mutants_that_are_not_required() {
         let text = "# Directed test: store t\nfile = 'a'\nfind = 'a'\nreplace = 'b'\nsource = ''\n";
         for (flag, required, expected) in [
-            ("--quick", false, (QUICK_BUDGET, Some("store t"))),
-            ("--quick", true, (2_000, None)),
-            ("--default-mix", false, (2_000, None)),
+            ("--quick", false, (QUICK_BUDGET, true)),
+            ("--quick", true, (2_000, false)),
+            ("--default-mix", false, (2_000, false)),
         ] {
             let Command::Mutants(options) = Cli::parse_from(["sim", "mutants", flag]).command
             else {
                 panic!("the command is `mutants`");
             };
             let mutant = Mutant::parse(&format!("{text}required = {required}")).unwrap();
-            assert_eq!((budget(&mutant, &options), replacing_test(&mutant, &options)), expected);
+            assert_eq!((budget(&mutant, &options), can_use_test(&mutant, &options)), expected);
         }
     }
 }

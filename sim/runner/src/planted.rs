@@ -14,7 +14,7 @@ use crate::failure::{self, ReportOptions};
 use crate::host::write;
 use crate::job::Job;
 use crate::mutant_builder::workspace_root;
-use crate::mutant_runners::{Built, Runners};
+use crate::mutant_runners::{Built, Runners, read_mutants};
 use crate::mutants::HINT_SEEDS;
 use crate::outcome::SeedOutcome;
 use crate::pool;
@@ -66,7 +66,7 @@ pub(crate) fn run(options: &PlantedOptions) -> Result<bool, RunnerError> {
     let list = root.join("ci/planted.toml");
     let list: List = toml::from_str(&read(&list)?)
         .map_err(|error| RunnerError::Malformed { path: list, problem: error.to_string() })?;
-    let runners = Runners::build(&root, &[])?;
+    let runners = Runners::new(&root, read_mutants(&root, &[])?, None)?;
     let (mut rows, mut whole) = (Vec::new(), true);
     for planted in list.planted {
         if !options.only.is_empty() && !options.only.contains(&planted.family) {

@@ -37,7 +37,8 @@ pub(crate) fn run(options: &RunOptions) -> Result<bool, RunnerError> {
         return Ok(true);
     }
     if options.canary {
-        jobs.push(Job::seed(CANARY, options.range.first()));
+        // The canary runs first, because a time limit drops the last jobs.
+        jobs.insert(0, Job::seed(CANARY, options.range.first()));
     }
     let program = this_program()?;
     let bar = progress(jobs.len() as u64);

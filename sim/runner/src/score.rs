@@ -1,6 +1,6 @@
 //! Scores mutant results, and formats them for the terminal, as JSON and as Markdown.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::seed::describe_invariant;
 use crate::totals::percent_of;
@@ -51,8 +51,8 @@ pub(crate) struct Verdict {
     pub(crate) fate: Fate,
 }
 
-/// Whether a mutant was killed, survived, was skipped or could not be built.
-#[derive(Serialize)]
+/// Whether a mutant was killed, survived, or could not be tested.
+#[derive(Clone, Serialize)]
 #[serde(tag = "result", rename_all = "snake_case")]
 pub(crate) enum Fate {
     /// A run fails with the mutant and passes without it.
@@ -61,12 +61,18 @@ pub(crate) enum Fate {
     Survived,
     /// The mutant no longer applies to the source or does not build.
     Unbuilt,
-    /// The mutant builds, but no seed ran because it has this directed test.
-    Skipped { test: String },
+    /// A variant of a regression entry fails with the mutant and passes without it.
+    KilledByEntry { entry: String, variant: u64, invariant: String },
+    /// The directed test fails or hangs with the mutant, and passes without it.
+    KilledByTest { test: String, hung: bool },
+    /// The directed test passes with the mutant.
+    SurvivedTest { test: String },
+    /// The directed test is missing or does not pass without the mutant.
+    InvalidTest { test: String, problem: String },
 }
 
 /// The run that killed a mutant.
-#[derive(Serialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Kill {
     /// The id of the first violated invariant.
     pub(crate) invariant: String,
@@ -85,7 +91,12 @@ impl Verdict {
         match self.fate {
             Fate::Killed(..) => format!("{name}: killed by {by}, {seeds} of {budget} seeds"),
             Fate::Survived => format!("{name}: {by} {budget} seeds"),
-            Fate::Unbuilt | Fate::Skipped { .. } => format!("{name}: {by}"),
+            Fate::KilledByEntry { .. } | Fate::KilledByTest { .. } => {
+                format!("{name}: killed by {by}")
+            }
+            Fate::Unbuilt | Fate::SurvivedTest { .. } | Fate::InvalidTest { .. } => {
+                format!("{name}: {by}")
+            }
         }
     }
 
@@ -102,7 +113,18 @@ impl Verdict {
             ),
             Fate::Killed(kill) => (describe_invariant(&kill.invariant), kill.seed.to_string()),
             Fate::Survived => ("SURVIVED".to_owned(), "-".to_owned()),
-            Fate::Skipped { test } => (format!("skipped; see the test `{test}`"), "-".to_owned()),
+            Fate::KilledByEntry { entry, variant, invariant } => (
+                format!("{} in variant {variant} of `{entry}`", describe_invariant(invariant)),
+                "entry".to_owned(),
+            ),
+            Fate::KilledByTest { test, hung } => {
+                let suffix = if *hung { " (HUNG)" } else { "" };
+                (format!("the test `{test}`{suffix}"), "test".to_owned())
+            }
+            Fate::SurvivedTest { test } => (format!("SURVIVED the test `{test}`"), "-".to_owned()),
+            Fate::InvalidTest { test, problem } => {
+                (format!("ERROR in `{test}`: {problem}"), "-".to_owned())
+            }
             Fate::Unbuilt => ("DOES NOT BUILD".to_owned(), "-".to_owned()),
         }
     }
@@ -115,31 +137,39 @@ pub(crate) fn json_lines(verdicts: &[Verdict]) -> String {
 }
 
 /// Returns the final summary and whether the run passes. It passes if every mutant builds, every
-/// required mutant is killed, and the score reaches `floor_percent`.
+/// required mutant is killed, every directed test that ran kills its mutant, and the score reaches
+/// `floor_percent`.
 pub(crate) fn evaluate(verdicts: &[Verdict], floor_percent: f64) -> (Vec<String>, bool) {
-    let (mut lines, mut killed, mut by_hint, mut skipped) = (Vec::new(), 0, 0, 0);
-    for Verdict { name, required, fate, .. } in verdicts {
-        match fate {
-            Fate::Killed(kill) => {
-                killed += 1;
-                by_hint += u64::from(kill.by_hint);
+    let mut lines = Vec::new();
+    for verdict in verdicts {
+        match verdict.fate {
+            Fate::Survived if verdict.required => {
+                lines.push(format!("{} is required but survived", verdict.name));
             }
-            Fate::Survived if *required => lines.push(format!("{name} is required but survived")),
-            Fate::Survived => {}
-            Fate::Skipped { .. } => skipped += 1,
-            Fate::Unbuilt => lines.push(format!("{name} does not build")),
+            Fate::Unbuilt | Fate::SurvivedTest { .. } | Fate::InvalidTest { .. } => {
+                lines.push(verdict.line());
+            }
+            _ => {}
         }
     }
-    let all = verdicts.len() as u64 - skipped;
+    let count = |includes: fn(&Fate) -> bool| {
+        verdicts.iter().filter(|verdict| includes(&verdict.fate)).count() as u64
+    };
+    let by_hint = count(|fate| matches!(fate, Fate::Killed(Kill { by_hint: true, .. })));
+    let by_entry = count(|fate| matches!(fate, Fate::KilledByEntry { .. }));
+    let by_seeds = by_entry + count(|fate| matches!(fate, Fate::Killed(_)));
+    let by_test = count(|fate| matches!(fate, Fate::KilledByTest { .. }));
+    let survived = count(|fate| matches!(fate, Fate::Survived | Fate::SurvivedTest { .. }));
+    let all = verdicts.len() as u64;
+    let killed = by_seeds + by_test;
+    let errors = all - killed - survived;
     let score = percent_of(killed, all);
     let failed = if score < floor_percent { all - killed } else { lines.len() as u64 };
-    if skipped > 0 {
-        lines.push(format!("{skipped} with a directed test were skipped and are not in the score"));
-    }
     lines.push(format!(
-        "{killed} of {all} killed ({by_hint} with a hint): {score:.1} %; \
-         the minimum is {floor_percent} %"
+        "{by_seeds} killed by seeds ({by_hint} with a hint, {by_entry} with an entry), \
+         {by_test} killed by a directed test, {survived} survived, {errors} errors"
     ));
+    lines.push(format!("{killed} of {all} killed: {score:.1} %; the minimum is {floor_percent} %"));
     lines.push(format!("{killed} passed, {failed} failed"));
     (lines, failed == 0)
 }
@@ -167,11 +197,12 @@ pub(crate) fn markdown(old: &str, names: &[Vec<String>], verdict: &Verdict) -> S
 
 /// Summarizes how many mutants were killed and the median number of seeds needed.
 fn sum(rows: &[String]) -> String {
-    let seeds = |row: &String| row.split(" | ").nth(2).and_then(|cell| cell.parse::<u64>().ok());
-    let mut killed: Vec<u64> = rows.iter().filter_map(seeds).collect();
-    killed.sort_unstable();
+    let cells = rows.iter().filter_map(|row| row.split(" | ").nth(2));
+    let killed: Vec<&str> = cells.filter(|cell| *cell != "-").collect();
+    let mut seeds: Vec<u64> = killed.iter().filter_map(|cell| cell.parse().ok()).collect();
+    seeds.sort_unstable();
     let (count, all) = (killed.len(), rows.len());
-    match killed.get(count / 2) {
+    match seeds.get(seeds.len() / 2) {
         Some(median) => format!("{count} of {all} killed; median seeds needed: {median}."),
         None => format!("{count} of {all} killed."),
     }
@@ -227,11 +258,20 @@ mod tests {
     }
 
     #[test]
-    fn a_skipped_mutant_is_not_in_the_score() {
-        let skipped = Verdict { fate: Fate::Skipped { test: "t".into() }, ..verdict("M02", 1) };
-        let (lines, passes) = evaluate(&[verdict("M01", 1), skipped], 100.0);
-        assert!(passes && lines[0].starts_with("1 with a directed test"));
-        assert!(lines[1].starts_with("1 of 1 killed"));
+    fn a_directed_test_is_in_the_score_and_must_kill_its_mutant() {
+        let test = || "store test".to_owned();
+        for (fate, killed) in [
+            (Fate::KilledByTest { test: test(), hung: false }, 2),
+            (Fate::SurvivedTest { test: test() }, 1),
+            (Fate::InvalidTest { test: test(), problem: "missing".to_owned() }, 1),
+        ] {
+            let verdicts = [verdict("M01", 1), Verdict { fate, ..verdict("M02", 1) }];
+            let (lines, passes) = evaluate(&verdicts, 0.0);
+            let score = format!("{killed} of 2 killed");
+            assert_eq!(passes, killed == 2);
+            assert!(lines.iter().any(|line| line.starts_with(&score)), "{lines:?}");
+            assert!(sum(&verdicts.map(|verdict| verdict.row())).starts_with(&score));
+        }
     }
 
     #[test]
