@@ -34,3 +34,17 @@ pub fn catch_up_target(epochs: &Epochs, end: Option<u64>) -> u64 {
 pub fn has_caught_up(held: u64, commit_point: u64, target: u64) -> bool {
     commit_point >= target && held >= commit_point
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_follower_has_not_caught_up_in_the_first_epoch() {
+        for end in [Some(500), None] {
+            let target = catch_up_target(&Epochs::default(), end);
+            assert!(!has_caught_up(0, 0, target));
+            assert!(has_caught_up(500, 500, target));
+        }
+    }
+}

@@ -365,6 +365,23 @@ fn after_a_rocketmq_crash_only_checkpointed_index_files_are_trusted() {
     });
 }
 
+#[test]
+fn zero_filled_index_file_is_rebuilt() {
+    let world = World::new(9);
+    let node = world.node("broker");
+    world.block_on(async {
+        filled(&world, &node).await;
+        let (path, bytes) = index_files(&world, &node).remove(0);
+        let zeros = vec![0; bytes.len()];
+        let disk = world.runtime(&node).disk;
+        disk.write(&path, &zeros).await.unwrap();
+        disk.write("store/abort", &[]).await.unwrap();
+        forget_mark(&world, &node, 0).await;
+        let _store = found_all(&world, &node, small(FlushMode::Sync), "zero-filled").await;
+        assert!(index_files(&world, &node).iter().all(|(_, bytes)| *bytes != zeros));
+    });
+}
+
 /// Each message has 7,000 keys. An assertion in the store fails if it buffers too many of them.
 #[test]
 fn messages_with_thousands_of_keys_are_found_and_do_not_fill_the_memory() {
