@@ -17,6 +17,9 @@ jobs:
       - uses: ./.github/actions/setup
       - run: .ci/run
       - run: ci/deny advisories
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with: { name: gate-failures, path: target/sim-failures, overwrite: true, if-no-files-found: ignore }
   full:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
@@ -26,3 +29,6 @@ jobs:
         with: { persist-credentials: false, fetch-depth: 0 }
       - uses: ./.github/actions/setup
       - run: ci/full
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with: { name: full-failures, path: target/sim-failures, overwrite: true, if-no-files-found: ignore }

@@ -1,4 +1,4 @@
-# Fresh simulator seeds, fuzzing, the release artifacts and the tests that require root.
+# The mutant scores, fuzzing, the release artifacts and the tests that require root. seeds.yml runs the fresh seeds.
 name: nightly
 on:
   schedule:
@@ -15,7 +15,7 @@ jobs:
         # `cargo install --git` cannot fetch from a shallow clone.
         with: { persist-credentials: false, fetch-depth: 0 }
       - uses: ./.github/actions/setup
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ci/nightly
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ci/nightly 10000 0
       - if: always()
         uses: actions/upload-artifact@v4
         with:
@@ -23,4 +23,5 @@ jobs:
           path: |
             target/sim/*.json*
             target/sim/*.md
+            target/sim-failures
             target/fuzz/findings
