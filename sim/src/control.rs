@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use madsim::runtime::{Handle, NodeHandle};
 use madsim::task::NodeId;
+use runtime::probe::BudgetGauge;
 use runtime::sync::Mutex;
 use runtime::{Boxed, Clock, Disk, Net, Runtime, Tasks};
 
@@ -15,6 +16,7 @@ use crate::disk::{Crashes, Danger, DiskImages, NodeDisk, SimDisk, Wreck};
 use crate::env::SimEnv;
 use crate::incident::Incident;
 use crate::journal::FileEvent;
+use crate::memory::{BudgetUsage, RegisteredBudget};
 use crate::net::{Hub, NetShape, SimNet};
 use crate::node::Node;
 use crate::removal::Removal;
@@ -40,6 +42,7 @@ struct Shared {
     /// while `machines` is locked may look up its node.
     nodes: Mutex<Vec<(NodeId, Node)>>,
     traps: Traps,
+    budgets: Mutex<Vec<RegisteredBudget>>,
     branches: Branches,
     wrapper: OnceLock<Wrapper>,
 }
@@ -87,6 +90,7 @@ impl Control {
             machines,
             nodes,
             traps: Traps::default(),
+            budgets: Mutex::default(),
             branches: Branches::default(),
             wrapper: OnceLock::new(),
         }))
@@ -144,6 +148,27 @@ impl Control {
         let id = madsim::plugin::node();
         let nodes = self.0.nodes.lock();
         nodes.iter().find(|(known, _)| *known == id).map(|(_, node)| node.clone())
+    }
+
+    /// Adds a budget of the calling process.
+    pub(crate) fn register_budget(&self, name: &'static str, gauge: BudgetGauge) {
+        let Some(node) = self.here() else { return };
+        let incarnation = self.incarnation(&node);
+        self.0.budgets.lock().push(RegisteredBudget { node, incarnation, name, gauge });
+    }
+
+    /// Returns the usage of each budget of the running processes. Does not affect the run.
+    pub fn budget_usage(&self) -> Vec<BudgetUsage> {
+        let mut usage = Vec::new();
+        for (id, budget) in self.0.budgets.lock().iter().enumerate() {
+            if self.life(&budget.node) == Life::Running
+                && self.incarnation(&budget.node) == budget.incarnation
+                && let Some(used) = (budget.gauge)()
+            {
+                usage.push(BudgetUsage { id, node: budget.node.clone(), name: budget.name, used });
+            }
+        }
+        usage
     }
 
     /// Returns all nodes in creation order.

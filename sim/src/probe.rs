@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use runtime::Rng;
-use runtime::probe::{Observer, Occasion, StateReport};
+use runtime::probe::{BudgetGauge, Observer, Occasion, StateReport};
 
 use crate::control::Control;
 
@@ -211,6 +211,10 @@ impl Observer for Probes {
         let at = self.control.elapsed().as_secs_f64();
         state.failed_assertion.get_or_insert_with(|| format!("at {at:.3} s: {message}"));
         state.records_assertions
+    }
+
+    fn budget_created(&self, name: &'static str, gauge: BudgetGauge) {
+        self.control.register_budget(name, gauge);
     }
 
     fn enables_checks(&self) -> bool {

@@ -5,10 +5,16 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The sum of all shares.
-#[derive(Default)]
 pub(crate) struct Budget(Arc<AtomicUsize>);
 
 impl Budget {
+    /// Creates an empty budget, which the simulator checks for leaks under `name`.
+    pub(crate) fn new(name: &'static str) -> Self {
+        let budget = Self(Arc::default());
+        runtime::probe::register_budget(name, &budget.0, |used| used.load(Relaxed));
+        budget
+    }
+
     pub(crate) fn used(&self) -> usize {
         self.0.load(Relaxed)
     }

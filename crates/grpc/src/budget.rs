@@ -64,7 +64,13 @@ pub(crate) struct Budget([[Pool; 2]; 4]);
 
 impl Budget {
     pub(crate) fn new(len: usize) -> Self {
-        Self(POOL_SIZES.map(|sizes| sizes.map(|size| Pool::new(len / 32 * size))))
+        let pools = POOL_SIZES.map(|sizes| sizes.map(|size| Pool::new(len / 32 * size)));
+        for pool in pools.iter().flatten() {
+            let capacity = pool.len;
+            let used = move |free: &Semaphore| capacity.abs_diff(free.available_permits());
+            runtime::probe::register_budget("bytes of gRPC calls", &pool.free, used);
+        }
+        Self(pools)
     }
 
     /// Returns the share of a new connection.

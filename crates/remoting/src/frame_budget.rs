@@ -89,6 +89,11 @@ impl FrameBudget {
         std::mem::take(&mut state.waiting).into_values().for_each(Waker::wake);
     }
 
+    /// Returns the reserved bytes.
+    pub(crate) fn used(&self) -> usize {
+        self.state().bytes
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }

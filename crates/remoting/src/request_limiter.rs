@@ -52,6 +52,11 @@ impl RequestLimiter {
         (self.refused.fetch_add(1, Ordering::Relaxed) + 1).is_power_of_two()
     }
 
+    /// Returns the number of requests that are in flight or suspended.
+    pub(crate) fn used(&self) -> usize {
+        self.in_flight.load(Ordering::Relaxed) + self.suspended.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn leave(&self) {
         self.in_flight.fetch_sub(1, Ordering::Relaxed);
     }

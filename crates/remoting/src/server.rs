@@ -5,6 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, MutexGuard};
 
+use runtime::probe::register_budget;
 use runtime::sync::{Either, Mutex, Stop, race};
 use runtime::{Listener, Stream, Task, Tasks};
 
@@ -58,6 +59,8 @@ impl Server {
             stop: Stop::new(),
             connections: Mutex::default(),
         });
+        register_budget("request permits", &inner.limiter, RequestLimiter::used);
+        register_budget("bytes of incomplete frames", &inner.frame_budget, FrameBudget::used);
         let accepting = inner.handles.tasks.spawn("accept", accept(inner.clone(), listener));
         Ok(Server { inner, local_addr, accepting: Mutex::new(vec![accepting]) })
     }

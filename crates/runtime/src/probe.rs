@@ -5,10 +5,14 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::Arc;
 
 /// Whether probes are compiled in. Only this crate's `debug_assertions` decides, so the simulator can
 /// build the other crates without the standard library's debug checks.
 pub const ENABLED: bool = cfg!(debug_assertions);
+
+/// Returns the used amount of a budget, or `None` after the budget has been dropped.
+pub type BudgetGauge = Box<dyn Fn() -> Option<usize> + Send + Sync>;
 
 /// Receives the probe calls of the current thread.
 pub trait Observer {
@@ -26,6 +30,8 @@ pub trait Observer {
     }
     /// Receives one part of a replica's state, for comparison with other reports.
     fn replica_state(&self, _report: &StateReport<'_>) {}
+    /// Receives a new budget, which must be empty while its server has no clients.
+    fn budget_created(&self, _name: &'static str, _gauge: BudgetGauge) {}
 }
 
 /// The occasion of a [`StateReport`], which determines the reports that it must agree with.
@@ -97,6 +103,19 @@ pub fn report_state(
 ) {
     if let Some(observer) = OBSERVER.with(|slot| slot.borrow().clone()) {
         observer.replica_state(&StateReport { broker, position, occasion, part, value });
+    }
+}
+
+/// Lets the current thread's observer measure `budget` with `used`, without keeping it alive.
+pub fn register_budget<T: Send + Sync + 'static>(
+    name: &'static str,
+    budget: &Arc<T>,
+    used: impl Fn(&T) -> usize + Send + Sync + 'static,
+) {
+    if ENABLED && let Some(observer) = OBSERVER.with(|slot| slot.borrow().clone()) {
+        let budget = Arc::downgrade(budget);
+        let gauge = move || budget.upgrade().map(|budget| used(&budget));
+        observer.budget_created(name, Box::new(gauge));
     }
 }
 

@@ -53,6 +53,7 @@ impl Reader {
     /// Creates a reader whose cache has at most `cache_bytes`.
     pub fn new(runtime: &Runtime, bucket: Bucket, cache_bytes: u64) -> Self {
         let scheduler = Arc::new(Scheduler::new(runtime, bucket.clone(), cache_bytes));
+        runtime::probe::register_budget("tier downloads", &scheduler, Scheduler::used);
         Self { bucket, clock: runtime.clock.clone(), scheduler, cursors: Mutex::default() }
     }
 

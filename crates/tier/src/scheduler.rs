@@ -193,6 +193,12 @@ impl Scheduler {
         }
     }
 
+    /// Returns the number of unfinished downloads, or of used permits if that number is higher.
+    pub(crate) fn used(&self) -> usize {
+        let free = self.pack_permits.available_permits() + self.index_permits.available_permits();
+        self.downloads.lock().len().max(PACK_DOWNLOADS_MAX + INDEX_DOWNLOADS_MAX - free)
+    }
+
     fn successes(&self) -> u64 {
         self.successes.load(Ordering::Relaxed)
     }

@@ -24,6 +24,13 @@ impl Limiter {
         Self { in_use: Arc::default(), max }
     }
 
+    /// Creates a limiter of the whole broker, which the simulator checks for leaks under `name`.
+    pub(crate) fn named(name: &'static str, max: usize) -> Self {
+        let limiter = Self::new(max);
+        runtime::probe::register_budget(name, &limiter.in_use, |used| used.load(Ordering::Relaxed));
+        limiter
+    }
+
     /// Acquires a permit, or returns `None` if all permits are in use.
     pub(crate) fn try_acquire(&self) -> Option<Permit> {
         let before = self.in_use.fetch_add(1, Ordering::Relaxed);

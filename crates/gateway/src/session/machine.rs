@@ -301,6 +301,11 @@ impl Session {
             self.end_queued();
         }
         self.expire(now);
+        // The gateway's total cannot show this leak, because a closed connection returns its share.
+        runtime::always!(
+            self.requests_len == 0 || !self.pending.is_empty() || !self.queued.is_empty(),
+            "a connection without requests still uses a part of its memory budget"
+        );
     }
 
     /// Returns the time at which [`Session::advance`] must be called without an event.

@@ -20,6 +20,7 @@ mod health;
 mod inject;
 mod latencies;
 mod log;
+mod memory;
 mod migration;
 mod mistakes;
 mod network_faults;
@@ -51,6 +52,7 @@ fn claims() -> Vec<(&'static str, &'static str)> {
         verdict::EQUAL_STATE,
         wholeness::CLAIM,
         set_aside::CLAIM,
+        memory::CLAIM,
         health::CLAIM,
         chaos::report::CLAIM,
     ];

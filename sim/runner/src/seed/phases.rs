@@ -211,6 +211,7 @@ async fn read_back(
     }
     let settler = director.control.node(SETTLER);
     stalls.extend(director.check_gateway_reports(&settler).await.map(health::violation));
+    stalls.extend(super::memory::check(director).await);
     director.remove_gateways();
     // This precedes the final read, so only the scrub finds the corruption of consumed messages.
     director.wait_for_repairs().await;
@@ -222,6 +223,10 @@ async fn read_back(
     if let Err(stuck) = watch_settler(director, LEAVE_MAX, read).await {
         let what = format!("the queues could not be read back: {stuck}");
         stalls.push(verdict::stall(&what, director));
+    }
+    // The final read is often the only client that downloads from the bucket.
+    if stalls.is_empty() {
+        stalls.extend(super::memory::check(director).await);
     }
 }
 

@@ -55,6 +55,7 @@ pub(crate) fn outcome(
         .map(|found| (found.claim().id.to_owned(), found.checks()))
         .chain([
             ("STATE".to_owned(), world.probes().state_comparisons()),
+            ("MEMORY".to_owned(), director.memory_checks),
             ("WHOLE".to_owned(), director.wholeness.checks),
             ("KEPT".to_owned(), director.kept_checks),
             ("HEALTH".to_owned(), director.health_checks),

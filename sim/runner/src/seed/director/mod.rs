@@ -107,6 +107,8 @@ pub(crate) struct Director {
     pub(crate) is_rolling: bool,
     /// The maximum time between a node's death and its restart.
     pub(crate) downtime_max: Duration,
+    /// The number of memory budgets that were measured.
+    pub(crate) memory_checks: u64,
     /// The number of faults that hit a leader or master.
     pub(crate) leader_faults: u64,
     /// The number of set-aside messages that were readable at the end.
@@ -188,6 +190,7 @@ impl Director {
             starts_directly: false,
             keeps_budget: false,
             is_rolling: false,
+            memory_checks: 0,
             downtime_max: DOWN.1,
             leader_faults: 0,
             kept_checks: 0,
