@@ -1,4 +1,4 @@
-//! G4: a gateway moves its consumers to a new leader.
+//! G4: a gateway moves its clients to a new leader.
 
 use std::collections::BTreeMap;
 
@@ -52,11 +52,11 @@ pub(crate) struct PullsResume {
 
 const CLAIM: Claim = Claim {
     id: "G4",
-    sentence: "A gateway forwards pending pulls within 1 s after a reachable leader registers, and \
-               repeats the client's heartbeat first.",
+    sentence: "Within 1 s after a reachable leader registers, a gateway repeats each client's \
+               heartbeat, even if the client is idle, and then forwards the pending pulls.",
     source: "docs/internals/failover.md",
     limits: "The time limit requires that the client, the gateway, the name servers and the new \
-             leader were reachable from 10 s before the pull. It does not apply while the leader \
+             leader were reachable from 10 s before the request. Pulls may wait while the leader \
              processes the heartbeat.",
 };
 
@@ -84,6 +84,7 @@ impl Invariant for PullsResume {
                 if since_ms + RESUME_MS_MAX <= event.at_ms =>
             {
                 for session in self.sessions.values().filter(|session| session.broker == *broker) {
+                    session.check_registration(world, (node.as_str(), *since_ms), event, found);
                     session.check_pulls(world, (node.as_str(), *since_ms), event, found);
                 }
             }
@@ -148,6 +149,25 @@ impl Session {
         }
     }
 
+    /// Checks that `leader` can send transaction checks and rebalance requests to the client.
+    fn check_registration(
+        &self,
+        world: &World<'_>,
+        (leader, since_ms): (&str, u64),
+        event: &Event,
+        found: &mut Found,
+    ) {
+        let Some(expires_ms) = self.expires_ms else { return };
+        let heartbeat_ms = expires_ms - HEARTBEAT_AGE_MS_MAX;
+        let is_due = heartbeat_ms <= since_ms && event.at_ms < expires_ms;
+        if is_due && self.can_reach(world, (leader, since_ms), heartbeat_ms) {
+            let is_connected = self.upstreams.values().any(|upstream| upstream.node == leader);
+            found.check(is_connected, [event.index], || {
+                format!("the heartbeat of {} has not reached {leader}", self.nodes[1])
+            });
+        }
+    }
+
     /// Checks the pulls that have been pending since `leader` registered at `since_ms`.
     fn check_pulls(
         &self,
@@ -163,14 +183,7 @@ impl Session {
         for pull in self.pulls.values() {
             let is_due =
                 pull.received_ms <= since_ms && event.at_ms < pull.received_ms + pull.suspend_ms;
-            let interferes = |entry: &Entry| {
-                entry.ends_ms() + SETTLE_MS >= pull.received_ms
-                    && self.is_obstacle(entry, leader, since_ms)
-            };
-            if !is_due
-                || world.ledger.down(leader).is_some()
-                || world.ledger.entries().iter().any(interferes)
-            {
+            if !is_due || !self.can_reach(world, (leader, since_ms), pull.received_ms) {
                 continue;
             }
             let upstream = pull.upstream.and_then(|number| self.upstreams.get(&number));
@@ -180,6 +193,20 @@ impl Session {
                 format!("a pull has not reached {leader}, which registered {waited_ms} ms ago")
             });
         }
+    }
+
+    /// Returns true if no fault can have kept a request from `received_ms` away from `leader`.
+    fn can_reach(
+        &self,
+        world: &World<'_>,
+        (leader, since_ms): (&str, u64),
+        received_ms: u64,
+    ) -> bool {
+        let interferes = |entry: &Entry| {
+            entry.ends_ms().saturating_add(SETTLE_MS) >= received_ms
+                && self.is_obstacle(entry, leader, since_ms)
+        };
+        world.ledger.down(leader).is_none() && !world.ledger.entries().iter().any(interferes)
     }
 
     /// Returns true if `entry` can make `leader` unreachable. A fault of a former leader cannot.

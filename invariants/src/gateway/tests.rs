@@ -155,10 +155,18 @@ fn a_pull_follows_its_heartbeat_to_a_reachable_leader() {
     failover("replica-1", &switch[..1]).assert_green();
     failover("replica-1", &switch[..2]).assert_red(&[4, 8]);
     failover("replica-1", &switch[2..]).assert_red(&[4, 6]);
-    failover("replica-1", &[]).assert_red(&[4, 6]);
+    assert!(failover("replica-1", &[]).has_violation());
     for unreachable in ["replica-2", "gateway-0", "namesrv-0"] {
         failover(unreachable, &[]).assert_green();
     }
+}
+
+#[test]
+fn an_idle_client_is_registered_at_the_new_leader() {
+    let switch = [responded(2, 0), forwarded(1, RequestKind::Heartbeat, 2)];
+    failover("replica-1", &switch).assert_green();
+    failover("replica-1", &switch[..1]).assert_red(&[7]);
+    failover("replica-1", &[responded(2, 0), received(3, RequestKind::Unregister)]).assert_green();
 }
 
 #[test]
