@@ -1,6 +1,6 @@
 //! The [`Invariant`] trait, the claim that describes an invariant, and the results of its checks.
 
-use crate::disk::NodeDisk;
+use crate::disk::{DiskImage, NodeDisk};
 use crate::history::Event;
 use crate::model::Model;
 use crate::violation::Violation;
@@ -34,6 +34,16 @@ pub trait Invariant {
     /// Checks a node that has just started on an existing disk.
     fn on_recovery(&mut self, _world: &World<'_>, _recovery: &Recovery, _found: &mut Found) {}
 
+    /// Checks the files of a node shortly after retention has deleted log segments there.
+    fn on_deletion(
+        &mut self,
+        _world: &World<'_>,
+        _node: &str,
+        _image: &DiskImage,
+        _found: &mut Found,
+    ) {
+    }
+
     /// Checks the final state, after clients have drained and faults have ended. `disks` contains
     /// the files that a process could read on each node, whether or not the node is running.
     fn when_quiet(&mut self, _world: &World<'_>, _disks: &[NodeDisk], _found: &mut Found) {}
@@ -65,6 +75,7 @@ pub(crate) struct Stateless {
     pub(crate) claim: &'static Claim,
     pub(crate) on_event: fn(&World<'_>, &Event, &mut Found),
     pub(crate) on_recovery: fn(&World<'_>, &Recovery, &mut Found),
+    pub(crate) on_deletion: fn(&World<'_>, &str, &DiskImage, &mut Found),
     pub(crate) when_quiet: fn(&World<'_>, &[NodeDisk], &mut Found),
     pub(crate) on_response: fn(&Model<'_>, &Event, &mut Found),
     pub(crate) on_model: fn(&Model<'_>, &mut Found),
@@ -77,6 +88,7 @@ impl Stateless {
             claim,
             on_event: |_, _, _| {},
             on_recovery: |_, _, _| {},
+            on_deletion: |_, _, _, _| {},
             when_quiet: |_, _, _| {},
             on_response: |_, _, _| {},
             on_model: |_, _| {},
@@ -95,6 +107,10 @@ impl Invariant for Stateless {
 
     fn on_recovery(&mut self, world: &World<'_>, recovery: &Recovery, found: &mut Found) {
         (self.on_recovery)(world, recovery, found);
+    }
+
+    fn on_deletion(&mut self, world: &World<'_>, node: &str, image: &DiskImage, found: &mut Found) {
+        (self.on_deletion)(world, node, image, found);
     }
 
     fn when_quiet(&mut self, world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {

@@ -148,7 +148,7 @@ pub(crate) fn checkpoint(durable_to: u64, time_ms: u64) -> Vec<u8> {
 }
 
 /// Computes CRC-32 one bit at a time.
-fn crc32(bytes: &[u8]) -> u32 {
+pub(crate) fn crc32(bytes: &[u8]) -> u32 {
     let step = |crc: u32| if crc & 1 == 1 { crc >> 1 ^ 0xEDB8_8320 } else { crc >> 1 };
     !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), |crc, _| step(crc)))
 }
@@ -467,6 +467,12 @@ impl Run {
         self.fault(fault);
         self.fault(Fault::Started);
         self.watch.get_mut().recovered(&recovery);
+    }
+
+    /// Records a deletion on node `n`, after which the node has the files of `image`.
+    pub(crate) fn delete(&mut self, deletion: Deletion, image: &DiskImage) {
+        self.fault(Fault::Deleted(deletion));
+        self.watch.get_mut().deleted_segments("n", image);
     }
 
     /// Runs the end-of-run checks on `disks`.

@@ -123,6 +123,16 @@ impl Watch {
         }
     }
 
+    /// Checks the files of `node`, whose latest deletions must already be in the fault log.
+    pub fn deleted_segments(&mut self, node: &str, image: &DiskImage) {
+        let world = World { history: &self.history, ledger: &self.ledger, cluster: &self.cluster };
+        for (invariant, found) in &mut self.watchers {
+            found.about(Some(node));
+            invariant.on_deletion(&world, node, image, found);
+            found.about(None);
+        }
+    }
+
     /// Records which messages survived the crashes of a standalone broker that has just started.
     /// Those crashes no longer excuse their loss. `image` returns the node's current files, and is
     /// called only if a crash excuses a message.

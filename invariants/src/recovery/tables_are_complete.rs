@@ -1,20 +1,22 @@
 //! S14: after any crash, each metadata table or its backup is complete.
 
-use crate::disk::{Generation, is_whole_json};
+use crate::disk::{DiskImage, Generation, is_whole_json};
 use crate::prelude::*;
 
 /// Checks invariant S14; see [`CLAIM`].
-pub(super) const CHECK: Stateless = Stateless { on_recovery, when_quiet, ..Stateless::new(&CLAIM) };
+pub(super) const CHECK: Stateless =
+    Stateless { on_recovery, on_deletion, when_quiet, ..Stateless::new(&CLAIM) };
 
 const CLAIM: Claim = Claim {
     id: "S14",
     sentence: "After any crash, each config/*.json file is complete or is missing and has a \
                complete .bak file, and every existing .bak file is complete. Each manifest in \
-               state/ has all of its parts.",
+               state/ has all of its parts, and retention keeps the log that both manifests need.",
     source: "RocketMQ #5905: tables vanish because their replacement is not fsynced",
     limits: "A JSON file is complete if its brackets are balanced; its content is not \
              checked. A corrupt main file with a valid .bak file is a violation, because no crash \
-             may cause that. Skips nodes whose tables had injected corruption or a failed fsync.",
+             may cause that. Skips nodes whose tables had injected corruption or a failed fsync. \
+             A full disk may delete the log of the previous manifest.",
 };
 
 const STATE: &str = "store/state";
@@ -42,13 +44,42 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     }
 }
 
-fn check_generations(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
-    let damaged = world.ledger.of(&disk.node).filter_map(|entry| match &entry.fault {
+fn on_deletion(world: &World<'_>, node: &str, image: &DiskImage, found: &mut Found) {
+    let Some(deletion) = world.ledger.deletions_since_end(node).next() else { return };
+    let has_segment = |base: u64| image.contains_key(&format!("store/commitlog/{base:020}"));
+    // A replica that discards its whole log replaces both generations afterwards.
+    let is_trimmed = !deletion.was_last && !has_segment(deletion.base) && has_segment(deletion.end);
+    let has_failed = |fault: &Fault| *fault == Fault::NoSpace || fault.is_disk_error();
+    if !is_trimmed
+        || is_snapshot_corrupted(world, node)
+        || world.ledger.of(node).any(|entry| has_failed(&entry.fault))
+    {
+        return;
+    }
+    let Some(current) = Generation::read(image, "manifest") else { return };
+    let Some(previous) = Generation::read(image, "manifest.prev") else { return };
+    if current.base == previous.base && current.position >= deletion.end {
+        found.check(previous.position >= deletion.end, [], || {
+            format!(
+                "the log starts at {}, but the previous snapshot needs it from {}",
+                deletion.end, previous.position
+            )
+        });
+    }
+}
+
+/// Returns true if a fault has changed or removed a file of the node's snapshot.
+fn is_snapshot_corrupted(world: &World<'_>, node: &str) -> bool {
+    let damaged = world.ledger.of(node).filter_map(|entry| match &entry.fault {
         Fault::SyncError { path } => Some(path.as_str()),
         fault => fault.damage().map(|(path, _)| path),
     });
-    let lost = world.ledger.lost_files.iter().filter(|(node, _)| *node == disk.node);
-    if damaged.chain(lost.map(|(_, path)| path.as_str())).any(|path| path.starts_with(STATE)) {
+    let lost = world.ledger.lost_files.iter().filter(|(owner, _)| owner == node);
+    damaged.chain(lost.map(|(_, path)| path.as_str())).any(|path| path.starts_with(STATE))
+}
+
+fn check_generations(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
+    if is_snapshot_corrupted(world, &disk.node) {
         return;
     }
     for name in ["manifest", "manifest.prev"] {
@@ -78,12 +109,34 @@ fn is_table(path: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Run, disk};
+    use crate::testing::{Run, crc32, deletion, disk};
 
     fn with(name: &str, text: &str) -> NodeDisk {
         let mut disk = disk(&[]);
         disk.image.insert(format!("store/config/{name}"), text.as_bytes().to_vec().into());
         disk
+    }
+
+    #[test]
+    fn retention_keeps_the_log_of_the_previous_snapshot() {
+        let manifest = |position: u64| {
+            let start = format!(r#"{{"position":{position},"parts":{{}},"checksum":""#);
+            let checksum = crc32(format!("{start}\"}}").as_bytes());
+            bytes::Bytes::from(format!("{start}{checksum:08x}\"}}"))
+        };
+        let end = deletion().end;
+        let with_previous = |position| {
+            let image = DiskImage::from([
+                (format!("store/commitlog/{end:020}"), bytes::Bytes::new()),
+                (format!("{STATE}/manifest"), manifest(end)),
+                (format!("{STATE}/manifest.prev"), manifest(position)),
+            ]);
+            let mut run = Run::new(CHECK, Flush::Sync);
+            run.delete(deletion(), &image);
+            run
+        };
+        with_previous(end).assert_green();
+        with_previous(end - 1).assert_red(&[]);
     }
 
     #[test]

@@ -89,6 +89,7 @@ impl Observer {
         let epoch_ms = self.control.now_true_ms() - self.control.elapsed().as_millis() as u64;
         self.follow_logs(epoch_ms);
         let mut incidents = self.disk_events(epoch_ms).into_iter().peekable();
+        let known_faults = self.watch.ledger().entries().len();
         let mut notes = self.recorder.take().into_iter().peekable();
         loop {
             let incident_first = match (incidents.peek(), notes.peek()) {
@@ -106,7 +107,18 @@ impl Observer {
                 self.watch.record(at_ms, what);
             }
         }
+        self.check_deletions(known_faults);
         self.note_violations();
+    }
+
+    /// Checks the disks that have deleted a segment since the fault log had `known_faults` entries.
+    fn check_deletions(&mut self, known_faults: usize) {
+        let entries = self.watch.ledger().entries()[known_faults..].iter();
+        let deletions = entries.filter(|entry| matches!(entry.fault, Fault::Deleted(_)));
+        for node in BTreeSet::from_iter(deletions.map(|entry| entry.node.clone())) {
+            let image = self.control.disk_image(&self.control.node(&node)).cache;
+            self.watch.deleted_segments(&node, &image);
+        }
     }
 
     /// Passes the writes and fsyncs of the CommitLogs to the model, and returns unused tokens.
