@@ -75,6 +75,13 @@ pub enum RolloutOp {
         /// The number of unconsumed messages, including those in the retry topic.
         lag: u64,
     },
+    /// A consumer stayed connected to a leader that stored sends, for longer than a catch-up takes.
+    Stayed {
+        /// The start of the consumer's heartbeat in ms of true time.
+        started_ms: u64,
+        /// The consumer's filter.
+        filter: String,
+    },
     /// A push consumer pulled a retry queue that had messages.
     PulledRetries {
         /// The start of the first pull in ms of true time.

@@ -377,12 +377,46 @@ fn follower_passes_no_foreign_message(
 const DEFERRED: Claim = Claim {
     id: "C18",
     sentence: "A message that matches a continuously active filter leaves the deferred ranges only \
-               with a retry record or a recorded skip.",
+               with a retry record or a recorded skip, and does so within 6 s after a matching \
+               consumer connects.",
     source: "the only consumer with a new filter can restart during a release",
-    limits: "Covers the same periods as C12, in runs that lose no visible record.",
+    limits: "Covers the same periods as C12, in runs that lose no visible record. The time limit \
+             requires a fault-free period. A buffer pool hides the time of a transfer.",
 };
 
+/// Checks that no message still waits for a consumer that has been connected since `started_ms`.
+fn catch_up_is_timely(
+    group: &Group<'_>,
+    event: &Event,
+    filter: &str,
+    started_ms: u64,
+    found: &mut Found,
+) {
+    let log = group.log;
+    if log.has_pool()
+        || !group.keeps_all_reads()
+        || !group.model.is_fault_free(Faults::All, (started_ms, event.at_ms))
+    {
+        return;
+    }
+    let mut changes = group.deferrals.iter();
+    let latest =
+        changes.rfind(|(written, _)| log.is_kept(written) && written.at_ms() <= event.at_ms);
+    let Some((_, change)) = latest else { return };
+    for written in log.queue(&MessageQueue::new(group.name, log.name, 0)) {
+        if written.record.property(property::TAGS).is_some_and(|tag| filter.contains(tag)) {
+            found.check(!defers(change, written), [event.index], || {
+                let offset = written.record.queue_offset;
+                format!("{} still defers offset {offset} for a connected consumer", group.name)
+            });
+        }
+    }
+}
+
 fn deferred_message_is_kept(group: &Group<'_>, event: &Event, op: &RolloutOp, found: &mut Found) {
+    if let RolloutOp::Stayed { started_ms, filter } = op {
+        catch_up_is_timely(group, event, filter, *started_ms, found);
+    }
     if !matches!(op, RolloutOp::Ended { .. }) || !group.keeps_all_reads() {
         return;
     }
@@ -533,6 +567,16 @@ mod tests {
             }
             script.defer(1..2);
             script.end(0);
+        });
+    }
+
+    #[test]
+    fn a_message_stays_deferred_only_without_a_matching_consumer() {
+        detects("C18", |script, has_bug| {
+            script.defer(0..2);
+            let started_ms = script.run.now_ms();
+            let filter = if has_bug { "AB" } else { "A" };
+            script.record(RolloutOp::Stayed { started_ms, filter: filter.into() });
         });
     }
 

@@ -13,6 +13,8 @@ use crate::admin::session::{Session, Step, post};
 
 /// The number of messages that one round sends.
 const ROUND_MESSAGES: u64 = 4;
+/// The time in which a leader must transfer the deferred messages of a consumer, in ms.
+const CATCH_UP_MS: u64 = 6_000;
 
 /// The progress of a group, which survives restarts of its node.
 #[derive(Default)]
@@ -91,6 +93,27 @@ impl Group {
         consumer.leave().await?;
         self.unfinished_rounds -= 1;
         Ok(())
+    }
+
+    /// Keeps a consumer connected until the leader must have transferred its deferred messages.
+    pub(super) async fn await_catch_up(
+        &mut self,
+        leader: &Session,
+        mode: Mode,
+        filter: &Filter,
+    ) -> Step {
+        let started_ms = leader.stage.recorder.now_ms();
+        let epoch = leader_epoch(leader).await?;
+        // A leader that stores a message can also store a copy. No filter has this tag.
+        self.send(leader, "Z").await?;
+        let consumer =
+            Consumer::join(leader, self.next_serial(), mode, filter, Reaction::Process).await?;
+        leader.sleep(CATCH_UP_MS).await;
+        consumer.heartbeat().await?;
+        if leader_epoch(leader).await? == epoch {
+            consumer.listener.record(RolloutOp::Stayed { started_ms, filter: filter.tags.clone() });
+        }
+        consumer.leave().await
     }
 
     /// Reads with a single consumer, and returns the remaining lag.

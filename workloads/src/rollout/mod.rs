@@ -156,6 +156,10 @@ async fn drain(stage: &Stage, client: &Client, plan: &Plan, group: &mut Group) {
     let awaits_expiry = plan.awaits_expiry && has_unregistered;
     let widest = Filter { tags: TAGS.to_owned(), is_sql: false };
     let filter = if awaits_expiry { &plan.filters[0] } else { &widest };
+    stage.runtime.clock.sleep(DRAIN_INTERVAL).await;
+    let (leader, _) = wait_for_leader(stage, client, plan).await;
+    report(stage, Box::pin(group.await_catch_up(&leader, plan.mode, filter)).await);
+    leader.close().await;
     loop {
         stage.runtime.clock.sleep(DRAIN_INTERVAL).await;
         let has_expired = stage.recorder.now_ms() >= uniform_since_ms + EXPIRY_MS;
