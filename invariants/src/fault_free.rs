@@ -24,6 +24,8 @@ pub enum Faults<'a> {
     ExceptOnFollowers(&'a str),
     /// Every fault and role change, except a disk that is only nearly full.
     Outages,
+    /// Every fault and role change, except a wrong wall clock.
+    ExceptClocks,
     /// Network faults and stalls, which delay requests and responses.
     Delays,
     /// Disk errors, corruption and lack of space.
@@ -96,6 +98,7 @@ impl World<'_> {
                 }
             }),
             Faults::Outages => !matches!(fault, Fault::NoSpace | Fault::Deleted(_)),
+            Faults::ExceptClocks => !matches!(fault, Fault::Clock { .. }),
             Faults::Delays => matches!(fault, Fault::Network { .. } | Fault::Stall { .. }),
             Faults::Disks => {
                 matches!(fault, Fault::NoSpace | Fault::Deleted(_))

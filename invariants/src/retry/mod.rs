@@ -4,6 +4,7 @@ mod dead_letter_after_retries;
 mod group_retry_limit;
 mod retry_backoff;
 mod retry_count_increments;
+mod retry_is_timely;
 mod retry_stays_in_group;
 
 use crate::invariant::Invariant;

@@ -23,10 +23,11 @@ pub(crate) struct RetryBackoff {
 const CLAIM: Claim = Claim {
     id: "R1",
     sentence: "The k-th retry of a message is delayed by level k + 2: 10 s, 30 s, 1 min, and so on \
-               up to 2 h.",
+               up to 2 h. An idle consumer receives a due retry within 10 s.",
     source: "internals.md §11.1",
     limits: "Covers guaranteed messages. Deliveries are compared with true time until the first \
-             clock fault. No workload requests a different delay level.",
+             clock fault. No workload requests a different delay level. The upper bound requires \
+             65 s without a fault.",
 };
 
 /// Returns the delay level of the retry that follows failure number `failures`.
@@ -74,6 +75,7 @@ impl Invariant for RetryBackoff {
 
     fn on_model(&mut self, model: &Model<'_>, found: &mut Found) {
         model.logs.iter().for_each(|log| check(&log.complete, found));
+        super::retry_is_timely::check(model, found);
     }
 }
 
@@ -97,8 +99,9 @@ fn check(disk: &NodeDisk, found: &mut Found) {
 mod tests {
     use super::*;
     use crate::delayed_log::{DelayedLog, Put};
+    use crate::disk::DiskImage;
     use crate::history::Seen;
-    use crate::testing::{Run, queue, seen};
+    use crate::testing::{LOG, Run, append_record, queue, seen};
 
     fn retried_after(ms: u64) -> (Run, [usize; 2]) {
         let mut run = Run::new(RetryBackoff::default(), Flush::Sync);
@@ -144,5 +147,41 @@ mod tests {
         let mut run = Run::new(RetryBackoff::default(), Flush::Sync);
         run.quiet(&[log.disk()]);
         run.assert_red(&[]);
+    }
+
+    #[test]
+    fn due_retry_may_be_late_only_after_a_fault() {
+        let is_violation = |late_ms, has_fault| {
+            let mut run = Run::new(RetryBackoff::default(), Flush::Sync);
+            let queue = MessageQueue::new("%RETRY%g", "b", 0);
+            let to = QueueOffset(0);
+            run.event(What::Rewound {
+                group: "g".into(),
+                consumer: "c".into(),
+                queue: queue.clone(),
+                to,
+            });
+            let mut log = Vec::new();
+            append_record(&mut log, &queue.topic, "m", "");
+            log.extend([0; 8]);
+            let image = DiskImage::from([(LOG.to_owned(), log.into())]);
+            run.write("n", &image);
+            if has_fault {
+                run.fault(Fault::Stall { for_ms: 1 });
+            }
+            run.pass(late_ms);
+            run.deliver(Seen { queue, ..seen(Identity::new(1, 0, 0), 0) });
+            run.pass(60_000);
+            run.event(What::Rebalanced {
+                group: "g".into(),
+                consumer: "c".into(),
+                queues: Vec::new(),
+            });
+            run.quiet(&[NodeDisk::new("n", image)]);
+            run.has_violation()
+        };
+        assert!(!is_violation(1_000, false));
+        assert!(!is_violation(11_000, true));
+        assert!(is_violation(11_000, false));
     }
 }
