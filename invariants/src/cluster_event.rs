@@ -15,6 +15,9 @@ pub enum ClusterOp {
     },
     /// A keyed send without retries ended, with this error if it failed.
     Sent(Option<String>),
+    /// Sends to one queue were pipelined on one connection. The acknowledged sends received these
+    /// queue offsets, in the order of their requests.
+    Pipelined(Vec<u64>),
     /// `broker join` succeeded for this broker name. The operation started with its first attempt.
     Joined(String),
     /// `broker decommission` succeeded for this broker name.

@@ -2,6 +2,7 @@
 
 mod offsets_increase;
 mod orderly_consumption;
+mod pipelined_sends;
 
 use crate::invariant::Invariant;
 
@@ -10,5 +11,6 @@ pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<offsets_increase::OffsetsIncrease>::default(),
         Box::<orderly_consumption::OrderlyConsumption>::default(),
+Box::new(pipelined_sends::CHECK),
     ]
 }

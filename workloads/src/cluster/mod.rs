@@ -2,6 +2,7 @@
 
 mod apply;
 mod changes;
+mod pipeline;
 mod restarts;
 mod routes;
 mod scaling;
@@ -46,6 +47,8 @@ pub enum Task {
     Change,
     /// Applies revisions of a definition, and interrupts and repeats the runs.
     Apply,
+    /// Pipelines sends to every member of a replica group while its leader hands over.
+    Pipeline,
 }
 
 /// The plan of one operator. The caller of [`plan`] fills in the fields from `brokers` on.
@@ -64,7 +67,7 @@ pub struct Plan {
     pub brokers: Vec<String>,
     /// The consumer groups of the other workloads.
     pub groups: Vec<String>,
-    /// The times of the graceful shutdowns, in ms since the clients started.
+    /// The times of the graceful shutdowns and leadership transfers, in ms since the clients started.
     pub restarts_ms: Vec<u64>,
     /// The body size in bytes of the dead letter that a decommission must move.
     pub dead_letter_len: usize,
@@ -88,7 +91,7 @@ impl Plan {
             Task::Routes => "watcher",
             Task::Restart => "producer",
             Task::Scale => SCALER,
-            Task::Change | Task::Apply => "admin",
+            Task::Change | Task::Apply | Task::Pipeline => "admin",
         };
         Some(format!("{role}-{}", self.number))
     }
@@ -154,6 +157,7 @@ impl Workload for Cluster {
                 Some(Task::Scale) => (leave, Box::pin(operator.replace_broker())),
                 Some(Task::Change) => (leave, Box::pin(operator.change_brokers())),
                 Some(Task::Apply) => (leave, Box::pin(operator.apply_revisions())),
+Some(Task::Pipeline) => (quiet, Box::pin(operator.pipeline_sends())),
                 None => return,
             };
             race(end.stopped(), task).await;
