@@ -99,6 +99,8 @@ pub enum Feature {
     Watch,
     /// A client that polls the route of a topic.
     Routes,
+    /// A client that pipelines its sends during handovers.
+    Pipeline,
     /// The admin procedures.
     Admin,
     /// An auditor of the replicated state.

@@ -11,6 +11,6 @@ pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::<offsets_increase::OffsetsIncrease>::default(),
         Box::<orderly_consumption::OrderlyConsumption>::default(),
-Box::new(pipelined_sends::CHECK),
+        Box::new(pipelined_sends::CHECK),
     ]
 }

@@ -8,7 +8,7 @@ use workloads::cluster::{self, DRAIN_MS, Task};
 use workloads::scenario::NemesisKind;
 use workloads::traffic::Traffic;
 
-use crate::plan::Plan;
+use crate::plan::{Plan, Replication};
 use crate::strike::Strike;
 
 /// The interval between the steps of a rolling restart, in ms. A replica drains, restarts and catches up.
@@ -50,6 +50,27 @@ pub(crate) fn adapt(plan: &mut Plan, rng: &Rng) {
         let stops = plan.strikes.iter().filter(|strike| strike.kind == NemesisKind::Stop);
         operator.restarts_ms =
             stops.map(|it| plan.phases.calm_ms + it.at.as_millis() as u64).collect();
+    }
+    aim_pipelines(plan);
+}
+
+/// Gives each pipelining client the name of a replica group and the times of its handovers.
+fn aim_pipelines(plan: &mut Plan) {
+    let member = plan.brokers.iter().rfind(|broker| broker.replication == Replication::Raft);
+    for traffic in &mut plan.traffic {
+        let Traffic::Cluster(operator) = traffic else { continue };
+        if operator.task != Some(Task::Pipeline) {
+            continue;
+        }
+        // Two `buggify!` sites divert sends to the ordinary path, which guarantees no order.
+        plan.buggify = false;
+        operator.brokers = Vec::from_iter(member.map(|broker| broker.name().to_owned()));
+        operator.restarts_ms.clear();
+        for strike in &plan.strikes {
+            if matches!(strike.kind, NemesisKind::Stop | NemesisKind::Transfer) {
+                operator.restarts_ms.push(plan.phases.calm_ms + strike.at.as_millis() as u64);
+            }
+        }
     }
 }
 

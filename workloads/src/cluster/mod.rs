@@ -63,7 +63,7 @@ pub struct Plan {
     pub seed: u32,
     /// The topics of the other workloads.
     pub topics: Vec<String>,
-    /// All broker names.
+    /// All broker names, or only that of the replica group for [`Task::Pipeline`].
     pub brokers: Vec<String>,
     /// The consumer groups of the other workloads.
     pub groups: Vec<String>,
@@ -157,7 +157,7 @@ impl Workload for Cluster {
                 Some(Task::Scale) => (leave, Box::pin(operator.replace_broker())),
                 Some(Task::Change) => (leave, Box::pin(operator.change_brokers())),
                 Some(Task::Apply) => (leave, Box::pin(operator.apply_revisions())),
-Some(Task::Pipeline) => (quiet, Box::pin(operator.pipeline_sends())),
+                Some(Task::Pipeline) => (quiet, Box::pin(operator.pipeline_sends())),
                 None => return,
             };
             race(end.stopped(), task).await;

@@ -70,7 +70,12 @@ impl Operator {
     }
 
     /// Returns the sequence number and the queue offset of a send that is acknowledged by `deadline`.
-    async fn send_at(&self, session: &Session, at_ms: u64, deadline: Monotonic) -> Option<(u32, u64)> {
+    async fn send_at(
+        &self,
+        session: &Session,
+        at_ms: u64,
+        deadline: Monotonic,
+    ) -> Option<(u32, u64)> {
         self.sleep(at_ms.saturating_sub(self.now_ms())).await;
         let sequence = self.progress.step.fetch_add(1, Ordering::Relaxed);
         let response = session.ok(session.send_request(&sequence.to_string(), &[])).await.ok()?;

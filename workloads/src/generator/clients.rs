@@ -63,6 +63,7 @@ fn run(feature: Feature, selection: &Selection) -> Option<Run> {
         State => Run::State { rounds: sized(span(4, 9), span(14, 22)) },
         TopicRetention => Run::Retention { changes: span(0, 4), tiered: selection.has(Bucket) },
         Routes => Run::Cluster { task: Task::Routes },
+        Pipeline => Run::Cluster { task: Task::Pipeline },
         RollingRestart => Run::Cluster { task: Task::Restart },
         Scale => Run::Cluster { task: Task::Scale },
         Change => Run::Cluster { task: Task::Change },

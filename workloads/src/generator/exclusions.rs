@@ -42,6 +42,7 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
         &[&[NodeNamesrv, PreferredLeader, Routes], &[Single, AsyncPair, SyncPair]],
         "`hotfire node`, preferred leaders and stable routes need a replica group",
     ),
+    exclude(&[&[Pipeline], &[Single, AsyncPair, SyncPair]], "only a replica group forwards sends"),
     // Combinations for which the manual gives no guarantee.
     exclude(
         &[&[RollingRestart], &[SyncPair]],
@@ -51,6 +52,7 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
         &[&[RollingRestart], &[Chaos, Mistakes, Devices]],
         "a rolling restart guarantees successful sends only without faults",
     ),
+    exclude(&[&[Pipeline], &[Chaos]], "`hotfire chaos` serves each send in its own task"),
     exclude(&[&[Scale], &[Routes]], "a join and a decommission change the writable queues"),
     exclude(
         &[&[Scale], &[Broadcast]],
@@ -88,7 +90,7 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
         "the simulator runs cluster-wide commands only among leader faults",
     ),
     exclude(
-        &[&[Scale], &[Admin, State, Quota, Rollout, Create, Delete, Change, Mistakes]],
+        &[&[Scale], &[Admin, State, Quota, Rollout, Pipeline, Create, Delete, Change, Mistakes]],
         "the simulator's operators and auditors assume a fixed set of broker names",
     ),
     exclude(

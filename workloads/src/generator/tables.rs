@@ -89,6 +89,7 @@ pub(super) const FEATURES: &[FeatureRow] = &[
     row(Delay, 30, 13),
     row(Transact, 30, 14),
     row(Resend, 35, 30).given(DuplicateWindow).requires(DuplicateWindow),
+    row(Pipeline, 18, 6),
     row(Consume, 20, 30),
     row(Ordered, 10, 12),
     row(OffsetResets, 6, 6),
