@@ -108,7 +108,8 @@ impl View {
         let may_lack_list = world.ledger.down(namesrv).is_some()
             || world.ledger.entries().iter().any(|entry| {
                 (entry.node == gateway || entry.node == *namesrv)
-                    && entry.ends_ms() + SETTLE_MS >= event.at_ms
+                    && can_affect_listing(&entry.fault)
+                    && entry.ends_ms().saturating_add(SETTLE_MS) >= event.at_ms
             });
         if !may_lack_list {
             found.check(leader.node == node, [*listed, event.index], || {
@@ -116,4 +117,12 @@ impl View {
             });
         }
     }
+}
+
+/// Returns false for the routine events of a broker that shares its node with a name server.
+fn can_affect_listing(fault: &Fault) -> bool {
+    !matches!(
+        fault,
+        Fault::Deleted(_) | Fault::RoleChanged | Fault::Leads { .. } | Fault::SteppedDown { .. }
+    )
 }
