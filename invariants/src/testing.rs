@@ -286,6 +286,16 @@ impl Run {
         self.watch.get_mut().became_master(disk);
     }
 
+    /// Records that `node` runs as a single broker for the next minute.
+    pub(crate) fn detach(&mut self, node: &str) {
+        self.watch.get_mut().detached(node, (self.now_ms, self.now_ms + 60_000));
+    }
+
+    /// Records that `node` has set the current log aside, and reports it.
+    pub(crate) fn set_aside(&mut self, node: &str) {
+        self.watch.get_mut().set_aside(node, disk(&self.log).log.records.into_iter());
+    }
+
     /// Fsyncs the whole log of `node`.
     pub(crate) fn flush(&mut self, node: &str) {
         self.watch.get_mut().flushed((self.now_ms, self.now_ms), node, LOG, 0..u64::MAX);

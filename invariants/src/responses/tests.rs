@@ -77,6 +77,28 @@ fn a_failover_may_truncate_only_unconfirmed_records() {
 }
 
 #[test]
+fn a_detached_replica_must_set_its_acknowledged_messages_aside() {
+    detects("D1", Run::elected, |run, has_bug| {
+        run.detach("n");
+        run.send(0, 0);
+        if !has_bug {
+            run.set_aside("n");
+        }
+        run.quiet(&[disk(&[])]);
+    });
+}
+
+#[test]
+fn a_correct_replica_may_not_set_acknowledged_messages_aside() {
+    detects("D1", Run::elected, |run, has_bug| {
+        run.detach(if has_bug { "slave" } else { "n" });
+        run.send(0, 0);
+        run.set_aside("n");
+        run.quiet(&[disk(&[])]);
+    });
+}
+
+#[test]
 fn a_promoted_slave_may_lack_a_record_that_it_lost_before_its_fsync() {
     detects("D1", Run::pair, |run, has_bug| {
         run.send(0, 0);
