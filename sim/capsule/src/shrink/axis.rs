@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use workloads::generator::Feature;
 use workloads::smaller::Number;
 use workloads::traffic::Traffic;
 
+use super::features;
 use crate::plan::Plan;
+use crate::tier::BUCKET;
 
 /// A list of items in a plan that can be removed or reduced.
 pub struct Axis {
@@ -21,9 +22,9 @@ pub struct Axis {
 /// All axes, starting with those that shrink a plan the most.
 pub const AXES: &[Axis] = &[
     Axis { count: |plan| plan.strikes.len(), without: without_strikes },
-    Axis { count: |plan| usize::from(plan.has(Feature::Tls)), without: without_tls },
+    Axis { count: |_| features::REMOVALS.len(), without: features::without },
     Axis { count: |plan| plan.gateways.len(), without: Plan::without_gateways },
-    Axis { count: |plan| usize::from(plan.chaos.is_some()), without: without_chaos },
+    Axis { count: bucket_fault_count, without: without_bucket_faults },
     Axis { count: |plan| plan.clients().len(), without: without_clients },
     Axis { count: |plan| topics(plan).len(), without: without_topics },
     Axis { count: |plan| plan.namesrvs.len(), without: without_namesrvs },
@@ -42,15 +43,16 @@ fn without_strikes(plan: &Plan, range: Range<usize>) -> Plan {
     smaller
 }
 
-/// Removes TLS, which hides the requests from the timeline.
-fn without_tls(plan: &Plan, range: Range<usize>) -> Plan {
-    let mut smaller = plan.clone();
-    smaller.features.retain(|feature| range.is_empty() || *feature != Feature::Tls);
-    smaller
+fn bucket_fault_count(plan: &Plan) -> usize {
+    plan.tier.as_ref().map_or(0, |tier| tier.faults.len())
 }
 
-fn without_chaos(plan: &Plan, range: Range<usize>) -> Plan {
-    Plan { chaos: plan.chaos.clone().filter(|_| range.is_empty()), ..plan.clone() }
+fn without_bucket_faults(plan: &Plan, range: Range<usize>) -> Plan {
+    let mut smaller = plan.clone();
+    if let Some(tier) = &mut smaller.tier {
+        tier.faults.drain(range);
+    }
+    smaller
 }
 
 fn without_clients(plan: &Plan, range: Range<usize>) -> Plan {
@@ -94,7 +96,7 @@ fn without_brokers(plan: &Plan, range: Range<usize>) -> Plan {
 /// Removes the faults, permanent deaths and partitions of nodes that are no longer in the plan.
 fn drop_references_to_removed_nodes(mut plan: Plan) -> Plan {
     let nodes = plan.nodes();
-    plan.strikes.retain(|strike| nodes.contains(&strike.node));
+    plan.strikes.retain(|strike| strike.node == BUCKET || nodes.contains(&strike.node));
     plan.stay_dead.retain(|node| nodes.contains(node));
     plan.cut_off.retain(|cut| nodes.contains(&cut.node));
     plan

@@ -5,10 +5,11 @@
 //! stops when a full pass over all axes removes nothing.
 
 mod axis;
+mod features;
 
 pub use axis::{AXES, Axis};
 
-use crate::plan::Plan;
+use crate::plan::{Plan, Replication};
 
 /// A plan that was run and failed in the same way as the original.
 #[derive(Clone, Debug, PartialEq)]
@@ -120,7 +121,11 @@ fn along(axis: &Axis, grain: usize, mut best: Trial, oracle: &mut dyn Oracle) ->
 fn is_legal(plan: &Plan) -> bool {
     let is_cut = |name: &String| plan.cut_off.iter().any(|cut| cut.node == *name);
     let lives = |name: &String| !plan.stay_dead.contains(name) && !is_cut(name);
-    plan.namesrv_hosts().iter().any(lives) && plan.brokers.iter().any(|broker| lives(&broker.node))
+    // Only the members of a replica group run name servers in their own processes.
+    let has_group = plan.brokers.last().is_some_and(|last| last.replication == Replication::Raft);
+    (has_group || !plan.namesrvs.is_empty())
+        && plan.namesrv_hosts().iter().any(lives)
+        && plan.brokers.iter().any(|broker| lives(&broker.node))
 }
 
 /// Returns one plan per fault in `plan`, each with that fault removed, in the order of the faults.
@@ -136,6 +141,7 @@ pub fn neighbours(plan: &Plan) -> Vec<Plan> {
 #[cfg(test)]
 mod tests {
     use runtime::Rng;
+    use workloads::generator::{self, Feature};
     use workloads::scenario;
     use workloads::traffic::Traffic;
 
@@ -189,6 +195,25 @@ mod tests {
         let fails = |plan: &Plan| plan.stay_dead.contains(&client) && plan.clients().len() > 1;
         let small = shrink(Trial { plan, ..first }, &mut When(fails, 5_000)).plan;
         assert!(!small.together && small.nodes().contains(&client), "{:?}", small.nodes());
+    }
+
+    #[test]
+    fn only_the_features_that_the_failure_needs_remain() {
+        let mut plans = (0..=u8::MAX).map(|seed| {
+            let rng = Rng::from_seed([seed; 32]);
+            let scenario = generator::generate("reference", seed.into(), &rng).unwrap();
+            draw::plan(&scenario, 1, &rng)
+        });
+        let plan = plans.find(|plan| plan.tier.is_some() && plan.namesrvs.is_empty()).unwrap();
+        let first = Trial { plan, ..large() };
+        let small = shrink(first.clone(), &mut When(|plan: &Plan| plan.tier.is_some(), 5_000)).plan;
+        assert!(
+            !small.has(Feature::Tls) && !small.brokers[0].accounts && small.gateways.is_empty()
+        );
+        assert_eq!(small.namesrvs.len(), 1);
+        assert!(small.tier.unwrap().faults.is_empty());
+        let small = shrink(first, &mut When(|plan: &Plan| plan.has(Feature::Tls), 5_000)).plan;
+        assert!(small.has(Feature::Tls) && small.tier.is_none() && small.strikes.is_empty());
     }
 
     fn sends(plan: &Plan) -> usize {
