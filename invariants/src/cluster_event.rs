@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::health_event::HealthReport;
+
 /// The result of an operation on the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -33,5 +35,8 @@ pub enum ClusterOp {
         value: Option<u32>,
     },
     /// `cluster check` reported these broker names as missing or out of sync.
+    #[deprecated(note = "the checks use `Reported`, which has all findings")]
     Checked(BTreeSet<String>),
+    /// `cluster check` ended.
+    Reported(HealthReport),
 }

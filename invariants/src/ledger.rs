@@ -7,6 +7,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use serde::Serialize;
 
+use crate::device::DeviceFailure;
 use crate::disk::Tables;
 use crate::lost_tail::LostTails;
 
@@ -321,6 +322,11 @@ pub struct Ledger {
     /// The node and the bytes of each record that is set aside and reported at the end of the run.
     pub(crate) set_aside: BTreeSet<(String, Bytes)>,
     pub(crate) lost_tails: LostTails,
+    /// The true time at which each action of several steps began, and its name in scenario files.
+    pub(crate) actions: Vec<(u64, String)>,
+    pub(crate) device_failures: Vec<DeviceFailure>,
+    /// When a name server was partitioned permanently. Another one remains, so this excuses no outage.
+    pub(crate) namesrv_partitioned_ms: Option<u64>,
     /// The adoption of each base.
     pub(crate) adoptions: BTreeMap<u64, Adoption>,
     /// See [`Watch::retain_transactions`](crate::Watch::retain_transactions).

@@ -20,6 +20,7 @@ mod cluster_event;
 mod consumer;
 mod delay;
 pub mod derivation;
+pub mod device;
 pub mod digest;
 pub mod disk;
 pub mod due;
@@ -29,6 +30,8 @@ pub mod fault_free;
 mod gateway;
 mod gateway_event;
 pub mod harm;
+mod health;
+mod health_event;
 pub mod history;
 pub mod identity;
 mod integrity;
@@ -101,6 +104,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         name_servers::all(),
         admin::all(),
         gateway::all(),
+        health::all(),
         liveness::all(),
     ];
     families.into_iter().flatten().collect()

@@ -400,6 +400,13 @@ impl Run {
         self.fault_on("n", fault);
     }
 
+    /// Records that a disk of node `n` fails for 135 s.
+    pub(crate) fn fail_device(&mut self, device: crate::device::Device) {
+        let for_ms = 135_000;
+        self.fault(Fault::Stall { for_ms });
+        self.watch.get_mut().device_failed("n", device, (self.now_ms, self.now_ms + for_ms));
+    }
+
     /// Records a request for a graceful shutdown of `node`.
     pub(crate) fn request_shutdown(&mut self, node: &str) {
         self.watch.get_mut().shutdown_requested(node);

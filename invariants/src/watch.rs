@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+use crate::device::{Device, DeviceFailure};
 use crate::disk::{DiskImage, LogScan, NodeDisk, Record, Tables};
 use crate::history::Sent;
 use crate::history::{History, What};
@@ -80,6 +81,22 @@ impl Watch {
     /// Records that the running process of `node` was requested to shut down gracefully.
     pub fn shutdown_requested(&mut self, node: &str) {
         self.ledger.request_shutdown(node);
+    }
+
+    /// Records that the faults at the start and the end of a period are those of one device of `node`.
+    pub fn device_failed(&mut self, node: &str, device: Device, (from_ms, to_ms): (u64, u64)) {
+        let node = node.to_owned();
+        self.ledger.device_failures.push(DeviceFailure { device, node, from_ms, to_ms });
+    }
+
+    /// Records that the action with this name in scenario files begins at `at_ms` of true time.
+    pub fn action_started(&mut self, at_ms: u64, name: String) {
+        self.ledger.actions.push((at_ms, name));
+    }
+
+    /// Records that a name server stays partitioned from `at_ms` of true time.
+    pub fn namesrv_partitioned(&mut self, at_ms: u64) {
+        self.ledger.namesrv_partitioned_ms.get_or_insert(at_ms);
     }
 
     /// Records that the disk of `node` is full enough for forced deletion at `at_ms` of true time.

@@ -18,6 +18,7 @@ pub mod grpc;
 mod leader_search;
 mod listener;
 pub mod lookup;
+pub mod monitor;
 mod nemesis;
 pub mod operator;
 pub mod pop;

@@ -175,6 +175,8 @@ pub enum NemesisKind {
     MisusedCommands,
     /// The retention of a topic is shortened while a worker has one of its messages.
     ShortenedRetention,
+    /// A disk, link, port, clock or bucket permission of a broker fails without stopping the broker.
+    FailingDevice,
 }
 
 impl NemesisKind {

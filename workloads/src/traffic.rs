@@ -10,8 +10,8 @@ use crate::scenario::{Run, Scenario, Span};
 use crate::smaller::{Number, Planned};
 use crate::stage::Workload;
 use crate::{
-    admin, cluster, consume, create, delay, delete, grpc, lookup, pop, produce, quota, resend,
-    retention, rollout, state, transact, watch,
+    admin, cluster, consume, create, delay, delete, grpc, lookup, monitor, pop, produce, quota,
+    resend, retention, rollout, state, transact, watch,
 };
 
 /// The number of topics if the scenario does not specify it.
@@ -83,6 +83,8 @@ traffic! {
     Rollout(rollout::Plan),
     /// An operator who sets the retention of each topic.
     Retention(retention::Plan),
+    /// A monitor that runs `cluster check`.
+    Monitor(monitor::Plan),
 }
 
 impl Traffic {

@@ -14,7 +14,6 @@ pub(super) const RULES: &[Rule] = &[
     Rule(&ROUTES, keys_keep_their_queues),
     Rule(&DRAIN, drained_restart_fails_no_send),
     Rule(&CHANGE, change_reaches_every_broker),
-    Rule(&HEALTH, check_reports_dead_replicas),
     Rule(&APPLY, apply_reaches_every_broker),
 ];
 
@@ -87,33 +86,6 @@ fn change_reaches_every_broker(model: &Model<'_>, found: &mut Found) {
             found.check(is_stored, [event.index], || {
                 format!("the change of {name} succeeded, but did not reach {}", log.name)
             });
-        }
-    }
-}
-
-const HEALTH: Claim = Claim {
-    id: "K6",
-    sentence: "A cluster check reports every broker with a dead replica, and no healthy broker.",
-    source: "a dead broker disappears from the name servers, so the remaining cluster looks healthy",
-    limits: "A broker is healthy after 45 s without faults, unless a disk has ever had a fault.",
-};
-
-fn check_reports_dead_replicas(model: &Model<'_>, found: &mut Found) {
-    for (event, op, (from_ms, to_ms)) in model.history.cluster_ops() {
-        let ClusterOp::Checked(unhealthy) = op else { continue };
-        let is_dead = |it: &&Replica| {
-            let times = model.ledger.of(&it.node).map(|entry| entry.at_ms.clamp(from_ms, to_ms));
-            times.chain([to_ms]).all(|at_ms| model.was_down(it, at_ms))
-        };
-        let is_healthy = model.is_fault_free(Faults::Disks, (0, to_ms))
-            && model.is_fault_free(Faults::All, (from_ms.saturating_sub(RECOVERY_MS), to_ms));
-        for (name, broker) in model.cluster {
-            let dead = broker.copies.iter().filter(is_dead).count();
-            if dead > 0 || is_healthy {
-                found.check(unhealthy.contains(name) == (dead > 0), [event.index], || {
-                    format!("{name} has {dead} dead replicas, but the check reported {unhealthy:?}")
-                });
-            }
         }
     }
 }

@@ -401,17 +401,6 @@ fn a_successful_apply_has_stored_every_change() {
 }
 
 #[test]
-fn a_cluster_check_reports_exactly_the_brokers_with_dead_replicas() {
-    for is_dead in [false, true] {
-        detects("K6", Run::elected, |run, has_bug| {
-            run.fault(if is_dead { Fault::PowerLoss } else { Fault::Started });
-            let reported = (is_dead != has_bug).then(|| "b".to_owned());
-            operate(run, ClusterOp::Checked(reported.into_iter().collect()));
-        });
-    }
-}
-
-#[test]
 fn a_lost_tail_needs_a_cause_and_the_true_ends() {
     detects("C11", unsynced, |run, has_bug| {
         run.fault(if has_bug { Fault::ProcessKill } else { Fault::PowerLoss });

@@ -18,6 +18,8 @@ const STEPS: &[Step] = &[
     (Feature::LeaderFaults, "leader faults", add_leader_faults),
     (Feature::RollingRestart, "restarts", crate::operations::add_restarts),
     (Feature::Bucket, "tier", crate::tier::add),
+    (Feature::Devices, "devices", crate::health::add_devices),
+    (Feature::Health, "monitor", crate::health::add_monitor),
     (Feature::Mistakes, "mistakes", crate::mistakes::add),
     (Feature::Copies, "copies", crate::staging::add_copies),
     (Feature::Restores, "restores", crate::staging::add_restores),
@@ -50,7 +52,7 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         starts_directly: rng.stream("starts_directly").chance(0.5),
         // Only the reference model knows which messages have expired.
         keeps_budget: is_dense || has(Feature::Bucket) || has(Feature::TopicRetention),
-        checks_health: has(Feature::Health),
+        checks_health: false,
         downtime_ms_max: is_dense.then_some(3_000),
         // Each split wakes the reader once more, so most seeds have few.
         split_one_in: rng.stream("splits").chance(0.75).then_some(30),

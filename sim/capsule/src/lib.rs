@@ -12,6 +12,7 @@ mod dense;
 pub mod draw;
 mod faults;
 mod gateways;
+mod health;
 mod mistakes;
 mod operations;
 mod plan;

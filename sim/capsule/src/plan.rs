@@ -41,7 +41,7 @@ pub struct Plan {
     /// Whether a fault is skipped if it would exceed the fault budget.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_budget: bool,
-    /// Whether the run ends with the health phase, which has its own cluster and faults.
+    /// Has no effect. Older reproducers contain this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub checks_health: bool,
     /// The maximum time between a node's death and its restart in ms, if it differs from the default.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use workloads::monitor::Device;
 use workloads::scenario::NemesisKind;
 
 use crate::target::Target;
@@ -57,6 +58,9 @@ pub struct Strike {
     /// The disk state that triggers the fault.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub danger: Option<Danger>,
+    /// The failing device. The default is a hung disk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub device: Option<Device>,
     /// A path fragment that selects the affected files.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub files: String,
@@ -149,6 +153,7 @@ impl Strike {
             bytes: 0,
             place: 0,
             danger: None,
+            device: None,
             files: String::new(),
             outwards: false,
             uncached: false,

@@ -1,17 +1,13 @@
 //! Changes topics, groups, accounts and a setting on all brokers, and runs `cluster check` in between.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use hotfire_client::health::Kind;
 use hotfire_client::{Client, GroupChange, Master};
 use invariants::history::ClusterOp;
 use runtime::sometimes;
 
 use super::{Attempt, Operator, UNUSED_SETTING, new_account, topic_config};
-
-/// The time from the end of the faults to the last check, which must find a healthy cluster, in ms.
-const RECOVERY_MS: u64 = 58_000;
+use crate::monitor::check;
 
 #[derive(Clone, Copy)]
 enum Change {
@@ -51,28 +47,9 @@ impl Operator {
                 }
                 self.record(started_ms, ClusterOp::Changed(name.clone()));
             }
-            self.run(|client| self.check(client)).await;
+            check::run(&self.stage, None).await;
         }
-        self.sleep(RECOVERY_MS).await;
-        self.run(|client| self.check(client)).await;
-    }
-
-    async fn check(&self, client: Client) -> Attempt {
-        let started_ms = self.now_ms();
-        let mut unhealthy = BTreeSet::new();
-        for finding in client.admin().check_cluster().await?.findings {
-            let kind = finding.kind;
-            sometimes!("cluster: a check found a missing broker", kind == Kind::BrokerMissing);
-            sometimes!(
-                "cluster: a check found a replica out of sync",
-                kind == Kind::ReplicaOutOfSync
-            );
-            if matches!(kind, Kind::BrokerMissing | Kind::ReplicaOutOfSync) {
-                unhealthy.insert(finding.broker);
-            }
-        }
-        self.record(started_ms, ClusterOp::Checked(unhealthy));
-        Ok(())
+        check::run_after_recovery(&self.stage).await;
     }
 }
 

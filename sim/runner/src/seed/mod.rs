@@ -11,12 +11,12 @@ mod config;
 mod corruption;
 mod delayed;
 mod deletion;
+mod devices;
 mod diagnosis;
 mod director;
 mod divergence;
 mod expiry;
 mod gateways;
-mod health;
 mod inject;
 mod latencies;
 mod log;
@@ -53,7 +53,6 @@ fn claims() -> Vec<(&'static str, &'static str)> {
         wholeness::CLAIM,
         set_aside::CLAIM,
         memory::CLAIM,
-        health::CLAIM,
         chaos::report::CLAIM,
     ];
     claims.map(|claim| (claim.id, claim.sentence)).chain(own).collect()

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use invariants::Watch;
+use invariants::device::Device;
 use invariants::disk::LogScan;
 use invariants::disk::{NodeDisk, Record};
 use invariants::ledger::{Deletion, Fault};
@@ -172,6 +173,22 @@ impl Observer {
                 self.watch.disk_is_full(now_ms, node.name());
             }
         }
+    }
+
+    /// Records that a device of `node` fails now. The caller adds the effects to the fault log.
+    pub(crate) fn device_failed(&mut self, node: &str, device: Device, lasts: Duration) {
+        let now_ms = self.control.now_true_ms();
+        self.watch.device_failed(node, device, (now_ms, now_ms + lasts.as_millis() as u64));
+    }
+
+    /// Records that an action of several steps begins now.
+    pub(crate) fn action_started(&mut self, name: String) {
+        self.watch.action_started(self.control.now_true_ms(), name);
+    }
+
+    /// Records that a name server stays partitioned from now on.
+    pub(crate) fn namesrv_partitioned(&mut self) {
+        self.watch.namesrv_partitioned(self.control.now_true_ms());
     }
 
     /// Records that a fault has removed a file.

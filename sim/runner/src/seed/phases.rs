@@ -21,7 +21,7 @@ use super::prepare::prepare;
 use super::servers::Role;
 use super::tier::Tier;
 use super::{actions, delayed};
-use super::{chaos, expiry, health, migration, notes, set_aside, verdict};
+use super::{chaos, expiry, migration, notes, set_aside, verdict};
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 
 /// The node of the client that waits for consumers to drain and reads all queues back.
@@ -78,9 +78,6 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
                 stalls.extend(tier.check(&mut director, plan).await);
             } else {
                 stalls.extend(migration::migrate(&director).await);
-            }
-            if plan.checks_health && stalls.is_empty() {
-                stalls.extend(health::check(&mut director).await);
             }
         }
         (director, stalls)
@@ -210,7 +207,8 @@ async fn read_back(
         stalls.push(verdict::stall("clients did not shut down", director));
     }
     let settler = director.control.node(SETTLER);
-    stalls.extend(director.check_gateway_reports(&settler).await.map(health::violation));
+    let wrong_reports = director.check_gateway_reports(&settler).await;
+    stalls.extend(wrong_reports.map(|problem| verdict::stall(&problem, director)));
     stalls.extend(super::memory::check(director).await);
     director.remove_gateways();
     // This precedes the final read, so only the scrub finds the corruption of consumed messages.

@@ -58,7 +58,6 @@ pub(crate) fn outcome(
             ("MEMORY".to_owned(), director.memory_checks),
             ("WHOLE".to_owned(), director.wholeness.checks),
             ("KEPT".to_owned(), director.kept_checks),
-            ("HEALTH".to_owned(), director.health_checks),
             ("CHAOS".to_owned(), director.chaos_checks),
         ])
         .collect();

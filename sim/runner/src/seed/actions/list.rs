@@ -6,7 +6,7 @@ use workloads::scenario::NemesisKind;
 
 use crate::seed::budget::Cost;
 use crate::seed::operator::{Operator, Step};
-use crate::seed::{mistakes, set_aside, staging};
+use crate::seed::{devices, mistakes, set_aside, staging};
 
 /// An action that runs concurrently with the other actions and faults.
 pub(super) struct Action {
@@ -21,6 +21,13 @@ pub(super) struct Action {
 }
 
 pub(super) const ACTIONS: &[Action] = &[
+    Action {
+        kind: NemesisKind::FailingDevice,
+        cost: Cost::Free,
+        precondition: |operator| operator.brokers().contains(&operator.node),
+        claim: ("RUN", "The runner can inject every device failure."),
+        run: |operator| Box::pin(devices::run(operator)),
+    },
     Action {
         kind: NemesisKind::StartCopy,
         cost: Cost::Free,

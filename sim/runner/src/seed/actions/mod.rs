@@ -82,6 +82,7 @@ async fn execute(
         operator.sleep(wait).await;
     }
     operator.director().record_target(index, &operator.node);
+    operator.director().observer.action_started(action.kind.name());
     let result = (action.run)(&operator).await;
     operator.director().release(&operator.node, &action.cost);
     Some(BrokenInvariant {

@@ -113,8 +113,6 @@ pub(crate) struct Director {
     pub(crate) leader_faults: u64,
     /// The number of set-aside messages that were readable at the end.
     pub(crate) kept_checks: u64,
-    /// The number of cluster checks in the health phase.
-    pub(crate) health_checks: u64,
     /// The number of reports of injected faults that were checked.
     pub(crate) chaos_checks: u64,
     /// The time from which no new fault or action begins. A branch can advance it.
@@ -194,7 +192,6 @@ impl Director {
             downtime_max: DOWN.1,
             leader_faults: 0,
             kept_checks: 0,
-            health_checks: 0,
             chaos_checks: 0,
             heals_at: Duration::MAX,
             quiet: Stop::new(),
@@ -412,6 +409,7 @@ impl Director {
             self.observer.fault(node.name(), fault);
             self.isolated.insert(node.clone());
         } else {
+            self.observer.namesrv_partitioned();
             runtime::sometimes!("runner: a name server is not heard for ever", cut.hears);
             runtime::sometimes!("runner: a name server hears nobody for ever", !cut.hears);
         }

@@ -1,0 +1,20 @@
+//! The responses of `cluster check`, and the reaction of a cluster to a failing device.
+
+mod causes;
+mod devices;
+mod outages;
+mod samples;
+#[cfg(test)]
+mod tests;
+
+use crate::invariant::Invariant;
+
+/// Returns a new instance of each invariant in this family.
+pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
+    vec![
+        Box::new(outages::RULE),
+        Box::new(causes::RULE),
+        Box::new(devices::SINGLE),
+        Box::new(devices::SHARED),
+    ]
+}

@@ -1,0 +1,80 @@
+//! Pairs of histories that differ in one step, of which exactly one violates a rule.
+
+use super::{causes, devices, outages};
+use crate::device::Device;
+use crate::history::{CanaryProgress, ClusterOp, Finding, HealthReport, What};
+use crate::invariant::Rule;
+use crate::ledger::Fault;
+use crate::testing::Run;
+
+#[track_caller]
+fn detects(rule: Rule, history: impl Fn(&mut Run, bool)) {
+    for has_bug in [false, true] {
+        let mut run = Run::elected(rule);
+        history(&mut run, has_bug);
+        assert_eq!(run.has_violation(), has_bug);
+    }
+}
+
+/// Records a check that reports an error of `kind`, `idle_ms` after the canary's last success.
+fn check(run: &mut Run, kind: Option<&'static str>, idle_ms: u64) {
+    let canary = Some(CanaryProgress::new("b".to_owned(), run.now_ms()));
+    run.pass(idle_ms);
+    let error =
+        |kind| Finding { kind, is_error: true, broker: "b".to_owned(), ..Finding::default() };
+    let report = HealthReport { error: None, findings: Vec::from_iter(kind.map(error)), canary };
+    run.event(What::Cluster { started_ms: run.now_ms(), op: ClusterOp::Reported(report) });
+}
+
+#[test]
+fn a_dead_replica_and_a_minute_without_service_must_be_reported() {
+    detects(outages::RULE, |run, has_bug| {
+        run.fault(Fault::PowerLoss);
+        check(run, (!has_bug).then_some("broker-missing"), 1);
+    });
+    detects(outages::RULE, |run, has_bug| check(run, None, if has_bug { 61_000 } else { 59_000 }));
+}
+
+#[test]
+fn a_finding_needs_a_recent_fault_of_its_class() {
+    detects(causes::RULE, |run, has_bug| {
+        run.fault(Fault::Stall { for_ms: 1_000 });
+        check(run, Some("replica-out-of-sync"), if has_bug { 50_000 } else { 5_000 });
+    });
+    detects(causes::RULE, |run, has_bug| {
+        run.fault(if has_bug { Fault::ProcessKill } else { Fault::Stall { for_ms: 1_000 } });
+        check(run, Some("disk-slow"), 1);
+    });
+}
+
+#[test]
+fn a_hung_leader_requires_a_successor_a_finding_and_service() {
+    for omitted in ["successor", "finding", "service"] {
+        detects(devices::SINGLE, |run, has_bug| {
+            let has = |step: &str| !has_bug || step != omitted;
+            run.fail_device(Device::HungDisk);
+            run.pass(80_000);
+            if has("successor") {
+                run.fault_on("slave", Fault::Leads { held_to: 0 });
+            }
+            check(
+                run,
+                has("finding").then_some("disk-stalled"),
+                if has("service") { 1 } else { 30_000 },
+            );
+        });
+    }
+}
+
+#[test]
+fn slow_logs_justify_no_election_but_a_crash_does() {
+    detects(devices::SHARED, |run, has_bug| {
+        run.fail_device(Device::SlowLogs);
+        run.pass(10_000);
+        if !has_bug {
+            run.fault(Fault::ProcessKill);
+        }
+        run.fault_on("slave", Fault::Leads { held_to: 0 });
+        check(run, None, 1);
+    });
+}

@@ -1,0 +1,44 @@
+//! Runs `cluster check` with a new client, as the CLI does, and records the response.
+
+use std::time::Duration;
+
+use hotfire_client::health::{self, Kind};
+use invariants::history::{ClusterOp, Finding, HealthReport, What};
+use runtime::sometimes;
+
+use super::canary::Canary;
+use crate::stage::Stage;
+
+/// The time from the end of the faults to the last check, which must find a healthy cluster.
+const RECOVERY_TIME: Duration = Duration::from_secs(58);
+
+pub(crate) async fn run(stage: &Stage, canary: Option<&Canary>) {
+    let started_ms = stage.recorder.now_ms();
+    let client = stage.client(format!("check.{started_ms}"));
+    let mut report = HealthReport::default();
+    match client.admin().check_cluster().await {
+        Ok(checked) => report.findings = checked.findings.into_iter().map(to_event).collect(),
+        Err(error) => report.error = Some(error.to_string()),
+    }
+    report.canary = canary.map(Canary::progress);
+    stage.recorder.record(What::Cluster { started_ms, op: ClusterOp::Reported(report) });
+    client.shutdown().await;
+}
+
+pub(crate) async fn run_after_recovery(stage: &Stage) {
+    stage.runtime.clock.sleep(RECOVERY_TIME).await;
+    run(stage, None).await;
+}
+
+fn to_event(finding: health::Finding) -> Finding {
+    let kind = finding.kind;
+    sometimes!("cluster: a check found a missing broker", kind == Kind::BrokerMissing);
+    sometimes!("cluster: a check found a replica out of sync", kind == Kind::ReplicaOutOfSync);
+    let mut event = Finding::default();
+    event.kind = kind.name();
+    event.is_error = kind.is_error();
+    event.broker = finding.broker;
+    event.name = finding.name;
+    event.detail = finding.detail;
+    event
+}
