@@ -44,7 +44,6 @@ impl Director {
         if self.gateways.is_empty() {
             return None;
         }
-        self.health_checks += 1;
         let addresses = self.gateways.values().map(GatewayNode::address).collect();
         let control = self.control.clone();
         let check = control.on(node, find_wrong_reports(self.stage(node), addresses));
