@@ -189,7 +189,10 @@ fn expiry_times_ms(text: &str) -> Vec<u64> {
 /// exchange.
 #[expect(deprecated, reason = "the alternative, aws-lc, is C code that takes a minute to build")]
 fn crypto_provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    let mut provider = rustls::crypto::ring::default_provider();
+    // Prefer X25519, as the Java client does. P-384, the default, needs many times more CPU.
+    provider.kx_groups.sort_by_key(|group| group.name() != rustls::NamedGroup::X25519);
+    Arc::new(provider)
 }
 
 fn server_config(
