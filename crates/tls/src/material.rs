@@ -92,9 +92,19 @@ pub struct ClientTls {
 pub struct TlsOptions {
     pub(crate) verifies_host_name: bool,
     grpc_client_auth: Option<ClientAuth>,
+    uses_only_x25519: bool,
 }
 
 impl TlsOptions {
+    /// Restricts the key exchange to X25519. The simulator sets this option, because P-384, which
+    /// rustls selects otherwise, would take more than half of the CPU time of a run.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn only_x25519(mut self) -> Self {
+        self.uses_only_x25519 = true;
+        self
+    }
+
     /// Overrides [`ServerTls::client_auth`] for the gRPC listener.
     #[must_use]
     pub fn grpc_client_auth(mut self, client_auth: Option<ClientAuth>) -> Self {
@@ -132,7 +142,11 @@ impl Prepared {
         options: TlsOptions,
         shared_names: SharedNames,
     ) -> Result<Self, TlsError> {
-        let provider = crypto_provider();
+        let mut provider = crypto_provider();
+        if options.uses_only_x25519 {
+            let groups = &mut Arc::make_mut(&mut provider).kx_groups;
+            groups.retain(|group| group.name() == rustls::NamedGroup::X25519);
+        }
         let connector = client
             .map(|client| connector(client, options, &shared_names, &provider))
             .transpose()?;
@@ -189,10 +203,7 @@ fn expiry_times_ms(text: &str) -> Vec<u64> {
 /// exchange.
 #[expect(deprecated, reason = "the alternative, aws-lc, is C code that takes a minute to build")]
 fn crypto_provider() -> Arc<CryptoProvider> {
-    let mut provider = rustls::crypto::ring::default_provider();
-    // Prefer X25519, as the Java client does. P-384, the default, needs many times more CPU.
-    provider.kx_groups.sort_by_key(|group| group.name() != rustls::NamedGroup::X25519);
-    Arc::new(provider)
+    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn server_config(

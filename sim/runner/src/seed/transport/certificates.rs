@@ -50,7 +50,7 @@ impl Certificates {
             trusted: None,
         };
         let client = ClientTls { identity: None, trusted: Some(self.trusted.clone()) };
-        let options = TlsOptions::default().verify_host_name(true);
+        let options = TlsOptions::default().verify_host_name(true).only_x25519();
         Tls::with_options(&server, Some(&client), options).expect("the certificate is valid")
     }
 }
