@@ -208,6 +208,18 @@ impl Topics {
         if defaults.is_empty() { self } else { self.renewed(now_ms) }
     }
 
+    /// Returns the table without those of `defaults` that still have their default settings.
+    pub fn without_defaults(mut self, defaults: Vec<TopicConfig>, now_ms: u64) -> Self {
+        for config in defaults {
+            if self.get(&config.topic_name).as_deref() == Some(&config) {
+                self.hash ^= config.hashed();
+                self.configs.remove_mut(&config.topic_name);
+                self = self.renewed(now_ms);
+            }
+        }
+        self
+    }
+
     /// Returns the settings for an automatically created topic: those of the template, with no more
     /// queues than the client requested. Returns `None` if the template is missing or not
     /// inheritable.

@@ -2,9 +2,32 @@
 
 use message::{permission, topic};
 use protocol::body::TopicConfig;
+use serde::{Deserialize, Serialize};
 use state::topics::plain;
 
 use crate::base::BrokerConfig;
+
+/// The names after which some system topics are named.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Names {
+    cluster: String,
+    broker: String,
+}
+
+impl Names {
+    pub(crate) fn of(config: &BrokerConfig) -> Self {
+        Self { cluster: config.cluster.clone(), broker: config.name.clone() }
+    }
+
+    pub(crate) fn topics(&self) -> Vec<TopicConfig> {
+        let read_write = permission::READ | permission::WRITE;
+        vec![
+            plain(&topic::reply(&self.cluster), 1, read_write),
+            plain(&self.cluster, 16, read_write | permission::INHERIT),
+            plain(&self.broker, 1, read_write | permission::INHERIT),
+        ]
+    }
+}
 
 /// Returns the topics that a RocketMQ 4.9.8 broker creates at startup.
 pub(crate) fn system_topics(config: &BrokerConfig) -> Vec<TopicConfig> {
@@ -15,10 +38,8 @@ pub(crate) fn system_topics(config: &BrokerConfig) -> Vec<TopicConfig> {
         plain(topic::BENCHMARK, 1024, read_write),
         plain(topic::OFFSET_MOVED_EVENT, 1, read_write),
         plain(topic::SCHEDULE, config.store.delay_levels.max().max(18), read_write),
-        plain(&topic::reply(&config.cluster), 1, read_write),
-        plain(&config.cluster, 16, inherited),
-        plain(&config.name, 1, inherited),
     ];
+    topics.extend(Names::of(config).topics());
     if config.auto_create_topic {
         topics.push(plain(topic::AUTO_CREATE, config.default_topic_queue_nums, inherited));
     }
@@ -46,6 +67,15 @@ mod tests {
         assert!(topics.get("DefaultCluster_REPLY_TOPIC").is_some());
         let again = topics.clone().with_defaults(system_topics(&config()), 6);
         assert_eq!(topics, again);
+    }
+
+    #[test]
+    fn only_unchanged_defaults_are_removed() {
+        let changed = plain("b", 4, permission::READ);
+        let topics = Topics::default().with_defaults(vec![changed], 5);
+        let defaults = Names::of(&config()).topics();
+        let topics = topics.with_defaults(defaults.clone(), 6).without_defaults(defaults, 7);
+        assert_eq!(Vec::from_iter(topics.names()), ["b"]);
     }
 
     #[test]

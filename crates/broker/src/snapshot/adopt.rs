@@ -8,12 +8,21 @@ use store::Store;
 use crate::base::BrokerConfig;
 use crate::log::lineage::Lineage;
 use crate::log::machine::Machine;
-use crate::log::system_topics::system_topics;
+use crate::log::system_topics::{Names, system_topics};
 
 /// Adds the system topics and groups, which each broker derives from its own configuration.
 pub(super) fn add_defaults(state: &mut State, config: &BrokerConfig, now_ms: u64) {
     state.topics = state.topics.clone().with_defaults(system_topics(config), now_ms);
     state.groups = state.groups.clone().with_built_in_groups(now_ms);
+}
+
+/// Removes the unused system topics of a broker's `former` names. No record has created them, so the
+/// other replicas lack them if only this broker had those names.
+pub(super) fn remove_defaults(state: &mut State, former: &Names, store: &Store, now_ms: u64) {
+    let mut unused = former.topics();
+    unused
+        .retain(|it| (0..it.write_queue_nums).all(|id| queue_end(store, &it.topic_name, id) == 0));
+    state.topics = state.topics.clone().without_defaults(unused, now_ms);
 }
 
 /// Limits a delay progress that has no log position to the messages and deliveries in this log.

@@ -18,6 +18,7 @@ use super::manifest::{GenerationId, Manifest, find_altered};
 use crate::base::BrokerConfig;
 use crate::log::machine::Snapshot;
 use crate::log::mark::Hashes;
+use crate::log::system_topics::Names;
 
 /// The part with the commits that only this replica has. It is never transferred.
 const LOCAL_PART: &str = "local";
@@ -49,6 +50,9 @@ pub(super) struct Generations {
     referenced: BTreeSet<String>,
     /// The value of [`Manifest::imported`] for the next generation.
     pub(super) imported: Hashes,
+    names: Names,
+    /// The names in the loaded generation, if they differ from the configured names.
+    pub(super) former_names: Option<Names>,
 }
 
 impl Generations {
@@ -62,6 +66,8 @@ impl Generations {
             valid: BTreeSet::new(),
             referenced: BTreeSet::from([IMPORT_MARKER.to_owned()]),
             imported: Hashes::new(),
+            names: Names::of(config),
+            former_names: None,
         }
     }
 
@@ -149,6 +155,7 @@ impl Generations {
         }
         self.latest.id = manifest.id;
         self.imported.clone_from(&manifest.imported);
+        self.former_names = manifest.names.clone().filter(|names| *names != self.names);
         let altered = find_altered(&state, &manifest.digest);
         let snapshot = Snapshot { state: state.into(), local_commits, lineage: manifest.lineage() };
         Ok(Loaded { snapshot, altered })
@@ -220,6 +227,7 @@ impl Generations {
         manifest.parts = self.write_parts(snapshot).await?;
         manifest.id = self.latest.id;
         manifest.imported.clone_from(&self.imported);
+        manifest.names = Some(self.names.clone());
         if let Some(current) = &mut self.current
             && current.manifest.has_contents_of(&manifest)
             && self.previous.as_ref().is_some_and(|previous| previous.has_contents_of(&manifest))

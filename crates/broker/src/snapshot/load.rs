@@ -17,7 +17,7 @@ use state::State;
 use store::Store;
 use store::state_files::{DIRECTORY, MANIFEST};
 
-use super::adopt::{add_defaults, lower_delays};
+use super::adopt::{add_defaults, lower_delays, remove_defaults};
 use super::compat::evidence::Evidence;
 use super::compat::export::Exports;
 use super::compat::files::{Source, has_replicas};
@@ -56,6 +56,9 @@ pub(crate) async fn load(
     let Loaded { mut snapshot, altered } = choose(&mut generations, &mut importer).await?;
     if generations.latest.id == 0 {
         generations.latest.id = (runtime.rng.stream("broker/snapshot").next_u64() as u32).max(1);
+    }
+    if let Some(former) = &generations.former_names {
+        remove_defaults(Arc::make_mut(&mut snapshot.state), former, store, runtime.clock.now_ms());
     }
     let is_new = snapshot.state.topics.names().next().is_none();
     let machine = Machine::new(CompatFiles::read(disk, config).await?);

@@ -10,6 +10,7 @@ use super::SnapshotError;
 use crate::log::lineage::{Gap, Lineage};
 use crate::log::machine::Snapshot;
 use crate::log::mark::Hashes;
+use crate::log::system_topics::Names;
 
 const VERSION: u32 = 1;
 
@@ -40,6 +41,9 @@ pub(super) struct Manifest {
     /// The hashes of the files in `config/` that were imported, until exports have replaced them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) imported: Hashes,
+    /// The names of the broker that saved the snapshot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) names: Option<Names>,
 }
 
 impl Manifest {
