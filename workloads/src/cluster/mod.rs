@@ -26,8 +26,11 @@ use crate::stage::{Stage, Workload};
 /// The start of the name of the client that runs [`Task::Scale`]. It must finish before groups drain.
 pub const SCALER: &str = "admin-scaler";
 
-/// A replicated setting that has no effect with long polling.
-const UNUSED_SETTING: &str = "shortPollingTimeMills";
+/// The access key of the administrator. All accounts of a run have the same secret key.
+pub const ADMIN_ACCOUNT: &str = "operator";
+
+/// A replicated setting that no other workload changes, and whose large values have no effect.
+const UNUSED_SETTING: &str = "defaultQueryMaxNum";
 
 /// The result of a command, with the description of its error.
 type Attempt<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -199,7 +202,12 @@ impl Operator {
         &self,
         command: impl FnOnce(Client) -> F,
     ) -> Option<T> {
-        let client = self.stage.client(format!("cli-{}.{}", self.plan.number, self.now_ms()));
+        // The producer of a rolling restart has only the account of an application.
+        let mut stage = self.stage.clone();
+        if let Some(credentials) = &mut stage.credentials {
+            credentials.access_key = ADMIN_ACCOUNT.to_owned();
+        }
+        let client = stage.client(format!("cli-{}.{}", self.plan.number, self.now_ms()));
         let result = command(client.clone()).await;
         client.shutdown().await;
         result.map_err(|error| self.stage.recorder.refused(error.to_string())).ok()

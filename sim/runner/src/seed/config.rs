@@ -7,7 +7,7 @@ use sim::{Bucket, Control, Node};
 use sim_capsule::{BrokerPlan, Flush, Plan, Replication};
 use store::{FlushMode, Hours, PoolConfig, ReplicationMode, Retention, StoreConfig};
 use workloads::admin::{METRICS_PORT, POP_LEASES_MIN};
-use workloads::cluster::{DRAIN_MS, Task};
+use workloads::cluster::{ADMIN_ACCOUNT, DRAIN_MS, Task};
 
 /// The port of every name server.
 pub(crate) const NAMESRV_PORT: u16 = 9876;
@@ -68,7 +68,7 @@ pub(crate) fn credentials(client: &str) -> Credentials {
     let secret_key = if client == WRONG_KEY_CLIENT { "87654321" } else { "12345678" };
     let operators = ["admin-", "auditor-", "creator-", "operator-", "retention-", "stagehand"];
     let is_operator = operators.iter().any(|kind| client.starts_with(kind));
-    let access_key = if is_operator { "operator" } else { "everybody" };
+    let access_key = if is_operator { ADMIN_ACCOUNT } else { "everybody" };
     Credentials { access_key: access_key.to_owned(), secret_key: secret_key.to_owned() }
 }
 
