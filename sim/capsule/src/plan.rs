@@ -291,7 +291,7 @@ pub struct TierPlan {
     pub delete_delay_ms: u64,
     /// `tierCacheBytes`.
     pub cache_bytes: u64,
-    /// Ignored. A restore beside the running cluster is now a `restore_backup` action.
+    /// The times of the drills in a reproducer of version 0.3.0; see [`Plan::convert_drills`].
     pub drills_ms: Vec<u64>,
     /// Whether the restore at the end of the run takes over.
     pub takes_over: bool,

@@ -9,6 +9,23 @@ use crate::dense::pick;
 use crate::plan::Plan;
 use crate::strike::Strike;
 
+/// How long the broker of a drill ran in version 0.3.0.
+const CONVERTED_DRILL_TIME: Duration = Duration::from_secs(50);
+
+impl Plan {
+    /// Replaces the drills in a reproducer of version 0.3.0 with `restore_backup` actions.
+    pub fn convert_drills(&mut self) {
+        let Some((tier, broker)) = self.tier.as_mut().zip(self.brokers.last()) else { return };
+        for at_ms in tier.drills_ms.drain(..) {
+            let at = Duration::from_millis(at_ms);
+            let node = broker.node.clone();
+            let mut drill = Strike::new(at, NemesisKind::RestoreBackup, node, CONVERTED_DRILL_TIME);
+            drill.place = at_ms;
+            self.strikes.insert(self.strikes.partition_point(|strike| strike.at <= at), drill);
+        }
+    }
+}
+
 /// Adds a copy that runs beside its original.
 pub(crate) fn add_copies(plan: &mut Plan, rng: &Rng) {
     // A copy could delete objects only after the delay.

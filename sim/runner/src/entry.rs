@@ -101,10 +101,12 @@ pub(crate) fn capsule(path: &Path) -> Result<Capsule, RunnerError> {
     let text = read(path)?;
     // `toml::Table` is not used because it cannot represent integers above 2⁶³.
     let head: Head = toml::from_str(&text).map_err(|error| malformed(path, error.to_string()))?;
-    if head.story.is_some() {
-        return Entry::read(path)?.capsule(path);
-    }
-    Capsule::parse(&text).map_err(|error| malformed(path, error.to_string()))
+    let mut capsule = match head.story {
+        Some(_) => Entry::read(path)?.capsule(path)?,
+        None => Capsule::parse(&text).map_err(|error| malformed(path, error.to_string()))?,
+    };
+    capsule.plan.convert_drills();
+    Ok(capsule)
 }
 
 /// Distinguishes a regression entry, which has a `story` key, from a reproducer.

@@ -165,6 +165,8 @@ impl Restorer<'_, '_> {
         let Self { operator, machine, .. } = self;
         let results = Results::default();
         let mut config = self.config.clone();
+        // A broker may refuse files of another size, or the marker of a concurrent command.
+        let mut may_refuse = true;
         let attempt: Boxed<'static, Attempt> = if operator.rng.chance(0.3) {
             let setting = spoil(&mut config, operator.rng.below(4));
             operator.report(machine, "misused_restore", &format!("a wrong {setting}"));
@@ -172,6 +174,7 @@ impl Restorer<'_, '_> {
         } else {
             let misuse = Misuse::draw(&operator.rng, WAITS_MAX);
             operator.report(machine, "misused_restore", &format!("{misuse:?}"));
+            may_refuse = matches!(misuse, Misuse::Concurrent);
             let first = self.command(config.clone(), &results);
             Box::pin(misuse.apply(first, self.command(config, &results)))
         };
@@ -179,13 +182,16 @@ impl Restorer<'_, '_> {
         let _ = operator.run_on(machine, attempt).await;
         let restored = results.lock().drain(..).find_map(Result::ok);
         if let Some(restored) = restored {
-            // A concurrent command can leave its marker, so that the broker refuses the store.
-            return Ok(self.start(restored).await.ok());
+            let started = self.start(restored).await;
+            return if may_refuse { Ok(started.ok()) } else { started.map(Some) };
         }
         // An operator takes a broker that starts on a restored log for a complete restore.
         let log = self.log();
-        let is_partial = !log.records.is_empty() && log.is_valid() && log.end < backed_up_to;
-        if is_partial && self.start_broker().await.is_ok() {
+        let is_partial = log.records.last().is_some_and(|last| {
+            // A complete restore ends with the record of the new store id.
+            log.end < backed_up_to || last.changes("tierStart").is_empty()
+        });
+        if is_partial && log.is_valid() && self.start_broker().await.is_ok() {
             return Err(format!("a broker started on a partial restore, up to offset {}", log.end));
         }
         Ok(None)
