@@ -157,6 +157,17 @@ impl Probes {
         self.state.borrow_mut().buggify = on;
     }
 
+    /// Keeps the `buggify!` site `name` disabled for the rest of the run.
+    pub fn disable_site(&self, name: &'static str) {
+        let mut state = self.state.borrow_mut();
+        state.sites.get_or_insert_with(name, || self.draw_site(name)).enabled = false;
+    }
+
+    fn draw_site(&self, name: &str) -> Site {
+        let rng = self.root.stream(&format!("buggify/{name}"));
+        Site { enabled: rng.chance(ENABLE_CHANCE), rng, count: ProbeCount::default() }
+    }
+
     /// Makes failed `always!` assertions continue instead of panicking. The caller must check
     /// [`Probes::failed_assertion`] at the end of the run.
     pub fn record_assertions(&self) {
@@ -236,10 +247,7 @@ impl Observer for Probes {
     fn buggify(&self, name: &'static str) -> bool {
         let mut state = self.state.borrow_mut();
         let on = state.buggify;
-        let site = state.sites.get_or_insert_with(name, || {
-            let rng = self.root.stream(&format!("buggify/{name}"));
-            Site { enabled: rng.chance(ENABLE_CHANCE), rng, count: ProbeCount::default() }
-        });
+        let site = state.sites.get_or_insert_with(name, || self.draw_site(name));
         let fires = on && site.enabled && site.rng.chance(FIRE_CHANCE);
         site.count.reached += 1;
         site.count.held += u64::from(fires);

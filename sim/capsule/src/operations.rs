@@ -62,8 +62,6 @@ fn aim_pipelines(plan: &mut Plan) {
         if operator.task != Some(Task::Pipeline) {
             continue;
         }
-        // Two `buggify!` sites divert sends to the ordinary path, which guarantees no order.
-        plan.buggify = false;
         operator.brokers = Vec::from_iter(member.map(|broker| broker.name().to_owned()));
         operator.restarts_ms.clear();
         for strike in &plan.strikes {

@@ -11,7 +11,7 @@ use runtime::sync::{Either, race};
 use sim::{Control, Node, World};
 use sim_capsule::Plan;
 use store::Retention;
-use workloads::cluster::SCALER;
+use workloads::cluster::{SCALER, Task};
 use workloads::traffic::Traffic;
 use workloads::{Workload, probe, settle};
 
@@ -47,6 +47,11 @@ const STATE_WRITE_TIME: Duration = Duration::from_secs(1);
 /// Runs `plan` in `world`, which must have the plan's seed, and returns the outcome.
 pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
     world.probes().set_buggify(plan.buggify);
+    if plan.operator(Task::Pipeline).is_some() {
+        // The ordinary path serves each send in its own task, so it guarantees no order.
+        world.probes().disable_site("broker: sends take the ordinary path");
+        world.probes().disable_site("broker: forwarded sends take the ordinary path");
+    }
     world.probes().record_assertions();
     world.probes().expect_divergence(super::divergence::MARKER);
     world.trace().allow(EVENTS_MAX);
