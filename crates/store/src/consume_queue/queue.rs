@@ -26,6 +26,9 @@ use crate::segment_set::FileError;
 /// The number of filler entries written at a time.
 const FILLERS_AT_ONCE: u64 = 512;
 
+/// The number of bytes that recovery zeroes at a time.
+const ZEROS_AT_ONCE: u64 = 64 << 10;
+
 /// The state shared by all queues of a store.
 pub(super) struct Common {
     pub(super) open_files: OpenFiles,
@@ -582,7 +585,7 @@ impl Queue {
         let (mut from, data_end) = (at * ENTRY_LEN - span.base, file.data_end()?.min(span.len));
         let mut wrote = false;
         while from < data_end {
-            let len = (data_end - from).min(64 << 10);
+            let len = (data_end - from).min(ZEROS_AT_ONCE);
             let bytes = file.slice(from, len)?;
             if bytes.iter().any(|byte| *byte != 0) {
                 file.write_at(from, &[&vec![0; len as usize]])?;
@@ -592,6 +595,24 @@ impl Queue {
             from += len;
         }
         Ok(wrote)
+    }
+
+    /// Writes the first zeros after the queue's `end` again, so that the next sync of the file system
+    /// covers them. After a failed fsync, the page cache can contain the zeros of an earlier recovery
+    /// while the device still has the entries of lost records.
+    pub(crate) async fn rewrite_zeros(&self, end: u64) -> io::Result<()> {
+        let Some(span) = self.span(end) else { return Ok(()) };
+        let file = self.file(span).await?;
+        let from = end * ENTRY_LEN - span.base;
+        let len = file.data_end()?.min(span.len).saturating_sub(from).min(ZEROS_AT_ONCE);
+        if len == 0 {
+            return Ok(());
+        }
+        match file.write_at(from, &[&vec![0; len as usize]]) {
+            // A store must open on a full disk, because only then can it delete segments.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
+            result => result,
+        }
     }
 
     /// Removes the files that start at or after byte offset `base`, newest first. Each removal is

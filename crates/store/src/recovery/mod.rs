@@ -303,6 +303,7 @@ async fn restore_queues(
     // With SYNC_FLUSH, a queue entry proves that its record was durable and committed.
     let is_proof = config.is_in_group() && config.flush == FlushMode::Sync && plan.is_none();
     log_view.dispatched = is_proof.then(Default::default);
+    log_view.unclean = unclean;
     log_view.starts = Some((expired, &deleted));
     // The checkpoint's entry count includes the records that a truncation removes.
     let untruncated_entries = match saved.filter(|_| is_truncated) {

@@ -223,6 +223,8 @@ pub(super) struct LogView<'a> {
     pub(super) quarantine: &'a Quarantine,
     /// The checkpoint covers everything below this offset.
     pub(super) checkpointed: u64,
+    /// Whether the last shutdown was unclean, so that the page cache may differ from the device.
+    pub(super) unclean: bool,
     /// If set, [`truncate`] raises it above the log offset of the last entry of each queue.
     pub(super) dispatched: Option<AtomicU64>,
     /// The first offsets of the queues, unless only their entries know them.
@@ -237,6 +239,7 @@ impl<'a> LogView<'a> {
             log,
             quarantine,
             checkpointed,
+            unclean: false,
             dispatched: None,
             starts: None,
             examined: Mutex::default(),
@@ -337,6 +340,9 @@ async fn truncate_queue(
         Some(file) => (file.end(), queue.zero_from(file, end).await?),
         None => (end * ENTRY_LEN, false),
     };
+    if log_view.unclean && !zeroed {
+        queue.rewrite_zeros(end).await?;
+    }
     queue.remove_from(later).await?;
     queue.recovered(hidden_from.unwrap_or(min), end, zeroed);
     if zeroed {

@@ -203,8 +203,20 @@ fn startup_after_graceful_shutdown_opens_no_queue_file_unless_saved_offsets_are_
 
 #[test]
 fn checkpoint_flushes_the_entries_that_a_killed_recovery_zeroed() {
+    assert!(recover_a_stale_entry_twice(5, false));
+}
+
+#[test]
+fn recovery_rewrites_the_zeros_that_a_failed_fsync_lost() {
+    // A failed fsync writes half of the pages.
+    assert!((0..16).any(|seed| recover_a_stale_entry_twice(seed, true)));
+}
+
+/// Checks that the checkpoint after a second recovery durably removes the entry of a lost record.
+/// Returns true if the entry was on the device until then.
+fn recover_a_stale_entry_twice(seed: u64, fails_fsync: bool) -> bool {
     const FILE: &str = "store/consumequeue/Idle/0/00000000000000000000";
-    let world = World::new(5);
+    let world = World::new(seed);
     let node = world.node("broker");
     let reopen = async || {
         world.restart(&node);
@@ -222,12 +234,17 @@ fn checkpoint_flushes_the_entries_that_a_killed_recovery_zeroed() {
         stale[20..28].copy_from_slice(&end.to_be_bytes());
         world.lay_file(&node, FILE, &stale).unwrap();
         let _killed = reopen().await;
+        if fails_fsync {
+            fault::sync_error::next(&world, &node, 1);
+            world.runtime(&node).disk.sync_all().await.unwrap_err();
+        }
         world.kill(&node);
         assert_eq!(world.disk_image(&node).cache[FILE], valid);
         let store = reopen().await;
-        assert_eq!(world.disk_image(&node).durable[FILE], stale);
+        let was_stale = world.disk_image(&node).durable[FILE] == stale;
         append(&store, &store.queue("Busy", 0), b"next").await.unwrap();
         store.shutdown().await.unwrap();
         assert_eq!(world.disk_image(&node).durable[FILE], valid);
-    });
+        was_stale
+    })
 }
