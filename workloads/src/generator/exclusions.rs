@@ -93,10 +93,6 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
         &[&[Scale], &[Admin, State, Quota, Rollout, Pipeline, Create, Delete, Change, Mistakes]],
         "the simulator's operators and auditors assume a fixed set of broker names",
     ),
-    exclude(
-        &[&[Chaos], &[Resend]],
-        "the simulator's history has one attempt for all sends of a resent message",
-    ),
 ];
 
 #[cfg(test)]

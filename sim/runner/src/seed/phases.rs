@@ -72,7 +72,7 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
         }
         chaos::layer::disable(&director);
         director.observer.catch_up();
-        stalls.extend(chaos::report::check(&mut director));
+        stalls.extend(chaos::report::check(&mut director, plan));
         stalls.extend(director.outage().map(|outage| verdict::stall(&outage, &director)));
         stalls.extend(tier.as_ref().and_then(|tier| tier.check_objects(&mut director)));
         if plan.cut_ms.is_none() && stalls.is_empty() && director.observer.failed().is_none() {

@@ -26,15 +26,26 @@ pub(crate) fn enable(plan: &Plan, brokers: &mut [(Node, BrokerConfig)], recorder
     let faults = chaos::Plan::new(plan.seed)
         .with_faults(faults.parse().expect("the plan lists valid faults"));
     let producers = plan.traffic.iter().filter(|traffic| {
-        matches!(traffic, Traffic::Produce(_) | Traffic::Delay(_) | Traffic::Transact(_))
+        matches!(
+            traffic,
+            Traffic::Produce(_) | Traffic::Delay(_) | Traffic::Transact(_) | Traffic::Resend(_)
+        )
     });
     let topics = producers.flat_map(Traffic::topics).cloned().collect();
-    let retries = Retries { topics, recorder: recorder.clone() };
+    let retries = Retries { topics, resenders: resenders(plan), recorder: recorder.clone() };
     let mut handles = BTreeMap::new();
     for (_, config) in brokers {
         let create = || Chaos::new(faults.clone()).with_hook(retries.clone());
         config.chaos = Some(handles.entry(config.name.clone()).or_insert_with(create).clone());
     }
+}
+
+/// Returns the numbers of the producers that record all sends of a message as one attempt.
+pub(super) fn resenders(plan: &Plan) -> Vec<u32> {
+    Vec::from_iter(plan.traffic.iter().filter_map(|traffic| match traffic {
+        Traffic::Resend(producer) => Some(producer.number),
+        _ => None,
+    }))
 }
 
 /// Ends the injection, because the checks of the tools reuse the brokers' configurations.
@@ -52,6 +63,7 @@ pub(crate) fn disable(director: &Director) {
 struct Retries {
     /// The applications' topics. Operators and auditors expect exact responses in their own topics.
     topics: Vec<String>,
+    resenders: Vec<u32>,
     recorder: Recorder,
 }
 
@@ -71,6 +83,10 @@ impl SendHook for Retries {
             return None;
         }
         let first = Identity::of(&message_of(&header, send))?;
+        if self.resenders.contains(&first.producer) {
+            // The duplicate belongs to the same attempt, so deduplication must remove it.
+            return Some(send.clone());
+        }
         let id = Identity { attempt: first.attempt + FIRST_DUPLICATE, ..first };
         header.properties = header
             .properties

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use broker::chaos::{FaultKind, InjectedFault};
 use invariants::history::Sent;
 use invariants::outcome::Class;
+use sim_capsule::Plan;
 
+use super::layer::resenders;
 use crate::outcome::BrokenInvariant;
 use crate::seed::director::Director;
 use crate::seed::servers::Role;
@@ -25,7 +27,8 @@ const SEND_FAULTS: [FaultKind; 5] = [
 ];
 
 /// Checks the report of each broker name, and returns the first violation.
-pub(crate) fn check(director: &mut Director) -> Option<BrokenInvariant> {
+pub(crate) fn check(director: &mut Director, plan: &Plan) -> Option<BrokenInvariant> {
+    let resenders = resenders(plan);
     for faults in reported_faults(director).into_values() {
         let mut listed = BTreeSet::new();
         for injected in faults.iter().filter(|injected| SEND_FAULTS.contains(&injected.fault)) {
@@ -33,8 +36,9 @@ pub(crate) fn check(director: &mut Director) -> Option<BrokenInvariant> {
             if !listed.insert((&injected.topic, injected.number)) {
                 return Some(violation(format!("a message has a second fault: {injected:?}")));
             }
-            // The history lacks the IDs of batches and of gRPC messages.
+            // The history lacks the IDs of batches and of gRPC messages, and the failed sends of resenders.
             let sends = director.observer.watch().history().all_sent();
+            let sends = sends.filter(|sent| !resenders.contains(&sent.id.producer));
             let attempts: Vec<&Sent> =
                 sends.filter(|sent| sent.keys.contains(&injected.id)).collect();
             if !attempts.is_empty() && attempts.iter().all(|sent| sent.class() == Class::Ok) {
