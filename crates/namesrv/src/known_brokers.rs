@@ -22,6 +22,10 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// The number of logs that are remembered for each broker name.
 const LOGS_MAX: usize = 4;
 
+/// The namespace of the logs that had no record at their registration. It is not saved, because such
+/// a log has nothing that a later log could replace.
+const UNUSED_LOGS: &str = "HOTFIRE_UNUSED_LOGS";
+
 /// The entries that the key-value file does not contain yet.
 #[derive(Default)]
 pub(crate) struct KnownBrokers {
@@ -62,6 +66,18 @@ impl KnownBrokers {
         self.put(kv, LOGS, name, &texts.join(","));
     }
 
+    /// Records a master's log that has no record yet, so that the store of another broker name does
+    /// not pass as a renamed broker.
+    pub(crate) fn record_unused_log(&self, kv: &KvStore, name: &str, log: &KnownLog) {
+        self.put(kv, UNUSED_LOGS, name, &log.to_string());
+    }
+
+    /// Returns the response to a query for a key. A broker name without a used log has its unused log.
+    pub(crate) fn query(&self, kv: &KvStore, namespace: &str, key: &str) -> Option<String> {
+        let unused = || self.get(kv, UNUSED_LOGS, key).filter(|_| namespace == LOGS);
+        self.get(kv, namespace, key).or_else(unused)
+    }
+
     fn put(&self, kv: &KvStore, namespace: &str, key: &str, value: &str) {
         if !self.is_enabled || self.get(kv, namespace, key).as_deref() == Some(value) {
             return;
@@ -93,6 +109,9 @@ impl KnownBrokers {
 
     /// Deletes a key from memory and from the file.
     pub(crate) async fn delete(&self, kv: &KvStore, namespace: &str, key: &str) -> io::Result<()> {
+        if namespace == LOGS {
+            self.unsaved.lock().delete(UNUSED_LOGS, key);
+        }
         let delete = |next: &mut KvConfig| {
             self.unsaved.lock().delete(namespace, key);
             next.delete(namespace, key);

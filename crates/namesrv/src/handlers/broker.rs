@@ -81,6 +81,8 @@ pub(crate) fn register(
         // No consumer has an offset from an unused log, so the next log replaces nothing.
         if log.epoch > 0 || request.ext_fields.get(known_brokers::UNUSED_LOG_FIELD).is_none() {
             state.known.record_log(&state.kv, &header.broker_name, log, write_names.is_some());
+        } else {
+            state.known.record_unused_log(&state.kv, &header.broker_name, &log);
         }
     }
     state.record_known(&header.broker_name);

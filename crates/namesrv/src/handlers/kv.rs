@@ -71,7 +71,7 @@ pub(crate) fn get(
     request: &RemotingCommand,
 ) -> Result<RemotingCommand, RequestError> {
     let GetKvConfigRequestHeader { namespace, key } = request.header()?;
-    let Some(value) = state.known.get(&state.kv, &namespace, &key) else {
+    let Some(value) = state.known.query(&state.kv, &namespace, &key) else {
         let remark = format!("No config item, Namespace: {namespace} Key: {key}");
         return Err(RequestError::new(ResponseCode::QUERY_NOT_FOUND, remark));
     };
