@@ -375,12 +375,14 @@ impl Ledger {
         self.detachments.iter().any(|detachment| detachment.node == node)
     }
 
-    /// Returns true if the disk of `node` was full, corrupt or replaced. Its set-aside records have no
-    /// other copy.
-    pub fn may_have_lost_set_aside(&self, node: &str) -> bool {
-        self.of(node).any(|entry| matches!(entry.fault, Fault::DiskLost | Fault::NoSpace))
+    /// Returns true if the disk of `node` was corrupt, or was full or replaced since `from_ms`. Its
+    /// set-aside records have no other copy.
+    pub fn may_have_lost_set_aside(&self, node: &str, from_ms: u64) -> bool {
+        let mut later = self.of(node).filter(|entry| entry.ends_ms() >= from_ms);
+        let mut others = self.full_disks.iter().chain(&self.restores);
+        later.any(|entry| matches!(entry.fault, Fault::DiskLost | Fault::NoSpace))
             || self.log_rot(node).is_some()
-            || self.full_disks.iter().chain(&self.restores).any(|(other, _)| other == node)
+            || others.any(|(other, at_ms)| other == node && at_ms + FULL_MS_MAX >= from_ms)
     }
 
     /// Returns all entries, oldest first.

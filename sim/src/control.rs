@@ -359,6 +359,11 @@ impl Control {
         }
     }
 
+    /// Returns true if `node` is a foreign node, or currently has the disk of one.
+    pub fn has_foreign_disk(&self, node: &Node) -> bool {
+        node.is_foreign() || self.disk(node).shared().node.is_foreign()
+    }
+
     /// Omits the files whose path contains `fragment` from all disk images and file events.
     pub fn hide_files(&self, fragment: &'static str) {
         self.0.env.journal.hide(fragment);

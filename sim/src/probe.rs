@@ -237,7 +237,7 @@ impl Observer for Probes {
             return;
         }
         let (node, at) = (self.control.here(), self.control.elapsed().as_secs_f64());
-        if node.as_ref().is_some_and(|node| node.is_foreign()) {
+        if node.as_ref().is_some_and(|node| self.control.has_foreign_disk(node)) {
             return;
         }
         let name = node.as_ref().map_or("the world", |node| node.name());

@@ -26,8 +26,12 @@ impl Invariant for LeaderCompleteness {
         &CLAIM
     }
 
-    fn on_response(&mut self, _model: &Model<'_>, event: &Event, found: &mut Found) {
-        let What::Stands { broker, standing, .. } = &event.what else { return };
+    fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
+        let What::Stands { broker, node, standing } = &event.what else { return };
+        // The epoch of a single broker is not a term, and D1 and D6 check its records.
+        if model.log(broker).is_detached(node, event.at_ms) {
+            return;
+        }
         let seen = self.seen.entry(broker.clone()).or_default();
         // A partitioned replica may report an older term after a newer term was observed.
         for (other, index) in seen.iter().filter(|(other, _)| other.round != standing.round) {

@@ -46,10 +46,29 @@ pub(super) fn truncation_of(lost: &Written, broker: &Broker, ledger: &Ledger) ->
             let is_legal = lost.record.id.is_none()
                 || has_lost_power && broker.copies[replica].flush == Flush::Async
                 || ledger.set_aside.contains(&(node.clone(), lost.record.bytes.clone()))
-                || ledger.may_have_lost_set_aside(node);
+                || ledger.may_have_lost_set_aside(node, copy.written_ms);
             if is_legal { Level::Replicated } else { Level::Appended }
         };
         Some(Truncated { cause: Cause::SetAside, permits, period: *period })
+    })
+}
+
+/// Returns when a replica wrote its first record of the final log `kept` after `period`. Until then,
+/// it can still serve reads from its own records.
+fn rejoined_ms(kept: &[&Written], replica: usize, period: (u64, u64)) -> u64 {
+    let writes = kept.iter().filter_map(|written| Some(written.copy_on(replica)?.written_ms));
+    writes.filter(|at_ms| *at_ms > period.1).min().unwrap_or(u64::MAX)
+}
+
+/// Returns true if `node` was detached by `at_ms`, and had not rejoined the final log `kept`.
+pub(super) fn is_detached(
+    kept: &[&Written],
+    broker: &Broker,
+    ledger: &Ledger,
+    (node, at_ms): (&str, u64),
+) -> bool {
+    all(broker, ledger).any(|(replica, Detachment { node: other, period })| {
+        other == node && (period.0..rejoined_ms(kept, replica, *period)).contains(&at_ms)
     })
 }
 
@@ -64,7 +83,10 @@ pub(super) fn split_brains(kept: &[&Written], broker: &Broker, ledger: &Ledger) 
         truncations.push(Truncated {
             cause: Cause::SplitBrain,
             permits: Level::Replicated,
-            period: (shared.map_or(0, |written| written.at_ms()), period.1),
+            period: (
+                shared.map_or(0, |written| written.at_ms()),
+                rejoined_ms(kept, replica, *period),
+            ),
         });
     }
     truncations

@@ -178,6 +178,11 @@ impl<'a> Log<'a> {
         if self.broker.replication == Replication::Raft { up > all / 2 } else { up == all }
     }
 
+    /// Returns true if `node` can still have had the records of a run as a single broker at `at_ms`.
+    pub(crate) fn is_detached(&self, node: &str, at_ms: u64) -> bool {
+        detachment::is_detached(&self.kept, self.broker, self.ledger, (node, at_ms))
+    }
+
     pub(crate) fn has_pool(&self) -> bool {
         self.broker.copies.iter().any(|replica| replica.commit_ms.is_some())
     }

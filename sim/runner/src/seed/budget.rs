@@ -63,8 +63,6 @@ pub(crate) struct Budget {
     tokens: BTreeMap<String, Token>,
     /// The members that were removed from their group at some time, which makes it smaller.
     removed: BTreeSet<String>,
-    /// The replicas whose tokens belong to running actions.
-    pinned: BTreeSet<String>,
 }
 
 impl Budget {
@@ -128,18 +126,9 @@ impl Budget {
         is_permitted
     }
 
-    /// Sets whether `node` keeps its token even when it is whole.
-    pub(crate) fn pin(&mut self, node: &str, is_pinned: bool) {
-        if is_pinned {
-            self.pinned.insert(node.to_owned());
-        } else {
-            self.pinned.remove(node);
-        }
-    }
-
     /// Returns the tokens of the replicas for which `is_whole` is true.
     pub(crate) fn release(&mut self, is_whole: impl Fn(&str, Token) -> bool) {
-        self.tokens.retain(|node, token| self.pinned.contains(node) || !is_whole(node, *token));
+        self.tokens.retain(|node, token| !is_whole(node, *token));
     }
 
     /// Accounts for the newest entry of the fault log.

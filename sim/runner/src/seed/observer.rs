@@ -236,11 +236,6 @@ impl Observer {
         cost.is_free(self.watch.cluster(), node)
     }
 
-    /// See [`Budget::pin`].
-    pub(crate) fn pin_token(&mut self, node: &str, is_pinned: bool) {
-        self.budget.pin(node, is_pinned);
-    }
-
     /// Returns true if no replica may lack data.
     pub(crate) fn is_budget_unused(&self) -> bool {
         self.budget.is_unused()

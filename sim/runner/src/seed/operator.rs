@@ -120,11 +120,6 @@ impl<'a> Operator<'a> {
         if nodes.is_empty() { node.clone() } else { self.pick(&nodes) }
     }
 
-    /// Returns a new machine with an empty disk.
-    pub(crate) fn spare(&self) -> Node {
-        self.control.node(&format!("spare-{}", self.control.nodes().len()))
-    }
-
     pub(crate) async fn sleep(&self, duration: Duration) {
         self.control.sleep(duration).await;
     }

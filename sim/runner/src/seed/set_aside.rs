@@ -7,6 +7,7 @@ use sim::Removal;
 use sim_capsule::{Plan, Strike};
 use workloads::scenario::NemesisKind;
 
+use super::diagnosis;
 use super::director::Director;
 use super::operator::{Operator, share};
 use crate::outcome::BrokenInvariant;
@@ -65,7 +66,8 @@ async fn record_reported(director: &mut Director, plan: &Plan, node: &str, mut f
 fn find_loss(director: &Director, removal: &Removal) -> Option<String> {
     let Removal { node, path, .. } = removal;
     let ledger = director.observer.watch().ledger();
-    if removal.at >= CONFIRMATION_TIME || ledger.may_have_lost_set_aside(node.name()) {
+    let at_ms = diagnosis::epoch_ms(director) + removal.at.as_millis() as u64;
+    if removal.at >= CONFIRMATION_TIME || ledger.may_have_lost_set_aside(node.name(), at_ms) {
         return None;
     }
     // After a crash, a broker replaces the incomplete copy of a segment.

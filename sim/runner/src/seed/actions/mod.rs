@@ -74,12 +74,15 @@ async fn execute(
             return None;
         }
         operator.resolve_target();
-        let is_ready = now >= due && (action.precondition)(&operator);
+        let is_ready = now >= due
+            && operator.director().has_own_disks(operator.node.name())
+            && (action.precondition)(&operator);
         if is_ready && operator.director().reserve(&operator.node, &action.cost) {
             break;
         }
+        // A branch can end the faults before the action is due.
         let wait = if now < due { due - now } else { ADMISSION_INTERVAL };
-        operator.sleep(wait).await;
+        operator.sleep(wait.min(ADMISSION_INTERVAL)).await;
     }
     operator.director().record_target(index, &operator.node);
     operator.director().observer.action_started(action.kind.name());

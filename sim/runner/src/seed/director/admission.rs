@@ -1,7 +1,5 @@
 //! Decides whether a fault or a longer action may begin, from its precondition and its cost.
 
-use std::time::Duration;
-
 use invariants::ledger::Fault;
 use sim::Node;
 use sim_capsule::Strike;
@@ -40,7 +38,7 @@ impl Director {
             _ if self.needs_peers(strike) => Cost::Token,
             _ => inject::worst_effect(strike).map_or(Cost::Free, Cost::Effect),
         };
-        if self.reservation(&strike.node) == Some(&Cost::AllTokens) {
+        if self.is_reserved(&strike.node) {
             return keeps_files(strike.kind) && self.observer.is_free(&strike.node, &cost);
         }
         (strike.kind != NemesisKind::Promote || self.observer.permits_promotion())
@@ -56,12 +54,13 @@ impl Director {
         }
     }
 
-    /// Returns the cost of the action that is running on the broker name of `node`.
-    fn reservation(&self, node: &str) -> Option<&Cost> {
-        self.group_of(node).iter().find_map(|replica| self.operations.reservations.get(replica))
+    /// Returns true if a running action has the tokens of the broker name of `node`.
+    fn is_reserved(&self, node: &str) -> bool {
+        self.group_of(node).iter().any(|replica| self.operations.reservations.contains(replica))
     }
 
-    /// Reserves `cost` until [`Director::release`]. Returns false if the action must wait.
+    /// Reserves the tokens of the broker name of `node` until [`Director::release`], unless the
+    /// action is free. Returns false if the action must wait.
     pub(crate) fn reserve(&mut self, node: &Node, cost: &Cost) -> bool {
         if *cost == Cost::Free {
             return true;
@@ -69,26 +68,18 @@ impl Director {
         self.observer.catch_up();
         let is_permitted = self.control.elapsed() >= self.operations.snapshot_until
             && self.observer.watch().beyond_budget().is_none()
-            && self.reservation(node.name()).is_none()
+            && !self.is_reserved(node.name())
             && self.can_afford(node.name(), cost);
         if is_permitted {
-            self.operations.reservations.insert(node.clone(), cost.clone());
-            if *cost == Cost::Token {
-                self.observer.reserve_token(node.name(), Duration::ZERO);
-                self.observer.pin_token(node.name(), true);
-            }
+            self.operations.reservations.insert(node.clone());
         }
         is_permitted
     }
 
-    /// Ends a reservation. A token returns when its replica is whole.
+    /// Ends a reservation.
     pub(crate) fn release(&mut self, node: &Node, cost: &Cost) {
         if *cost != Cost::Free {
             self.operations.reservations.remove(node);
-        }
-        if *cost == Cost::Token {
-            self.observer.reserve_token(node.name(), Duration::ZERO);
-            self.observer.pin_token(node.name(), false);
         }
     }
 }

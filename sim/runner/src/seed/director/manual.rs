@@ -24,6 +24,11 @@ impl Director {
         self.start(node);
     }
 
+    /// Returns true if no replica of `node` currently has another volume.
+    pub(crate) fn has_own_disks(&self, node: &str) -> bool {
+        !self.group_of(node).iter().any(|replica| self.control.has_foreign_disk(replica))
+    }
+
     /// Ends the temporary faults of `node`, which could not be undone while its disk is detached.
     pub(crate) fn end_faults(&mut self, node: &Node) {
         for step in self.agenda.values() {

@@ -31,7 +31,6 @@ use workloads::scenario::NemesisKind;
 use workloads::{Recorder, Stage, Workload};
 
 use super::availability::{self, Served};
-use super::budget::Cost;
 use super::gateways::GatewayNode;
 use super::inject::CrashTrigger;
 use super::observer::Observer;
@@ -76,8 +75,8 @@ struct Operations {
     damaged_files: BTreeMap<Node, String>,
     /// See [`Director::has_shortened_a_queue`].
     has_shortened_a_queue: bool,
-    /// The cost of each running action, by its target.
-    reservations: BTreeMap<Node, Cost>,
+    /// The targets of the running actions that are not free.
+    reservations: BTreeSet<Node>,
     /// The brokers that an operator keeps down.
     switched_off: BTreeSet<Node>,
     /// The configurations with which an operator has started brokers by mistake.

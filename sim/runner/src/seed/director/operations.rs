@@ -223,7 +223,9 @@ impl Director {
     /// Backs up every store of a group, kills its leader so that the backups miss an election, and
     /// schedules the restore.
     pub(super) fn back_up(&mut self, strike: Strike) {
-        if self.keeps_budget && !self.observer.is_budget_unused() {
+        if self.keeps_budget && !self.observer.is_budget_unused()
+            || !self.has_own_disks(&strike.node)
+        {
             return;
         }
         for node in self.group_of(&strike.node) {
