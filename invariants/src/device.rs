@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The time after which a check without findings implies that a group can lose a member, in ms.
+pub const DETECTION_MS: u64 = 45_000;
+
 /// A device, and the way in which it fails.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -4,6 +4,17 @@
 pub const MONITOR: &str = "admin-monitor";
 /// The consumer group of the monitor's canary, which is a correct application.
 pub const CANARY_GROUP: &str = "canary";
+/// The time after which the monitor abandons a check, in ms. Each request times out after 3 s.
+pub const CHECK_MS_MAX: u64 = 60_000;
+
+const SERVER_KINDS: &[&str] = &[
+    "broker-missing",
+    "replica-out-of-sync",
+    "disk-slow",
+    "disk-stalled",
+    "peer-unreachable",
+    "namesrv-unreachable",
+];
 
 /// The result of one `cluster check`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,6 +26,14 @@ pub struct HealthReport {
     pub findings: Vec<Finding>,
     /// The progress of the canary when the command ended.
     pub canary: Option<CanaryProgress>,
+}
+
+impl HealthReport {
+    /// Returns true if the command succeeded, and reported no problem of a server, a disk or a link.
+    pub fn has_healthy_servers(&self) -> bool {
+        let is_about_servers = |finding: &Finding| SERVER_KINDS.contains(&finding.kind);
+        self.error.is_none() && !self.findings.iter().any(is_about_servers)
+    }
 }
 
 /// One reported problem.

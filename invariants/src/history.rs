@@ -10,7 +10,9 @@ pub use crate::cluster_event::ClusterOp;
 use crate::digest::Digest;
 pub use crate::due::Delay;
 pub use crate::gateway_event::{GatewayOp, ListedMaster, RESUME_MS_MAX, RequestKind, SessionOp};
-pub use crate::health_event::{CANARY_GROUP, CanaryProgress, Finding, HealthReport, MONITOR};
+pub use crate::health_event::{
+    CANARY_GROUP, CHECK_MS_MAX, CanaryProgress, Finding, HealthReport, MONITOR,
+};
 use crate::identity::Identity;
 use crate::outcome::Class;
 pub use crate::rollout_event::{Reaction, RolloutOp};

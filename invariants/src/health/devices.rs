@@ -1,7 +1,8 @@
 //! HC2 and HC3: the reaction of a cluster to a device that fails before any other fault.
 
 use super::samples::{ABSENT, Sample, samples, server_faults};
-use crate::device::{Device, DeviceFailure};
+use crate::device::{DETECTION_MS, Device, DeviceFailure};
+use crate::history::{CANARY_GROUP, CHECK_MS_MAX};
 use crate::invariant::Rule;
 use crate::prelude::*;
 use crate::promise::{Broker, Replication};
@@ -11,6 +12,8 @@ const REACTION_MS_MAX: u64 = 75_000;
 /// The longest time without a success in a cluster that serves, in ms. Single sends can still fail,
 /// because the routes also lead to a faulty member.
 const GAP_MS_MAX: u64 = 20_000;
+/// The time for which responses from before a fault can still arrive, in ms.
+const IN_FLIGHT_MS: u64 = 7_000;
 
 pub(super) const SINGLE: Rule = Rule(&SINGLE_CLAIM, check_single_failures);
 pub(super) const SHARED: Rule = Rule(&SHARED_CLAIM, check_shared_load);
@@ -20,7 +23,8 @@ const SINGLE_CLAIM: Claim = Claim {
     sentence: "Within 75 s, the cluster check reports one failing device, and a replica group serves \
                with a healthy leader.",
     source: "a hung disk returns no error, so a cluster can look healthy while it serves no client",
-    limits: "Applies until the first other fault of a server. A pair with a faulty slave only has to \
+    limits: "Applies until the first other fault of a server, unless that fault is the loss of one \
+             member after a check without findings. A pair with a faulty slave only has to \
              deliver. With ASYNC_FLUSH, a slow disk requires neither a finding nor a new leader.",
 };
 
@@ -39,6 +43,8 @@ struct Episode<'a> {
     broker: &'a Broker,
     /// Whether the device's broker was the master or leader at first.
     is_on_leader: bool,
+    /// The time of the repair, or of the first other fault.
+    to_ms: u64,
     samples: Vec<Sample<'a>>,
 }
 
@@ -68,7 +74,7 @@ fn episodes<'a>(world: &World<'a>) -> Vec<Episode<'a>> {
             has_canary && failure.from_ms <= sample.from_ms && sample.to_ms < to_ms
         });
         let is_on_leader = broker.served_by(failure.from_ms, world.ledger).node == failure.node;
-        episodes.push(Episode { failure, name, broker, is_on_leader, samples });
+        episodes.push(Episode { failure, name, broker, is_on_leader, to_ms, samples });
     }
     episodes
 }
@@ -124,6 +130,28 @@ impl Episode<'_> {
         }
     }
 
+    /// Checks that a group without findings has survived the loss of a member that ended the episode.
+    fn check_lost_member(&self, world: &World<'_>, found: &mut Found) {
+        let is_healthy = self.samples.last().is_some_and(|last| last.report.has_healthy_servers());
+        let mut faults = server_faults(world);
+        faults.retain(|entry| (self.to_ms..self.failure.to_ms).contains(&entry.at_ms));
+        let [loss] = faults[..] else { return };
+        let is_detectable = loss.at_ms >= self.failure.from_ms + DETECTION_MS;
+        if !(self.is_group() && is_healthy && is_detectable && loss.fault == Fault::PowerLoss) {
+            return;
+        }
+        for sample in samples(world) {
+            if let Some(canary) = &sample.report.canary
+                && (loss.at_ms + REACTION_MS_MAX..self.failure.to_ms).contains(&sample.to_ms)
+            {
+                let served_ms = canary.acknowledged_ms.min(canary.delivered_ms);
+                found.check(served_ms > loss.at_ms + IN_FLIGHT_MS, [sample.index], || {
+                    self.describe("a group without findings stopped with the loss of one member")
+                });
+            }
+        }
+    }
+
     fn describe(&self, problem: &str) -> String {
         let role = if self.is_on_leader { "leader" } else { "follower" };
         format!("with {:?} on the {role} {}, {problem}", self.failure.device, self.failure.node)
@@ -134,8 +162,17 @@ fn check_single_failures(model: &Model<'_>, found: &mut Found) {
     for episode in episodes(model).iter().filter(|episode| !episode.failure.device.is_shared()) {
         let kinds = episode.expected_kinds();
         let mut is_reported = kinds.is_empty();
+        let has_namesrv =
+            episode.failure.device != Device::NamesrvPort || model.ledger.namesrv_hosts.len() > 1;
+        episode.check_lost_member(model, found);
         for sample in &episode.samples {
-            is_reported |= sample.reports(episode.name, |finding| kinds.contains(&finding.kind));
+            found.check(sample.to_ms + 1 < sample.from_ms + CHECK_MS_MAX, [sample.index], || {
+                episode.describe("the check hung")
+            });
+            is_reported |= match sample.report.error {
+                Some(_) => !has_namesrv,
+                None => sample.reports(episode.name, |finding| kinds.contains(&finding.kind)),
+            };
             if sample.from_ms < episode.failure.from_ms + REACTION_MS_MAX {
                 continue;
             }
@@ -154,8 +191,6 @@ fn check_single_failures(model: &Model<'_>, found: &mut Found) {
 }
 
 fn check_shared_load(model: &Model<'_>, found: &mut Found) {
-    let is_about_replicas =
-        |kind: &str| ABSENT.contains(&kind) || ["disk-slow", "disk-stalled"].contains(&kind);
     for episode in episodes(model).iter().filter(|episode| episode.failure.device.is_shared()) {
         for sample in &episode.samples {
             let period = episode.failure.from_ms..=sample.to_ms;
@@ -163,8 +198,10 @@ fn check_shared_load(model: &Model<'_>, found: &mut Found) {
                 episode.broker.leads(model.ledger).any(|(entry, ..)| period.contains(&entry.at_ms));
             found.check(!has_election, [sample.index], || episode.describe("the leader changed"));
             if episode.failure.device == Device::BusyLogs {
-                let is_reported =
-                    sample.reports(episode.name, |finding| is_about_replicas(finding.kind));
+                let is_reported = !sample.report.has_healthy_servers()
+                    || sample.reports(episode.name, |finding| {
+                        finding.name == CANARY_GROUP && finding.kind != "group-differs"
+                    });
                 found.check(!is_reported, [sample.index], || episode.describe("the check failed"));
                 episode.check_service(sample, found);
             }

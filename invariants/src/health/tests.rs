@@ -78,3 +78,13 @@ fn slow_logs_justify_no_election_but_a_crash_does() {
         check(run, None, 1);
     });
 }
+
+#[test]
+fn only_a_group_with_a_finding_may_stop_with_the_loss_of_a_member() {
+    detects(devices::SINGLE, |run, has_bug| {
+        run.fail_device(Device::HungLink);
+        check(run, (!has_bug).then_some("peer-unreachable"), 45_000);
+        run.fault_on("slave", Fault::PowerLoss);
+        check(run, Some("broker-missing"), 80_000);
+    });
+}

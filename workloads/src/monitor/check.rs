@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hotfire_client::health::{self, Kind};
-use invariants::history::{ClusterOp, Finding, HealthReport, What};
+use invariants::history::{CHECK_MS_MAX, ClusterOp, Finding, HealthReport, What};
 use runtime::sometimes;
 
 use super::canary::Canary;
@@ -16,9 +16,11 @@ pub(crate) async fn run(stage: &Stage, canary: Option<&Canary>) {
     let started_ms = stage.recorder.now_ms();
     let client = stage.client(format!("check.{started_ms}"));
     let mut report = HealthReport::default();
-    match client.admin().check_cluster().await {
-        Ok(checked) => report.findings = checked.findings.into_iter().map(to_event).collect(),
-        Err(error) => report.error = Some(error.to_string()),
+    let limit = Duration::from_millis(CHECK_MS_MAX);
+    match stage.runtime.clock.timeout(limit, client.admin().check_cluster()).await {
+        Ok(Ok(checked)) => report.findings = checked.findings.into_iter().map(to_event).collect(),
+        Ok(Err(error)) => report.error = Some(error.to_string()),
+        Err(_) => report.error = Some("the check did not complete".to_owned()),
     }
     report.canary = canary.map(Canary::progress);
     stage.recorder.record(What::Cluster { started_ms, op: ClusterOp::Reported(report) });

@@ -4,10 +4,14 @@
 
 use std::time::Duration;
 
-use invariants::device::Device;
+use futures_util::future::join;
+use invariants::device::{DETECTION_MS, Device};
+use invariants::history::{ClusterOp, What};
 use invariants::ledger::Fault;
 use sim::fault::{clock, firewall, latency, partition, reset, slow_disk};
 use sim::{Bucket, Latency, Node};
+use sim_capsule::{Replication, Strike};
+use workloads::scenario::NemesisKind;
 
 use super::config::{BROKER_PORT, NAMESRV_PORT, SLAVES_PORT};
 use super::operator::{Operator, Step};
@@ -20,6 +24,8 @@ const LOG_FILES: &str = "/commitlog/";
 const LATENCY_MIN: Duration = Duration::from_secs(1);
 const LATENCY_MAX: Duration = Duration::from_secs(8);
 const DAY_MS: i64 = 86_400_000;
+/// The shortest absence of a member that exceeds the group's time limit for a reaction.
+const ABSENCE_MIN: Duration = Duration::from_secs(80);
 
 /// Breaks the planned device of the leader or of a follower, and repairs it later.
 pub(super) async fn run(operator: &Operator<'_>) -> Step {
@@ -79,7 +85,37 @@ impl Failure<'_, '_> {
     async fn wait(&self, class: &str, details: &str) {
         let description = format!("{:?} {details}", self.device);
         self.operator.report(&self.node, class, description.trim_end());
-        self.operator.sleep(self.operator.strike.lasts).await;
+        let lasts = self.operator.strike.lasts;
+        let repair = self.operator.sleep(lasts);
+        let detection = Duration::from_millis(DETECTION_MS);
+        let loss = async {
+            if lasts >= detection + ABSENCE_MIN {
+                self.operator.sleep(detection).await;
+                self.lose_member_if_healthy(lasts - detection);
+            }
+        };
+        join(repair, loss).await;
+    }
+
+    /// Powers off another member of a group in which the latest check has found no problem.
+    fn lose_member_if_healthy(&self, absence: Duration) {
+        let operator = self.operator;
+        if operator.broker(&self.node).replication == Replication::Raft && self.looks_healthy() {
+            let lost = operator.pick_other(operator.replicas(&self.node), &self.node);
+            operator.report(&lost, "lost_healthy_member", "after a check without findings");
+            let name = lost.name().to_owned();
+            operator.inject(Strike::new(Duration::ZERO, NemesisKind::Absence, name, absence));
+        }
+    }
+
+    fn looks_healthy(&self) -> bool {
+        let director = self.operator.director();
+        let mut events = director.observer.watch().history().events().iter().rev();
+        let latest = events.find_map(|event| match &event.what {
+            What::Cluster { op: ClusterOp::Reported(report), .. } => Some(report),
+            _ => None,
+        });
+        latest.is_some_and(|report| report.has_healthy_servers())
     }
 
     fn record(&self, node: &Node, fault: Fault) {

@@ -23,6 +23,8 @@ use super::{chaos, latencies, notes};
 
 /// The interval between two passes of the scrub in a run with corruption, in ms.
 const SCRUB_INTERVAL_MS: u64 = 20_000;
+/// A `consumerStallTime` that spans three commits of a consumer, and that a load on the disks exceeds.
+const CONSUMER_STALL_MS: u64 = 15_000;
 
 /// Starts the servers and sets up the invariant checker with each broker's durability guarantee.
 pub(super) fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Director {
@@ -64,6 +66,9 @@ pub(super) fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Di
         });
         if can_corrupt_log {
             config.properties.push(("scrubInterval".to_owned(), SCRUB_INTERVAL_MS.to_string()));
+        }
+        if plan.has(sim_capsule::Feature::Devices) {
+            config.consumer_stall_ms = CONSUMER_STALL_MS;
         }
         if let Some(bytes) = broker.disk_bytes {
             sim::fault::full_disk::capacity(control, &node, bytes);
