@@ -13,6 +13,7 @@ use sim_capsule::{Damage, Strike};
 
 use super::super::corruption::pick;
 use super::Director;
+use super::files::QUEUES;
 use super::operations::{RECOGNITION_TIME, RESTART_DOWNTIME};
 
 const ROOT: &str = "store/";
@@ -41,6 +42,9 @@ impl Director {
         files.retain(|path, _| {
             has_peers || !IRREPLACEABLE.iter().any(|start| path.starts_with(start))
         });
+        if !has_peers && self.has_unsaved_expired_offsets(node.name()) {
+            files.retain(|path, _| !path.contains(QUEUES));
+        }
         // The fault has its own stream, so a recorded target changes no other random choice.
         let rng = self.control.stream(&format!("fault/file/{}/{:?}", strike.node, strike.at));
         let Some(path) = choose(&files, strike.recorded_file(), &rng) else { return };

@@ -14,7 +14,7 @@ use super::Director;
 
 /// The two places that store the next offset of a queue whose messages have all expired.
 const EXPIRED: &str = "/expired.json";
-const QUEUES: &str = "/consumequeue/";
+pub(super) const QUEUES: &str = "/consumequeue/";
 
 const CONFIG: &str = "/config/";
 const STATE: &str = "/state/";
@@ -91,6 +91,9 @@ impl Director {
         if strike.files == EXPIRED && self.observer.has_peers(&strike.node) {
             return true;
         }
+        if strike.files.starts_with(QUEUES) && self.has_unsaved_expired_offsets(&strike.node) {
+            return true;
+        }
         let Some(lost) = self.operations.lost_files.get(&strike.node) else { return false };
         let was_lost = |files| lost.iter().any(|it| it.starts_with(files));
         let has_file = || {
@@ -99,6 +102,20 @@ impl Director {
         };
         strike.files == EXPIRED && was_lost(QUEUES)
             || strike.files.starts_with(QUEUES) && was_lost(EXPIRED) && !has_file()
+    }
+
+    /// Returns true if a full or failing disk has kept `expired.json` before the start of the log. The
+    /// queue files then have the only copy of the offsets.
+    pub(super) fn has_unsaved_expired_offsets(&self, node: &str) -> bool {
+        let mut entries = self.observer.watch().ledger().of(node);
+        if !entries.any(|entry| entry.fault == Fault::NoSpace || entry.fault.is_disk_error()) {
+            return false;
+        }
+        let files = self.control.disk_image(&self.control.node(node)).cache;
+        let base = |path: &String| path.strip_prefix("store/commitlog/")?.parse::<u64>().ok();
+        let Some(start @ 1..) = files.keys().find_map(base) else { return false };
+        let text = files.get("store/expired.json").map(|bytes| String::from_utf8_lossy(bytes));
+        text.is_none_or(|text| !text.contains(&format!("\"position\":{start},")))
     }
 
     /// Follows the manual to restore a replica group from backups of its stopped members. Unless the
