@@ -2,7 +2,7 @@
 
 use super::samples::{Sample, samples};
 use crate::fault_free::Faults;
-use crate::history::{CANARY_GROUP, Finding};
+use crate::history::{CANARY_GROUP, EDITED_ACCOUNT, Finding};
 use crate::invariant::Rule;
 use crate::ledger::Entry;
 use crate::model::Log;
@@ -86,6 +86,10 @@ impl Causes<'_> {
             "data-set-aside" | "lost-tail" | "tier-conflict" => self.has_earlier_fault(broker),
             "topic-differs" | "group-differs" | "setting-differs" | "quota-differs" => {
                 self.is_changed(finding.name.rsplit(' ').next().unwrap_or_default())
+            }
+            // An edit stays local if its broker loses the leadership before it reads the file.
+            "account-differs" if finding.name.starts_with(EDITED_ACCOUNT) => {
+                self.has_earlier_fault(broker)
             }
             "account-differs" => self.has_outage() || self.is_changed(&finding.name),
             "retention-pending" => self.is_changed(&finding.name) || self.has_lost_file(),

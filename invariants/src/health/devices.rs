@@ -4,6 +4,7 @@ use super::samples::{ABSENT, Sample, samples, server_faults};
 use crate::device::{DETECTION_MS, Device, DeviceFailure};
 use crate::history::{CANARY_GROUP, CHECK_MS_MAX};
 use crate::invariant::Rule;
+use crate::ledger::Entry;
 use crate::prelude::*;
 use crate::promise::{Broker, Replication};
 
@@ -48,19 +49,25 @@ struct Episode<'a> {
     samples: Vec<Sample<'a>>,
 }
 
+/// Returns true if `entry` records `failure`, instead of another fault in the same millisecond.
+fn has_caused(failure: &DeviceFailure, entry: &Entry) -> bool {
+    match entry.fault {
+        Fault::Clock { .. } => [failure.from_ms, failure.to_ms].contains(&entry.at_ms),
+        Fault::Network { ref what, .. } => *what == format!("{:?}", failure.device),
+        _ => entry.at_ms == failure.from_ms && entry.ends_ms() >= failure.to_ms,
+    }
+}
+
 fn episodes<'a>(world: &World<'a>) -> Vec<Episode<'a>> {
     let failures = &world.ledger.device_failures;
-    let is_of_device = |at_ms: &u64| {
-        failures.iter().any(|failure| [failure.from_ms, failure.to_ms].contains(at_ms))
-    };
+    let is_of_device = |entry: &Entry| failures.iter().any(|failure| has_caused(failure, entry));
     let mut episodes = Vec::new();
     for failure in failures {
         let overlaps = failures
             .iter()
             .filter(|other| !std::ptr::eq(*other, failure) && other.to_ms > failure.from_ms);
-        let others = server_faults(world).into_iter().map(|entry| entry.at_ms);
-        let ends =
-            others.filter(|at_ms| !is_of_device(at_ms)).chain(overlaps.map(|other| other.from_ms));
+        let others = server_faults(world).into_iter().filter(|entry| !is_of_device(entry));
+        let ends = others.map(|entry| entry.at_ms).chain(overlaps.map(|other| other.from_ms));
         let to_ms = ends.fold(failure.to_ms, u64::min);
         let has_node =
             |broker: &Broker| broker.copies.iter().any(|replica| replica.node == failure.node);

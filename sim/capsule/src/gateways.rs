@@ -143,7 +143,8 @@ fn isolate_namesrv(plan: &mut Plan, rng: &Rng) {
     if !can_list_rivals(plan) {
         return;
     }
-    let Some(first) = plan.strikes.iter().find(|fault| fault.at_leader) else { return };
+    let mut faults = plan.strikes.iter().filter(|fault| fault.kind != Kind::FailingDevice);
+    let Some(first) = faults.find(|fault| fault.at_leader) else { return };
     let node = plan.namesrvs[rng.below(plan.namesrvs.len() as u64) as usize].clone();
     let mut fault = strike(Kind::Isolate, node, plan.phases.fault_ms, rng);
     fault.at = first.at;

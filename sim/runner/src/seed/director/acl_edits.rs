@@ -1,5 +1,6 @@
 //! Edits the ACL file of a group's leader, and checks that every member receives the edits.
 
+use invariants::history::EDITED_ACCOUNT;
 use sim::Node;
 use sim::fault::lost_files;
 
@@ -7,8 +8,6 @@ use super::super::config::{ACCOUNTS, ACL_FILE};
 use super::super::servers::Server;
 use super::Director;
 
-/// The start of the name of each added account.
-const PREFIX: &str = "edited";
 /// The file without which a broker cannot distinguish an edit from its initial file.
 const HISTORY_FILE: &str = "store/config/accountHistory.json";
 const LIST: &str = "accounts:\n";
@@ -33,7 +32,8 @@ impl Director {
         self.control.disk_image(leader).durable.get(HISTORY_FILE)?;
         let text = self.acl_file(leader)?;
         let (head, accounts) = text.split_once(LIST)?;
-        let name = format!("{PREFIX}{}x{}x", self.control.elapsed().as_millis(), text.len());
+        let name =
+            format!("{EDITED_ACCOUNT}{}x{}x", self.control.elapsed().as_millis(), text.len());
         let indent = &accounts[..accounts.find('-')?];
         let text =
             format!("{head}{LIST}{indent}- {{accessKey: {name}, secretKey: 12345678}}\n{accounts}");
@@ -72,7 +72,7 @@ impl Director {
     fn added_accounts(&self, node: &Node) -> Vec<String> {
         let text = self.acl_file(node).unwrap_or_default();
         let words = text.split(|it: char| !it.is_alphanumeric());
-        words.filter(|it| it.starts_with(PREFIX)).map(str::to_owned).collect()
+        words.filter(|it| it.starts_with(EDITED_ACCOUNT)).map(str::to_owned).collect()
     }
 
     fn acl_file(&self, node: &Node) -> Option<String> {
