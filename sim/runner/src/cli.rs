@@ -399,6 +399,9 @@ pub(crate) struct PlantedOptions {
     /// Spend up to this many seconds shrinking each failure
     #[arg(long, value_name = "S", default_value_t = 30)]
     pub(crate) shrink_seconds: u64,
+    /// Use this runner from `mutants --build` instead of building a runner
+    #[arg(long, value_name = "RUNNER")]
+    pub(crate) runner: Option<PathBuf>,
     /// Ignored; all mutants are now in one build
     #[arg(long = "built", hide = true)]
     _built: bool,

@@ -6,11 +6,10 @@ use std::time::Instant;
 
 use crate::capsule;
 use crate::cli::ShrinkLimits;
-use crate::combine::ACTIVE_VARIABLE;
 use crate::entry;
 use crate::error::RunnerError;
 use crate::fold;
-use crate::host::{this_program, write};
+use crate::host::{command, write};
 use crate::job::Job;
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 use crate::process;
@@ -153,18 +152,6 @@ pub(crate) fn verify(outcome: &SeedOutcome, program: &Path) -> bool {
         let again = process::run(program, &outcome.job(), None, &[]);
         again.hash == outcome.hash && again.fingerprint() == outcome.fingerprint()
     })
-}
-
-/// Returns the command that invokes `program`: `cargo sim` for the normal runner, or the path of
-/// any other binary, such as a mutant.
-fn command(program: &Path) -> String {
-    let is_trees = program.file_name().is_some_and(|name| name == env!("CARGO_PKG_NAME"))
-        && this_program().is_ok_and(|this| this == program);
-    match std::env::var(ACTIVE_VARIABLE) {
-        Ok(mutants) => format!("{ACTIVE_VARIABLE}={mutants} {}", program.display()),
-        Err(_) if is_trees => "cargo sim".to_owned(),
-        Err(_) => program.display().to_string(),
-    }
 }
 
 /// Returns the terminal summary of a failure. `program` is the runner that failed. `same` is

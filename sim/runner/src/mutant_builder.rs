@@ -361,10 +361,14 @@ impl MutantBuilder {
 
     /// Creates a hard link to `built` whose file name activates the mutant `name`, or no mutant for
     /// `None`.
-    fn link(&self, built: &Path, name: Option<&str>) -> Result<PathBuf, RunnerError> {
+    ///
+    /// # Errors
+    /// Returns an error if neither a link nor a copy can be created.
+    pub(crate) fn link(&self, built: &Path, name: Option<&str>) -> Result<PathBuf, RunnerError> {
         let file = name.map_or_else(|| "sim-runner".to_owned(), |name| format!("{PREFIX}{name}"));
         let program = self.target.join("mutants").join(file);
         let failed = |source| RunnerError::File { path: program.clone(), source };
+        std::fs::create_dir_all(self.output_dir()).map_err(failed)?;
         if program.exists() {
             std::fs::remove_file(&program).map_err(failed)?;
         }

@@ -111,6 +111,19 @@ impl Runners {
         Ok(Built { name, mutant, program, functions })
     }
 
+    /// Like [`Self::of`], but the program's file name activates the mutant even if the runner was
+    /// prebuilt.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::of`], or an error if the link cannot be created.
+    pub(crate) fn linked(&self, id: &str) -> Result<Built<'_>, RunnerError> {
+        let mut built = self.of(id)?;
+        if built.program == self.baseline {
+            built.program = self.builder.link(&self.baseline, Some(built.name))?;
+        }
+        Ok(built)
+    }
+
     /// Runs `job` with the mutants in `active`, which may be empty.
     pub(crate) fn run(&self, active: &[&Built<'_>], job: &Job) -> SeedOutcome {
         let baseline = &self.baseline;

@@ -66,13 +66,13 @@ pub(crate) fn run(options: &PlantedOptions) -> Result<bool, RunnerError> {
     let list = root.join("ci/planted.toml");
     let list: List = toml::from_str(&read(&list)?)
         .map_err(|error| RunnerError::Malformed { path: list, problem: error.to_string() })?;
-    let runners = Runners::new(&root, read_mutants(&root, &[])?, None)?;
+    let runners = Runners::new(&root, read_mutants(&root, &[])?, options.runner.as_deref())?;
     let (mut rows, mut whole) = (Vec::new(), true);
     for planted in list.planted {
         if !options.only.is_empty() && !options.only.contains(&planted.family) {
             continue;
         }
-        let built = runners.of(&planted.mutant)?;
+        let built = runners.linked(&planted.mutant)?;
         let row = plant(&planted, &runners, &built, options)?;
         println!("{}", row.as_ref().map_or_else(|| planted.missing(), Row::text));
         whole &= row.as_ref().is_some_and(|row| row.problems.is_empty());

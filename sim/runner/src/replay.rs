@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
+use std::io::Write;
 use std::path::Path;
 
 use crate::cli::{ReplayOptions, ShrinkLimits};
@@ -100,7 +101,9 @@ fn run_and_print_trace(
     let file_error = |source| RunnerError::File { path: trace.clone(), source };
     let text = std::fs::read_to_string(&trace).map_err(file_error)?;
     std::fs::remove_file(&trace).map_err(file_error)?;
-    print!("{text}");
+    // Unlike `print!`, this does not panic if a reader such as `head` closes the pipe.
+    let stdout_error = |source| RunnerError::File { path: "standard output".into(), source };
+    std::io::stdout().write_all(text.as_bytes()).map_err(stdout_error)?;
     Ok(outcome)
 }
 

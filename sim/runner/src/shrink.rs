@@ -13,7 +13,7 @@ use crate::capsule;
 use crate::cli::{ShrinkLimits, ShrinkOptions};
 use crate::entry;
 use crate::error::RunnerError;
-use crate::host::{this_program, write};
+use crate::host::{command, this_program, write};
 use crate::job::Job;
 use crate::outcome::SeedOutcome;
 use crate::pool;
@@ -95,7 +95,7 @@ pub(crate) fn shrink(options: &ShrinkOptions) -> Result<bool, RunnerError> {
     }
     write(&output, &minimized.capsule.text())?;
     minimized.lines.iter().for_each(|line| println!("{line}"));
-    println!("  cargo sim replay {}", output.display());
+    println!("  {} replay {}", command(&program), output.display());
     Ok(minimized.holds)
 }
 

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use runtime::sync::Mutex;
 use sim::Control;
@@ -19,13 +20,16 @@ pub(super) static FILTER: OnceLock<LogFilter> = OnceLock::new();
 /// The number of lines kept per node.
 const LAST_MAX: usize = 5;
 
+/// A formatted line with its true time.
+type TimedLine = (Duration, String);
+
 /// Collects the log lines of all nodes. Clones share the log. It does not affect the run, because
 /// it uses no randomness and trace notes are not hashed.
 #[derive(Clone)]
 pub(crate) struct Log {
     control: Control,
     filter: Option<LogFilter>,
-    last: Arc<Mutex<BTreeMap<String, VecDeque<String>>>>,
+    last: Arc<Mutex<BTreeMap<String, VecDeque<TimedLine>>>>,
 }
 
 impl Log {
@@ -41,8 +45,9 @@ impl Log {
 
     /// Returns the last lines of each node, oldest first.
     pub(crate) fn last(&self) -> Vec<String> {
-        let last = self.last.lock();
-        last.values().flatten().cloned().collect()
+        let mut lines = Vec::from_iter(self.last.lock().values().flatten().cloned());
+        lines.sort_by_key(|(at, _)| *at);
+        lines.into_iter().map(|(_, line)| line).collect()
     }
 }
 
@@ -86,7 +91,7 @@ impl Subscriber for Log {
         if lines.len() == LAST_MAX {
             lines.pop_front();
         }
-        lines.push_back(line);
+        lines.push_back((self.control.elapsed(), line));
     }
 
     // Spans are ignored, because the node is known without them.
@@ -159,6 +164,7 @@ mod tests {
             log.watch(|| {
                 world.block_on(async {
                     tracing::warn!("no node");
+                    control.sleep(Duration::from_secs(1)).await;
                     control
                         .on(&node, async {
                             tracing::info!("too low");
@@ -172,7 +178,7 @@ mod tests {
         });
         let lines = lines.join().expect("the thread does not panic");
         assert_eq!(lines.len(), LAST_MAX + 1, "{lines:#?}");
-        assert!(lines[0].contains("broker-0") && lines[0].ends_with("it failed number=2 name=x"));
-        assert!(lines[LAST_MAX].contains("world") && lines[LAST_MAX].ends_with("no node"));
+        assert!(lines[0].contains("world") && lines[0].ends_with("no node"));
+        assert!(lines[1].contains("broker-0") && lines[1].ends_with("it failed number=2 name=x"));
     }
 }
