@@ -397,7 +397,7 @@ pub(crate) struct PlantedOptions {
     #[arg(long, value_name = "DIR", default_value = "target/sim-planted")]
     pub(crate) reports: PathBuf,
     /// Spend up to this many seconds shrinking each failure
-    #[arg(long, value_name = "S", default_value_t = 30)]
+    #[arg(long, value_name = "S", default_value_t = 120)]
     pub(crate) shrink_seconds: u64,
     /// Use this runner from `mutants --build` instead of building a runner
     #[arg(long, value_name = "RUNNER")]

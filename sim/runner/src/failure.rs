@@ -183,6 +183,11 @@ pub(crate) fn summary(
         let details: Vec<String> = first.details.lines().flat_map(wrap).collect();
         part("  ", &wrap(&format!("{}: {}", first.id, first.sentence)), 2);
         part("    ", &details, DETAILS_MAX);
+        if let Some(culprit) = &outcome.culprit {
+            part("    ", &culprit.derivation, DERIVATION_MAX);
+            let skip = culprit.life.len().saturating_sub(LIFE_MAX);
+            part("      ", &culprit.life[skip..], LIFE_MAX);
+        }
         let mut ids = BTreeSet::from([&first.id]);
         let others = outcome.broken.iter().filter(|other| ids.insert(&other.id));
         let others = others.flat_map(|other| {
@@ -192,9 +197,6 @@ pub(crate) fn summary(
         part("  ", &Vec::from_iter(others), OTHERS_MAX);
     }
     if let Some(culprit) = &outcome.culprit {
-        part("    ", &culprit.derivation, DERIVATION_MAX);
-        let skip = culprit.life.len().saturating_sub(LIFE_MAX);
-        part("      ", &culprit.life[skip..], LIFE_MAX);
         let (faults, disks) = (culprit.ledger.len(), culprit.disks.len());
         let sum = format!("{faults} entries in the fault log, {disks} disk faults");
         part("  ", &[sum], 1);
@@ -207,7 +209,7 @@ pub(crate) fn summary(
     if !outcome.buggify.is_empty() {
         part("  buggify  ", &[outcome.buggify_lines().join("; ")], 1);
     }
-    part("  | ", &outcome.world, WORLD_MAX);
+    part("  | ", &fold::adjacent(&outcome.world), WORLD_MAX);
     let print = outcome.fingerprint();
     let (hash, events) = (&outcome.hash, outcome.events);
     part("  ", &[format!("hash {hash} after {events} events, fingerprint {print}")], 1);

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+/// The number of lines in the longest cycle that is folded.
+const CYCLE_MAX: usize = 4;
+
 /// Keeps the first of the lines that are equal apart from a leading time such as `12.345 s`, and
 /// appends their count and the last time.
 pub(crate) fn repeated(lines: &[String]) -> Vec<String> {
@@ -15,12 +18,25 @@ pub(crate) fn repeated(lines: &[String]) -> Vec<String> {
     groups.iter().map(|group| summarize(group)).collect()
 }
 
-/// Like [`repeated`], but folds only adjacent lines, so that the order of events stays visible.
-pub(crate) fn adjacent(lines: &[String]) -> Vec<String> {
-    lines
-        .chunk_by(|line, next| split_time(line).1 == split_time(next).1)
-        .flat_map(repeated)
-        .collect()
+/// Like [`repeated`], but folds only the immediate repetitions of a line or of a short cycle of
+/// lines, such as a crash loop. The order of events therefore stays visible.
+pub(crate) fn adjacent(mut lines: &[String]) -> Vec<String> {
+    let mut folded = Vec::new();
+    while !lines.is_empty() {
+        let len = (1..=CYCLE_MAX).find_map(|period| repeating_len(lines, period)).unwrap_or(1);
+        folded.extend(repeated(&lines[..len]));
+        lines = &lines[len..];
+    }
+    folded
+}
+
+/// Returns the number of leading lines that are complete cycles of `period` lines, if there are more
+/// than `period` cycles.
+fn repeating_len(lines: &[String], period: usize) -> Option<usize> {
+    let pairs = lines.iter().zip(lines.get(period..)?);
+    let equal = pairs.take_while(|(line, later)| split_time(line).1 == split_time(later).1);
+    let cycles = 1 + equal.count() / period;
+    (cycles > period).then_some(cycles * period)
 }
 
 fn summarize(group: &[&str]) -> String {
@@ -55,5 +71,12 @@ mod tests {
         );
         assert_eq!(adjacent(&lines)[0], " 9.000 s  a (2 times, until 10.500 s)");
         assert_eq!(adjacent(&lines)[1..], lines[2..]);
+    }
+
+    #[test]
+    fn a_crash_loop_is_folded() {
+        let lines = ["up", "down", "up", "down", "up", "down", "up", "ready"].map(str::to_owned);
+        assert_eq!(adjacent(&lines), ["up (3 times)", "down (3 times)", "up", "ready"]);
+        assert_eq!(adjacent(&lines[2..]), lines[2..]);
     }
 }

@@ -1,6 +1,7 @@
 // Maps simulated time to a position ("place") on the axis, either linearly or with idle time
 // compressed. Positions are also in microseconds, but a compressed gap grows only logarithmically.
 const FREE = 2000; // gaps up to this many microseconds are never compressed
+const GAP_MIN = 1500; // shorter gaps are stretched, so that a request and its response do not overlap
 let knotTime = [], knotPlace = [];
 
 function buildAxis() {
@@ -9,7 +10,7 @@ function buildAxis() {
   const add = (to) => {
     if (to <= time) return;
     const gap = to - time;
-    place += gap <= FREE ? gap : FREE * (1 + Math.log(gap / FREE));
+    place += gap <= FREE ? Math.max(gap, GAP_MIN) : FREE * (1 + Math.log(gap / FREE));
     time = to;
     knotTime.push(time); knotPlace.push(place);
   };
@@ -67,7 +68,7 @@ function ticks(pixels) {
       const place = S.from + (width * k) / want;
       if (place < 0 || place > lastPlace()) continue;
       const time = timeOf(place);
-      found.push([place, seconds(time, digitsFor(width / want))]);
+      found.push([place, seconds(time, digitsFor(Math.min(width / want, timeOf(place + width / want) - time)))]);
     }
     return found;
   }

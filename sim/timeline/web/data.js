@@ -84,10 +84,10 @@ function stateAt(lane, key, time) {
   return index < 0 ? "" : changes[index].value;
 }
 
-// The focus keeps the followed events, and the violations with their evidence.
-const evidence = new Set(R.violations.flatMap((found) => found.events));
-const isInFocus = (event) => followed(R.events[event][ABOUT]) || evidence.has(event)
-  || classOf(event) === "violation";
+// The focus keeps the followed events, the selected violation's evidence, the faults and the violations.
+let evidence = new Set();
+const isAffected = (event) => followed(R.events[event][ABOUT]) || evidence.has(event);
+const isInFocus = (event) => isAffected(event) || kindOf(event) === "ledger" || classOf(event) === "violation";
 
 // The events that pass the filters. Stepping and the event list use only these.
 let shown = new Int32Array(0);

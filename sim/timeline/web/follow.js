@@ -73,13 +73,18 @@ function nextViolation(by) {
   const found = R.violations[violation];
   S.follow = new Set(found.about);
   S.focus = found.about.length > 0;
+  evidence = new Set(found.events);
   refilter(); showViolation();
   const before = shown.filter((event) => T[event] <= found.at);
   if (!before.length) { goToTime(found.at); return; }
-  goTo(found.events.length ? found.events[0] : before.at(-1));
-  if (!S.focus) return;
-  const from = placeOf(T[before[0]]), to = placeOf(found.at);
-  const margin = Math.max((to - from) / 10, 1000);
+  const affected = before.filter((event) => isAffected(event) && classOf(event) !== "violation");
+  goTo(found.events[0] ?? affected.at(-1) ?? before.at(-1));
+  if (!S.focus || !affected.length) return;
+  // The final checks report a violation long after its cause, so the view ends at the next fault.
+  const last = before.find((event) => event > affected.at(-1) && kindOf(event) === "ledger") ?? affected.at(-1);
+  setWarp(true);
+  const from = placeOf(T[affected[0]]), to = placeOf(T[last]);
+  const margin = Math.max((to - from) / 4, FREE);
   look(from - margin, to + margin);
   // Drawing determines the height of the lanes.
   draw();

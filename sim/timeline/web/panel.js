@@ -40,7 +40,7 @@ function showHead() {
 function showFocus() {
   $("focus").hidden = S.follow.size === 0;
   $("focus-box").checked = S.focus;
-  $("focus-name").textContent = "only " + [...S.follow].map((subject) => R.subjects[subject]).join(" ");
+  $("focus-name").textContent = "only " + [...S.follow].map((subject) => R.subjects[subject]).join(" ") + " and faults";
 }
 
 function showPanel() { showFocus(); showNow(); showStates(); showList(true); }
