@@ -155,6 +155,7 @@ impl RocketMqMaster {
             stream
                 .write_all(&[&offset.to_be_bytes()[..], &len.to_be_bytes(), data].concat())
                 .await?;
+            stream.flush().await?;
             at += data.len();
         }
         loop {
