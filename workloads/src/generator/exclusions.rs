@@ -82,8 +82,8 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
     ),
     // Gaps of the simulator. The product supports these combinations.
     exclude(
-        &[&[MixedFaults, RollingRestart], ACTIONS],
-        "the simulator schedules actions only among leader faults, which keep the fault budget",
+        &[&[MixedFaults], ACTIONS],
+        "the simulator schedules actions only among faults that keep the fault budget",
     ),
     exclude(
         &[&[MixedFaults, RollingRestart], &[Scale, Change]],
