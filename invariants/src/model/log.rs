@@ -183,6 +183,19 @@ impl<'a> Log<'a> {
         detachment::is_detached(&self.kept, self.broker, self.ledger, (node, at_ms))
     }
 
+    /// Returns the log offsets at which the logs of detached replicas have left `path`.
+    pub(crate) fn forks(&self, path: &[&Written]) -> Vec<u64> {
+        let is_on_path = |index| path.binary_search_by_key(&index, |written| written.index).is_ok();
+        let is_fork = |written: &&Written| {
+            let mut nodes =
+                written.copies.iter().map(|copy| &self.broker.copies[copy.replica].node);
+            !is_on_path(written.index)
+                && written.parent.is_none_or(is_on_path)
+                && nodes.any(|node| self.ledger.was_detached(node))
+        };
+        self.tree.records.iter().filter(is_fork).map(|written| written.record.address).collect()
+    }
+
     pub(crate) fn has_pool(&self) -> bool {
         self.broker.copies.iter().any(|replica| replica.commit_ms.is_some())
     }

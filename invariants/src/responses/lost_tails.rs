@@ -1,11 +1,12 @@
 //! A lost tail moves consumers back, so its record needs a cause and the true ends of the queues.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::disk::Tables;
 use crate::invariant::{Claim, Found, Rule};
 use crate::ledger::{Fault, Ledger};
-use crate::model::Model;
+use crate::lost_tail::LostTail;
+use crate::model::{Cause, Model, Written};
 
 pub(super) const RULES: &[Rule] = &[Rule(&TRUE_ENDS, lost_tail_is_true)];
 
@@ -14,7 +15,8 @@ const TRUE_ENDS: Claim = Claim {
     sentence: "A leader records a lost tail only after an event that can lose visible messages, and \
                with the ends that its queues had when its role began.",
     source: "docs/internals/lost-tails.md, After a lost tail",
-    limits: "C3 checks that no necessary record is missing.",
+    limits: "After a replica has run alone, the ends are those at its fork. A promotion that loses a \
+             delivered message needs a record, and C3 checks that no other record is missing.",
 };
 
 /// Returns the log offset at which the role of a declaration's writer began.
@@ -45,23 +47,72 @@ fn lost_tail_is_true(model: &Model<'_>, found: &mut Found) {
         found.check(log.may_have_lost_visible(at_ms), [], || {
             format!("{node} recorded a lost tail at log offset {role_start} without a cause")
         });
-        let mut ends = BTreeMap::new();
+        let path = log.tree.path_to(Some(tail.index));
         let mut tables = Tables::default();
-        for record in log.tree.path_to(Some(tail.index)).into_iter().map(|written| &written.record)
-        {
-            tables.apply(record, [0; 3]);
-            if record.is_queued() && record.span().end <= role_start {
-                ends.insert((record.topic.clone(), record.queue_id), record.queue_offset + 1);
-            }
+        for written in &path {
+            tables.apply(&written.record, [0; 3]);
         }
-        let existing = ends
-            .keys()
-            .filter(|(topic, _)| tail.is_complete && !tables.deleted_topics.contains(topic));
-        for queue in tail.ends.keys().chain(existing) {
-            let recorded = tail.ends.get(queue).unwrap_or(&0);
-            let end = ends.get(queue).copied().unwrap_or(0);
-            found.check(*recorded == end, [], || {
-                format!("{node} recorded {recorded} as the end of {queue:?}, which ended at {end}")
+        let deleted = &tables.deleted_topics;
+        let problem = find_wrong_end(tail, &path, deleted, role_start, |_| false);
+        // A leader learns of a fork later, when a queue can already start after it.
+        let is_gone = |written: &Written| {
+            deleted.contains(&written.record.topic)
+                || log.is_trimmed(written, at_ms)
+                || written.record.address < model.released_to(node, at_ms)
+        };
+        let is_fork = |fork| find_wrong_end(tail, &path, deleted, fork, is_gone).is_none();
+        found.check(problem.is_none() || log.forks(&path).into_iter().any(is_fork), [], || {
+            format!("{node} recorded {}", problem.clone().unwrap_or_default())
+        });
+    }
+    failover_is_recorded(model, found);
+}
+
+/// Describes a recorded end that differs from the end of its queue at log offset `until` of `path`. An
+/// end may also follow a later message for which `is_gone` is true.
+fn find_wrong_end(
+    tail: &LostTail,
+    path: &[&Written],
+    deleted_topics: &BTreeSet<String>,
+    until: u64,
+    is_gone: impl Fn(&Written) -> bool,
+) -> Option<String> {
+    let mut ends = BTreeMap::new();
+    for written in path.iter().filter(|written| written.record.is_queued()) {
+        let record = &written.record;
+        let (queue, end) = ((record.topic.clone(), record.queue_id), record.queue_offset + 1);
+        if record.span().end <= until || tail.ends.get(&queue) == Some(&end) && is_gone(written) {
+            ends.insert(queue, end);
+        }
+    }
+    let existing =
+        ends.keys().filter(|(topic, _)| tail.is_complete && !deleted_topics.contains(topic));
+    tail.ends.keys().chain(existing).find_map(|queue| {
+        let [recorded, end] = [&tail.ends, &ends].map(|ends| ends.get(queue).unwrap_or(&0));
+        (recorded != end)
+            .then(|| format!("{recorded} as the end of {queue:?}, which ended at {end}"))
+    })
+}
+
+/// Checks that a promotion that has removed a delivered message has left a lost tail.
+fn failover_is_recorded(model: &Model<'_>, found: &mut Found) {
+    for event in model.history.events() {
+        for seen in event.what.seen() {
+            let log = model.log(&seen.queue.broker_name);
+            let Some(written) = log.seen(seen) else { continue };
+            let writer = &log.broker.copies[written.copies[0].replica].node;
+            if log.truncation_of(written).is_none_or(|loss| loss.cause != Cause::Failover)
+                || log.is_detached(writer, written.at_ms())
+            {
+                continue;
+            }
+            let mut declared = model.ledger.lost_tails.declared.keys();
+            let is_recorded = declared.any(|(name, node, _)| name == log.name && node != writer);
+            found.check(is_recorded, [event.index], || {
+                format!(
+                    "no successor of {writer} recorded a lost tail, although {:?} was read",
+                    seen.id
+                )
             });
         }
     }
