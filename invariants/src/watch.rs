@@ -278,6 +278,12 @@ impl Watch {
         last.map(|it| it.record.span().end)
     }
 
+    /// Returns true if any replica of the broker `name` has written a record of `topic`.
+    pub fn has_record_of(&self, name: &str, topic: &str) -> bool {
+        let mut records = self.trees.get(name).into_iter().flat_map(|tree| &tree.records);
+        records.any(|written| written.record.topic == topic)
+    }
+
     /// Sets the retention of a segment with a pending transaction. With a tier, it is
     /// `fileReservedTime`, whereas other segments stay only for `tierLocalTime`.
     pub fn retain_transactions(&mut self, for_ms: u64) {

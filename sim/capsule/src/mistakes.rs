@@ -51,7 +51,7 @@ pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
     if kinds == OF_PAIR && rng.chance(0.3) {
         plan.strikes.push(draw(ReplacedMaster, 0));
     }
-    if rng.chance(0.5) {
+    if rng.chance(0.4) {
         plan.strikes.push(draw(ShortenedRetention, 0));
     }
     if rng.chance(0.4) {

@@ -18,9 +18,8 @@ use sim_capsule::{BrokerPlan, Plan, Strike};
 use super::director::Director;
 use super::servers::Role;
 
-/// The time limit for a command and its repetitions.
+/// The time limit for a command.
 const WAIT_MAX: Duration = Duration::from_secs(300);
-const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The result of a command.
 pub(crate) type Attempt<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
@@ -200,21 +199,6 @@ impl<'a> Operator<'a> {
     ) -> Step<T> {
         let namesrv = self.director().namesrv.clone();
         self.run_at(namesrv, command).await
-    }
-
-    /// Repeats a command until it succeeds, and returns its last error after the time limit.
-    pub(crate) async fn repeat<T: Send + 'static>(
-        &self,
-        command: &dyn Fn(Client) -> Boxed<'static, Attempt<T>>,
-    ) -> Step<T> {
-        let deadline = self.control.elapsed() + WAIT_MAX;
-        loop {
-            let result = self.run(command).await;
-            if result.is_ok() || self.control.elapsed() >= deadline {
-                return result;
-            }
-            self.sleep(RETRY_INTERVAL).await;
-        }
     }
 
     /// Returns the findings that `cluster check` reports.

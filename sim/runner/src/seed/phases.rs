@@ -9,7 +9,7 @@ use invariants::history::What;
 use invariants::ledger::Fault;
 use runtime::sync::{Either, race};
 use sim::{Control, Node, World};
-use sim_capsule::Plan;
+use sim_capsule::{Plan, Replication};
 use store::Retention;
 use workloads::cluster::{SCALER, Task};
 use workloads::traffic::Traffic;
@@ -34,6 +34,8 @@ const EVENTS_MAX: u64 = 100_000_000;
 const SETTLE_EVENTS_MAX: u64 = 20_000_000;
 /// The time limit for the servers to start without faults.
 const PREPARE_MAX: Duration = Duration::from_secs(120);
+/// The time in which the name servers and the gateways learn of a new leader.
+const REGISTRATION_TIME: Duration = Duration::from_secs(1);
 /// The time limit for the clients to shut down without faults.
 const LEAVE_MAX: Duration = Duration::from_secs(120);
 /// A probe can make a queue's last file obsolete. Together with the drain, this time covers the
@@ -101,6 +103,7 @@ async fn play(
         stalls.push(verdict::stall("the servers did not start", director));
         return;
     }
+    await_target(director, plan).await;
     let workloads: Vec<Arc<dyn Workload>> = plan.traffic.iter().map(Traffic::workload).collect();
     for off in &plan.clocks_off {
         let node = director.control.node(plan.node_of(&off.node));
@@ -132,6 +135,19 @@ async fn play(
         read_back(director, &workloads, stalls).await;
         stalls.extend(set_aside::check(director, plan).await);
         check_disks(director, rests).await;
+    }
+}
+
+/// Waits until the target of the leader faults has a route. The producers would otherwise create their
+/// topics only on the other brokers, and the faults would hit an idle log.
+async fn await_target(director: &mut Director, plan: &Plan) {
+    let [first, .., target] = &plan.brokers[..] else { return };
+    if director.keeps_budget && first.name() != target.name() {
+        let is_group = target.replication == Replication::Raft;
+        let has_leader =
+            |director: &Director| !is_group || director.leader_beside(&target.node).is_some();
+        director.run_for(PREPARE_MAX, has_leader).await;
+        director.run_for(REGISTRATION_TIME, |_| false).await;
     }
 }
 

@@ -10,6 +10,7 @@ use hotfire_client::{
 };
 use invariants::fault_free::Faults;
 use protocol::body::TopicConfig;
+use sim::Node;
 use sim_capsule::{Flush, Replication};
 
 use super::commands::{self, topic_config};
@@ -19,27 +20,34 @@ use crate::seed::operator::{Attempt, Operator, Step};
 const JOBS: &str = "Jobs";
 /// The time after which retention no longer waits for a worker.
 const ABANDONED_AFTER: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+/// The time limit for the redelivery, which outlasts the faults.
+const WAIT_MAX: Duration = Duration::from_secs(400);
 
-/// Returns true if the target guarantees a lease despite faults, and keeps a dead letter until the end.
+/// Returns true if the target guarantees a lease despite faults.
 pub(crate) fn is_possible(operator: &Operator<'_>) -> bool {
     commands::is_possible(operator) && {
         let broker = operator.broker(&operator.node);
-        let is_durable = broker.replication == Replication::Raft
-            || broker.replication.is_alone() && broker.flush == Flush::Sync;
-        is_durable && broker.kept_ms.is_none()
+        broker.replication == Replication::Raft
+            || broker.replication.is_alone() && broker.flush == Flush::Sync
     }
 }
 
-/// Checks that the worker receives the message again, or finds it among its dead letters.
+/// Checks that the worker receives the message again, or that it becomes a dead letter.
 pub(crate) async fn run(operator: &Operator<'_>) -> Step {
     let name = operator.broker(&operator.node).name();
     if let Err(error) = operator.run(&|client| Box::pin(begin(client, name.to_owned()))).await {
         operator.log(&operator.node, &format!("failed to lease a job: {error}"));
         return Ok(());
     }
+    // A detached replica may have stored the message, and then sets it aside.
+    let was_detached =
+        |node: Node| operator.director().observer.watch().ledger().was_detached(node.name());
+    if operator.replicas(&operator.node).into_iter().any(was_detached) {
+        return Ok(());
+    }
     operator.report(&operator.node, "shortened_retention", "a leased message expires in 60 s");
-    operator.sleep(ABANDONED_AFTER).await;
-    let result = operator.repeat(&|client| Box::pin(receive(client))).await;
+    let result = await_redelivery(operator, name).await;
 
     // As in R12, a broker that cannot read the message or store a dead letter still frees its disk.
     let director = operator.director();
@@ -49,6 +57,23 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
         return Ok(());
     }
     result.map_err(|error| format!("the unacknowledged message of {JOBS} is lost: {error}"))
+}
+
+/// Waits for a dead letter or a redelivery. It reads the observed log, because dead letters expire too.
+async fn await_redelivery(operator: &Operator<'_>, name: &str) -> Step {
+    let start = operator.control.elapsed();
+    let dead_letters = format!("%DLQ%{JOBS}");
+    while !operator.director().observer.watch().has_record_of(name, &dead_letters) {
+        let waited = operator.control.elapsed() - start;
+        if waited >= ABANDONED_AFTER {
+            let result = operator.run(&|client| Box::pin(receive(client))).await;
+            if result.is_ok() || waited >= WAIT_MAX {
+                return result;
+            }
+        }
+        operator.sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 /// Creates the topic on the broker `name`, leases its only message, and then shortens its retention.
@@ -73,7 +98,7 @@ async fn receive(client: Client) -> Attempt {
     };
     let worker = PopConsumer::new(&client, JOBS)?;
     let popped = worker.pop(&Subscription::all(JOBS), &options).await?;
-    if popped.is_empty() && client.dead_letters(JOBS, 1).await?.is_empty() {
+    if popped.is_empty() {
         return Err("it is neither delivered nor a dead letter".into());
     }
     Ok(())
