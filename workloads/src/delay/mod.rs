@@ -13,6 +13,7 @@ use runtime::sync::{Either, race};
 use runtime::{Boxed, sometimes};
 
 use crate::attempts::Attempts;
+use crate::cluster::ADMIN_ACCOUNT;
 use crate::smaller::{Number, Planned, remove_ops, remove_topic_ops, retain};
 use crate::stage::{Stage, Workload};
 pub use plan::{Knobs, Op, Plan, ProducerPlan, When, plan};
@@ -150,7 +151,16 @@ async fn recall(stage: &Stage, client: &Client, id: Identity, sent: &SendResult)
     }
     let query =
         DelayedQuery { id: Some(sent.message_id.clone()), count_max: 1, ..DelayedQuery::default() };
-    let Ok(lists) = client.delayed(&query).await else { return };
+    // The producer's account may recall a delayed message, but may not list it.
+    let admin = stage.credentials.clone().map(|mut credentials| {
+        credentials.access_key = ADMIN_ACCOUNT.to_owned();
+        Stage { credentials: Some(credentials), ..stage.clone() }.client(format!("cli-{}", id.op))
+    });
+    let lists = admin.as_ref().unwrap_or(client).delayed(&query).await;
+    if let Some(admin) = admin {
+        admin.shutdown().await;
+    }
+    let Ok(lists) = lists else { return };
     let mut waiting = lists.into_iter().flat_map(|(_, list)| list.messages);
     // A pending retry of a delivered message has the same id, but another topic.
     let Some(waiting) = waiting.find(|it| it.topic == sent.queue.topic) else { return };
