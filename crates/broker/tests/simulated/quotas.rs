@@ -245,6 +245,30 @@ fn reads_wait_inside_their_long_poll_and_are_otherwise_rejected() {
 }
 
 #[test]
+fn shutdown_rejects_a_read_that_waits_for_its_quota() {
+    run(17, BrokerConfig { listen: BROKER.into(), ..config(FlushMode::Sync) }, async |scene| {
+        scene.send(&"x".repeat(3_000)).await;
+        let broker = scene.restart().await;
+        set(&scene, &quota(QuotaKind::Group, "CG", [0, 0, 1_000])).await;
+        let header = PullMessageRequestHeader {
+            sys_flag: 6,
+            suspend_timeout_millis: 15_000,
+            ..pull_header(0)
+        };
+        let pull = || scene.ask(RemotingCommand::request(RequestCode::PULL_MESSAGE, &header));
+        // This pull leaves a debt of about 2.2 s.
+        assert_eq!(pull().await.response_code(), OK);
+        let shutdown = async {
+            scene.control.sleep(SECOND / 2).await;
+            scene.control.on(&scene.broker, async move { broker.shutdown().await }).await
+        };
+        let (response, ended) = join(pull(), shutdown).await;
+        assert_eq!(response.response_code(), REJECTED);
+        ended.expect("the node is running").expect("the shutdown is clean");
+    });
+}
+
+#[test]
 fn group_within_its_share_reads_during_the_debt_of_another_group() {
     run(8, config(FlushMode::Async), async |scene| {
         scene.send(&"x".repeat(6_000)).await;

@@ -22,7 +22,7 @@ impl<'a> ReadTokens<'a> {
     /// Waits until the request may read.
     ///
     /// # Errors
-    /// Returns FLOW_CONTROL if the deadline passes first.
+    /// Returns FLOW_CONTROL if the deadline passes, the role ends or a leadership transfer begins first.
     pub(crate) async fn admit(&mut self, read: WaitingRead<'_>) -> Result<(), Refusal> {
         self.reservation = self.throttle.admit_read(self.tenant, read).await?;
         Ok(())

@@ -130,7 +130,7 @@ impl Throttle {
     /// tenant proceed in arrival order, so they cannot starve each other.
     ///
     /// # Errors
-    /// Returns FLOW_CONTROL if the deadline passes first.
+    /// Returns FLOW_CONTROL if the deadline passes, the role ends or a leadership transfer begins first.
     pub(super) async fn admit_read(
         &self,
         tenant: Tenant<'_>,
@@ -193,7 +193,8 @@ impl Throttle {
         }
     }
 
-    /// Queues a read until it is admitted. Returns `None` at its deadline, or if its connection ends.
+    /// Queues a read until it is admitted. Returns `None` if its connection or [`Self::hold_until`]
+    /// ends first.
     async fn wait_to_read(
         &self,
         tenant: Tenant<'_>,
@@ -217,7 +218,7 @@ impl Throttle {
             biased;
             reservation = admitted => Some(reservation),
             () = read.connection.closed() => None,
-            is_due = self.hold_until(read.deadline) => (!is_due).then(Reservation::default),
+            () = self.hold_until(read.deadline) => None,
         }
     }
 
@@ -251,14 +252,14 @@ impl Throttle {
         }
     }
 
-    /// Sleeps until `until`. Returns false if the role ends or a leadership transfer begins first,
+    /// Sleeps until `until`. Returns early if the role ends or a leadership transfer begins,
     /// because both wait for the requests in flight.
-    pub(crate) async fn hold_until(&self, until: Monotonic) -> bool {
+    pub(crate) async fn hold_until(&self, until: Monotonic) {
         tokio::select! {
             biased;
-            () = self.draining.stopped() => false,
-            () = self.pause.begun() => false,
-            () = self.clock.sleep_until(until) => true,
+            () = self.draining.stopped() => {}
+            () = self.pause.begun() => {}
+            () = self.clock.sleep_until(until) => {}
         }
     }
 
