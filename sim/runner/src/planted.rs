@@ -38,6 +38,8 @@ struct Planted {
     family: String,
     /// A prefix of the mutant's name.
     mutant: String,
+    /// An entry of `seeds/` to try first, for a failure that few seeds have.
+    entry: Option<String>,
     /// Whether the failure must shrink to a single fault, which damages a file.
     #[serde(default)]
     one_file: bool,
@@ -99,8 +101,9 @@ fn plant(
     options: &PlantedOptions,
 ) -> Result<Option<Row>, RunnerError> {
     let hint = built.mutant.scenario.as_deref();
-    let mut jobs: Vec<Job> =
-        (1..=HINT_SEEDS).filter_map(|seed| Some(Job::seed(hint?, seed))).collect();
+    let entry = planted.entry.as_ref().map(|path| workspace_root().join(path));
+    let mut jobs = Vec::from_iter(entry.map(Job::Capsule));
+    jobs.extend((1..=HINT_SEEDS).filter_map(|seed| Some(Job::seed(hint?, seed))));
     jobs.extend(schedule::mix(1, built.mutant.budget)?);
     // A hung run cannot be shrunk.
     let work = |job: &Job| runners.try_kill(built, job).filter(|outcome| !outcome.is_hung());
@@ -233,7 +236,8 @@ mod tests {
         let root = workspace_root();
         let list: List = toml::from_str(&read(&root.join("ci/planted.toml")).unwrap()).unwrap();
         let names = crate::mutants::names(&root).concat();
-        for Planted { family, mutant, .. } in list.planted {
+        for Planted { family, mutant, entry, .. } in list.planted {
+            assert!(entry.is_none_or(|path| root.join(path).exists()), "{family}");
             assert!(names.iter().any(|name| name.starts_with(&mutant)), "{family} {mutant}");
         }
     }
