@@ -97,6 +97,10 @@ impl Ha {
                 frame::write(&mut stream, &Frame::Expired(own)).await?;
             }
         }
+        if let Some(start) = welcome.log_start.filter(|_| self.detached_at().is_some()) {
+            // The retention of a detached replica has released nothing for the other replicas.
+            shared.store.revoke_releases(start).await.map_err(ReplicateError::Disk)?;
+        }
         let saved = self.update_state(|state| {
             state.epochs.replace_with(&welcome.epochs, hello.first);
             state.sync = welcome.sync;

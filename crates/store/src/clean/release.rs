@@ -39,6 +39,12 @@ impl Cleaner {
         is_higher
     }
 
+    /// See [`crate::Store::revoke_releases`].
+    pub(crate) fn lower_log_start(&self, offset: u64) {
+        let mut log_start = self.state.log_start.lock();
+        *log_start = Some(offset).min(*log_start);
+    }
+
     /// Advances a known log start under a leader that lets each replica decide its own.
     pub(crate) fn release_locally(&self, offset: u64) {
         if self.log_start().is_some() {

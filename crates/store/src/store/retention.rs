@@ -40,6 +40,16 @@ impl Store {
         }
     }
 
+    /// Durably moves a later log start back to `offset`. Deleted segments after that offset then make
+    /// this replica [trimmed](Store::is_trimmed).
+    ///
+    /// # Errors
+    /// Returns an error if the log start cannot be saved. It still applies until a restart.
+    pub async fn revoke_releases(&self, offset: u64) -> std::io::Result<()> {
+        self.0.cleaner.lower_log_start(offset);
+        self.0.cleaner.save_log_start().await
+    }
+
     /// Returns the replicated log start, or `None` before the first [`Store::release_to`].
     pub fn log_start(&self) -> Option<u64> {
         self.0.cleaner.log_start()
