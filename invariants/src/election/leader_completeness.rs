@@ -1,6 +1,6 @@
 //! L4: every later leader contains all data that any replica has made visible.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::history::Standing;
 use crate::prelude::*;
@@ -10,6 +10,8 @@ use crate::prelude::*;
 pub(crate) struct LeaderCompleteness {
     /// The observed replica states with their event indexes, by broker name.
     seen: BTreeMap<String, Vec<(Standing, usize)>>,
+    /// The nodes and the epochs of those states.
+    epochs: BTreeSet<(String, u64)>,
 }
 
 const CLAIM: Claim = Claim {
@@ -28,10 +30,12 @@ impl Invariant for LeaderCompleteness {
 
     fn on_response(&mut self, model: &Model<'_>, event: &Event, found: &mut Found) {
         let What::Stands { broker, node, standing } = &event.what else { return };
-        // The epoch of a single broker is not a term, and D1 and D6 check its records.
-        if model.log(broker).is_detached(node, event.at_ms) {
+        // A detached replica must begin its own epoch, which is not a term of its group.
+        let epoch = (node.clone(), standing.round);
+        if !self.epochs.contains(&epoch) && model.log(broker).is_detached(node, event.at_ms) {
             return;
         }
+        self.epochs.insert(epoch);
         let seen = self.seen.entry(broker.clone()).or_default();
         // A partitioned replica may report an older term after a newer term was observed.
         for (other, index) in seen.iter().filter(|(other, _)| other.round != standing.round) {

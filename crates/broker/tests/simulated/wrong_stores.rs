@@ -98,6 +98,19 @@ fn a_member_on_the_volume_of_another_group_stops_and_changes_no_log() {
 }
 
 #[test]
+fn a_broker_name_with_an_unused_log_refuses_the_volume_of_another_name() {
+    run(1, async |cluster| {
+        cluster.start(0, BrokerConfig { name: "other".into(), ..cluster.replica(0) });
+        cluster.control.sleep(3 * SECOND).await;
+        let foreign = cluster.files(0);
+        cluster.restore(0, &Files::new(), "", cluster.replica(0));
+        cluster.control.sleep(3 * SECOND).await;
+        let error = cluster.fail_on(0, &foreign).await;
+        assert!(error.contains("mount the correct volume"), "{error}");
+    });
+}
+
+#[test]
 fn a_renamed_group_continues_on_its_moved_stores() {
     run(2, async |cluster| {
         (0..3).for_each(|at| cluster.start(at, cluster.member(at)));

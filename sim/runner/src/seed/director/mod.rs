@@ -809,7 +809,14 @@ impl Director {
             }
             News::AtProbe { node, strike } => self.strike_at_probe(&node, *strike),
             News::Health => {}
-            News::Seen(what) => {
+            News::Seen(mut what) => {
+                // A member keeps its log when an operator gives it a wrong name.
+                if let What::Stands { broker, node, .. } | What::Led { broker, node, .. } =
+                    &mut *what
+                    && let Some((name, _)) = self.broker_of(&self.control.node(node))
+                {
+                    *broker = name;
+                }
                 self.recorder.record(*what);
             }
             News::Changed { node, clean } => {

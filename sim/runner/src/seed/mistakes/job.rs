@@ -36,7 +36,12 @@ pub(crate) fn is_possible(operator: &Operator<'_>) -> bool {
 /// Checks that the worker receives the message again, or that it becomes a dead letter.
 pub(crate) async fn run(operator: &Operator<'_>) -> Step {
     let name = operator.broker(&operator.node).name();
-    if let Err(error) = operator.run(&|client| Box::pin(begin(client, name.to_owned()))).await {
+    // Without a bucket, a short retention of the segments already limits every topic.
+    let is_short = operator.bucket.is_none() && operator.broker(&operator.node).kept_ms.is_some();
+    let retention = if is_short { TopicConfig::DEFAULT_RETENTION } else { "60s" };
+    if let Err(error) =
+        operator.run(&|client| Box::pin(begin(client, name.to_owned(), retention))).await
+    {
         operator.log(&operator.node, &format!("failed to lease a job: {error}"));
         return Ok(());
     }
@@ -46,7 +51,7 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
     if operator.replicas(&operator.node).into_iter().any(was_detached) {
         return Ok(());
     }
-    operator.report(&operator.node, "shortened_retention", "a leased message expires in 60 s");
+    operator.report(&operator.node, "shortened_retention", "a leased message expires soon");
     let result = await_redelivery(operator, name).await;
 
     // As in R12, a broker that cannot read the message or store a dead letter still frees its disk.
@@ -77,7 +82,7 @@ async fn await_redelivery(operator: &Operator<'_>, name: &str) -> Step {
 }
 
 /// Creates the topic on the broker `name`, leases its only message, and then shortens its retention.
-async fn begin(client: Client, name: String) -> Attempt {
+async fn begin(client: Client, name: String, retention: &str) -> Attempt {
     let admin = client.admin().with_retention_confirmed(false);
     let masters = admin.masters().await?;
     let address = &masters.iter().find(|master| master.name == name).ok_or("no master")?.address;
@@ -86,7 +91,7 @@ async fn begin(client: Client, name: String) -> Attempt {
     let producer = Producer::start(&client, "jobs", ProducerConfig::default())?;
     producer.send_to(&MessageQueue::new(JOBS, name, 0), Message::new(JOBS, "a job")).await?;
     receive(client.clone()).await?;
-    Ok(admin.put_topic_at(address, &topic_config(JOBS, 1, "60s")).await?)
+    Ok(admin.put_topic_at(address, &topic_config(JOBS, 1, retention)).await?)
 }
 
 async fn receive(client: Client) -> Attempt {

@@ -37,9 +37,9 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
     let is_slave = steps::correct_config(operator, node).role == Role::Slave
         && operator.leader(node).as_ref() != Some(node);
     match operator.rng.below(10) {
-        0..=3 if is_member => leave_unmounted(operator).await,
-        4 if is_member => start_duplicate(operator).await,
-        5..=8 if is_member || is_slave => return attach_foreign_store(operator).await,
+        0..=2 if is_member => leave_unmounted(operator).await,
+        3 if is_member => start_duplicate(operator).await,
+        4..=8 if is_member || is_slave => return attach_foreign_store(operator).await,
         _ => attach_neighbour_store(operator).await,
     }
     Ok(())
@@ -57,15 +57,24 @@ async fn attach_neighbour_store(operator: &Operator<'_>) {
     run_on_volumes(operator, &staging, slice::from_ref(node), &staging.machines).await;
 }
 
-/// Starts the target on a volume of another cluster, which must keep its messages too.
+/// Starts the target on a volume of another cluster, which must keep its messages and take no part
+/// in elections.
 async fn attach_foreign_store(operator: &Operator<'_>) -> Step {
     let node = &operator.node;
     let staging = create_foreign_stores(operator).await;
     let owner = &staging.machines[operator.broker(node).id as usize];
     let mut lost = LogScan::of(&operator.control.disk_image(owner).durable).records;
+    // An empty store may join any group.
+    let own = LogScan::of(&operator.control.disk_image(node).durable);
+    let before = election_indexes(operator, owner).filter(|_| !lost.is_empty() && own.end > 0);
     operator.report(node, "foreign_store", &format!("it has the volume of {owner}"));
     run_on_volumes(operator, &staging, slice::from_ref(node), slice::from_ref(owner)).await;
 
+    if let Some(((_, last), (applied, _))) = before.zip(election_indexes(operator, owner))
+        && applied > last
+    {
+        return Err(format!("the volume of another cluster has applied the elections of {node}"));
+    }
     let log = LogScan::of(&operator.control.disk_image(owner).cache);
     lost.retain(|record| record.is_queued());
     lost.retain(|record| log.records.iter().all(|kept| kept.bytes != record.bytes));
@@ -73,6 +82,15 @@ async fn attach_foreign_store(operator: &Operator<'_>) -> Step {
         0 => Ok(()),
         count => Err(format!("the volume of another cluster lost {count} messages on {node}")),
     }
+}
+
+/// Returns the applied and the last index of the Raft log on `machine`, if it has one.
+fn election_indexes(operator: &Operator<'_>, machine: &Node) -> Option<(u64, u64)> {
+    let image = operator.control.disk_image(machine).cache;
+    let state: serde_json::Value =
+        serde_json::from_slice(image.get("store/election.json")?).ok()?;
+    let last = state["from"].as_u64()? + state["entries"].as_array()?.len() as u64;
+    Some((state["applied"].as_u64()?, last))
 }
 
 /// Runs the broker name of the target on new machines for a while, and stops them.
