@@ -39,4 +39,6 @@ pub enum ClusterOp {
     Checked(BTreeSet<String>),
     /// `cluster check` ended.
     Reported(HealthReport),
+    /// An operator is about to change this setting on one replica. A slave keeps the change local.
+    Configuring(&'static str),
 }

@@ -2,7 +2,7 @@
 
 use super::samples::{Sample, samples};
 use crate::fault_free::Faults;
-use crate::history::{CANARY_GROUP, EDITED_ACCOUNT, Finding};
+use crate::history::{CANARY_GROUP, ClusterOp, EDITED_ACCOUNT, Finding};
 use crate::invariant::Rule;
 use crate::ledger::Entry;
 use crate::model::Log;
@@ -84,6 +84,7 @@ impl Causes<'_> {
             "data-quarantined" => self.has_disk_fault() || self.has_lost_file(),
             // These findings remain until an operator acts.
             "data-set-aside" | "lost-tail" | "tier-conflict" => self.has_earlier_fault(broker),
+            "setting-differs" if self.is_configured(&finding.name) => true,
             "topic-differs" | "group-differs" | "setting-differs" | "quota-differs" => {
                 self.is_changed(finding.name.rsplit(' ').next().unwrap_or_default())
             }
@@ -184,6 +185,14 @@ impl Causes<'_> {
             .logs
             .iter()
             .any(|log| log.name == broker && self.mentions(log, "decommissionState"))
+    }
+
+    /// Returns true if an operator has sent a change of `setting` to a single replica.
+    fn is_configured(&self, setting: &str) -> bool {
+        self.model.history.cluster_ops().any(|(event, op, _)| {
+            event.index < self.sample.index
+                && matches!(op, ClusterOp::Configuring(key) if *key == setting)
+        })
     }
 
     fn is_changed(&self, name: &str) -> bool {

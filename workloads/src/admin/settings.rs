@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
 
-use invariants::history::{Basis, Mismatch};
+use invariants::history::{Basis, ClusterOp, Mismatch, What};
 use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
 use runtime::sometimes;
 use runtime::sync::Mutex;
@@ -39,6 +39,9 @@ pub(super) async fn change_settings(session: &Session, regions: &Regions) -> Ste
     // The two permissions differ only in the inherit bit, but a change triggers a registration.
     let permission = if session.setting("brokerPermission").await? == "6" { 7 } else { 6 };
     regions.lock().entry(address.clone()).or_default().unknown.push(name.clone());
+    let recorder = &session.stage.recorder;
+    let op = ClusterOp::Configuring("brokerPermission");
+    recorder.record(What::Cluster { started_ms: recorder.now_ms(), op });
     session
         .ok(update(format!("# A comment\nregionId = {name}\nbrokerPermission={permission}")))
         .await?;
