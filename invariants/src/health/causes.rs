@@ -88,10 +88,8 @@ impl Causes<'_> {
             "topic-differs" | "group-differs" | "setting-differs" | "quota-differs" => {
                 self.is_changed(finding.name.rsplit(' ').next().unwrap_or_default())
             }
-            // An edit stays local if its broker loses the leadership before it reads the file.
-            "account-differs" if finding.name.starts_with(EDITED_ACCOUNT) => {
-                self.has_earlier_fault(broker)
-            }
+            // An edit reaches one broker name, or only one replica if a handover follows at once.
+            "account-differs" if finding.name.starts_with(EDITED_ACCOUNT) => true,
             "account-differs" => self.has_outage() || self.is_changed(&finding.name),
             "retention-pending" => self.is_changed(&finding.name) || self.has_lost_file(),
             "broker-not-joined" => self.model.cluster.len() > 1,
