@@ -243,7 +243,7 @@ pub(crate) const LOST_GROUP_FILES: [&str; 18] = [
     ANY_FILE,
     ANY_FILE,
     ANY_FILE,
-    "/replication.json",
+    ANY_FILE,
     "/replication.json",
 ];
 

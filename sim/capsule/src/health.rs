@@ -46,8 +46,8 @@ const WEIGHTS: &[(Device, Role, [usize; 3])] = &[
     (Device::PeerLink, Role::Follower, [0, 0, 2]),
     (Device::HungLink, Role::Leader, [1, 1, 2]),
     (Device::SlowLink, Role::Leader, [1, 1, 2]),
-    (Device::WrongClock, Role::Leader, [0, 1, 2]),
-    (Device::WrongClock, Role::Follower, [0, 1, 1]),
+    (Device::WrongClock, Role::Leader, [0, 2, 4]),
+    (Device::WrongClock, Role::Follower, [0, 2, 3]),
     (Device::BucketPermission, Role::Leader, [6, 8, 10]),
 ];
 

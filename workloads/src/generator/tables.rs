@@ -99,7 +99,7 @@ pub(super) const FEATURES: &[FeatureRow] = &[
     row(Retry, 3, 3),
     row(Pop, 30, 12),
     row(Grpc, 20, 15),
-    row(Rollout, 15, 2),
+    row(Rollout, 18, 2),
     row(Quota, 8, 2),
     row(Lookup, 14, 8),
     // Operators and auditors.

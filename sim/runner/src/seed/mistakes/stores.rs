@@ -39,7 +39,7 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
     match operator.rng.below(10) {
         0..=2 if is_member => leave_unmounted(operator).await,
         3 if is_member => start_duplicate(operator).await,
-        4..=8 if is_member || is_slave => return attach_foreign_store(operator).await,
+        4..=9 if is_member || is_slave => return attach_foreign_store(operator).await,
         _ => attach_neighbour_store(operator).await,
     }
     Ok(())
