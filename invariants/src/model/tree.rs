@@ -51,12 +51,14 @@ pub(crate) struct LogTree {
     before: BTreeMap<(u64, usize), usize>,
     /// The copies that no fsync has covered, as indexes of the record and of its copy.
     unflushed: Vec<(usize, usize)>,
+    /// The log offset and the bytes after the last complete record of each replica's latest write.
+    remainders: BTreeMap<usize, (u64, Bytes)>,
 }
 
 impl LogTree {
     /// Adds the valid records at the start of `bytes`, which `replica` wrote at log offset `address`.
     pub(crate) fn write(&mut self, at_ms: u64, replica: usize, address: u64, bytes: &Bytes) {
-        let LogScan { records, blanks, .. } = LogScan::of_write(address, bytes);
+        let LogScan { records, blanks, .. } = self.decode(replica, address, bytes.clone());
         for record in records.into_iter().filter(Record::is_sound) {
             self.add(at_ms, replica, record);
         }
@@ -64,6 +66,27 @@ impl LogTree {
             let last = self.record_before(blank.address, replica);
             self.before.extend(last.map(|it| ((blank.address + blank.stated, replica), it)));
         }
+    }
+
+    /// Decodes a write, which can continue a record. The buffer pool writes each buffer separately.
+    fn decode(&mut self, replica: usize, mut address: u64, mut bytes: Bytes) -> LogScan {
+        let mut scan = LogScan::of_write(address, &bytes);
+        if let Some((start, head)) = self.remainders.remove(&replica)
+            && start + head.len() as u64 == address
+            && scan.records.is_empty()
+            && scan.blanks.is_empty()
+        {
+            address = start;
+            bytes = [head, bytes].concat().into();
+            scan = LogScan::of_write(address, &bytes);
+        }
+        let end = scan.records.last().map_or(address, |record| record.span().end);
+        let rest = bytes.slice((end - address) as usize..);
+        // Recovery writes zeros, but no record has the length 0.
+        if !rest.is_empty() && !rest.starts_with(&[0; 4]) && scan.blanks.is_empty() {
+            self.remainders.insert(replica, (end, rest));
+        }
+        scan
     }
 
     fn add(&mut self, written_ms: u64, replica: usize, record: Record) {
@@ -130,5 +153,23 @@ impl LogTree {
         let mut path: Vec<&Written> = indexes.map(|index| &self.records[index]).collect();
         path.reverse();
         path
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::Identity;
+    use crate::testing::record;
+
+    #[test]
+    fn a_record_can_span_two_writes() {
+        let bytes = Bytes::from(record(Identity::new(1, 0, 0), 0, 0));
+        for split in 1..bytes.len() {
+            let mut tree = LogTree::default();
+            tree.write(1, 0, 0, &bytes.slice(..split));
+            tree.write(2, 0, split as u64, &bytes.slice(split..));
+            assert_eq!(Vec::from_iter(tree.records.iter().map(Written::at_ms)), [2], "{split}");
+        }
     }
 }
