@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::disk::Tables;
+use crate::disk::{Record, Tables};
 use crate::invariant::{Claim, Found, Rule};
 use crate::ledger::{Fault, Ledger};
 use crate::lost_tail::LostTail;
@@ -57,6 +57,7 @@ fn lost_tail_is_true(model: &Model<'_>, found: &mut Found) {
         // A leader learns of a fork later, when a queue can already start after it.
         let is_gone = |written: &Written| {
             deleted.contains(&written.record.topic)
+                || is_purged(&written.record, &path)
                 || log.is_trimmed(written, at_ms)
                 || written.record.address < model.released_to(node, at_ms)
         };
@@ -66,6 +67,15 @@ fn lost_tail_is_true(model: &Model<'_>, found: &mut Found) {
         });
     }
     failover_is_recorded(model, found);
+}
+
+/// Returns true if a purge in `path` has deleted the message of `record`.
+fn is_purged(record: &Record, path: &[&Written]) -> bool {
+    let mut purges = path.iter().flat_map(|written| written.record.changes("deleteMessages"));
+    purges.any(|purge| {
+        purge["topic"] == record.topic
+            && purge["ends"][record.queue_id.to_string()].as_u64() > Some(record.queue_offset)
+    })
 }
 
 /// Describes a recorded end that differs from the end of its queue at log offset `until` of `path`. An
