@@ -78,13 +78,15 @@ impl Causes<'_> {
             | "gateway-partitioned"
             | "gateway-not-ready"
             | "gateway-rejected" => self.has_outage(),
+            // A starting gateway can send its first report before it opens the unlisted ports.
+            "gateway-lacks-broker" => self.has_outage() || self.is_starting(),
             "namesrv-unreachable" => self.has_outage() || self.has_lost_namesrv(),
             "disk-stalled" | "disk-slow" => self.has_stall(broker) || self.has_disk_fault(),
             "disk-full" => self.has_disk_fault() || self.has_full_disk(),
             "data-quarantined" => self.has_disk_fault() || self.has_lost_file(),
             // These findings remain until an operator acts.
             "data-set-aside" | "lost-tail" | "tier-conflict" => self.has_earlier_fault(broker),
-            "setting-differs" if self.is_configured(&finding.name) => true,
+            "setting-differs" | "account-differs" if self.is_configured(&finding.name) => true,
             "topic-differs" | "group-differs" | "setting-differs" | "quota-differs" => {
                 self.is_changed(finding.name.rsplit(' ').next().unwrap_or_default())
             }
@@ -129,6 +131,10 @@ impl Causes<'_> {
     /// Returns true if a server may be unreachable, or may still be recovering.
     fn has_outage(&self) -> bool {
         !self.is_fault_free(Faults::All, RECOVERY_MS) || self.has_disk_fault()
+    }
+
+    fn is_starting(&self) -> bool {
+        self.entries().next().is_some_and(|first| self.sample.from_ms < first.at_ms + RECOVERY_MS)
     }
 
     fn has_action_for(&self, kind: &str) -> bool {
