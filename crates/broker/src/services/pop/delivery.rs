@@ -11,7 +11,7 @@ use message::QueueOffset;
 use message::record::{View, views, with_reconsume_times};
 use protocol::body::{PopEventKind, SubscriptionGroupConfig};
 use runtime::Monotonic;
-use runtime::sync::yield_now;
+use runtime::sync::{Either, race, yield_now};
 use state::{Action, Holder, Lease, Phase, Update};
 use store::{GetRequest, GetResult, GetStatus, OnLoss, QueueHandle};
 use tier::DeferredReads;
@@ -148,7 +148,11 @@ pub(crate) async fn lease_messages(
             reads = DeferredReads::default();
             yield_now().await;
         } else {
-            let _ = pops.clock.timeout_at(deadline, reads.wait()).await;
+            let downloaded = pops.clock.timeout_at(deadline, reads.wait());
+            // A leadership transfer holds all sends until this request has ended.
+            if let Either::Right(()) = race(downloaded, pops.pause.begun()).await {
+                return Ok(found);
+            }
         }
         if pops.clock.monotonic() >= deadline {
             return if has_advanced { Ok(found) } else { Err(refusal) };
