@@ -376,7 +376,7 @@ impl Ledger {
     }
 
     /// Returns true if the disk of `node` was corrupt, or was full or replaced since `from_ms`. Its
-    /// set-aside records have no other copy.
+    /// set-aside records are not replicated.
     pub fn may_have_lost_set_aside(&self, node: &str, from_ms: u64) -> bool {
         let mut later = self.of(node).filter(|entry| entry.ends_ms() >= from_ms);
         let mut others = self.full_disks.iter().chain(&self.restores);
