@@ -46,6 +46,7 @@ mod schedule;
 mod score;
 mod search;
 mod seed;
+mod seed_order;
 mod seeds;
 mod shrink;
 mod sink;

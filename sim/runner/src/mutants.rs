@@ -17,6 +17,7 @@ use crate::mutant_file::{Mutant, names_in};
 use crate::mutant_runners::{Built, Runners, matches_id, read_mutants, unknown};
 use crate::mutant_search::{self, Finding, Run, Target};
 use crate::score::{self, Fate, Kill, SUITES, Verdict};
+use crate::seed_order::SeedOrder;
 use crate::{directed, entry, pool, schedule, seeds, variant};
 
 /// The number of runs between progress lines.
@@ -107,8 +108,12 @@ fn run_seeds(
         }
     }
     let mut cache = KillCache::read(&MutantBuilder::new(root).output_dir());
+    let mut order = SeedOrder::default();
+    if options.quick && options.budget.is_none() {
+        order = SeedOrder::cheap_first(&schedule::scenarios(&[])?, QUICK_BUDGET);
+    }
     let targets: Vec<Target<'_>> =
-        for_search.iter().map(|built| target(built, &cache, options)).collect();
+        for_search.iter().map(|built| target(built, &cache, &order, options)).collect();
     let mut on_result = |built: &Built<'_>, fate: Fate| -> Result<(), RunnerError> {
         if let Fate::Killed(kill) = &fate {
             cache.save(built.name, kill)?;
@@ -118,7 +123,7 @@ fn run_seeds(
         }
         report(built.name, fate)
     };
-    find_killers(runners, &for_search, &targets, options, &mut on_result)?;
+    find_killers(runners, &for_search, &targets, &order, options, &mut on_result)?;
     Ok(for_tests)
 }
 
@@ -211,7 +216,12 @@ fn can_use_test(mutant: &Mutant, options: &MutantOptions) -> bool {
     mutant.directed_test.is_some() && !needs_default_mix(mutant, options)
 }
 
-fn target<'a>(built: &'a Built<'_>, cache: &KillCache, options: &MutantOptions) -> Target<'a> {
+fn target<'a>(
+    built: &'a Built<'_>,
+    cache: &KillCache,
+    order: &SeedOrder,
+    options: &MutantOptions,
+) -> Target<'a> {
     let mutant = built.mutant;
     let target = Target {
         first: None,
@@ -222,7 +232,11 @@ fn target<'a>(built: &'a Built<'_>, cache: &KillCache, options: &MutantOptions) 
         functions: built.functions.as_deref().filter(|_| !options.alone),
     };
     // The complete search reports the number of seeds that a kill needs, so it keeps their order.
-    Target { first: cache.last_kill(built.name, &target).filter(|_| options.quick), ..target }
+    let first = match cache.last_kill(built.name, &target).filter(|_| options.quick) {
+        Some(Run::Mix(seed)) => Some(Run::Mix(order.position_of(seed))),
+        other => other,
+    };
+    Target { first, ..target }
 }
 
 /// Runs the search in child processes and reports the result of each candidate.
@@ -230,6 +244,7 @@ fn find_killers(
     runners: &Runners,
     candidates: &[Built<'_>],
     targets: &[Target<'_>],
+    order: &SeedOrder,
     options: &MutantOptions,
     report: &mut impl FnMut(&Built<'_>, Fate) -> Result<(), RunnerError>,
 ) -> Result<(), RunnerError> {
@@ -239,7 +254,10 @@ fn find_killers(
     let mix = schedule::scenarios(&[])?;
     let resolve = |run: Run<'_>| match run {
         Run::Hint(scenario, seed) => (scenario.to_owned(), seed),
-        Run::Mix(seed) | Run::Variant { seed, .. } => (schedule::pick(&mix, seed), seed),
+        Run::Mix(position) | Run::Variant { seed: position, .. } => {
+            let seed = order.seed_at(position);
+            (schedule::pick(&mix, seed), seed)
+        }
     };
     let runs = AtomicU64::new(0);
     let execute = |active: &[usize], run: Run<'_>| {
@@ -268,7 +286,8 @@ fn find_killers(
                 (mutant, Fate::Killed(Kill { invariant, scenario, seed, by_hint }))
             }
             Finding::Survived(mutant) => (mutant, Fate::Survived),
-            Finding::Combination { mutants, seed } => {
+            Finding::Combination { mutants, seed: position } => {
+                let seed = order.seed_at(position);
                 let names: Vec<&str> = mutants.iter().map(|at| candidates[*at].name).collect();
                 eprintln!("seed {seed} fails only with a combination: {}", names.join(" "));
                 return;
