@@ -21,6 +21,8 @@ const BASELINE_LIMIT: Duration = Duration::from_secs(600);
 /// duration without the mutant.
 const MUTANT_LIMIT_MIN: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The stack size of a test's threads. In a debug build, each mutant enlarges its function's frame.
+const STACK_BYTES: usize = 16 << 20;
 
 /// The reason why a test cannot judge a mutant.
 #[derive(Debug, thiserror::Error)]
@@ -156,6 +158,7 @@ impl Test {
             .current_dir(&self.dir)
             .env(ACTIVE_VARIABLE, mutant.unwrap_or_default())
             .env("RUST_BACKTRACE", "0")
+            .env("RUST_MIN_STACK", STACK_BYTES.to_string())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())

@@ -37,6 +37,9 @@ const FEATURE_PACKAGES: [&str; 3] = ["shared-features", "sim-runner", "election"
 /// The runner's manifest. Each copy gives the binary a different name.
 const MANIFEST: &str = "sim/runner/Cargo.toml";
 
+/// The workspace's cargo configuration.
+const CARGO_CONFIG: &str = ".cargo/config.toml";
+
 /// The file name prefix of a mutant's runner binary. The mutant's name follows it.
 const PREFIX: &str = "sim-runner-";
 
@@ -198,7 +201,11 @@ impl MutantBuilder {
             selected.or_insert_with(|| FEATURE_PACKAGES.into()).insert(program.package.as_str());
         }
         let mut omitted = BTreeMap::new();
-        let ((tree, executables), _) = self.build_combined(bugs, &mut omitted, |overlay| {
+        let ((tree, executables), _) = self.build_combined(bugs, &mut omitted, |mut overlay| {
+            if self.is_target_in_workspace() {
+                // Cargo would concatenate the flags of both files, and compile every dependency again.
+                overlay.insert(CARGO_CONFIG.into(), String::new());
+            }
             let tree = self.copy_workspace("tests", &overlay)?;
             let mut executables = BTreeMap::new();
             for (selector, packages) in &packages {
@@ -218,6 +225,12 @@ impl MutantBuilder {
             Ok(Ok((tree, executables)))
         })?;
         Ok(TestBuild { tree, executables, omitted })
+    }
+
+    /// Returns true if the copies are below the workspace, and so inherit its cargo configuration.
+    fn is_target_in_workspace(&self) -> bool {
+        let paths = self.target.canonicalize().ok().zip(self.root.canonicalize().ok());
+        paths.is_some_and(|(target, root)| target.starts_with(root))
     }
 
     /// Calls `build` with the combined sources, and again without the mutants that caused compiler
