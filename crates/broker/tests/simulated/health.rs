@@ -91,6 +91,28 @@ fn a_dead_member_is_reported_and_misses_only_local_settings() {
 }
 
 #[test]
+fn a_setting_misses_a_broker_whose_master_was_replaced_after_the_survey() {
+    run(6101, async |on| {
+        let admin = start(&on, (0..2).map(|at| on.replica(at))).await;
+        assert_eq!(on.send(0).await, ResponseCode::SUCCESS);
+        let survey = admin.survey().await.unwrap();
+        kill(&on, 0).await;
+        let promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
+        let response = on.request(&on.address(1, 10911), promote).await;
+        assert_eq!(response.response_code(), ResponseCode::SUCCESS, "{response:?}");
+        on.sleep(10).await;
+        on.start(0, on.replica(0));
+        on.sleep(20).await;
+
+        let settings = [("fileReservedTime".to_owned(), "720".to_owned())];
+        let missed = admin.change_settings(&survey, &settings).await.missed;
+        assert_eq!(missed.len(), 1, "{missed:?}");
+        assert!(missed[0].error.to_string().contains("no longer the master"), "{missed:?}");
+        assert!(change(&admin, "fileReservedTime", "720").await.is_empty());
+    });
+}
+
+#[test]
 fn a_leader_is_listed_as_no_quorum_until_a_majority_returns() {
     run(6101, async |on| {
         let admin = start(&on, (0..3).map(|at| on.member(at, 3))).await;

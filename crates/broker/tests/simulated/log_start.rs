@@ -10,7 +10,7 @@ use crate::aged::short_lived;
 use crate::failover::{Cluster, run};
 use crate::scene::{self, SECOND, pull_header};
 
-const FIRST_SEGMENT: &str = "store/commitlog/00000000000000000000";
+pub(crate) const FIRST_SEGMENT: &str = "store/commitlog/00000000000000000000";
 
 impl Cluster {
     /// Restarts a broker without its first segment.

@@ -128,3 +128,19 @@ fn leased_message_outlives_its_retention_in_the_bucket() {
         assert_is_dead_letter(&scene).await;
     });
 }
+
+/// A new leader can still have a segment that its predecessor has released.
+#[test]
+fn message_in_a_released_segment_gets_no_lease() {
+    run(5, config(FlushMode::Sync), async |scene| {
+        let broker = scene.restart().await;
+        scene.send("released").await;
+        close_segment(&scene).await;
+        scene.control.sleep(SECOND / 2).await;
+        broker.store().retain_from(0);
+        broker.store().release_to(scene.config.store.segment_size);
+        let offsets = Vec::from_iter(pop(&scene).await.iter().map(|it| it.ack().offset));
+        assert_eq!(broker.store().min_offset().0, 0, "the segment still exists");
+        assert_eq!(offsets, [2]);
+    });
+}

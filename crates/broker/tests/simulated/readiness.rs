@@ -3,9 +3,10 @@
 use broker::BrokerConfig;
 use namesrv::NamesrvConfig;
 use protocol::ResponseCode;
-use sim::fault::{full_disk, partition, wiped_disk};
+use sim::fault::{full_disk, lost_files, partition, wiped_disk};
 
 use crate::deployment::run;
+use crate::log_start::FIRST_SEGMENT;
 use crate::scene::{SECOND, send_header, send_request};
 
 #[test]
@@ -114,5 +115,33 @@ fn a_member_with_a_new_disk_is_ready_only_when_it_has_caught_up() {
         }
         assert!(cluster.status(2).await.end >= end);
         assert!(causes.iter().any(|it| it.contains("until it has caught up")), "{causes:?}");
+    });
+}
+
+#[test]
+fn a_leader_that_lacks_an_unreleased_segment_is_not_ready() {
+    run(6, async |cluster| {
+        cluster.start_namesrv("namesrv", NamesrvConfig::default()).await;
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at, 3)));
+        cluster.sleep(20).await;
+        for _ in 0..8 {
+            let send = send_request(&send_header(""), &"x".repeat(20_000));
+            let response = cluster.request(&cluster.address(0, 10911), send).await;
+            assert_eq!(response.response_code(), ResponseCode::SUCCESS);
+        }
+        cluster.sleep(30).await;
+        // Every member loses the segment, because a whole member would take over.
+        for at in 0..3 {
+            cluster.control.kill(&cluster.node(at));
+            lost_files::remove(&cluster.control, &cluster.node(at), |path| path == FIRST_SEGMENT);
+            cluster.start(at, cluster.member(at, 3));
+        }
+        cluster.sleep(60).await;
+        let mut leaders = 0;
+        for at in 0..3 {
+            leaders += u32::from(cluster.status(at).await.leads);
+            cluster.assert_not_ready(at, "lacks the log from offset 0").await;
+        }
+        assert_eq!(leaders, 1);
     });
 }

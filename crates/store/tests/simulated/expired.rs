@@ -173,3 +173,20 @@ fn replica_with_a_longer_log_reports_the_offsets_at_the_start_of_its_peer() {
         assert_eq!((offsets.position, offsets.topics["Quiet"][&0]), (peer_start, 1));
     });
 }
+
+/// Without `expired.json`, only the entries show where a queue starts.
+#[test]
+fn crash_recovery_finds_the_first_message_without_the_offset_file() {
+    let world = World::new(1);
+    let node = world.node("broker");
+    world.block_on(async {
+        let store = aged(&world, &node).await;
+        let before = read_all(&store, &store.queue("Busy", 0)).await;
+        assert!(!before.is_empty());
+        world.kill(&node);
+        world.restart(&node);
+        world.runtime(&node).disk.remove_file("store/expired.json").await.unwrap();
+        let store = open(&world, &node, config()).await.unwrap();
+        assert_eq!(read_all(&store, &store.queue("Busy", 0)).await, before);
+    });
+}
