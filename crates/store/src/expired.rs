@@ -197,7 +197,7 @@ impl ExpiredTable {
         self.state.lock().await.offsets.clone()
     }
 
-    /// Returns true if the file was missing, so that it lacks the queues that have no files.
+    /// Returns true if the file was missing or outdated, so that it lacks the queues that have no files.
     pub(crate) async fn is_rebuilt(&self) -> bool {
         self.state.lock().await.is_rebuilt
     }

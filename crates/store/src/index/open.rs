@@ -183,6 +183,10 @@ impl Opening<'_> {
     /// Returns true if records with keys lie between the kept files and the file with `header`,
     /// which means that a file is missing.
     fn is_gap_before(&self, header: &Header) -> io::Result<bool> {
+        // The active file ends at the checkpoint, so later files are rebuilt in any case.
+        if self.state.active.is_some() {
+            return Ok(false);
+        }
         let kept = self.last_full().map(|header| header.end_physical);
         let keyed = self.first_keyed(kept)?;
         Ok(header.count > 1 && keyed.is_some_and(|keyed| keyed < header.begin_physical))

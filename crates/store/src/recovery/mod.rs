@@ -5,6 +5,7 @@
 //! one, and the first invalid one ends the log.
 
 mod log;
+mod lost_offsets;
 mod missing;
 mod plan;
 mod progress;
@@ -82,7 +83,7 @@ pub(crate) struct Recovered {
 ///    truncate the queues to the checkpoint. Exclude the messages of deleted topics.
 /// 4. Scan the log from the checkpoint to find its end. Each record advances its queue's next
 ///    offset, so that no queue offset is assigned twice. Empty queues continue after their expired
-///    messages.
+///    messages. A single broker stops if those offsets are lost.
 /// 5. Truncate and zero the log after its end, and fsync the rest.
 /// 6. Keep the IndexFiles that can be trusted.
 /// 7. Durably create the abort file before the first append.
@@ -93,7 +94,7 @@ pub(crate) struct Recovered {
 pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, OpenError> {
     let RecoveryContext { disk, clock, layout, config } = context;
     let shutdown = detect_shutdown(disk, layout).await?;
-    let (start, files, expired) = loop {
+    let (start, files, (expired, is_rebuilt)) = loop {
         let (start, files) = open_log(context, shutdown).await?;
         let expired = ExpiredTable::read(disk, &layout.expired(), start.first).await;
         let expired = expired.map_err(|error| OpenError::disk(&layout.expired(), error))?;
@@ -102,8 +103,13 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
         }
     };
     let Start { checkpoint, times, is_truncated, first, checkpointed, .. } = start;
-    let restored = restore_queues(context, &start, &files, &expired.0).await?;
+    let restored = restore_queues(context, &start, &files, &expired).await?;
     let end = scan_log(context, shutdown, &files, &restored).await?;
+    let has_lost_offsets = lost_offsets::detect(&start, &files, &restored, &expired, end.offset)?;
+    if has_lost_offsets {
+        lost_offsets::require_replicas(context).await?;
+    }
+    let expired = (expired, is_rebuilt || has_lost_offsets);
     let expired = Arc::new(ExpiredTable::open(disk, layout.expired(), &restored.queues, expired));
     let (mut opened, has_plan) = truncate_log(context, shutdown, files, &end).await?;
     let end = end.offset;

@@ -22,6 +22,7 @@ impl Store {
 
     /// Returns true if `expired.json` was missing although the log starts after offset 0. The store
     /// then lacks the offsets that it had adopted from other replicas. Restarts do not reset this.
+    /// An outdated file counts as missing if queue files are lost too.
     pub async fn has_rebuilt_expired_offsets(&self) -> bool {
         self.0.cleaner.expired.is_rebuilt().await
     }

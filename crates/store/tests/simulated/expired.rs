@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use sim::{Node, World};
+use sim::{Node, World, fault};
 use store::{FlushMode, ReplicateError, Retention, Store, StoreConfig};
 
 use crate::harness::{append, open, read_all, small};
@@ -76,6 +76,58 @@ fn rebuilt_queue_continues_and_a_corrupt_offset_file_is_rebuilt() {
         assert!(store.has_rebuilt_expired_offsets().await);
         assert_eq!(send(&store).await, 31);
     });
+}
+
+/// Expires the quiet queue on a full disk, kills the broker, and removes the files that match `lost`.
+async fn lose_after_full_disk(world: &World, node: &Node, lost: &str) {
+    let store = aged(world, node).await;
+    let store = reopen(world, node, store, config()).await;
+    assert_eq!(send(&store).await, 30);
+    let busy = store.queue("Busy", 0);
+    for _ in 0..8 {
+        append(&store, &busy, &[1; 20_000]).await.unwrap();
+    }
+    world.sleep(Duration::from_secs(60)).await;
+    fault::full_disk::capacity(world, node, 1);
+    world.sleep(Duration::from_secs(60)).await;
+    assert_eq!(store.queue("Quiet", 0).min_offset().0, 31);
+    fault::full_disk::capacity(world, node, 1 << 30);
+    world.kill(node);
+    fault::lost_files::remove(world, node, |path| path.contains(lost));
+    world.restart(node);
+}
+
+#[test]
+fn queue_loss_after_retention_on_a_full_disk_is_detected() {
+    let world = World::new(1);
+    let (single, replica) = (world.node("single"), world.node("replica"));
+    world.block_on(async {
+        lose_after_full_disk(&world, &single, "/Quiet/").await;
+        for _ in 0..2 {
+            let Err(error) = open(&world, &single, config()).await else { panic!("it opened") };
+            assert!(error.to_string().contains("remove store/checkpoint"), "{error}");
+            world.kill(&single);
+            world.restart(&single);
+        }
+        world.runtime(&single).disk.remove_file("store/checkpoint").await.unwrap();
+        assert_eq!(send(&open(&world, &single, config()).await.unwrap()).await, 30);
+
+        lose_after_full_disk(&world, &replica, "/Quiet/").await;
+        let store = open(&world, &replica, replica_config(&config())).await.unwrap();
+        assert!(store.has_rebuilt_expired_offsets().await);
+    });
+}
+
+#[test]
+fn outdated_offset_file_is_accepted_if_no_offset_is_lost() {
+    for lost in ["nothing", "/Busy/", "/expired.json"] {
+        let world = World::new(1);
+        let node = world.node("broker");
+        world.block_on(async {
+            lose_after_full_disk(&world, &node, lost).await;
+            assert_eq!(send(&open(&world, &node, config()).await.unwrap()).await, 31, "{lost}");
+        });
+    }
 }
 
 #[test]

@@ -105,7 +105,7 @@ impl Director {
     }
 
     /// Returns true if a full or failing disk has kept `expired.json` before the start of the log. The
-    /// queue files then have the only copy of the offsets.
+    /// queue files then have the only copy of the offsets, and a single broker refuses to start without them.
     pub(super) fn has_unsaved_expired_offsets(&self, node: &str) -> bool {
         let mut entries = self.observer.watch().ledger().of(node);
         if !entries.any(|entry| entry.fault == Fault::NoSpace || entry.fault.is_disk_error()) {

@@ -1,0 +1,94 @@
+//! Detects that the next offset of a queue whose messages have all expired is lost.
+//!
+//! A full disk must not stop retention, so `expired.json` can be older than the start of the log. The
+//! queue files then have the only copy of such an offset. The checkpoint reveals their loss, because
+//! it contains the sum of all queues' end offsets.
+
+use std::collections::BTreeMap;
+
+use message::record::View;
+use serde::Deserialize;
+
+use super::log::{self, LogFiles};
+use super::{REBUILDING, RecoveryContext, RestoredQueues, Start};
+use crate::checked_file::{self, Checked};
+use crate::commit_log::has_queue_offset;
+use crate::config::ReplicationMode;
+use crate::error::OpenError;
+use crate::expired::ExpiredOffsets;
+use crate::layout::join;
+
+/// Returns true if `expired` is outdated, and neither the queue files nor the log account for all
+/// checkpointed offsets. Call this after the log is scanned up to `end`, and before `expired` is applied.
+pub(super) fn detect(
+    start: &Start,
+    LogFiles { segments, durability, quarantine }: &LogFiles,
+    RestoredQueues { queues, queue_entries, .. }: &RestoredQueues,
+    expired: &ExpiredOffsets,
+    end: u64,
+) -> Result<bool, OpenError> {
+    // The sum in a truncated checkpoint includes the removed records.
+    let expected = match start.checkpoint {
+        Some(page) if !start.is_truncated && page.queue_entries != REBUILDING => page.queue_entries,
+        _ => return Ok(false),
+    };
+    if expired.position >= start.first || *queue_entries >= expected {
+        return Ok(false);
+    }
+    let mut after_checkpoint = BTreeMap::new();
+    let note_first = |record: &View<'_>| {
+        if has_queue_offset(record.sys_flag) {
+            let key = (record.topic.to_owned(), record.queue_id);
+            after_checkpoint.entry(key).or_insert(record.queue_offset.0);
+        }
+    };
+    log::walk(segments, durability, quarantine, start.checkpointed..end, note_first)?;
+    let mut found = 0_u64;
+    for queue in queues.all() {
+        let listed = expired.start_of(&queue, expired.position);
+        let offset = match after_checkpoint.get(&(queue.topic().to_owned(), queue.queue_id())) {
+            // The checkpoint omits a queue that had no files and continued at its listed offset.
+            Some(&first) if Some(first) == listed => queue.end(),
+            Some(&first) => first.max(queue.end()),
+            None => queue.next_offset(),
+        };
+        found = found.saturating_add(offset);
+    }
+    Ok(found < expected)
+}
+
+/// Fails unless another replica can supply the lost offsets.
+pub(super) async fn require_replicas(context: &RecoveryContext) -> Result<(), OpenError> {
+    let layout = &context.layout;
+    let cause = format!(
+        "queue files are lost or corrupt, and {} is outdated or missing, so a queue whose messages \
+         have all expired could reuse offsets",
+        layout.expired()
+    );
+    if has_replicas(context).await {
+        tracing::error!("{cause}; the other replicas must supply the offsets");
+        return Ok(());
+    }
+    let message = format!(
+        "{cause}. Restore the queue files, or accept the reuse: remove {}, and reset the consumer \
+         offsets of the empty queues before producers resume",
+        layout.checkpoint()
+    );
+    let error = std::io::Error::new(std::io::ErrorKind::InvalidData, message);
+    Err(OpenError::disk(&layout.queues(), error))
+}
+
+/// Returns true if the store is replicated. Only `identity.json` distinguishes an asynchronous master
+/// from a single broker.
+async fn has_replicas(RecoveryContext { disk, layout, config, .. }: &RecoveryContext) -> bool {
+    #[derive(Deserialize)]
+    struct Identity {
+        mode: String,
+    }
+
+    if config.copies != ReplicationMode::Ignored {
+        return true;
+    }
+    let identity = checked_file::read(disk, &join(layout.root(), "identity.json")).await;
+    matches!(identity, Ok(Checked::Valid(Identity { mode })) if mode != "single")
+}
