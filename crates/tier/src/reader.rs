@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use runtime::sync::Mutex;
+use runtime::sync::{Either, Mutex, Watermark, race};
 use runtime::{Clock, Monotonic, Runtime};
 
 use crate::bucket::Bucket;
@@ -59,7 +59,7 @@ impl Reader {
 
     /// Begins a series of cached reads. After `deadline`, only cached data can be read.
     pub fn until(&self, deadline: Monotonic) -> Lookup<'_> {
-        Lookup { reader: self, deadline, deferred: None }
+        Lookup { reader: self, deadline, deferred: None, interruption: None }
     }
 
     /// Reads the queues and the blocks of an index, bypassing the cache. With `verifies_all`, also
@@ -136,12 +136,18 @@ pub struct Lookup<'a> {
     reader: &'a Reader,
     deadline: Monotonic,
     deferred: Option<&'a DeferredReads>,
+    interruption: Option<(&'a Watermark, u64)>,
 }
 
 impl<'a> Lookup<'a> {
     /// Makes uncached reads fail immediately, and adds their downloads to `reads`.
     pub fn deferring(self, reads: &'a DeferredReads) -> Self {
         Self { deferred: Some(reads), ..self }
+    }
+
+    /// Makes uncached reads fail once `signal` has reached `target`. Their downloads continue.
+    pub fn interrupted_by(self, signal: &'a Watermark, target: u64) -> Self {
+        Self { interruption: Some((signal, target)), ..self }
     }
 
     async fn load(&self, part: Part) -> Result<Cached, TierError> {
@@ -153,7 +159,12 @@ impl<'a> Lookup<'a> {
             let loaded = reads.try_load(scheduler, part)?;
             return loaded.ok_or_else(|| self.reader.bucket.pending(&part.object()));
         }
-        Box::pin(scheduler.load(part, self.deadline)).await
+        let loading = Box::pin(scheduler.load(part, self.deadline));
+        let Some((signal, target)) = self.interruption else { return loading.await };
+        match race(loading, signal.wait(target)).await {
+            Either::Left(result) => result,
+            Either::Right(_) => Err(self.reader.bucket.pending(&part.object())),
+        }
     }
 
     async fn root(&self, upload: Upload) -> Result<Arc<Root>, TierError> {

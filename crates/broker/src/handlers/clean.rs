@@ -60,6 +60,8 @@ pub(crate) async fn unused_topics(
             .any(|(id, end)| end > cx.history().first_offset(&cx.store.queue(topic, id)))
     };
     unused.retain(has_messages);
+    // The deletion below skips a topic that exists again.
+    cx.tables.restore_retired_topics().await?;
     if !unused.is_empty() {
         tracing::info!(?unused, "deleting the messages of unused topics");
         let delete = |topic| Change::DeleteMessages {

@@ -14,7 +14,9 @@ use crate::services::backup::{histories, status};
 /// Returns the leader's report, after listing the bucket if the request asks for a verification.
 pub(crate) async fn status(leader: &Leader, request: &RemotingCommand) -> HandlerResult {
     let report = match TierStatusRequestBody::decode(&request.body)?.verify {
-        true => status::verify(leader).await.map_err(|error| Refusal::system(error.to_string()))?,
+        true => within_role(leader, status::verify(leader))
+            .await?
+            .map_err(|error| Refusal::system(error.to_string()))?,
         false => status::report(leader),
     };
     Ok(success(request).with_body(report.encode()).into())
@@ -40,10 +42,11 @@ pub(crate) async fn delete_history(leader: &Leader, request: &RemotingCommand) -
     Ok(success(request).with_body(status::report(leader).encode()).into())
 }
 
-/// Runs `work` until the role ends, so that a slow bucket cannot delay a role change.
+/// Runs `work` until the role ends or a transfer is overdue, so that a slow bucket delays neither.
 async fn within_role<T>(replica: &Replica, work: impl Future<Output = T>) -> Result<T, Refusal> {
-    match race(replica.draining.stopped(), work).await {
-        Either::Left(()) => Err(Refusal::unavailable("the broker's role has ended; try again")),
+    let (overdue, target) = replica.pause.overdue_signal();
+    match race(race(replica.draining.stopped(), overdue.wait(target)), work).await {
+        Either::Left(_) => Err(Refusal::unavailable("the broker's role is ending; try again")),
         Either::Right(result) => Ok(result),
     }
 }

@@ -75,6 +75,8 @@ pub(crate) struct Machine {
     /// No new state is published while this lock is held.
     pub(crate) local: Mutex<LocalOffsets>,
     pub(crate) compat_files: CompatFiles,
+    /// The system topics of this broker's former names.
+    pub(crate) retired_topics: Vec<TopicConfig>,
     lineage: Mutex<Lineage>,
     pub(super) digests: Mutex<DigestCounts>,
     /// The version of the topic table, for the caches of connections and for registration.

@@ -8,7 +8,7 @@ use state::topics::plain;
 use crate::base::BrokerConfig;
 
 /// The names after which some system topics are named.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Names {
     cluster: String,
     broker: String,

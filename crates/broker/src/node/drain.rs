@@ -2,6 +2,7 @@
 //!
 //! Before a transfer, the leader stops reading from its clients and completes the requests in
 //! flight. The held requests stay in their sockets, in order, until the next role forwards them.
+//! Only a request that waits for a slow bucket fails, because it would delay all held requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,8 @@ const TRANSFER_WAIT_MAX: Duration = Duration::from_secs(5);
 const HELD_REQUESTS_WAIT: Duration = Duration::from_millis(100);
 /// The interval at which the progress of a transfer is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The time for which a transfer lets requests wait for the bucket.
+const BUCKET_WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// Transfers the leadership, leaves the routes, and waits for `shutdownDrainTime`.
 pub(crate) async fn run(cx: Arc<Context>) {
@@ -101,11 +104,15 @@ pub(crate) async fn pause_for_transfers(leader: Arc<Leader>) {
 
 /// Waits until a quorum has everything that this leader's clients have written.
 async fn complete_writes(leader: &Leader) {
+    let overdue_at = leader.clock.monotonic() + BUCKET_WAIT_MAX;
     loop {
         // The first interval covers the socket reads that other threads are still appending.
         leader.clock.sleep(POLL_INTERVAL).await;
         if !leader.pause.has_writes() {
             break;
+        }
+        if leader.clock.monotonic() >= overdue_at {
+            leader.pause.mark_overdue();
         }
     }
     // A failure also reaches the requests, and must not prevent the transfer.

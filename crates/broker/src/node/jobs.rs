@@ -303,6 +303,17 @@ pub(crate) async fn lead_retention(leader: Arc<Leader>) {
     }
 }
 
+/// Restores the system topics of former names when their pending messages are delivered.
+pub(crate) async fn restore_retired_topics(cx: Arc<Context>) {
+    const INTERVAL: Duration = Duration::from_secs(1);
+    while cx.sleep(INTERVAL).await {
+        let restored = race(cx.draining.stopped(), cx.tables.restore_retired_topics()).await;
+        if let Either::Right(Err(refusal)) = restored {
+            tracing::debug!(?refusal, "failed to restore a topic of a former name; retrying");
+        }
+    }
+}
+
 /// Backs up the log until the role ends.
 pub(crate) async fn back_up(cx: Arc<Context>, leader: Arc<Leader>) {
     if becomes_ready(&leader).await {

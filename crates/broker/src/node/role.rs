@@ -196,6 +196,9 @@ impl RunningRole {
         if let Some(leader) = cx.as_leader().filter(|_| cx.tier.is_some()) {
             jobs.push(tasks.spawn("broker.backup", jobs::back_up(cx.clone(), leader.clone())));
         }
+        if cx.is_leader() && !cx.machine.retired_topics.is_empty() {
+            jobs.push(tasks.spawn("broker.retired", jobs::restore_retired_topics(cx.clone())));
+        }
         if let Some(chaos) = cx.shared.chaos.as_ref().filter(|_| cx.is_leader()) {
             chaos.set_leader(Arc::<Context>::downgrade(cx), cx.clock.clone());
         }

@@ -118,6 +118,18 @@ impl Tables {
         Ok(self.topic(topic))
     }
 
+    /// Recreates the system topics of former names that have received messages since their removal.
+    pub(crate) async fn restore_retired_topics(&self) -> Result<(), Refusal> {
+        for config in &self.machine.retired_topics {
+            let name = &config.topic_name;
+            if !self.store.next_offsets(name).is_empty() {
+                self.topic_or(name, |known| (!known.is_deleted(name)).then(|| config.clone()))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Applies a name server's list of ordered topics, to all topics or to `only` these.
     pub(crate) fn set_orders(
         &self,

@@ -18,6 +18,9 @@ pub(super) fn add_defaults(state: &mut State, config: &BrokerConfig, now_ms: u64
 
 /// Removes the unused system topics of a broker's `former` names. No record has created them, so the
 /// other replicas lack them if only this broker had those names.
+///
+/// Pending delayed and half messages may be unreadable at startup. They are still delivered, because
+/// no deletion is recorded, and the leader then restores their topic.
 pub(super) fn remove_defaults(state: &mut State, former: &Names, store: &Store, now_ms: u64) {
     let mut unused = former.topics();
     unused

@@ -53,6 +53,8 @@ pub(super) struct Generations {
     names: Names,
     /// The names in the loaded generation, if they differ from the configured names.
     pub(super) former_names: Option<Names>,
+    /// The value of [`Manifest::retired_names`] for the next generation.
+    pub(super) retired_names: BTreeSet<Names>,
 }
 
 impl Generations {
@@ -68,6 +70,7 @@ impl Generations {
             imported: Hashes::new(),
             names: Names::of(config),
             former_names: None,
+            retired_names: BTreeSet::new(),
         }
     }
 
@@ -156,6 +159,8 @@ impl Generations {
         self.latest.id = manifest.id;
         self.imported.clone_from(&manifest.imported);
         self.former_names = manifest.names.clone().filter(|names| *names != self.names);
+        self.retired_names.clone_from(&manifest.retired_names);
+        self.retired_names.extend(self.former_names.clone());
         let altered = find_altered(&state, &manifest.digest);
         let snapshot = Snapshot { state: state.into(), local_commits, lineage: manifest.lineage() };
         Ok(Loaded { snapshot, altered })
@@ -228,6 +233,7 @@ impl Generations {
         manifest.id = self.latest.id;
         manifest.imported.clone_from(&self.imported);
         manifest.names = Some(self.names.clone());
+        manifest.retired_names.clone_from(&self.retired_names);
         if let Some(current) = &mut self.current
             && current.manifest.has_contents_of(&manifest)
             && self.previous.as_ref().is_some_and(|previous| previous.has_contents_of(&manifest))

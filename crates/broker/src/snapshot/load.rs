@@ -30,6 +30,7 @@ use crate::log::checks::check_pop_states;
 use crate::log::compat_files::CompatFiles;
 use crate::log::lineage::Gap;
 use crate::log::machine::{Machine, Snapshot};
+use crate::log::system_topics::Names;
 use crate::log::{digest, verify};
 
 /// The result of [`load`].
@@ -61,7 +62,8 @@ pub(crate) async fn load(
         remove_defaults(Arc::make_mut(&mut snapshot.state), former, store, runtime.clock.now_ms());
     }
     let is_new = snapshot.state.topics.names().next().is_none();
-    let machine = Machine::new(CompatFiles::read(disk, config).await?);
+    let mut machine = Machine::new(CompatFiles::read(disk, config).await?);
+    machine.retired_topics = generations.retired_names.iter().flat_map(Names::topics).collect();
     if verify::has_mismatch(&altered) {
         tracing::error!(
             ?altered,

@@ -1,6 +1,6 @@
 //! The description of one snapshot.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use state::State;
@@ -44,6 +44,9 @@ pub(super) struct Manifest {
     /// The names of the broker that saved the snapshot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) names: Option<Names>,
+    /// All names whose unused system topics this broker has removed.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) retired_names: BTreeSet<Names>,
 }
 
 impl Manifest {

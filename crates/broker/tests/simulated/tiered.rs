@@ -261,6 +261,32 @@ fn every_kind_of_read_finds_tiered_messages() {
 }
 
 #[test]
+fn transfer_ends_a_send_back_that_waits_for_the_bucket() {
+    run(1, async |tiered| {
+        tiered.start_group().await;
+        tiered.send(0, 0..1).await;
+        let message = Pulled::of(tiered.try_pull(0, &pull_header(0)).await).messages.remove(0);
+        tiered.roll(0, BUSY, 2).await;
+        assert!(!tiered.has_first_segment(0));
+        tiered.bucket.inject(BucketFault::Hang, 1.0);
+        let header = ConsumerSendMsgBackRequestHeader {
+            offset: message.physical_offset.0 as i64,
+            group: "CG".into(),
+            ..Default::default()
+        };
+        let request = RemotingCommand::request(RequestCode::CONSUMER_SEND_MSG_BACK, &header);
+        let transfer = async {
+            tiered.cluster.control.sleep(SECOND / 10).await;
+            tiered.cluster.promote(1).await;
+        };
+        // The client waits for 3 s, and an uninterrupted read waits for 4 s.
+        let (response, ()) = tokio::join!(tiered.cluster.request(0, request), transfer);
+        let remark = response.and_then(|it| it.remark).expect("the transfer ends the request");
+        assert!(remark.ends_with(protocol::slow_bucket::REMARK_SUFFIX), "{remark}");
+    });
+}
+
+#[test]
 fn key_query_pages_through_more_indexes_than_one_request_reads() {
     run(2, async |tiered| {
         tiered.start_single().await;

@@ -6,12 +6,13 @@ use broker::{Broker, BrokerConfig, Role};
 use bytes::Bytes;
 use hotfire_client::health::Kind;
 use hotfire_client::{Client, ClientConfig};
+use protocol::header::{PullMessageRequestHeader, SendMessageRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use sim::fault::wiped_disk;
 
 use crate::aged::short_lived;
 use crate::failover::{Cluster, run};
-use crate::scene::{SECOND, send_header, send_request};
+use crate::scene::{Pulled, SECOND, pull_header, send_header, send_request};
 
 type Files = BTreeMap<String, Bytes>;
 
@@ -122,6 +123,34 @@ fn a_renamed_group_continues_on_its_moved_stores() {
         }
         cluster.lead(2).await;
         assert_eq!(cluster.read(2, 0).await, ["old"]);
+    });
+}
+
+#[test]
+fn a_delayed_message_restores_the_topic_of_a_former_name() {
+    run(2, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.lead(0).await;
+        let topic = cluster.member(0).name;
+        let header = SendMessageRequestHeader {
+            topic: topic.clone(),
+            ..send_header("TIMER_DELAY_SEC\u{1}90")
+        };
+        let code = cluster.code(0, send_request(&header, "pending")).await;
+        assert_eq!(code, Some(ResponseCode::SUCCESS));
+        // The second startup must still know the former name.
+        for _ in 0..2 {
+            for at in 0..3 {
+                let config = BrokerConfig { name: "renamed".into(), ..cluster.member(at) };
+                cluster.reconfigure(at, config);
+            }
+            cluster.lead(0).await;
+        }
+        cluster.control.sleep(60 * SECOND).await;
+        let header = PullMessageRequestHeader { topic, ..pull_header(0) };
+        let pull = RemotingCommand::request(RequestCode::PULL_MESSAGE, &header);
+        let response = cluster.request(0, pull).await.expect("a response");
+        assert_eq!(Pulled::of(response).bodies(), ["pending"]);
     });
 }
 

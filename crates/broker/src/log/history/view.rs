@@ -123,7 +123,8 @@ impl<'a> History<'a> {
         let tier = self.replica.tier.as_deref().ok_or_else(unset)?;
         let deadline =
             self.deadline.unwrap_or_else(|| self.replica.clock.monotonic() + READ_WAIT_MAX);
-        let lookup = tier.reader.until(deadline);
+        let (signal, target) = self.replica.pause.overdue_signal();
+        let lookup = tier.reader.until(deadline).interrupted_by(signal, target);
         Ok(self.deferred.map_or(lookup, |reads| lookup.deferring(reads)))
     }
 }

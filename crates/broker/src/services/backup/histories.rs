@@ -74,7 +74,10 @@ pub(crate) async fn start(replica: &Replica) -> Result<(), Refusal> {
     tier.status.lock().wants_new_history = true;
     tier.wake_backup.notify_one();
     while replica.store_id() == previous {
-        if replica.clock.monotonic() >= deadline || !replica.sleep(START_POLL_INTERVAL).await {
+        if replica.clock.monotonic() >= deadline
+            || replica.pause.is_overdue()
+            || !replica.sleep(START_POLL_INTERVAL).await
+        {
             let mut status = tier.status.lock();
             status.wants_new_history = false;
             let cause =
