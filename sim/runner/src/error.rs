@@ -13,6 +13,9 @@ pub(crate) enum RunnerError {
         /// The operating system's error.
         source: std::io::Error,
     },
+    /// Standard output could not be written.
+    #[error("failed to write to standard output: {0}")]
+    Output(std::io::Error),
     /// The requested scenario does not exist.
     #[error("unknown scenario `{name}`; available scenarios: {known}")]
     UnknownScenario {

@@ -12,6 +12,7 @@ use crate::fold;
 use crate::host::{command, write};
 use crate::job::Job;
 use crate::outcome::{BrokenInvariant, SeedOutcome};
+use crate::output::{print_line, print_lines};
 use crate::process;
 use crate::shrink;
 use crate::table;
@@ -58,11 +59,11 @@ pub(crate) fn report_all(
         let (dir, summary) = write_report(outcome, reporting, same)?;
         if is_printed {
             printed.push(print);
-            summary.iter().for_each(|line| println!("{line}"));
-            println!("  report: {} (start with violations.txt)\n", dir.display());
+            print_lines("", &summary)?;
+            print_line(format_args!("  report: {} (start with violations.txt)\n", dir.display()))?;
         }
     }
-    groups(failures).iter().for_each(|line| println!("{line}"));
+    print_lines("", &groups(failures))?;
     Ok(())
 }
 

@@ -34,6 +34,7 @@ mod mutant_search;
 mod mutant_site;
 mod mutants;
 mod outcome;
+mod output;
 mod pairs;
 mod planted;
 mod pool;
@@ -56,6 +57,7 @@ mod timeline;
 mod totals;
 mod variant;
 
+use std::io::ErrorKind;
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -73,6 +75,10 @@ fn main() -> ExitCode {
         Err(error @ RunnerError::CanaryMissed(_)) => {
             eprintln!("{error}");
             ExitCode::from(3)
+        }
+        // Shells report this code for SIGPIPE. Success would hide a failing seed.
+        Err(RunnerError::Output(error)) if error.kind() == ErrorKind::BrokenPipe => {
+            ExitCode::from(141)
         }
         Err(error) => {
             eprintln!("error: {error}");

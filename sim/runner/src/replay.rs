@@ -12,6 +12,7 @@ use crate::failure::{self, ReportOptions};
 use crate::host::this_program;
 use crate::job::Job;
 use crate::outcome::SeedOutcome;
+use crate::output::{print_line, print_lines};
 use crate::totals::percent_of;
 use crate::{fold, pool, process, variant};
 
@@ -31,19 +32,19 @@ pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
     let outcome = run_and_print_trace(&program, &job, options)?;
     let same = failure::verify(&outcome, &program);
     if outcome.passed() {
-        println!("{job} passed");
-        fold::adjacent(&outcome.world).iter().for_each(|line| println!("  | {line}"));
+        print_line(format_args!("{job} passed"))?;
+        print_lines("  | ", &fold::adjacent(&outcome.world))?;
         let SeedOutcome { acknowledged, excused, processed, .. } = outcome;
         let share = percent_of(excused, acknowledged);
-        println!(
+        print_line(format_args!(
             "  {acknowledged} acknowledged, {excused} legally truncated ({share:.1} %), \
              {processed} processed"
-        );
-        outcome.buggify_lines().iter().for_each(|line| println!("  buggify {line}"));
+        ))?;
+        print_lines("  buggify ", &outcome.buggify_lines())?;
         if let Some(reason) = &outcome.beyond_budget {
-            println!("  beyond the fault budget: {reason}");
+            print_line(format_args!("  beyond the fault budget: {reason}"))?;
         }
-        println!("  hash {}", outcome.hash);
+        print_line(format_args!("  hash {}", outcome.hash))?;
     } else {
         // A shrunk reproducer has the scenario and seed of the original run, so its report would
         // overwrite the original report.
@@ -54,17 +55,17 @@ pub(crate) fn replay(options: &ReplayOptions) -> Result<bool, RunnerError> {
         let limits = ShrinkLimits { seconds: options.shrink_seconds, ..ShrinkLimits::default() };
         let reporting = ReportOptions { reports: &reports, program: &program, limits };
         let (dir, summary) = failure::write_report(&outcome, &reporting, Some(same))?;
-        summary.iter().for_each(|line| println!("{line}"));
-        println!("  report: {} (start with violations.txt)", dir.display());
-        print_faults(&outcome);
+        print_lines("", &summary)?;
+        print_line(format_args!("  report: {} (start with violations.txt)", dir.display()))?;
+        print_faults(&outcome)?;
     }
     let verdict = if same { "the same hash" } else { "NOT DETERMINISTIC: a different history" };
-    println!("  replayed in two other processes: {verdict}");
+    print_line(format_args!("  replayed in two other processes: {verdict}"))?;
     Ok(outcome.passed() && same)
 }
 
 /// Prints the complete faults and violations of a failed run, which its summary abbreviates.
-fn print_faults(outcome: &SeedOutcome) {
+fn print_faults(outcome: &SeedOutcome) -> Result<(), RunnerError> {
     let mut sections = vec![
         ("violations", outcome.violation_lines()),
         ("cluster and injected faults", fold::adjacent(&outcome.world)),
@@ -75,9 +76,10 @@ fn print_faults(outcome: &SeedOutcome) {
         sections.push(("disk faults", fold::repeated(&culprit.disks)));
     }
     for (title, lines) in sections.into_iter().filter(|(_, lines)| !lines.is_empty()) {
-        println!("\n{title}");
-        lines.iter().for_each(|line| println!("  | {line}"));
+        print_line(format_args!("\n{title}"))?;
+        print_lines("  | ", &lines)?;
     }
+    Ok(())
 }
 
 /// Runs the job once, and prints its trace or its log if the options request either.
@@ -101,9 +103,7 @@ fn run_and_print_trace(
     let file_error = |source| RunnerError::File { path: trace.clone(), source };
     let text = std::fs::read_to_string(&trace).map_err(file_error)?;
     std::fs::remove_file(&trace).map_err(file_error)?;
-    // Unlike `print!`, this does not panic if a reader such as `head` closes the pipe.
-    let stdout_error = |source| RunnerError::File { path: "standard output".into(), source };
-    std::io::stdout().write_all(text.as_bytes()).map_err(stdout_error)?;
+    std::io::stdout().write_all(text.as_bytes()).map_err(RunnerError::Output)?;
     Ok(outcome)
 }
 
@@ -146,6 +146,6 @@ fn replay_variants(
         ..ShrinkLimits::default()
     };
     failure::report_all(&outcomes, &ReportOptions { reports: &reports, program, limits })?;
-    println!("{job} {verdict}; {failed} of {count} variants failed");
+    print_line(format_args!("{job} {verdict}; {failed} of {count} variants failed"))?;
     Ok(outcomes.is_empty())
 }
