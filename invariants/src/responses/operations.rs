@@ -7,7 +7,6 @@ use serde_json::Value;
 use crate::fault_free::Faults;
 use crate::history::ClusterOp;
 use crate::invariant::{Claim, Found, Rule};
-use crate::ledger::Detachment;
 use crate::model::Model;
 use crate::promise::{Replica, Replication};
 
@@ -27,7 +26,7 @@ const ROUTES: Claim = Claim {
         so they move no key.",
     source: "clients select the queue of a key by its position among the writable queues",
     limits: "A group may leave the route if all its members, or a name server, had a recent fault. \
-        A member that runs as a single broker has its own route until a leader registers.",
+        A route is a cached read, so it is not checked shortly after a legal loss of visible state.",
 };
 
 fn keys_keep_their_queues(model: &Model<'_>, found: &mut Found) {
@@ -36,14 +35,9 @@ fn keys_keep_their_queues(model: &Model<'_>, found: &mut Found) {
         for (event, op, (from_ms, to_ms)) in model.history.cluster_ops() {
             let ClusterOp::Routed { namesrv, writable } = op else { continue };
             let period = (from_ms.saturating_sub(RECOVERY_MS), to_ms);
-            let is_detached = |it: &Detachment| {
-                log.broker.copies.iter().any(|replica| replica.node == it.node)
-                    && it.period.0 <= period.1
-                    && period.0 <= it.period.1
-            };
             let count = writable.get(log.name);
             let was_listed = previous.insert(namesrv, count).flatten().is_some();
-            if model.ledger.detachments.iter().any(is_detached) {
+            if !model.keeps_reads(log.name, period) {
                 continue;
             }
             let is_registered =

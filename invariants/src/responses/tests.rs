@@ -323,6 +323,17 @@ fn a_group_keeps_its_writable_queues_while_one_member_is_down() {
 }
 
 #[test]
+fn only_a_detached_member_of_the_group_may_change_its_route() {
+    detects("K1", Run::elected, |run, has_bug| {
+        run.detach(if has_bug { "other" } else { "n" });
+        for count in [12, 4] {
+            let writable = [("b".into(), count)].into();
+            operate(run, ClusterOp::Routed { namesrv: "a".into(), writable });
+        }
+    });
+}
+
+#[test]
 fn a_crash_may_fail_a_send_but_a_graceful_restart_may_not() {
     detects("K2", Run::elected, |run, has_bug| {
         run.fault(if has_bug { Fault::Stopped } else { Fault::ProcessKill });
