@@ -87,12 +87,9 @@ async fn open_port(shared: &Shared, name: &str) {
     if name.contains('#') || shared.serves(name) {
         return;
     }
-    for index in shared.config.port_count()..shared.ports.len() {
-        if shared.expected_name(index).as_deref() == Some(name) {
-            let port = &shared.ports[index];
-            port.requested.stop();
-            port.attempted.stopped().await;
-        }
+    if let Some(port) = shared.unlisted_port(name) {
+        port.requested.stop();
+        port.attempted.stopped().await;
     }
 }
 

@@ -64,9 +64,20 @@ impl Shared {
         (0..self.ports.len()).any(|index| self.broker_name(index) == Some(name))
     }
 
-    /// Returns the registered broker names without a port.
+    /// Returns the unlisted port that can be opened for the broker `name`.
+    pub(crate) fn unlisted_port(&self, name: &str) -> Option<&Port> {
+        (self.config.port_count()..self.ports.len())
+            .find(|index| self.expected_name(*index).as_deref() == Some(name))
+            .map(|index| &self.ports[index])
+    }
+
+    /// Returns the registered broker names that get no port, or whose port has failed to open.
     pub(crate) fn unserved_names(&self) -> Vec<String> {
-        self.directory.names().into_iter().filter(|name| !self.serves(name)).collect()
+        let is_opening =
+            |name: &str| self.unlisted_port(name).is_some_and(|port| !port.attempted.is_stopped());
+        // A port gets its name before `attempted` is signaled, so `serves` must be evaluated last.
+        let is_unserved = |name: &String| !is_opening(name) && !self.serves(name);
+        self.directory.names().into_iter().filter(is_unserved).collect()
     }
 
     fn listed_names(&self) -> &[String] {

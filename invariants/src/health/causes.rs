@@ -78,8 +78,6 @@ impl Causes<'_> {
             | "gateway-partitioned"
             | "gateway-not-ready"
             | "gateway-rejected" => self.has_outage(),
-            // A starting gateway can send its first report before it opens the unlisted ports.
-            "gateway-lacks-broker" => self.has_outage() || self.is_starting(),
             "namesrv-unreachable" => self.has_outage() || self.has_lost_namesrv(),
             "disk-stalled" | "disk-slow" => self.has_stall(broker) || self.has_disk_fault(),
             "disk-full" => self.has_disk_fault() || self.has_full_disk(),
@@ -131,10 +129,6 @@ impl Causes<'_> {
     /// Returns true if a server may be unreachable, or may still be recovering.
     fn has_outage(&self) -> bool {
         !self.is_fault_free(Faults::All, RECOVERY_MS) || self.has_disk_fault()
-    }
-
-    fn is_starting(&self) -> bool {
-        self.entries().next().is_some_and(|first| self.sample.from_ms < first.at_ms + RECOVERY_MS)
     }
 
     fn has_action_for(&self, kind: &str) -> bool {

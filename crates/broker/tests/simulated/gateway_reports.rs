@@ -93,6 +93,50 @@ fn a_gateway_lacks_a_broker_name_only_in_its_own_cluster() {
     });
 }
 
+/// Restarts the gateway with automatic ports, and returns the unserved names of its first report.
+async fn first_unserved(cluster: &Deployment, admin: &Admin, occupied_port: u16) -> Vec<String> {
+    let node = cluster.node(GATEWAY);
+    cluster.control.restart(&node);
+    let runtime = cluster.control.runtime(&node);
+    let occupied = cluster.address(GATEWAY, occupied_port);
+    let mut settings = GatewayConfig::new(cluster.address(GATEWAY, 9880), name_servers());
+    settings.brokers = vec!["broker-a".to_owned()];
+    settings.auto_add_brokers = true;
+    cluster.control.spawn_on(&node, async move {
+        let _listener = runtime.net.listen(&occupied).await.unwrap();
+        let _gateway = Gateway::start(&runtime, settings).await.unwrap();
+        std::future::pending::<()>().await;
+    });
+    cluster.sleep(1).await;
+    unserved(admin).await
+}
+
+async fn unserved(admin: &Admin) -> Vec<String> {
+    let known = admin.known_brokers().await.unwrap();
+    admin.gateways(&known).await.list.remove(0).report.unserved
+}
+
+#[test]
+fn a_gateway_reports_an_automatic_port_only_if_it_fails_to_open() {
+    run(6, async |cluster| {
+        let (admin, _stop) = start(&cluster).await;
+        let mut added =
+            BrokerConfig { listen: cluster.address(3, 10911), ..config(FlushMode::Async) };
+        added.name = "broker-b".to_owned();
+        added.namesrv = name_servers();
+        cluster.start(3, added);
+        cluster.sleep(10).await;
+        // The first report and the opening of the port run in a random order.
+        for _ in 0..16 {
+            let names = first_unserved(&cluster, &admin, 9882).await;
+            assert!(names.is_empty(), "{names:?}");
+        }
+        first_unserved(&cluster, &admin, 9881).await;
+        cluster.sleep(10).await;
+        assert_eq!(unserved(&admin).await, ["broker-b"]);
+    });
+}
+
 #[test]
 fn a_crashed_gateway_is_silent_until_it_is_forgotten() {
     run(3, async |cluster| {

@@ -32,7 +32,7 @@ pub struct GatewayReport {
     pub certificate_left_ms: Option<u64>,
     /// The broker names that have a port.
     pub brokers: Vec<String>,
-    /// The registered broker names that have no port.
+    /// The registered broker names that get no port, or whose port has failed to open.
     pub unserved: Vec<String>,
     /// The addresses of the replicas that do not respond to the gateway.
     pub unreachable: Vec<String>,
