@@ -5,7 +5,7 @@
 //! and another replica leads.
 
 use election::LogPosition;
-use election::epochs::Epochs;
+use election::epochs::{Epochs, PROMOTION};
 use election::identity::{StoreIdentity, StoreMode};
 use election::startup::{Evidence, assess};
 use store::Store;
@@ -33,6 +33,13 @@ impl ReplicaState {
             tracing::warn!("{WARNING}");
         }
         self.detached_at = Some(self.detached_at.map_or(position, |earlier| earlier.min(position)));
+    }
+
+    /// Returns the last epoch that a detached replica shares with its former peers. Returns `None`
+    /// after a promotion, with which an operator has replaced those peers.
+    pub fn last_shared_epoch(&self) -> Option<u64> {
+        let shared = self.detached_at?.epoch;
+        (self.epochs.last()?.number / PROMOTION == shared / PROMOTION).then_some(shared)
     }
 
     /// Records that a master has taken the detached records into a pair's log. A former member stays
@@ -156,6 +163,12 @@ impl Ha {
     pub(crate) fn detached_at(&self) -> Option<LogPosition> {
         let state = self.state();
         state.detached_at.filter(|_| state.was_in_group() == self.election().is_some())
+    }
+
+    /// Returns [`ReplicaState::last_shared_epoch`] if this is a former member that runs as a master.
+    pub fn last_shared_epoch(&self) -> Option<u64> {
+        let state = self.state();
+        state.last_shared_epoch().filter(|_| state.was_in_group() && self.election().is_none())
     }
 
     /// Returns `epochs` without those that this replica began while it was detached.

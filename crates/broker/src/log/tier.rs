@@ -51,6 +51,8 @@ pub(crate) enum SendGate {
 pub(crate) struct TierStatus {
     /// The epochs of the leader's log.
     pub(crate) epochs: History,
+    /// The last epoch before this leader started without its replication settings, if it has done so.
+    pub(crate) last_shared_epoch: Option<u64>,
     /// The epochs of an unreplicated broker, until they have been saved.
     pub(super) unsaved: Option<ReplicaState>,
     /// This leader's newest head in the bucket, and the log start in that head.

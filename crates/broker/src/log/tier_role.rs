@@ -27,12 +27,16 @@ impl Replica {
         }
         match &self.ha {
             _ if !self.is_leader() => {}
-            Some(ha) => status.epochs = history(&ha.leader_epochs().await?),
+            Some(ha) => {
+                status.epochs = history(&ha.leader_epochs().await?);
+                status.last_shared_epoch = ha.last_shared_epoch();
+            }
             None => {
                 let files = self.config().local_files(&self.disk);
                 let mut state = files.load_state().await?.unwrap_or_default();
                 let log = (self.store.min_offset().0, self.store.replicated_to());
                 state.epochs.begin(self.rng.stream("tier/writer").next_u64(), log, false);
+                status.last_shared_epoch = state.last_shared_epoch();
                 // The uploader saves the file, because a full disk must not prevent startup.
                 (status.epochs, status.unsaved) = (history(&state.epochs), Some(state));
             }

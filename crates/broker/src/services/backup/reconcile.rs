@@ -4,6 +4,7 @@
 //! |---|---|
 //! | A prefix of its log | Continues |
 //! | Records that its log lacks, or a newer epoch when its role begins | Forks: continues under a new id |
+//! | The backup of a group or pair whose settings it lacks | Forks |
 //! | A backup, while the store is new | Rejects sends |
 //! | A takeover, or a newer epoch that appears later | Is fenced |
 //!
@@ -254,8 +255,11 @@ impl<'a> Reconciler<'a> {
     fn must_fork(&self, comparison: &Comparison) -> bool {
         let status = self.tier.status.lock();
         let has_marker = comparison.forks.iter().any(|marker| marker.writer == self.writer);
+        // The former peers of a detached replica still need their objects, even while they are down.
+        let mut heads = comparison.heads.iter().filter_map(|object| HeadKey::parse(&object.key));
+        let is_shared = heads.any(|head| Some(head.writer.epoch) <= status.last_shared_epoch);
         let has_conflict = match &status.fence {
-            None => comparison.diverged.is_some(),
+            None => comparison.diverged.is_some() || is_shared,
             Some(Fence { writer: None, .. }) => false,
             Some(fence @ Fence { writer: Some(newer), .. }) => {
                 let wait_max = list_interval(&self.tier.config) * CONTEST_LISTINGS;

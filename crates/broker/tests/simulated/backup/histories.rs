@@ -401,6 +401,40 @@ fn member_without_the_tier_is_reported_and_leaves_the_leadership_to_others() {
 }
 
 #[test]
+fn detached_member_forks_once_and_keeps_the_packs_of_its_group() {
+    for accepts_slaves in [false, true] {
+        run(40, async move |site| {
+            let member = |at| tiering(site.with_tier(site.member(at)));
+            (0..3).for_each(|at| site.start(at, member(at)));
+            site.lead(0).await;
+            site.send_all(0, 0..30).await;
+            let group = site.store_id(0).await;
+            (0..3).for_each(|at| site.control.kill(&site.node(at)));
+
+            let ha_listen = member(0).ha_listen.filter(|_| accepts_slaves);
+            let detached = BrokerConfig { ha_listen, ..tiering(site.single(0)) };
+            site.relaunch(0, detached.clone()).await;
+            site.sleep(30).await;
+            site.purge(0).await;
+            site.sleep(70).await;
+            let fork = site.store_id(0).await;
+            site.relaunch(0, detached).await;
+            site.sleep(30).await;
+            assert_eq!(site.store_id(0).await, fork);
+            site.control.kill(&site.node(0));
+
+            for at in 1..3 {
+                site.relaunch(at, member(at)).await;
+            }
+            site.sleep(30).await;
+            let leader = if site.status(1).await.leads { 1 } else { 2 };
+            site.assert_serves(leader, 0..30).await;
+            assert_eq!(site.store_id(leader).await, group);
+        });
+    }
+}
+
+#[test]
 fn leader_forks_if_a_stopped_copy_has_fenced_it() {
     run(33, async |site| {
         let original = site.start_production().await;
