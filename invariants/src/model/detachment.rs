@@ -1,7 +1,7 @@
 //! The guarantees of a replica that an operator has started without its replication settings.
 //!
 //! Such a *detached* replica serves clients as a single broker. When it rejoins, it may remove its own
-//! records, but it must set their messages aside and report them.
+//! records, but it must set their unexpired messages aside and report them.
 
 use super::tree::{StoredCopy, Written};
 use super::truncation::{Cause, Level, Truncated};
@@ -43,7 +43,12 @@ pub(super) fn truncation_of(lost: &Written, broker: &Broker, ledger: &Ledger) ->
             let has_lost_power = ledger
                 .of(node)
                 .any(|entry| entry.fault == Fault::PowerLoss && unflushed.contains(&entry.at_ms));
+            let has_expired = ledger.deletions(node).any(|deletion| {
+                (copy.written_ms..=period.1).contains(&deletion.at_ms)
+                    && lost.record.address < deletion.end
+            });
             let is_legal = lost.record.id.is_none()
+                || has_expired
                 || has_lost_power && broker.copies[replica].flush == Flush::Async
                 || ledger.set_aside.contains(&(node.clone(), lost.record.bytes.clone()))
                 || ledger.may_have_lost_set_aside(node, copy.written_ms);

@@ -89,6 +89,17 @@ fn a_detached_replica_must_set_its_acknowledged_messages_aside() {
 }
 
 #[test]
+fn a_detached_replica_need_not_set_expired_messages_aside() {
+    detects("D1", Run::elected, |run, has_bug| {
+        run.detach("n");
+        run.send(0, 0);
+        let end = if has_bug { 0 } else { 1_000 };
+        run.fault(Fault::Deleted(Deletion { at_ms: 30_000, end, ..deletion() }));
+        run.quiet(&[disk(&[])]);
+    });
+}
+
+#[test]
 fn a_correct_replica_may_not_set_acknowledged_messages_aside() {
     detects("D1", Run::elected, |run, has_bug| {
         run.detach(if has_bug { "slave" } else { "n" });

@@ -114,7 +114,8 @@ impl Director {
     }
 
     /// After the heal, follows the manual for each slave whose log starts after the offset at which
-    /// it diverged from its master's log: the slave restarts with an empty store.
+    /// it diverged from its master's log: the slave restarts with an empty store. A group member
+    /// can be in that state only after it has run as a single broker.
     pub(super) fn reset_diverged_slaves(&mut self) {
         let ledger = self.observer.watch().ledger();
         // Only a startup, a deletion or a new master changes the result, and all three are logged.
@@ -123,7 +124,7 @@ impl Director {
         }
         self.faults_checked = ledger.entries().len();
         let is_diverged = |slave: &&Node| {
-            self.has_static_role(slave)
+            (self.has_static_role(slave) || ledger.was_detached(slave.name()))
                 && self.up.contains(*slave)
                 && ledger.deletions(slave.name()).next().is_some()
                 && self.leader_beside(slave.name()).is_some_and(|master| {
@@ -143,14 +144,18 @@ impl Director {
     fn diverges_before_start(&self, slave: &Node, master: &Node) -> bool {
         let read = |node: &Node| {
             let image = self.control.disk_image(node).cache;
-            Some((servers::replica_state(&image)?.epochs, image))
+            Some((servers::replica_state(&image)?, image))
         };
-        let (Some((epochs, image)), Some((master_epochs, master_image))) =
+        let (Some((state, image)), Some((master_state, master_image))) =
             (read(slave), read(master))
         else {
             return false;
         };
-        if epochs.last().map(|it| it.rank()) >= master_epochs.last().map(|it| it.rank()) {
+        let (epochs, master_epochs) = (state.epochs, master_state.epochs);
+        // The epochs that a detached replica has started do not outrank its master.
+        if state.detached_at.is_none()
+            && !(self.has_static_role(slave) && epochs.is_older_than(&master_epochs))
+        {
             return false;
         }
         let log = LogScan::of(&image);
