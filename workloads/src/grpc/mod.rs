@@ -101,8 +101,8 @@ impl Workload for Grpc {
                 let mine = &plan.producers[client];
                 return producer::run(&stage, plan, mine, &shared.next[client]).await;
             };
-            // A new group starts at the first message, because every simulated log is short.
             if !shared.subscribed.swap(true, Ordering::Relaxed) {
+                stage.recorder.record(What::PopsFromLast { group: plan.group.clone() });
                 for topic in plan.topics.iter().cloned() {
                     let group = plan.group.clone();
                     stage.recorder.record(What::Subscribed { group, topic, tags: None });
