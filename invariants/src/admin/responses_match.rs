@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::history::{Administered, Basis};
-use crate::ledger::Entry;
+use crate::ledger::{Deletion, Entry};
 use crate::prelude::*;
 use crate::promise::Replication;
 
@@ -65,7 +65,10 @@ fn is_excused(world: &World<'_>, run: &Administered, ended_ms: u64, basis: Basis
     let has_failed_over = leaders.len() > 1;
     let has_lost_files =
         entries.iter().any(|it| it.fault == Fault::DiskLost || it.fault.damage().is_some());
+    let mut deletions =
+        broker.copies.iter().flat_map(|replica| world.ledger.deletions(&replica.node));
     let is_disturbed = ended_ms - run.started_ms > PROCEDURE_MS_MAX
+        || deletions.any(|deletion| outlasts_retention(deletion, run.started_ms, ended_ms))
         || entries.iter().any(|entry| disturbs(entry, run.started_ms, ended_ms));
     match basis {
         Basis::Request => false,
@@ -76,6 +79,13 @@ fn is_excused(world: &World<'_>, run: &Administered, ended_ms: u64, basis: Basis
         Basis::Disk => has_lost_files,
         Basis::Tables => has_lost_files || has_failed_over,
     }
+}
+
+/// Returns true if a segment was both written and due for deletion during a procedure. Retention
+/// first ends the segment's leases, and an error can then postpone the deletion.
+fn outlasts_retention(deletion: &Deletion, started_ms: u64, ended_ms: u64) -> bool {
+    let latest_ms = ended_ms.saturating_sub(deletion.kept_ms);
+    deletion.newest_ms.is_some_and(|newest_ms| (started_ms..=latest_ms).contains(&newest_ms))
 }
 
 /// Returns true if a fault can make a valid request fail, or can remove the procedure's state.
@@ -97,7 +107,7 @@ fn disturbs(entry: &Entry, started_ms: u64, ended_ms: u64) -> bool {
 mod tests {
     use super::*;
     use crate::history::Mismatch;
-    use crate::testing::{Run, queue};
+    use crate::testing::{Run, deletion, queue};
 
     /// Runs a procedure after `fault`, and returns the run and the procedure's event.
     fn administer(fault: Fault, basis: Option<Basis>) -> (Run, usize) {
@@ -123,6 +133,14 @@ mod tests {
             let (run, event) = administer(Fault::PowerLoss, Some(basis));
             run.assert_red(&[event]);
         }
+    }
+
+    #[test]
+    fn a_postponed_deletion_excuses_only_a_procedure_whose_messages_had_expired() {
+        let deletion = Deletion { newest_ms: Some(100), kept_ms: 50, ..deletion() };
+        let excused = [(100, 150), (100, 149), (101, 200)]
+            .map(|(started_ms, ended_ms)| outlasts_retention(&deletion, started_ms, ended_ms));
+        assert_eq!(excused, [true, false, false]);
     }
 
     #[test]

@@ -25,6 +25,30 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(60);
 /// The maximum time by which a lease postpones expiry. It covers the 16 default retries.
 const POSTPONED_MS_MAX: u64 = 6 * 3_600_000;
 
+/// Logs a group's new dead letters and wakes its pops when dropped, also after an error or a timeout.
+struct EndedLeases<'a> {
+    pops: &'a Pops,
+    topic: &'a str,
+    group: &'a str,
+    count: u64,
+}
+
+impl Drop for EndedLeases<'_> {
+    fn drop(&mut self) {
+        let Self { pops, topic, group, count } = *self;
+        if count > 0 {
+            tracing::warn!(
+                topic,
+                group,
+                count,
+                "unacknowledged messages became dead letters, because their retention ended; \
+                 `hotfire dlq retry` redelivers them"
+            );
+            pops.table.wake(topic, group);
+        }
+    }
+}
+
 impl PendingWork for Pops {
     fn prepare_expiry<'a>(
         &'a self,
@@ -122,21 +146,12 @@ impl Pops {
     /// committed offsets have passed them. Cancel safe.
     async fn end_leases(&self, topic: &str, queue_id: u32, end: u64) -> Result<(), Refusal> {
         for group in &self.popping_groups(topic, queue_id) {
-            let mut count = 0;
+            let mut ended = EndedLeases { pops: self, topic, group, count: 0 };
             while self.end_first_lease(&GroupQueue { topic, group, queue_id }, end).await? {
-                count += 1;
+                ended.count += 1;
                 yield_now().await;
             }
-            if count > 0 {
-                tracing::warn!(
-                    topic,
-                    group,
-                    count,
-                    "unacknowledged messages became dead letters, because their retention ended; \
-                     `hotfire dlq retry` redelivers them"
-                );
-                self.table.wake(topic, group);
-            }
+            drop(ended);
             if self.state().offsets.get(topic, group, queue_id as i32) < Some(end as i64) {
                 self.log.wait(self.log.last()).await?;
             }
