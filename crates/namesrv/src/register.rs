@@ -101,6 +101,7 @@ impl RouteTable {
             ha_server_addr: from.ha_server_addr,
             broker_name: from.broker_name.clone(),
             misses_topics: false,
+            is_catching_up: false,
             lacks_quorum: false,
             confirmed_at: now,
             pair_log: None,

@@ -61,6 +61,8 @@ pub(crate) struct LiveBroker {
     pub(crate) misses_topics: bool,
     /// True for a member of a replica group, which forwards sends while it is a follower.
     pub(crate) is_member: bool,
+    /// True for a follower that rejects sends until it has caught up with a leader.
+    pub(crate) is_catching_up: bool,
     /// True for a leader that has lost its quorum since it registered.
     pub(crate) lacks_quorum: bool,
     /// When the broker last registered, or sent a probe that reported no lack of a quorum.

@@ -55,7 +55,9 @@ impl RouteTable {
             }
             let was_silent =
                 |id: &i64| self.silent.get(broker_name).is_some_and(|it| it.contains(id));
-            let follower = broker_addrs.iter().min_by_key(|(id, _)| was_silent(id));
+            let follower = broker_addrs
+                .iter()
+                .min_by_key(|(id, address)| (was_silent(id), self.is_catching_up(address)));
             if let Some((_, address)) = follower.filter(|_| self.is_group(broker_name)) {
                 broker_addrs.insert(MASTER_ID, address.clone());
             }
@@ -83,8 +85,12 @@ impl RouteTable {
         })
     }
 
+    fn is_catching_up(&self, address: &str) -> bool {
+        self.live.get(address).is_some_and(|live| live.is_catching_up)
+    }
+
     /// Returns one entry for each write name of `broker_name`. The names are spread over the
-    /// reachable followers, and point to the leader if no follower is reachable.
+    /// reachable followers that accept sends, and point to the leader if there is none.
     fn write_name_brokers(&self, broker_name: &str) -> Vec<BrokerData> {
         let Some(broker) = self.brokers.get(broker_name) else { return Vec::new() };
         let count = self.write_names.get(broker_name).copied().unwrap_or(0);
@@ -98,6 +104,10 @@ impl RouteTable {
             .iter()
             .filter(|(id, _)| can_forward(id) && self.is_routed(broker_name, **id));
         let mut addresses: Vec<&String> = followers.map(|(_, address)| address).collect();
+        // The write names must exist even if no replica accepts sends.
+        if leader.is_some() || !addresses.iter().all(|address| self.is_catching_up(address)) {
+            addresses.retain(|address| !self.is_catching_up(address));
+        }
         if addresses.is_empty() {
             addresses.extend(leader);
         }

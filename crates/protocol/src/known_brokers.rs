@@ -75,6 +75,10 @@ pub const MEMBERS_FIELD: &str = "memberIds";
 /// The field of a slave's registration that offers its topics for the routes until a master registers.
 pub const SERVES_ALONE_FIELD: &str = "servesAlone";
 
+/// The field of a follower's registration while the follower rejects sends, because its accounts may
+/// be outdated.
+pub const CATCHING_UP_FIELD: &str = "catchingUp";
+
 /// The field of QUERY_DATA_VERSION that is `true` while a leader rejects sends for lack of a quorum.
 pub const LACKS_QUORUM_FIELD: &str = "lacksQuorum";
 

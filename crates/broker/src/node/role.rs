@@ -299,7 +299,9 @@ async fn new_context(
     };
     let servers = NameServers::new(runtime.rng.clone());
     let log_reports = LogReports::new(&replica);
-    let registrar = Arc::new(Registrar { tables: tables.clone(), servers, log_reports });
+    let accounts_confirmed = shared.access.as_ref().map(|access| access.confirmed.clone());
+    let registrar =
+        Arc::new(Registrar { tables: tables.clone(), servers, log_reports, accounts_confirmed });
     let settings = Settings { registrar: registrar.clone(), changed: changed_settings.into() };
     let (access, written) = (shared.access.clone(), shared.written_overrides.clone());
     let (clients, new_groups) = (shared.clients.clone(), shared.new_groups.clone());

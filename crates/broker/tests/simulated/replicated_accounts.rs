@@ -5,9 +5,9 @@ use grpc::proto::Code as GrpcCode;
 use hotfire_client::plan::{AccountSettings, Current, Placement, Planner};
 use hotfire_client::{Client, ClientConfig, Credentials};
 use namesrv::NamesrvConfig;
-use protocol::body::AclConfig;
+use protocol::body::{AclConfig, TopicRouteData};
 use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
-use sim::fault::{lost_files, slow_disk, wiped_disk};
+use sim::fault::{lost_files, partition, slow_disk, wiped_disk};
 
 use crate::deployment::{Deployment, run};
 use crate::scene::SECOND;
@@ -370,6 +370,39 @@ fn an_edit_while_the_group_is_stopped_survives_a_replaced_disk() {
         for at in 0..3 {
             assert_eq!(group.read_file(at).await, ROOT_ONLY);
         }
+    });
+}
+
+#[test]
+fn a_restarted_follower_has_no_write_name_until_its_accounts_are_current() {
+    run(3340, async |on| {
+        let group = Secured::start(on, 3).await;
+        let on = &group.on;
+        let start = |at| {
+            let mut config = BrokerConfig { register_interval_ms: 60_000, ..group.config(at) };
+            config.peers.as_mut().expect("the broker is a member").write_names = true;
+            on.start(at, config);
+        };
+        let name = format!("{}#2", group.config(0).name);
+        let target = async || {
+            let query = request(Code::GET_ROUTEINFO_BY_TOPIC, &[("topic", name.as_str())]);
+            let response = on.request("namesrv:9876", query).await;
+            let route = TopicRouteData::decode(&response.body).expect("the body is a route");
+            route.broker_datas[0].broker_addrs[&0].clone()
+        };
+        (0..3).for_each(start);
+        on.sleep(40).await;
+        let restarted = on.address(2, 10911);
+        assert_eq!(target().await, restarted);
+        (0..2).for_each(|at| partition::both_ways(&on.control, &on.node(at), &on.node(2)));
+        start(2);
+        // The leader does not report the follower as unreachable yet.
+        on.sleep(2).await;
+        assert!(on.registered("namesrv").await.contains(&restarted));
+        assert_ne!(target().await, restarted);
+        partition::heal_all(&on.control);
+        on.sleep(20).await;
+        assert_eq!(target().await, restarted);
     });
 }
 

@@ -71,6 +71,9 @@ pub(crate) fn register(
         return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
     }
     table.record_mode(&address, write_names.is_some(), log.as_ref());
+    if let Some(live) = table.live.get_mut(&address) {
+        live.is_catching_up = request.ext_fields.get(known_brokers::CATCHING_UP_FIELD).is_some();
+    }
     drop(table);
     let mut replaced_log = None;
     let mut is_known_log = false;

@@ -19,12 +19,12 @@ use protocol::header::{
     RegisterBrokerResponseHeader, UnregisterBrokerRequestHeader,
 };
 use protocol::known_brokers::{
-    KnownLog, LOG_FIELD, MEMBERS_FIELD, SERVES_ALONE_FIELD, UNUSED_LOG_FIELD,
+    CATCHING_UP_FIELD, KnownLog, LOG_FIELD, MEMBERS_FIELD, SERVES_ALONE_FIELD, UNUSED_LOG_FIELD,
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, Connection, RemotingError};
 use runtime::Monotonic;
-use runtime::sync::{Either, race};
+use runtime::sync::{Either, Stop, race};
 
 use crate::base::BrokerConfig;
 use crate::log::deref_to_replica;
@@ -54,6 +54,8 @@ pub(crate) struct Registrar {
     pub(crate) tables: Arc<Tables>,
     pub(crate) servers: NameServers,
     pub(crate) log_reports: LogReports,
+    /// With ACL, signalled when the accounts are current for the first time since startup.
+    pub(crate) accounts_confirmed: Option<Stop>,
 }
 
 deref_to_replica!(Registrar.tables);
@@ -98,7 +100,7 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
         if is_withdrawn(service) {
             return withdraw(service, client, server).await;
         }
-        let standing = standing(service);
+        let (standing, catch_up) = (standing(service), pending_catch_up(service));
         let registering = async {
             // Without a quorum, another replica may already be registered as the leader.
             while service.lacks_majority().is_some() {
@@ -130,6 +132,7 @@ pub(crate) async fn keep_registered(service: &Registrar, client: &Client, server
                     _ = connection.closed() => {}
                     () = full_due => {}
                     () = standing_changed(service, &standing) => previous = None,
+                    () = caught_up(catch_up) => previous = None,
                     // Force a full registration even though the topics are unchanged.
                     ids = unreachable_replicas_changed(service, &silent) => {
                         (previous, silent) = (None, ids);
@@ -239,6 +242,20 @@ async fn standing_changed(service: &Registrar, reported: &Option<String>) {
     }
     while standing(service) == *reported {
         service.clock.sleep(INITIAL_BACKOFF).await;
+    }
+}
+
+/// Returns the signal until which this follower rejects the sends to a write name, if it still does.
+fn pending_catch_up(service: &Registrar) -> Option<&Stop> {
+    let is_follower = !service.is_leader() && service.config().peers.is_some();
+    service.accounts_confirmed.as_ref().filter(|confirmed| is_follower && !confirmed.is_stopped())
+}
+
+/// Waits for the result of [`pending_catch_up`]. Never returns if there is none.
+async fn caught_up(pending: Option<&Stop>) {
+    match pending {
+        Some(confirmed) => confirmed.stopped().await,
+        None => std::future::pending().await,
     }
 }
 
@@ -403,6 +420,9 @@ async fn send_parts(
         }
         if can_serve_alone(service) {
             request.ext_fields.insert(SERVES_ALONE_FIELD, "true");
+        }
+        if pending_catch_up(service).is_some() {
+            request.ext_fields.insert(CATCHING_UP_FIELD, "true");
         }
         if !silent.is_empty() {
             request.ext_fields.insert("silentIds", silent.to_owned());
