@@ -267,8 +267,8 @@ pub enum What {
         /// The subscribed tags, or `None` for all tags.
         tags: Option<Vec<String>>,
     },
-    /// A group's pops request a start at the last message, as all gRPC receives do. The broker
-    /// follows that request only in a queue whose first message has left the local log.
+    /// A group's pops use the mode that starts at the last message, as all gRPC receives do. The broker
+    /// applies that mode only in a queue whose first message has left the local log.
     PopsFromLast {
         /// The consumer group.
         group: String,

@@ -26,7 +26,7 @@ type Subscription<'a> = (usize, &'a Option<Vec<String>>);
 pub(super) struct Groups<'a> {
     /// The first subscription, by group and topic.
     subscriptions: BTreeMap<(&'a str, &'a str), Subscription<'a>>,
-    /// The groups whose pops request a start at the last message.
+    /// The groups whose pops use the mode that starts at the last message.
     from_last: BTreeSet<&'a str>,
     processed: BTreeSet<(&'a str, Identity)>,
     /// The group, message, topic and queue offset of each record that was sent back for a retry.
