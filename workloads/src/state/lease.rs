@@ -71,12 +71,7 @@ impl Lease {
             // If the extension was lost, this pop redelivers the message with another handle.
             pop(session, name, 0).await?;
         }
-        let response = session.call(self.change(session, EXTENDED_MS)).await?;
-        let is_valid = match response.code() {
-            Status::SUCCESS => true,
-            Status::NO_MESSAGE | Status::TOPIC_NOT_EXIST => false,
-            _ => return Err(response.interrupted()),
-        };
+        let is_valid = is_accepted(session, self.change(session, EXTENDED_MS)).await?;
         if !is_valid && !self.is_dropped {
             // Retention ends a lease too. It stores a dead letter before it deletes the message.
             if self.is_dead_letter(session).await? {
@@ -85,6 +80,14 @@ impl Lease {
             let min =
                 session.query(Code::GET_MIN_OFFSET, json!({ "topic": name, "queueId": QUEUE }));
             if min.await?.number("offset")? > self.delivery.offset {
+                return Ok(false);
+            }
+            // The leader rejects the handle before it has committed the dead letter. The
+            // acknowledgement of an ended lease changes nothing, but waits for that commit.
+            let ack = session.queue_request(Code::ACK_MESSAGE, json!({ "consumerGroup": name }));
+            if is_accepted(session, with(ack, receipt(&self.delivery, false))).await?
+                && self.is_dead_letter(session).await?
+            {
                 return Ok(false);
             }
         }
@@ -126,6 +129,16 @@ impl Lease {
             json!({ "consumerGroup": group, "invisibleTime": invisible_ms, "keepHandle": true });
         let request = session.queue_request(Code::CHANGE_MESSAGE_INVISIBLETIME, fields);
         with(request, receipt(&self.delivery, false))
+    }
+}
+
+/// Sends a request with a receipt handle. Returns false if the broker rejects the handle.
+async fn is_accepted(session: &Session, request: RemotingCommand) -> Step<bool> {
+    let response = session.call(request).await?;
+    match response.code() {
+        Status::SUCCESS => Ok(true),
+        Status::NO_MESSAGE | Status::TOPIC_NOT_EXIST => Ok(false),
+        _ => Err(response.interrupted()),
     }
 }
 
