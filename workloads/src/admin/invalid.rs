@@ -15,15 +15,22 @@ pub(super) async fn send_invalid_requests(session: &Session) -> Step {
     if session.is_leader {
         session.ok(session.topic_request(json!({}))).await?;
         cases.extend(sends(session));
-        cases.extend(consumption(session));
     }
-    for (request, code) in cases {
-        session.rejects(request, code).await?;
-    }
+    reject_all(session, cases).await?;
     if session.is_leader {
+        // This request is valid if the broker has become a follower during the procedure.
+        session.expect(request(Code::PROMOTE_BROKER, json!({})), Status::SYSTEM_ERROR).await?;
+        reject_all(session, consumption(session)).await?;
         session.ok(session.send_request("valid", &[])).await?.has_field("queueOffset", 0)?;
     }
     sometimes!("admin: invalid requests were rejected");
+    Ok(())
+}
+
+async fn reject_all(session: &Session, cases: Cases) -> Step {
+    for (request, code) in cases {
+        session.rejects(request, code).await?;
+    }
     Ok(())
 }
 
@@ -121,7 +128,6 @@ fn sends(session: &Session) -> Cases {
         (send(json!({ "queueId": 99 })), Status::SYSTEM_ERROR),
         (send(json!({ "queueId": "first" })), Status::SYSTEM_ERROR),
         (reply, Status::SYSTEM_ERROR),
-        (request(Code::PROMOTE_BROKER, json!({})), Status::SYSTEM_ERROR),
     ]);
     cases
 }
