@@ -45,8 +45,9 @@ pub struct QueueScan {
     /// The byte position in the queue of the first nonzero byte after the last entry, if there is
     /// one.
     pub residue: Option<u64>,
-    /// The number of entries that fit in one file, or 0 if the queue has no file.
-    pub file_entries: u64,
+    /// The first queue offset of each file that has entries, in ascending order. The files can
+    /// differ in size.
+    pub file_starts: Vec<u64>,
 }
 
 impl QueueScan {
@@ -70,8 +71,7 @@ pub(super) fn scan_all(image: &DiskImage) -> BTreeMap<QueueKey, QueueScan> {
 }
 
 fn scan(files: &BTreeMap<u64, &[u8]>) -> QueueScan {
-    let file_len = files.values().map(|bytes| bytes.len() as u64).max().unwrap_or(0);
-    let mut queue = QueueScan { file_entries: file_len / ENTRY_LEN, ..QueueScan::default() };
+    let mut queue = QueueScan::default();
     let mut next = files.keys().next().copied().unwrap_or(0);
     let mut end = next;
     for (base, bytes) in files {
@@ -81,6 +81,9 @@ fn scan(files: &BTreeMap<u64, &[u8]>) -> QueueScan {
         }
         next = base + bytes.len() as u64;
         end = base + read_file(&mut queue, *base, bytes) * ENTRY_LEN;
+        if end > *base {
+            queue.file_starts.push(base / ENTRY_LEN);
+        }
         if end < next {
             break;
         }

@@ -32,16 +32,16 @@ fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
         let Some(log_start) = deletions.max() else { continue };
         found.about(Some(&disk.node));
         for (key, queue) in &disk.queues {
-            let file_entries = queue.file_entries.max(1);
-            let last = queue.max().saturating_sub(1) / file_entries;
             let stale = queue.entries.iter().take_while(|at| at.address < log_start);
-            let stale_to = stale.last().map_or(0, |entry| entry.offset + 1) / file_entries;
-            let first = queue.entries.first().map_or(0, |entry| entry.offset / file_entries);
-            let holds = stale_to.min(last) <= first;
+            let stale_to = stale.last().map_or(0, |entry| entry.offset + 1);
+            let first = queue.entries.first().map_or(0, |entry| entry.offset);
+            let next_file = queue.file_starts.iter().copied().find(|start| *start > first);
+            let holds = next_file.is_none_or(|start| stale_to < start || queue.max() <= start);
             found.check(holds, [], || {
                 format!(
-                    "queue {key:?} still has files {first} to {stale_to}, which point to \
-                     deleted messages"
+                    "queue {key:?} still has files that start at {:?}, although its messages \
+                     before offset {stale_to} are deleted",
+                    queue.file_starts
                 )
             });
         }
@@ -61,7 +61,7 @@ mod tests {
         let mut disk = disk(&[]);
         disk.log.start = 1_000;
         let queue = disk.queues.entry(("t".to_owned(), 0)).or_default();
-        queue.file_entries = 20;
+        queue.file_starts = (first..first + count).step_by(20).collect();
         queue.entries = (first..first + count)
             .map(|offset| QueueEntry {
                 offset,
@@ -98,12 +98,12 @@ mod tests {
     }
 
     #[test]
-    fn the_file_size_comes_from_the_disk() {
-        let with_file_entries = |file_entries, mut disk: NodeDisk| {
-            disk.queues.values_mut().for_each(|queue| queue.file_entries = file_entries);
+    fn the_file_boundaries_come_from_the_disk() {
+        let with_files = |starts: &[u64], mut disk: NodeDisk| {
+            disk.queues.values_mut().for_each(|queue| queue.file_starts = starts.to_vec());
             disk
         };
-        run(FOLLOW_MAX_MS, with_file_entries(100, left(0, 21, 45))).assert_green();
-        run(FOLLOW_MAX_MS, with_file_entries(5, left(0, 6, 45))).assert_red(&[]);
+        run(FOLLOW_MAX_MS, with_files(&[20, 60], left(20, 37, 45))).assert_green();
+        run(FOLLOW_MAX_MS, with_files(&[0, 5], left(0, 6, 45))).assert_red(&[]);
     }
 }
