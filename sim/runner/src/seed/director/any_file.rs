@@ -18,6 +18,8 @@ use super::operations::{RECOGNITION_TIME, RESTART_DOWNTIME};
 
 const ROOT: &str = "store/";
 const LOG: &str = "store/commitlog/";
+const TABLES: &str = "store/config/";
+const MANIFEST: &str = "store/state/manifest";
 const SECTOR_LEN: usize = 512;
 /// The files whose contents only another replica can supply.
 const IRREPLACEABLE: [&str; 5] =
@@ -100,6 +102,20 @@ impl Director {
         {
             self.operations.damaged_files.remove(node);
             self.lose_disk(node);
+        }
+    }
+
+    /// Removes a damaged table of RocketMQ if the startup error requests that. Until a new store has
+    /// saved its first snapshot, such a table has no copy.
+    pub(super) fn remove_refused_table(&mut self, node: &Node, error: &str) {
+        let Some(path) = self.operations.damaged_files.get(node) else { return };
+        if !path.starts_with(TABLES) || !error.starts_with(&format!("{path} is corrupt")) {
+            return;
+        }
+        let files = self.control.disk_image(node).cache;
+        if !files.contains_key(MANIFEST) && !files.contains_key(&format!("{path}.bak")) {
+            lost_files::remove(&self.control, node, |other| other == path);
+            self.log(node, &format!("has {path} moved away"));
         }
     }
 }

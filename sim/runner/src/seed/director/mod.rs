@@ -779,6 +779,7 @@ impl Director {
                         self.observer.charge_as(node.name(), &Fault::GaveUp, cause);
                         self.end(&node, Fault::ProcessKill);
                         self.replace_refused_store(&node, &error);
+                        self.remove_refused_table(&node, &error);
                         self.ended(&node);
                     }
                 }
