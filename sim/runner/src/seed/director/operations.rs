@@ -94,8 +94,6 @@ impl Director {
         if others.is_empty() || !self.has_static_role(node) {
             return;
         }
-        let addresses: Vec<String> =
-            others.iter().filter_map(|it| self.broker_of(it)).map(|(_, listen)| listen).collect();
         // The former master can follow a promoted slave before that slave reports that it leads.
         let is_promoted = others.iter().any(|other| self.yielded.contains_key(other));
         if let Some(Role::Broker(config)) = self.servers.get_mut(node).map(|it| &mut it.role)
@@ -109,6 +107,13 @@ impl Director {
         }
         self.leading.remove(node);
         self.starting_masters.remove(node);
+        self.ensure_master(&others);
+    }
+
+    /// Simulates an operator who promotes one of `replicas`, unless one of them is the master.
+    pub(crate) fn ensure_master(&self, replicas: &[Node]) {
+        let addresses: Vec<String> =
+            replicas.iter().filter_map(|it| self.broker_of(it)).map(|(_, listen)| listen).collect();
         let stage = self.stage(&self.stagehand);
         self.operate(async move { workloads::operator::ensure_master(&stage, &addresses).await });
     }

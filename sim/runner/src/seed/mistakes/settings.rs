@@ -167,7 +167,11 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
     let correct = steps::correct_config(operator, node);
     let file = spoil(operator, ConfigFile::of(&correct));
     operator.director().switch_off(node);
-    match file.apply(node, correct.clone()) {
+    let parsed = file.apply(node, correct.clone());
+    let is_second_master = correct.role == broker::Role::Slave
+        && !steps::is_member(operator)
+        && parsed.as_ref().is_ok_and(|it| it.role != correct.role && it.ha_listen.is_some());
+    match parsed {
         Ok(wrong) => {
             start(operator, wrong, &correct);
             steps::endure(operator).await;
@@ -177,6 +181,11 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
         Err(error) => operator.log(node, &format!("refuses its file: {error}")),
     }
     steps::correct(operator, slice::from_ref(node)).await;
+    if is_second_master {
+        // The original master may have become its slave, and a slave never promotes itself.
+        let replicas = operator.replicas(node);
+        operator.director().ensure_master(&replicas);
+    }
     Ok(())
 }
 
