@@ -204,6 +204,7 @@ impl Election {
         let is_due = ![transfer_to, decision.transfer_to].contains(&decision.leader)
             && !self.is_within(self.coordinator.decided_at, backoff)
             && !self.has_replaced_within(RETURN_AFTER_STALL_TICKS)
+            && !reports.iter().any(|(_, report)| report.is_preferred_blocked)
             && !reports.iter().any(|(id, report)| *id == preferred && report.is_impaired);
         (is_due && can_take_over(decision, reports, preferred)).then_some(preferred)
     }

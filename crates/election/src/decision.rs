@@ -203,6 +203,9 @@ pub struct Report {
     /// See [`BrokerStatus::is_impaired`](crate::BrokerStatus::is_impaired).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_impaired: bool,
+    /// See [`BrokerStatus::is_preferred_blocked`](crate::BrokerStatus::is_preferred_blocked).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_preferred_blocked: bool,
     /// See [`BrokerStatus::is_saving_slowly`](crate::BrokerStatus::is_saving_slowly).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_saving_slowly: bool,

@@ -73,6 +73,8 @@ pub struct BrokerStatus {
     pub prefers_to_follow: bool,
     /// True if the broker is slow or hard to reach. It still succeeds a leader that prefers to follow.
     pub is_impaired: bool,
+    /// True if the broker leads and reaches a follower's client port, but not the preferred member's.
+    pub is_preferred_blocked: bool,
     /// True if a recent write of the election file took several ticks.
     pub is_saving_slowly: bool,
     /// True if the broker is about to shut down, so a leadership transfer is urgent.

@@ -297,6 +297,7 @@ impl Election {
             prefers_to_follow: broker.prefers_to_follow || broker.is_leaving,
             is_leaving: broker.is_leaving,
             is_impaired: broker.is_impaired,
+            is_preferred_blocked: broker.is_preferred_blocked,
             is_saving_slowly: broker.is_saving_slowly,
             paused_term: broker.paused_term,
             ending_term: self.coordinator.transfer.map(|it| it.term),

@@ -168,6 +168,7 @@ impl Driver {
         let mut state = self.handle.state();
         now.broker.prefers_to_follow |= state.prefers_to_follow;
         now.broker.is_impaired = state.is_impaired;
+        now.broker.is_preferred_blocked = state.is_preferred_blocked;
         now.broker.is_saving_slowly = state
             .saved_slowly_at
             .is_some_and(|at| Monotonic(now.time).since(at) < SLOW_SAVE_MEMORY);

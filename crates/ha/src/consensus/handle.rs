@@ -94,6 +94,7 @@ pub(super) struct State {
     pub(super) prefers_to_follow: bool,
     pub(super) is_leaving: bool,
     pub(super) is_impaired: bool,
+    pub(super) is_preferred_blocked: bool,
     /// When the latest write of the election file ended, if that write was slow.
     pub(super) saved_slowly_at: Option<Monotonic>,
     pub(super) may_lack_tail: bool,
@@ -237,6 +238,12 @@ impl Election {
 
     pub(crate) fn set_impaired(&self, is_impaired: bool) {
         self.state().is_impaired = is_impaired;
+    }
+
+    /// Suspends or resumes the transfers to the preferred member; see
+    /// [`BrokerStatus::is_preferred_blocked`].
+    pub fn set_preferred_blocked(&self, is_blocked: bool) {
+        self.state().is_preferred_blocked = is_blocked;
     }
 
     /// Announces a shutdown. From now on, this member leads only if no other voter can.

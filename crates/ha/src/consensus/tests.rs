@@ -485,8 +485,12 @@ fn leadership_returns_to_the_preferred_member_unless_its_disk_stalled() {
         until(&world, "a leader is elected", || leader().is_some()).await;
         stays("the preferred member lags").await;
 
+        other.election.set_preferred_blocked(true);
         world.restart(&nodes[0]);
         let preferred = start(&nodes[0], 30).await;
+        stays("the preferred member's client port is blocked").await;
+
+        other.election.set_preferred_blocked(false);
         until(&world, "the surviving member leads", || leader() == Some(1)).await;
         other.election.transfer_to(2);
         stays("an operator chose another leader").await;

@@ -38,7 +38,8 @@ pub(super) async fn keep_probing_leader(replica: &Replica, ha: &Ha, net: &Net) {
     }
 }
 
-/// Probes the followers of this leader, so that no write name points to an unreachable follower.
+/// Probes the followers of this leader, so that an unreachable follower gets no write name, and does
+/// not take over as the preferred leader.
 ///
 /// Calls `on_blocked` while no voter reaches this leader, but this leader reaches a voter. If no member
 /// reaches another, the addresses may work only for clients, and a transfer would not help.
@@ -58,6 +59,12 @@ pub(super) async fn keep_probing_followers(
                 if is_open { 0 } else { earlier.get(&follower.id).map_or(1, |count| count + 1) };
             failures.insert(follower.id, count);
             blocked.extend((count >= BLOCKED_PROBES).then_some((follower.id, follower.address)));
+        }
+        if let Some(election) = ha.election() {
+            let preferred = replica.config().peers.as_ref().and_then(|peers| peers.preferred);
+            let is_blocked = preferred.is_some_and(|id| blocked.contains_key(&id.cast_signed()));
+            let reaches_another = failures.values().any(|count| *count == 0);
+            election.set_preferred_blocked(is_blocked && reaches_another);
         }
         *replica.machine.blocked_followers.lock() = blocked;
         let now = replica.clock.monotonic();

@@ -62,6 +62,9 @@ impl Health {
         let group = registrar.ha.as_ref().filter(|ha| ha.election().is_some());
         registrar.machine.retention_inputs.lock().blocked_leader = None;
         registrar.machine.blocked_followers.lock().clear();
+        if let Some(election) = group.and_then(ha::Ha::election) {
+            election.set_preferred_blocked(false);
+        }
         // An operator may have chosen this member after a repair, and the probes begin again.
         self.0.lock().blocked_at.take_if(|_| registrar.is_leader());
         let sampling = async {
