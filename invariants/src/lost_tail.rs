@@ -20,6 +20,12 @@ enum Change {
     Resume { consumers: Vec<((String, u32), Progress)> },
 }
 
+impl Change {
+    fn of(record: &Record) -> Option<Self> {
+        serde_json::from_value(record.field("lostTail")?).ok()
+    }
+}
+
 #[derive(Deserialize)]
 struct Progress {
     end: u64,
@@ -47,14 +53,16 @@ pub(crate) struct LostTails {
 
 impl LostTails {
     /// Adds a record that `node` has created at `at_ms`, and that has `index` in the tree of `broker`.
-    pub(crate) fn observe(
+    /// `ancestors` are the records before it, newest first.
+    pub(crate) fn observe<'a>(
         &mut self,
         (broker, node): (&str, &str),
         at_ms: u64,
         index: usize,
         record: &Record,
+        ancestors: impl Iterator<Item = &'a Record>,
     ) {
-        let Some(Ok(change)) = record.field("lostTail").map(serde_json::from_value) else { return };
+        let Some(change) = Change::of(record) else { return };
         let is_last = matches!(change, Change::Add { .. });
         let (loss, topic, ends) = match change {
             Change::Stage { loss, topic, ends } => (loss, topic, ends),
@@ -68,7 +76,10 @@ impl LostTails {
                 return;
             }
         };
-        let tail = self.declared.entry((broker.to_owned(), node.to_owned(), loss - 1)).or_default();
+        let key = (broker.to_owned(), node.to_owned(), loss - 1);
+        // Two masters can begin their declarations with equal records, which the tree contains once.
+        let shared = || LostTail { ends: staged_ends(loss, ancestors), ..LostTail::default() };
+        let tail = self.declared.entry(key).or_insert_with(shared);
         tail.index = index;
         tail.is_complete |= is_last;
         tail.ends.extend(ends.into_iter().map(|(id, end)| ((topic.clone(), id), end)));
@@ -92,4 +103,18 @@ impl LostTails {
         let mut ends = own.map(|(_, tail)| tail.ends.get(&key).copied().unwrap_or(0));
         ends.any(|end| end == offset || end < offset && (is_start || is_resuming))
     }
+}
+
+/// Returns the queue ends that the first of `records` have staged for `loss`.
+fn staged_ends<'a>(
+    loss: u64,
+    records: impl Iterator<Item = &'a Record>,
+) -> BTreeMap<QueueKey, u64> {
+    let stages = records.map_while(|record| match Change::of(record)? {
+        Change::Stage { loss: staged, topic, ends } if staged == loss => {
+            Some(ends.into_iter().map(move |(id, end)| ((topic.clone(), id), end)))
+        }
+        _ => None,
+    });
+    stages.flatten().collect()
 }

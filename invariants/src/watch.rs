@@ -222,11 +222,14 @@ impl Watch {
         let known = tree.records.len();
         tree.write(at_ms, replica, base + offset, bytes);
         let Some(name) = self.replica(node).map(|(name, _)| name.to_owned()) else { return };
-        for written in &self.trees[&name].records[known..] {
+        let records = &self.trees[&name].records;
+        for written in &records[known..] {
             let index = written.index;
             let release = |to| Release { to, node: node.to_owned(), at_ms, index };
             self.ledger.releases.extend(written.record.release().map(release));
-            self.ledger.lost_tails.observe((&name, node), at_ms, index, &written.record);
+            let ancestors = std::iter::successors(written.parent, |index| records[*index].parent)
+                .map(|index| &records[index].record);
+            self.ledger.lost_tails.observe((&name, node), at_ms, index, &written.record, ancestors);
         }
     }
 

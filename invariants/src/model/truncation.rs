@@ -112,11 +112,17 @@ fn is_superseded(lost: &Written, broker: &Broker, ledger: &Ledger) -> bool {
 pub(super) fn has_two_writers(written: &Written, broker: &Broker, ledger: &Ledger) -> bool {
     let is_election = |it: &Entry| matches!(it.fault, Fault::Leads { .. });
     written.copies[1..].iter().any(|copy| {
-        let entries = ledger.of(&broker.copies[copy.replica].node);
-        let mut earlier = entries.filter(|it| it.at_ms <= copy.written_ms);
+        let entries = || ledger.of(&broker.copies[copy.replica].node);
+        let mut earlier = entries().filter(|it| it.at_ms <= copy.written_ms);
         let role = earlier
             .rfind(|it| is_election(it) || it.fault.ends() || it.fault == Fault::RoleChanged);
-        role.is_some_and(is_election)
+        // A starting master can write before its role is reported.
+        let next = entries()
+            .find(|it| it.at_ms > copy.written_ms && (is_election(it) || it.fault.ends()));
+        let began_earlier = |it: &Entry| {
+            matches!(it.fault, Fault::Leads { held_to } if held_to <= written.record.address)
+        };
+        role.is_some_and(is_election) || next.is_some_and(began_earlier)
     })
 }
 
