@@ -63,6 +63,11 @@ async fn attach_foreign_store(operator: &Operator<'_>) -> Step {
     let node = &operator.node;
     let staging = create_foreign_stores(operator).await;
     let owner = &staging.machines[operator.broker(node).id as usize];
+    if LogScan::of(&operator.control.disk_image(owner).cache).records.is_empty() {
+        // An unused volume is a replaced disk, which takes a token and which the model must observe.
+        operator.log(owner, "has no log, so its volume is not attached");
+        return Ok(());
+    }
     let mut lost = LogScan::of(&operator.control.disk_image(owner).durable).records;
     // An empty store may join any group.
     let own = LogScan::of(&operator.control.disk_image(node).durable);
