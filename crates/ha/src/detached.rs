@@ -35,6 +35,12 @@ impl ReplicaState {
         self.detached_at = Some(self.detached_at.map_or(position, |earlier| earlier.min(position)));
     }
 
+    fn begin_unreplicated_epoch(&mut self, handles: &Handles, store: &Store) {
+        self.is_unreplicated = true;
+        let writer = handles.rng.stream("ha/writer").next_u64();
+        self.epochs.begin(writer, (store.min_offset().0, store.replicated_to()), false);
+    }
+
     /// Returns the last epoch that a detached replica shares with its former peers. Returns `None`
     /// after a promotion, with which an operator has replaced those peers.
     pub fn last_shared_epoch(&self) -> Option<u64> {
@@ -76,9 +82,7 @@ pub async fn lead_unreplicated(
     let has_own_epoch = state.is_unreplicated && state.epochs.reached(end) == state.epochs.last();
     if was_replica && !has_own_epoch {
         state.detach(end);
-        state.is_unreplicated = true;
-        let writer = handles.rng.stream("ha/writer").next_u64();
-        state.epochs.begin(writer, (store.min_offset().0, end), false);
+        state.begin_unreplicated_epoch(handles, store);
         state.save_with_copy(&files).await?;
     }
     let known = files.load_identity().await;
@@ -91,6 +95,29 @@ pub async fn lead_unreplicated(
         files.save_identity(&identity).await;
     }
     Ok(identity.log_id)
+}
+
+/// Detaches a member whose startup outside its group has failed with an open store. Closing that
+/// store checkpoints the uncommitted tail, which the member would later treat as committed.
+///
+/// # Errors
+/// Returns an error if the [`ReplicaState`] file at `path` cannot be read or saved.
+pub async fn detach_after_failed_startup(
+    handles: &Handles,
+    path: &str,
+    store: &Store,
+    is_master: bool,
+) -> Result<(), ReplicaStateError> {
+    let files = LocalFiles::with_state_path(&handles.disk, path);
+    let mut state = files.load_paired().await?.unwrap_or_default();
+    if state.was_in_group() && state.detached_at.is_none() {
+        state.detach(store.replicated_to());
+        if is_master {
+            state.begin_unreplicated_epoch(handles, store);
+        }
+        state.save_with_copy(&files).await?;
+    }
+    Ok(())
 }
 
 impl Ha {

@@ -112,11 +112,15 @@ impl Broker {
             let role = RoleConfig::resolve(runtime, &config, election.as_ref()).await?;
             let store = Store::open(store_handles.clone(), role.store()).await?;
             store.set_awaits_releases(true);
+            let is_master = role.role.kind != Role::Slave;
             // Boxing this large future keeps the callers' stack frames small.
             let starting = start_on(runtime, &config, role, &store, advertise, election.clone());
             let started = Box::pin(starting).await;
             if let Ok(Some(broker)) = started {
                 return Ok(broker);
+            }
+            if started.is_err() && election.is_none() {
+                replication::record_failed_startup(runtime, &config, &store, is_master).await;
             }
             let closed = match started {
                 Ok(_) => store.close_for_reopening().await,

@@ -260,6 +260,20 @@ pub(crate) async fn start_unreplicated(
     Ok(ha::lead_unreplicated(&handles(runtime), files.state_path(), names, &replica.store).await?)
 }
 
+/// Records that a failed startup has opened the store outside its replica group, if it has one.
+pub(crate) async fn record_failed_startup(
+    runtime: &Runtime,
+    config: &BrokerConfig,
+    store: &store::Store,
+    is_master: bool,
+) {
+    let (handles, files) = (handles(runtime), config.local_files(&runtime.disk));
+    let detached = ha::detach_after_failed_startup(&handles, files.state_path(), store, is_master);
+    if let Err(error) = detached.await {
+        tracing::warn!(%error, "failed to update the replication state after an aborted startup");
+    }
+}
+
 /// Creates the store's directory, for files that are written before the store opens.
 async fn create_root(runtime: &Runtime, config: &BrokerConfig) -> Result<(), StartError> {
     let root = &config.store.root;

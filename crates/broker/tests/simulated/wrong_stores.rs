@@ -211,6 +211,32 @@ fn a_member_that_ran_alone_sets_its_messages_aside() {
 }
 
 #[test]
+fn a_member_that_failed_to_start_alone_is_detached_and_rejoins() {
+    run(4, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.lead(0).await;
+        cluster.send(0, "shared").await;
+        cluster.control.sleep(SECOND).await;
+        let mut alone =
+            BrokerConfig { role: Role::AsyncMaster, id: 0, ha_listen: None, ..cluster.replica(1) };
+        // The broker rejects this setting only after it has opened the store.
+        alone.properties.push(("tierLocalTime".into(), "12000".into()));
+        let node = cluster.node(1);
+        cluster.control.kill(&node);
+        cluster.control.restart(&node);
+        let runtime = cluster.control.runtime(&node);
+        let starting = async move { Broker::start(&runtime, alone).await.is_err() };
+        assert!(cluster.control.on(&node, starting).await.expect("the node is up"));
+        let files = cluster.files(1);
+        assert!(String::from_utf8_lossy(&files["store/replication.json"]).contains("detachedAt"));
+
+        cluster.reconfigure(1, cluster.member(1));
+        cluster.lead(1).await;
+        assert_eq!(cluster.read(1, 0).await, ["shared"]);
+    });
+}
+
+#[test]
 fn a_replaced_master_waits_for_its_successor_or_a_promotion() {
     run(5, async |cluster| {
         (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
