@@ -1,6 +1,6 @@
 //! C6: a new group that consumes from the last offset starts at the end of each queue.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use message::{MessageQueue, QueueOffset, topic};
 
@@ -12,8 +12,42 @@ use crate::prelude::*;
 pub(crate) struct NewGroupStartsAtEnd {
     /// The time and event index at which the first consumer joined, by group.
     joined: BTreeMap<String, (u64, usize)>,
-    /// The queues that each group has started to consume.
-    begun: BTreeSet<(String, MessageQueue)>,
+    /// The time at which each group first started each queue.
+    begun: BTreeMap<(String, MessageQueue), u64>,
+}
+
+impl NewGroupStartsAtEnd {
+    /// Returns true if the broker of `queue` has restarted or failed over by `at_ms`, after `group` had
+    /// started another of its queues in that topic. The group is then no longer new.
+    fn is_established(
+        &self,
+        model: &Model<'_>,
+        group: &str,
+        queue: &MessageQueue,
+        at_ms: u64,
+    ) -> bool {
+        let starts = self.begun.iter().filter(|((name, other), _)| {
+            name == group && other.topic == queue.topic && other.broker_name == queue.broker_name
+        });
+        let period = starts.map(|(_, start_ms)| *start_ms).min().unwrap_or(at_ms)..at_ms;
+        let replicas = &model.log(&queue.broker_name).broker.copies;
+        replicas.iter().flat_map(|replica| model.ledger.of(&replica.node)).any(|entry| {
+            period.contains(&entry.at_ms)
+                && (entry.fault.ends() || matches!(entry.fault, Fault::Leads { .. }))
+        })
+    }
+}
+
+/// Returns true if retention had expired all messages of `queue` before `offset` by `at_ms`.
+fn is_queue_start(
+    model: &Model<'_>,
+    queue: &MessageQueue,
+    offset: QueueOffset,
+    at_ms: u64,
+) -> bool {
+    let log = model.log(&queue.broker_name);
+    let mut records = log.queues.get(&(queue.topic.clone(), queue.queue_id)).into_iter().flatten();
+    records.all(|written| written.record.queue_offset >= offset.0 || log.is_trimmed(written, at_ms))
 }
 
 const CLAIM: Claim = Claim {
@@ -22,7 +56,8 @@ const CLAIM: Claim = Claim {
                that were acknowledged before its first consumer joined.",
     source: "RocketMQ #4909: ConsumeFromWhere and its exception",
     limits: "Checks only the group's first start in each queue, against OK messages in the final \
-             log. C3 covers groups that start at the first message.",
+             log. C3 covers groups that start at the first message. After a restart or failover, \
+             a group that has started some queues may read the others from their first message.",
 };
 
 impl Invariant for NewGroupStartsAtEnd {
@@ -37,7 +72,14 @@ impl Invariant for NewGroupStartsAtEnd {
             }
             What::Rewound { group, queue, to, .. } if !topic::is_retry(&queue.topic) => {
                 let Some((joined_ms, joined)) = self.joined.get(group) else { return };
-                if !self.begun.insert((group.clone(), queue.clone())) {
+                let key = (group.clone(), queue.clone());
+                if self.begun.contains_key(&key) {
+                    return;
+                }
+                self.begun.insert(key, event.at_ms);
+                if self.is_established(model, group, queue, event.at_ms)
+                    && is_queue_start(model, queue, *to, event.at_ms)
+                {
                     return;
                 }
                 let before = model.history.all_sent().filter_map(|sent| {
@@ -86,6 +128,34 @@ mod tests {
         begins(2).0.assert_green();
         let (run, joined, event) = begins(1);
         run.assert_red(&[joined, event]);
+    }
+
+    #[test]
+    fn only_a_restart_after_the_first_start_permits_reading_a_whole_queue() {
+        for (restarts, at, is_legal) in [(true, 0, true), (true, 1, false), (false, 0, false)] {
+            let mut run = Run::new(NewGroupStartsAtEnd::default(), Flush::Sync);
+            run.send(0, 0);
+            run.send(1, 1);
+            run.pass(1);
+            let (group, consumer) = (|| "late".to_owned(), || "c.0".to_owned());
+            let joined =
+                run.event(What::JoinedLate { group: group(), consumer: consumer(), tags: None });
+            let start =
+                |queue, to| What::Rewound { group: group(), consumer: consumer(), queue, to };
+            let mut other = queue();
+            other.queue_id += 1;
+            run.event(start(other, QueueOffset(0)));
+            if restarts {
+                run.fault(Fault::ProcessKill);
+                run.fault(Fault::Started);
+            }
+            let event = run.event(start(queue(), QueueOffset(at)));
+            if is_legal {
+                run.assert_green();
+            } else {
+                run.assert_red(&[joined, event]);
+            }
+        }
     }
 
     #[test]
