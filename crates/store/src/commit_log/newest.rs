@@ -7,6 +7,7 @@ use message::record::View;
 use super::log::CommitLog;
 use super::replicate::Part;
 use super::scan::next_valid_offset;
+use crate::layout::BLANK_HEAD_LEN;
 
 /// The size of the first backward step and of each read, in bytes.
 const STEP_LEN: u64 = 256 << 10;
@@ -23,12 +24,26 @@ impl CommitLog {
         self.drain_pool().await?;
         let mut at = self.offset_before(since_ms, len_max).await?;
         while let Some(part) = self.part(at, STEP_LEN).await? {
-            records(&part)
-                .filter(|record| record.store_timestamp >= since_ms)
-                .for_each(|record| seen(&record));
-            at = part.next();
+            for record in records(&part) {
+                at += u64::from(record.store_size);
+                if record.store_timestamp >= since_ms {
+                    seen(&record);
+                }
+            }
+            at = self.resume_offset(&part, at)?;
         }
         Ok(())
+    }
+
+    /// Returns the offset at which a scan continues after it has parsed `part` up to `parsed_to`. A
+    /// recent part is not validated, so valid records can follow a corrupt record.
+    fn resume_offset(&self, part: &Part, parsed_to: u64) -> io::Result<u64> {
+        if let Part::Records { from, bytes, .. } = part
+            && parsed_to + BLANK_HEAD_LEN < from + bytes.len() as u64
+        {
+            return next_valid_offset(&self.segments, parsed_to + 1, part.next());
+        }
+        Ok(part.next())
     }
 
     /// Returns the offset of a record older than `since_ms`, or of the first record within the last

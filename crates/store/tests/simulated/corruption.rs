@@ -139,6 +139,25 @@ fn offset_of_a_corrupt_last_message_is_not_reused() {
     });
 }
 
+#[test]
+fn scan_of_the_newest_records_continues_after_a_corrupt_record() {
+    let world = World::new(4);
+    let node = world.node("broker");
+    world.block_on(async {
+        let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
+        let queue = store.queue("Orders", 0);
+        let first = append(&store, &queue, &[1; 5_000]).await.unwrap();
+        append(&store, &queue, &[2; 5_000]).await.unwrap();
+        let last = append(&store, &queue, &[3; 5_000]).await.unwrap();
+        store.flushed().wait(last.end).await.unwrap();
+        assert!(fault::bit_rot::flip(&world, &node, &segment_path(0), (first.end + 4, 3)));
+        let mut found = Vec::new();
+        let age = std::time::Duration::from_secs(60);
+        store.each_newest(age, SEGMENT, |record| found.push(record.body[0])).await.unwrap();
+        assert_eq!(found, [1, 3]);
+    });
+}
+
 /// Fills and reopens a store, then flips one bit in byte `at` of the file at `path`.
 async fn store_with_flipped_bit(world: &World, node: &Node, path: &str, at: u64) -> Store {
     filled(world, node).await;
