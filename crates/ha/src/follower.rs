@@ -104,6 +104,7 @@ impl Ha {
         let saved = self.update_state(|state| {
             state.epochs.replace_with(&welcome.epochs, hello.first);
             state.sync = welcome.sync;
+            state.was_slave = term.is_none();
             state.master_stopped_at = None;
             state.attach(term.is_some());
             let is_new = term.is_none() && hello.first == hello.end;

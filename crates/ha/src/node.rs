@@ -188,6 +188,20 @@ impl Ha {
         if self.election().is_some() { 0 } else { self.epoch() / PROMOTION }
     }
 
+    /// Returns [`ReplicaState::was_slave`] in a pair. On a master, it shows that an operator has
+    /// changed `brokerRole` instead of promoting the slave.
+    pub fn was_slave(&self) -> bool {
+        self.election().is_none() && self.state().was_slave
+    }
+
+    /// Durably clears [`Ha::was_slave`].
+    ///
+    /// # Errors
+    /// Returns an error if the state cannot be saved.
+    pub async fn clear_was_slave(&self) -> Result<(), ReplicaStateError> {
+        self.update_state(|state| state.was_slave = false).await
+    }
+
     /// Returns the address on which this broker accepts other replicas.
     pub fn ha_address(&self) -> &str {
         &self.0.config.ha_address
@@ -255,6 +269,7 @@ impl Ha {
             if promoted {
                 state.epochs = state.epochs_for_promotion();
             }
+            state.was_slave &= !promoted;
             state.registered_epoch = None;
             state.master_stopped_at = None;
             let epoch = state.epochs.begin(writer, log, promoted);

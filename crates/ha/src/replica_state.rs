@@ -69,6 +69,10 @@ pub struct ReplicaState {
     /// The first epoch after the last promotion in which this broker had its master's whole log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub handover_epoch: Option<u64>,
+    /// True from when this replica follows a master until it is promoted, or until it has led without
+    /// a promotion for long enough that the former master's queue locks have expired.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_slave: bool,
 }
 
 /// The value of [`ReplicaState::catch_up_to`] before the slave has reached its master.

@@ -177,6 +177,12 @@ pub(crate) async fn expire_clients(cx: Arc<Context>) {
             leader.pops.expiring.prune(now);
             let record = |change| leader.log.queue(change);
             leader.queue_locks.lock().loaded(&leader.log).expire(now, &record);
+            let may_grant = leader.queue_locks.lock().may_grant(now);
+            if let Some(ha) = cx.ha.as_ref().filter(|ha| may_grant && ha.was_slave())
+                && let Err(error) = ha.clear_was_slave().await
+            {
+                tracing::warn!(%error, "failed to save the replication state; retrying");
+            }
         }
     }
 }

@@ -376,7 +376,9 @@ async fn new_leader(
         Dispatcher::new(runtime.tasks.clone(), shared.access.clone(), send_backs.clone());
     let lease = Duration::from_millis(log.config().queue_lock_lease_ms);
     let promotions = log.ha.as_ref().map_or(0, Ha::promotions);
-    let queue_locks = Mutex::new(QueueLocks::new(lease, log.clock.monotonic(), promotions));
+    let was_slave = log.ha.as_ref().is_some_and(Ha::was_slave);
+    let queue_locks =
+        Mutex::new(QueueLocks::new(lease, log.clock.monotonic(), promotions, was_slave));
     let decommission = Decommission::new(log.clone(), &sends, pops.clients.clone());
     Ok(Leader {
         log,

@@ -12,7 +12,7 @@ use sim::fault::wiped_disk;
 
 use crate::aged::short_lived;
 use crate::failover::{Cluster, run};
-use crate::scene::{Pulled, SECOND, pull_header, send_header, send_request};
+use crate::scene::{Pulled, SECOND, TOPIC, pull_header, send_header, send_request};
 
 type Files = BTreeMap<String, Bytes>;
 
@@ -233,6 +233,28 @@ fn a_member_that_failed_to_start_alone_is_detached_and_rejoins() {
         cluster.reconfigure(1, cluster.member(1));
         cluster.lead(1).await;
         assert_eq!(cluster.read(1, 0).await, ["shared"]);
+    });
+}
+
+#[test]
+fn a_slave_that_restarts_as_a_master_waits_once_for_unknown_locks() {
+    run(5, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.lead(0).await;
+        cluster.send(0, "shared").await;
+        cluster.control.kill(&cluster.node(0));
+        let master = BrokerConfig { role: Role::AsyncMaster, id: 0, ..cluster.replica(1) };
+        let queue = format!(r#"{{"topic":"{TOPIC}","brokerName":"{}","queueId":0}}"#, master.name);
+        let body = format!(r#"{{"consumerGroup":"CG","clientId":"a","mqSet":[{queue}]}}"#);
+        for (seconds, expected) in [(20, false), (20, false), (70, true), (20, true)] {
+            cluster.reconfigure(1, master.clone());
+            cluster.control.sleep(SECOND * seconds).await;
+            let lock = RemotingCommand::request_without_header(RequestCode::LOCK_BATCH_MQ);
+            let response =
+                cluster.request(1, lock.with_body(body.clone())).await.expect("a response");
+            assert_eq!(response.response_code(), ResponseCode::SUCCESS);
+            assert_eq!(String::from_utf8_lossy(&response.body).contains(TOPIC), expected);
+        }
     });
 }
 

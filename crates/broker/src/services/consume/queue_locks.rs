@@ -49,10 +49,19 @@ struct Lease {
 }
 
 impl QueueLocks {
-    /// Creates the table of a broker that became the leader at `since`.
-    pub(crate) fn new(lease: Duration, since: Monotonic, promotions: u64) -> Self {
+    /// Creates the table of a broker that became the leader at `since`. `was_slave` is true if the
+    /// broker has replaced its master without a promotion.
+    pub(crate) fn new(lease: Duration, since: Monotonic, promotions: u64, was_slave: bool) -> Self {
         let (held, vacancies) = (BTreeMap::new(), LEASES_MAX);
-        Self { lease, held, vacancies, since, promotions, is_loaded: false, is_incomplete: false }
+        Self {
+            lease,
+            held,
+            vacancies,
+            since,
+            promotions,
+            is_loaded: false,
+            is_incomplete: was_slave,
+        }
     }
 
     /// Takes over the locks that earlier leaders granted.
@@ -64,7 +73,8 @@ impl QueueLocks {
             self.held.entry(group.to_owned()).or_default().insert(queue, lease);
             self.vacancies = self.vacancies.saturating_sub(1);
         }
-        (self.is_loaded, self.is_incomplete) = (true, owners.promotions < self.promotions);
+        self.is_loaded = true;
+        self.is_incomplete |= owners.promotions < self.promotions;
     }
 
     /// Loads the owners on first use. The log must be ready.
@@ -109,7 +119,8 @@ impl QueueLocks {
         );
     }
 
-    fn may_grant(&self, now: Monotonic) -> bool {
+    /// Returns false while a client may trust a lock that this table lacks.
+    pub(crate) fn may_grant(&self, now: Monotonic) -> bool {
         let trusted = if self.lease < CLIENT_LEASE {
             self.lease / 2
         } else {
@@ -258,7 +269,7 @@ mod tests {
     }
 
     fn locks() -> QueueLocks {
-        QueueLocks::new(Duration::from_secs(60), at(0), 1)
+        QueueLocks::new(Duration::from_secs(60), at(0), 1, false)
     }
 
     #[test]
