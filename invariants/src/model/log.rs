@@ -373,6 +373,12 @@ impl<'a> Log<'a> {
         if let Some(Adoption { offset, tables: adopted, .. }) = adoption {
             replay(&mut tables, 0..*offset);
             tables.adopt(adopted);
+            // The snapshot also has the system topics of the configuration under which it was saved.
+            let puts = self.tree.records.iter().flat_map(|it| it.record.changes("putTopic"));
+            let created = Vec::from_iter(puts.map(|put| put["config"]["topicName"].clone()));
+            tables.topics.retain(|topic| {
+                created.iter().any(|name| name == topic) || tables.deleted_topics.contains(topic)
+            });
         }
         replay(&mut tables, adoption.map_or(0, |adoption| adoption.offset)..end);
         tables
