@@ -265,6 +265,27 @@ fn takeover_fences_the_old_leader_and_keeps_its_history() {
 }
 
 #[test]
+fn slow_restore_refuses_the_store_that_another_restore_has_completed() {
+    run(41, async |site| {
+        site.launch(0, site.single(0)).await;
+        site.send(0, "kept").await;
+        site.await_backup(0).await;
+        site.bucket.inject(BucketFault::Hang, 1.0);
+        let quick = async {
+            site.sleep(1).await;
+            site.bucket.inject(BucketFault::Hang, 0.0);
+            site.restore_on(1, false).await
+        };
+        let (slow, quick) = tokio::join!(site.restore_on(1, false), quick);
+        quick.expect("the store is empty");
+        let refused = slow.expect_err("the store is complete");
+        assert!(matches!(refused, RestoreError::NotEmpty { .. }), "{refused}");
+        site.launch(1, site.single(1)).await;
+        assert_eq!(site.read(1, 0).await, ["kept"]);
+    });
+}
+
+#[test]
 fn backup_follows_the_log_start_and_keeps_the_offsets_of_idle_queues() {
     run(5, async |site| {
         site.launch(0, short_lived(site.single(0))).await;

@@ -128,6 +128,9 @@ async fn restore_store(
     if !config.store.root.is_empty() {
         disk.create_dir(&config.store.root).await.map_err(failed)?;
     }
+    // Another restore or a broker may have used the directory while the bucket was read.
+    let _lock = disk.lock(&config.store.root).await.map_err(failed)?;
+    check_empty(disk, config, &kept).await?;
     disk.replace(&marker, key.to_string().as_bytes()).await.map_err(failed)?;
     if head.log_start > 0 {
         let store = open(runtime, config, ReplicationMode::Followed).await?;
