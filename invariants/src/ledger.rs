@@ -310,6 +310,8 @@ pub struct Ledger {
     /// The node of each shutdown request, and the index of the next entry. A request is not an entry
     /// itself, because it excuses no violation of the guarantees that clients observe.
     shutdown_requests: Vec<(String, usize)>,
+    /// The true time of the last event before each shutdown request.
+    pub(crate) shutdowns_ms: Vec<u64>,
     /// The release records that any replica has written, including truncated records.
     pub(crate) releases: Vec<Release>,
     /// The nodes and true times at which disk usage was near or above the ratio for forced deletion.

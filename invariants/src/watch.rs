@@ -80,6 +80,8 @@ impl Watch {
 
     /// Records that the running process of `node` was requested to shut down gracefully.
     pub fn shutdown_requested(&mut self, node: &str) {
+        let at_ms = self.world().now_ms();
+        self.ledger.shutdowns_ms.push(at_ms);
         self.ledger.request_shutdown(node);
     }
 

@@ -128,7 +128,13 @@ impl Causes<'_> {
 
     /// Returns true if a server may be unreachable, or may still be recovering.
     fn has_outage(&self) -> bool {
-        !self.is_fault_free(Faults::All, RECOVERY_MS) || self.has_disk_fault()
+        !self.is_fault_free(Faults::All, RECOVERY_MS) || self.has_disk_fault() || self.is_draining()
+    }
+
+    /// Returns true if a shutdown has begun recently. The fault log has only the end of a shutdown.
+    fn is_draining(&self) -> bool {
+        let recent = self.sample.from_ms.saturating_sub(RECOVERY_MS)..self.sample.to_ms;
+        self.model.ledger.shutdowns_ms.iter().any(|at_ms| recent.contains(at_ms))
     }
 
     fn has_action_for(&self, kind: &str) -> bool {

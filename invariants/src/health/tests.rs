@@ -42,6 +42,10 @@ fn a_finding_needs_a_recent_fault_of_its_class() {
         check(run, Some("replica-out-of-sync"), if has_bug { 50_000 } else { 5_000 });
     });
     detects(causes::RULE, |run, has_bug| {
+        run.request_shutdown("n");
+        check(run, Some("replica-out-of-sync"), if has_bug { 50_000 } else { 2_000 });
+    });
+    detects(causes::RULE, |run, has_bug| {
         run.fault(if has_bug { Fault::ProcessKill } else { Fault::Stall { for_ms: 1_000 } });
         check(run, Some("disk-slow"), 1);
     });
