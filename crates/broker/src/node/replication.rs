@@ -157,7 +157,9 @@ pub(crate) async fn resolve_role(
             }
         }
         Some(AssignedRole::Slave { master, id }) => {
-            (role.kind, role.id) = (Role::Slave, *id);
+            role.kind = Role::Slave;
+            // The saved id may have been borrowed while the file lacked this broker's own id.
+            role.id = if config.configured_id > 0 { config.configured_id } else { *id };
             role.leader_address = Some(master.clone()).filter(|master| !master.is_empty());
         }
         None => {}

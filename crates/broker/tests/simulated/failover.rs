@@ -273,6 +273,26 @@ fn replicas_have_distinct_ids_after_two_promotions() {
 }
 
 #[test]
+fn a_slave_returns_the_id_that_it_borrowed_with_the_file_of_a_master() {
+    run(4, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.control.sleep(10 * SECOND).await;
+        cluster.send(0, "first").await;
+        cluster.promote(2).await;
+        cluster.control.sleep(20 * SECOND).await;
+        for (role, id, expected) in [(Role::SyncMaster, 0, 2), (Role::Slave, 1, 1)] {
+            cluster.control.kill(&cluster.node(1));
+            cluster.control.restart(&cluster.node(1));
+            let config =
+                BrokerConfig { role, id, configured_id: id, ha_master: None, ..cluster.replica(1) };
+            cluster.start(1, config);
+            cluster.control.sleep(20 * SECOND).await;
+            assert_eq!(cluster.status(1).await.id, expected);
+        }
+    });
+}
+
+#[test]
 fn a_master_on_an_empty_disk_does_not_start_until_its_slave_is_promoted() {
     run(5, async |cluster| {
         (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
