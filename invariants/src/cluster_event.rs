@@ -41,4 +41,6 @@ pub enum ClusterOp {
     Reported(HealthReport),
     /// An operator is about to change this setting on one replica. A slave keeps the change local.
     Configuring(&'static str),
+    /// An operator is about to create this account on each replica. A slave keeps the account local.
+    CreatingAccount(String),
 }

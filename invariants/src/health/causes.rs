@@ -191,11 +191,15 @@ impl Causes<'_> {
             .any(|log| log.name == broker && self.mentions(log, "decommissionState"))
     }
 
-    /// Returns true if an operator has sent a change of `setting` to a single replica.
-    fn is_configured(&self, setting: &str) -> bool {
+    /// Returns true if an operator has sent a change of this setting or account to a single replica.
+    fn is_configured(&self, name: &str) -> bool {
         self.model.history.cluster_ops().any(|(event, op, _)| {
             event.index < self.sample.index
-                && matches!(op, ClusterOp::Configuring(key) if *key == setting)
+                && match op {
+                    ClusterOp::Configuring(key) => *key == name,
+                    ClusterOp::CreatingAccount(account) => account == name,
+                    _ => false,
+                }
         })
     }
 

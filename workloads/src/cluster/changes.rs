@@ -42,6 +42,9 @@ impl Operator {
             for change in sequence {
                 self.sleep(self.rng.below(4_000)).await;
                 let started_ms = self.now_ms();
+                if matches!(change, Change::CreateAccount) {
+                    self.record(started_ms, ClusterOp::CreatingAccount(name.clone()));
+                }
                 if self.run(|client| apply(client, *change, &name)).await.is_none() {
                     break;
                 }
