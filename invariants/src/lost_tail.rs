@@ -86,12 +86,13 @@ impl LostTails {
     }
 
     /// Returns true if a lost tail moves a consumer to `offset` at `at_ms`. The target is a recorded
-    /// end, a later start of the queue, or a group's progress since the loss.
+    /// end, a later start of the queue, or a group's progress since the loss. `is_unrecorded` is true if
+    /// the caller knows that `offset` is such a start or such progress.
     pub(crate) fn is_target(
         &self,
         queue: &MessageQueue,
         offset: u64,
-        is_start: bool,
+        is_unrecorded: bool,
         at_ms: u64,
     ) -> bool {
         let mut resumed = self.resumed.get(queue).into_iter().flatten();
@@ -101,7 +102,7 @@ impl LostTails {
         let key = (queue.topic.clone(), queue.queue_id);
         let own = self.declared.iter().filter(|((broker, ..), _)| *broker == queue.broker_name);
         let mut ends = own.map(|(_, tail)| tail.ends.get(&key).copied().unwrap_or(0));
-        ends.any(|end| end == offset || end < offset && (is_start || is_resuming))
+        ends.any(|end| end == offset || end < offset && (is_unrecorded || is_resuming))
     }
 }
 

@@ -60,14 +60,29 @@ fn is_rewind(pull: &Pull) -> bool {
         && pull.from <= pull.max
 }
 
+/// Returns true if `rewind` leads to the offset of the queue's last accepted pull before `event`.
+fn returns_to_last_pull(world: &World<'_>, event: &Event, rewind: &Pull) -> bool {
+    let mut earlier = world.history.events()[..event.index].iter().rev();
+    let last = earlier.find_map(|earlier| match &earlier.what {
+        What::Pulled(pull) if pull.queue == rewind.queue => {
+            (pull.status != PullStatus::Illegal && pull.from <= pull.max).then_some(pull.from)
+        }
+        _ => None,
+    });
+    last == Some(rewind.next)
+}
+
 /// Checks the rewinds last, because a leader responds before it has recorded its lost tail.
 fn when_quiet(world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
     for event in world.history.events() {
         if let What::Pulled(pull @ Pull { queue, from, next, min, .. }) = &event.what
             && is_rewind(pull)
         {
+            // A follower remembers a reader's last valid pull, but cannot record it in the log.
+            let is_unrecorded = next == min
+                || world.copies_of(queue).len() > 1 && returns_to_last_pull(world, event, pull);
             let is_target =
-                world.ledger.lost_tails.is_target(queue, next.0, next == min, event.at_ms);
+                world.ledger.lost_tails.is_target(queue, next.0, is_unrecorded, event.at_ms);
             found.check(is_target, [event.index], || {
                 format!("a pull of {queue} was moved from offset {from} to {next}, where no lost tail began")
             });
@@ -152,6 +167,18 @@ mod tests {
             run.write("n", &crate::testing::lost_tail_disk(3).image);
             run.quiet(&[]);
             assert_eq!(run.has_violation(), next != 3);
+        }
+    }
+
+    #[test]
+    fn a_follower_may_rewind_to_the_last_accepted_pull() {
+        for last in [3, 4] {
+            let mut run = Run::elected(CHECK);
+            run.write("n", &crate::testing::lost_tail_disk(3).image);
+            told(&mut run, Got, last, 5);
+            told(&mut run, Illegal, 5, 4);
+            run.quiet(&[]);
+            assert_eq!(run.has_violation(), last != 4);
         }
     }
 
