@@ -198,7 +198,9 @@ pub(super) fn may_have_lost_visible(broker: &Broker, ledger: &Ledger, at_ms: u64
         };
         let is_restore =
             |(node, from_ms): &(String, u64)| *node == replica.node && *from_ms <= at_ms;
-        // Without that file, a single broker gets a new log id. Replicas derive the id from their epochs.
+        // Without that file, a single broker or a master gets a new log id, because its id is older than
+        // its first epoch. A group derives the id from its epochs.
+        let has_random_id = index == 0 && broker.replication != Replication::Raft;
         let identity = (replica.node.clone(), "store/identity.json".to_owned());
         ledger.of(&replica.node).any(is_cause)
             || ledger.restores.iter().any(is_restore)
@@ -206,6 +208,6 @@ pub(super) fn may_have_lost_visible(broker: &Broker, ledger: &Ledger, at_ms: u64
                 .detachments
                 .iter()
                 .any(|detachment| detachment.node == replica.node && detachment.period.0 <= at_ms)
-            || broker.copies.len() == 1 && ledger.lost_files.contains(&identity)
+            || has_random_id && ledger.lost_files.contains(&identity)
     })
 }
