@@ -106,7 +106,15 @@ impl<'a> Log<'a> {
         }));
         let mut expiries: BTreeMap<QueueKey, Vec<_>> = BTreeMap::new();
         for it in &tree.records {
-            if broker.replication != Replication::Raft || !lost.contains_key(&it.index) {
+            // A detached member also acts alone.
+            let is_detached = it
+                .copies
+                .iter()
+                .any(|copy| detachment::was_served_alone(copy, broker, ledger, it.at_ms()));
+            if broker.replication != Replication::Raft
+                || is_detached
+                || !lost.contains_key(&it.index)
+            {
                 for (queue, start) in it.record.expiries() {
                     expiries.entry(queue).or_default().push((it.at_ms(), start));
                 }
