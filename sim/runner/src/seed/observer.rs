@@ -221,9 +221,27 @@ impl Observer {
         &self.set_aside_removals
     }
 
-    /// Shows the model the tables of a new master.
-    pub(crate) fn became_master(&mut self, node: &Node) {
-        self.watch.became_master(&NodeDisk::new(node.name(), self.control.disk_image(node).cache));
+    /// Shows the model the tables of a new master, whose role began at log offset `held_to`.
+    pub(crate) fn became_master(&mut self, node: &Node, held_to: u64) {
+        let disk = NodeDisk::new(node.name(), self.control.disk_image(node).cache);
+        self.watch.became_master(&disk);
+        // A slave that has discarded its expired log depends on its master until it replicates again.
+        if held_to > 0 && held_to == disk.log.start && self.has_only_empty_peers(node) {
+            self.watch.exceed_budget("no replica of a pair had a log left".to_owned());
+        }
+    }
+
+    /// Returns true if `node` has other replicas, and none of them has a record.
+    fn has_only_empty_peers(&self, node: &Node) -> bool {
+        let is_empty = |name: &str| {
+            let image = self.control.disk_image(&self.control.node(name)).cache;
+            LogScan::of(&image).records.is_empty()
+        };
+        self.watch.cluster().values().any(|broker| {
+            broker.copies.len() > 1
+                && broker.copies.iter().any(|replica| replica.node == node.name())
+                && broker.copies.iter().all(|it| it.node == node.name() || is_empty(&it.node))
+        })
     }
 
     /// Returns true if the run stays within the fault budget when `fault` hits `node`.

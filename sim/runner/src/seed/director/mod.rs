@@ -797,7 +797,7 @@ impl Director {
                 }
                 self.observer.fault(node.name(), Fault::Leads { held_to });
                 if self.has_static_role(&node) && self.observer.watch().beyond_budget().is_none() {
-                    self.observer.became_master(&node);
+                    self.observer.became_master(&node, held_to);
                 }
                 self.starting_masters.remove(&node);
                 // A leader that restarts and still leads keeps its original start time.
