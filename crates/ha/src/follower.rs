@@ -108,7 +108,9 @@ impl Ha {
             state.master_stopped_at = None;
             state.attach(term.is_some());
             let is_new = term.is_none() && hello.first == hello.end;
-            let target = state.catch_up_to.or(is_new.then_some(UNKNOWN_END));
+            // A slave that has discarded its expired log can still have an earlier, reached target.
+            let pending = state.catch_up_to.filter(|target| *target > hello.end);
+            let target = pending.or(is_new.then_some(UNKNOWN_END));
             state.catch_up_to = target.min(welcome.end).filter(|end| *end > hello.end);
             for peer in welcome.peers.iter().filter(|peer| **peer != shared.config.ha_address) {
                 state.add_peer(peer);

@@ -65,10 +65,15 @@ pub(crate) fn adopt(machine: &Machine, store: &Store, applied: u64, rng: &Rng) -
 /// Removes everything that refers to messages or records after `end`.
 fn lower_to_log(state: &mut State, store: &Store, end: u64) {
     let known = state.topics.clone();
-    let end_of = |topic: &str, id| match queue_end(store, topic, id) {
-        // Only the snapshot knows a queue that was deleted before the start of this log.
-        0 if store.min_offset().0 > 0 => known.queue_start(topic, id),
-        next => next,
+    let end_of = |topic: &str, id| {
+        let next = queue_end(store, topic, id);
+        let is_empty = store.find_queue(topic, id).is_none_or(|queue| queue.min_offset().0 >= next);
+        // Only the snapshot knows the messages that were deleted before the start of this log.
+        if is_empty && store.min_offset().0 > 0 {
+            next.max(known.queue_start(topic, id))
+        } else {
+            next
+        }
     };
     let topics = known.clone().lowered_to(end, end_of);
     // Tables from RocketMQ or release 56f54c8 lack the deletions, which only the store has recorded.

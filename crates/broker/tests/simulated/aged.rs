@@ -101,6 +101,10 @@ fn deleted_queue_continues_on_a_slave_that_is_promoted_during_its_catch_up() {
     run(1, async |cluster| {
         cluster.start(0, short_lived(cluster.replica(0)));
         cluster.lead(0).await;
+        // Unlike queue 0, this queue also has an offset in `expired.json`.
+        cluster.try_send(0, 2, "expired").await;
+        cluster.age().await;
+        assert_eq!(cluster.try_send(0, 2, "old").await.queue_offset(), 1);
         assert_eq!(cluster.try_send(0, 0, "old").await.queue_offset(), 0);
         let delete = DeleteTopicRequestHeader { topic: TOPIC.into() };
         cluster
@@ -121,6 +125,32 @@ fn deleted_queue_continues_on_a_slave_that_is_promoted_during_its_catch_up() {
         assert_eq!(cluster.code(1, promote).await, Some(ResponseCode::SUCCESS));
         cluster.lead(1).await;
         assert_eq!(cluster.try_send(1, 0, "new").await.queue_offset(), 1);
+        assert_eq!(cluster.try_send(1, 2, "new").await.queue_offset(), 2);
+    });
+}
+
+#[test]
+fn slave_that_discarded_its_expired_log_refuses_a_promotion_during_its_catch_up() {
+    run(1, async |cluster| {
+        cluster.start(0, short_lived(cluster.replica(0)));
+        cluster.lead(0).await;
+        cluster.try_send(0, 0, "old").await;
+        cluster.start(1, cluster.replica(1));
+        cluster.lead(0).await;
+        cluster.control.kill(&cluster.node(1));
+        cluster.age().await;
+        let aged_end = cluster.status(0).await.end;
+        for _ in 0..100 {
+            cluster.try_send(0, 1, &"x".repeat(20_000)).await;
+        }
+        // 2 MB take about 20 s.
+        bandwidth::one_way(&cluster.control, &cluster.node(0), &cluster.node(1), Some(100_000));
+        cluster.restart(1);
+        cluster.control.sleep(12 * SECOND).await;
+        assert!((aged_end..cluster.status(0).await.end).contains(&cluster.status(1).await.end));
+        cluster.control.kill(&cluster.node(0));
+        let promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
+        assert_eq!(cluster.code(1, promote).await, Some(ResponseCode::SYSTEM_ERROR));
     });
 }
 
