@@ -91,8 +91,16 @@ impl World<'_> {
     }
 
     /// Returns true if another replica had deleted the same segment before `node` did. A replica
-    /// discards its log when all of it has expired on the master.
+    /// discards its log when all of it has expired on the master. An empty log moves to the master's
+    /// start in any case, because that removes no record.
     pub(crate) fn follows_peer_deletion(&self, node: &str, deletion: &Deletion) -> bool {
+        let is_log_empty = deletion.newest_ms.is_none()
+            && deletion.was_last
+            && !deletion.older_left
+            && !self.ledger.is_struck(node, &(deletion.base..deletion.end));
+        if is_log_empty && self.copies_with(node).len() > 1 {
+            return true;
+        }
         let peers = self.copies_with(node).iter().filter(|copy| copy.node != node);
         let mut deletions = peers.flat_map(|peer| self.ledger.deletions(&peer.node));
         deletions.any(|it| it.at_ms <= deletion.at_ms && it.end >= deletion.end)

@@ -57,6 +57,16 @@ mod tests {
     }
 
     #[test]
+    fn a_replica_may_move_its_log_only_if_the_log_is_empty() {
+        for newest_ms in [None, deletion().newest_ms] {
+            let mut run = Run::pair(CHECK);
+            run.fault(Fault::Deleted(Deletion { newest_ms, was_last: true, ..deletion() }));
+            run.quiet(&[disk(&[])]);
+            assert_eq!(run.has_violation(), newest_ms.is_some());
+        }
+    }
+
+    #[test]
     fn the_last_segment_may_go_only_after_another_replica_deleted_it() {
         let after_peer_deleted = |end| {
             let mut run = Run::pair(CHECK);
