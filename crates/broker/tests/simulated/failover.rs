@@ -159,6 +159,22 @@ fn a_leader_without_a_quorum_rejects_offset_commits_and_locks() {
 }
 
 #[test]
+fn a_leader_without_a_quorum_moves_no_consumer_back() {
+    run(1, async |cluster| {
+        (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+        cluster.control.sleep(20 * SECOND).await;
+        cluster.send(0, "first").await;
+        let pull = || RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(5));
+        assert_eq!(cluster.code(0, pull()).await, Some(ResponseCode::PULL_OFFSET_MOVED));
+        for other in 1..3 {
+            partition::both_ways(&cluster.control, &cluster.node(0), &cluster.node(other));
+        }
+        cluster.control.sleep(3 * SECOND).await;
+        assert_eq!(cluster.code(0, pull()).await, Some(ResponseCode::PULL_NOT_FOUND));
+    });
+}
+
+#[test]
 fn a_synchronous_master_confirms_send_backs_and_recalls_only_with_a_slave() {
     run(9, async |cluster| {
         (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));

@@ -195,7 +195,9 @@ pub(crate) async fn read_or_wait(
             delay_redirect(pulls, connection, header, permit).await;
             return defer_to_leader(pulls.ha.as_ref(), result);
         }
-        let code = if !pulls.is_leader() && may_be_unreplicated(result.status) {
+        // A leader without a quorum may have a successor with a longer log.
+        let may_lag = || !pulls.is_leader() || pulls.lacks_majority().is_some();
+        let code = if may_be_unreplicated(result.status) && may_lag() {
             result.next_begin = from;
             ResponseCode::PULL_NOT_FOUND
         } else {
