@@ -13,7 +13,7 @@ import statistics
 import struct
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -41,6 +41,18 @@ class Run:
     def add(self, row: str, value: float, reference: float | None = None) -> None:
         self.rows.setdefault(row, []).append((value,) if reference is None else (value / reference, value, reference))
 
+    def kinds(self, number: int = 0) -> list[str]:
+        """Returns the binaries to measure, in the order of round `number`."""
+        return ["hotfire", BASELINE][:: -1 if number % 2 else 1] if self.has_baseline else ["hotfire"]
+
+    def compare(self, work: str, results: dict[str, dict[str, float]]) -> None:
+        """Adds one round's results of the binaries that `kinds` returns."""
+        for name, value in results["hotfire"].items():
+            if self.has_baseline:
+                self.add(f"{work}: {name}: hotfire / baseline", value, results[BASELINE][name])
+            else:
+                self.add(f"{work}: {name}", value)
+
     def text(self) -> str:
         lines = [["", "", "median", "range"]]
         for row, rounds in self.rows.items():
@@ -51,8 +63,17 @@ class Run:
         return "\n".join(aligned(line, widths) for line in lines)
 
     @contextlib.contextmanager
-    def server(self, name: str, kind: str = "hotfire") -> Iterator[Server]:
-        server = Server(kind, self.scratch / name, "ASYNC", self.version)
+    def server(
+        self,
+        name: str,
+        kind: str = "hotfire",
+        *,
+        flush: str = "ASYNC",
+        settings: Sequence[str] = (),
+        flags: Sequence[str] = (),
+        wrapper: Sequence[str] = (),
+    ) -> Iterator[Server]:
+        server = Server(kind, self.scratch / name, flush, self.version, settings, flags=flags, wrapper=wrapper)
         try:
             if kind != FLOOR:
                 server.wait_until_writable()
@@ -207,9 +228,14 @@ def paced(run: Run) -> None:
 def pipelined(run: Run) -> None:
     """Compares the maximum rates of the two binaries in many short rounds, after one round of warm-up."""
     count = run.size["read"] // 5
+    loads = {
+        "sends, 16×64": ["produce"],
+        "catch-up pulls": ["consume", "--connections", "4"],
+        "batches of 32, 8×16": ["produce", "--batch", "32", "--connections", "8", "--in-flight", "16"],
+    }
     with run.server("current") as current, run.server("earlier", BASELINE) as earlier:
         for number in range(4 * run.rounds + 1):
-            for row, load in {"sends, 16×64": ["produce"], "catch-up pulls": ["consume", "--connections", "4"]}.items():
+            for row, load in loads.items():
                 rates = {}
                 for server in [current, earlier][:: -1 if number % 2 else 1]:
                     os.sync()

@@ -44,8 +44,16 @@ def write_addresses(server: Server, topic: str) -> list[str]:
 
 
 @contextlib.contextmanager
-def routed_to(server: Server, addresses: list[str], tls: ssl.SSLContext | None = None) -> Iterator[Server]:
-    """Yields `server` with a name server that lists `addresses` as brokers. `hotfire bench` skips write names."""
+def routed_to(server: Server, addresses: list[str]) -> Iterator[Server]:
+    """Yields `server` with a name server that lists `addresses` as brokers."""
+    routed = copy.copy(server)
+    with name_server(addresses) as routed.namesrv:
+        yield routed
+
+
+@contextlib.contextmanager
+def name_server(addresses: list[str], tls: ssl.SSLContext | None = None) -> Iterator[str]:
+    """Yields the address of a name server that lists `addresses` as brokers. `hotfire bench` skips write names."""
     names = {f"member-{number}": address for number, address in enumerate(addresses)}
     queues = {"readQueueNums": 4, "writeQueueNums": 4, "perm": 6, "topicSysFlag": 0}
     route = {
@@ -66,10 +74,8 @@ def routed_to(server: Server, addresses: list[str], tls: ssl.SSLContext | None =
         if tls:
             namesrv.socket = tls.wrap_socket(namesrv.socket, server_side=True)
         threading.Thread(target=namesrv.serve_forever).start()
-        routed = copy.copy(server)
-        routed.namesrv = f"127.0.0.1:{namesrv.server_address[1]}"
         try:
-            yield routed
+            yield f"127.0.0.1:{namesrv.server_address[1]}"
         finally:
             namesrv.shutdown()
 

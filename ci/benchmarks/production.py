@@ -1,15 +1,13 @@
 """The loads of the main results, their reference measurements, and the latency curve."""
 
-import http.client
 import mmap
 import os
-import re
 import shutil
 import tempfile
 import time
 from pathlib import Path
 
-from .servers import FLOOR, Server, Size, bench, warm_up
+from .servers import FLOOR, Server, Size, bench, metric, scrape, warm_up
 from .setups import account
 from .table import Table
 
@@ -69,18 +67,11 @@ def log_bytes(server: Server) -> float:
     return sample(server, "rocketmq_brokeruntime_commitlog_maxoffset")
 
 
-def sample(server: Server, metric: str) -> float:
+def sample(server: Server, name: str) -> float:
     """Returns the value of one of hotfire's metrics, or 0 for another server."""
     if not server.is_ours:
         return 0
-    connection = http.client.HTTPConnection("127.0.0.1", server.metrics, timeout=10)
-    try:
-        connection.request("GET", "/metrics")
-        page = connection.getresponse().read().decode()
-    finally:
-        connection.close()
-    (value,) = re.findall(rf"^{metric}\{{.*\}} (\S+)$", page, re.MULTILINE)
-    return float(value)
+    return metric(scrape(f"http://127.0.0.1:{server.metrics}/metrics"), name)
 
 
 def references(table: Table, scratch: Path, size: Size) -> None:

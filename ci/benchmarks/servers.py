@@ -3,10 +3,12 @@
 import ctypes
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
 import time
+import urllib.request
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
@@ -41,6 +43,10 @@ def hotfire() -> str:
     return os.environ["HOTFIRE"]
 
 
+def binary(kind: str) -> str:
+    return os.environ["BASELINE"] if kind == BASELINE else hotfire()
+
+
 def note(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
@@ -49,6 +55,25 @@ def free_ports(count: int) -> list[int]:
     """Returns free ports whose neighbours are also free, because a broker uses the ports at -2 and +1."""
     output = subprocess.run([os.environ["XTASK"], "free-ports", str(count)], check=True, stdout=subprocess.PIPE)
     return [int(port) for port in output.stdout.split()]
+
+
+def cpu_seconds(pid: int) -> float:
+    """Returns the user and system time of all threads. /proc/PID/stat would round it to 10 ms."""
+    clock = ctypes.c_int()
+    if ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise Failed(f"the server with process id {pid} has exited")
+    return time.clock_gettime(clock.value)
+
+
+def scrape(url: str) -> str:
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=10) as response:
+        return str(response.read(), "utf-8")
+
+
+def metric(page: str, name: str) -> float:
+    """Returns the value of a metric that has one series."""
+    (value,) = re.findall(rf"^{name}\{{.*\}} (\S+)$", page, re.MULTILINE)
+    return float(value)
 
 
 class Server:
@@ -63,6 +88,7 @@ class Server:
         more: Sequence[str] = (),
         master: "Server | None" = None,
         flags: Sequence[str] = (),
+        wrapper: Sequence[str] = (),
     ) -> None:
         self.directory = directory
         self.log = directory.with_suffix(".log")
@@ -84,8 +110,7 @@ class Server:
         elif self.is_ours:
             settings += ["diskSpaceWarningLevelRatio=0.99", f"grpcServerPort={self.grpc}"]
             settings += ["directIo=true"] * (kind == DIRECT)
-            binary = os.environ["BASELINE"] if kind == BASELINE else hotfire()
-            command = [binary, "standalone", "--data", str(directory), "--namesrv", self.namesrv]
+            command = [*wrapper, binary(kind), "standalone", "--data", str(directory), "--namesrv", self.namesrv]
             if master:
                 command = [hotfire(), "broker", "--data", str(directory), "--namesrv", master.namesrv]
             elif not flags:
@@ -128,12 +153,11 @@ class Server:
         self.stop()
         raise Failed(f"the server did not start; see {self.log}:\n{self.log.read_text()[-2000:]}")
 
+    def admin(self, *arguments: object) -> None:
+        subprocess.check_output([hotfire(), *map(str, arguments), "-n", self.namesrv])
+
     def cpu_seconds(self) -> float:
-        """Returns the user and system time of all threads. /proc/PID/stat would round it to 10 ms."""
-        clock = ctypes.c_int()
-        if ctypes.CDLL(None).clock_getcpuclockid(self.pid, ctypes.byref(clock)):
-            raise Failed(f"the server has exited; see {self.log}")
-        return time.clock_gettime(clock.value) + sum(it.cpu_seconds() for it in self.replicas)
+        return sum(cpu_seconds(server.pid) for server in (self, *self.replicas))
 
     def memory_mb(self, kind: str = "RssAnon") -> float:
         lines = Path(f"/proc/{self.pid}/status").read_text().splitlines()
@@ -155,8 +179,15 @@ class Server:
 def bench(server: Server, *arguments: object) -> Figures:
     """Runs `hotfire bench` and returns its results, plus the server's CPU time per message."""
     address = ["--endpoint", f"127.0.0.1:{server.grpc}"] if arguments[0] == "grpc" else ["-n", server.namesrv]
-    command = [hotfire(), "bench", *map(str, arguments), "--json", *address]
     before = server.cpu_seconds()
+    figures = run_bench(*arguments, *address)
+    if figures["messages"]:
+        figures["cpu"] = (server.cpu_seconds() - before) * 1e6 / figures["messages"]
+    return figures
+
+
+def run_bench(*arguments: object) -> Figures:
+    command = [hotfire(), "bench", *map(str, arguments), "--json"]
     try:
         done = subprocess.run(command, capture_output=True, text=True, timeout=BENCH_SECONDS_MAX, check=False)
     except subprocess.TimeoutExpired as error:
@@ -166,8 +197,23 @@ def bench(server: Server, *arguments: object) -> Figures:
     figures: Figures = json.loads(done.stdout)
     if done.returncode != 0:
         note(f"{' '.join(command)}: {done.stderr}")
-    if figures["messages"]:
-        figures["cpu"] = (server.cpu_seconds() - before) * 1e6 / figures["messages"]
+    return figures
+
+
+def failures(figures: Figures) -> dict[str, int]:
+    """Returns the kinds of failure that occurred in a load, with their counts."""
+    counts = {
+        "rejected messages": sum(figures["refused"].values()),
+        "failed connections": figures["brokenConnections"],
+        "missing messages": figures.get("missing", 0),
+    }
+    return {name: count for name, count in counts.items() if count}
+
+
+def require_success(figures: Figures, count: int = 1) -> Figures:
+    """Returns the results of a load that completed at least `count` messages without a failure."""
+    if failures(figures) or figures["messages"] < count:
+        raise Failed(f"a load did not complete its messages: {figures}")
     return figures
 
 

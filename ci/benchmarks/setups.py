@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from . import comparisons
 from .servers import PROXY, PROXY_VERSION, Server, Size, bench, free_ports, warm_up
 from .table import Table
 
@@ -52,10 +53,10 @@ class Setup:
         with self.running:
             part(self)
 
-    def start(self, settings: Sequence[str] = (), first: Server | None = None, flags: Sequence[str] = ()) -> Server:
+    def start(self, settings: Sequence[str] = (), first: Server | None = None, flush: str = "ASYNC") -> Server:
         directory = self.directory / f"broker-{len(first.replicas) + 1 if first else 0}"
         version = PROXY_VERSION if self.name == PROXY else self.version
-        server = Server(self.name, directory, "ASYNC", version, settings, first, flags)
+        server = Server(self.name, directory, flush, version, settings, first)
         self.running.callback(server.stop)
         return server
 
@@ -107,17 +108,18 @@ def secure(setup: Setup) -> None:
 
 
 def quorum(setup: Setup) -> None:
-    """Runs three replicas on this machine. The CPU time is their sum."""
-    if setup.name == "hotfire":
-        first = setup.start(flags=["--cluster", "3"])
-    else:
-        peers = ";".join(f"n{number}-127.0.0.1:{port}" for number, port in enumerate(free_ports(3)))
-        settings = ["enableDLegerCommitLog=true", "dLegerGroup=broker-a", f"dLegerPeers={peers}"]
-        first = setup.start([*settings, "dLegerSelfId=n0"])
-        for number in (1, 2):
-            first.replicas.append(setup.start([*settings, f"dLegerSelfId=n{number}"], first))
+    """Runs three broker processes with SYNC_FLUSH. The CPU time is their sum.
+
+    The two groups cannot alternate, because a paused DLedger group would elect another leader, whose code is cold.
+    """
+    peers = ";".join(f"n{number}-127.0.0.1:{port}" for number, port in enumerate(free_ports(3)))
+    settings = ["brokerName=broker-a", "enableDLegerCommitLog=true", "dLegerGroup=broker-a", f"dLegerPeers={peers}"]
+    first = setup.start([*settings, "dLegerSelfId=n0"], flush="SYNC")
+    for number in (1, 2):
+        first.replicas.append(setup.start([*settings, f"dLegerSelfId=n{number}"], first, flush="SYNC"))
     first.wait_until_writable()
-    setup.measure_sends(first, "sends to a replica group of three, 16×64")
+    first.admin("topic", "create", "replicated", "--queues", 8)
+    comparisons.measure(setup.table, setup.name, first, setup.size, comparisons.replicated, setup.rounds)
 
 
 PARTS = {"pop": pop, "topics": topics, "secure": secure, "quorum": quorum}

@@ -2,7 +2,7 @@
 
 import statistics
 
-from .servers import DIRECT, FLOOR, Figures
+from .servers import DIRECT, FLOOR, Figures, failures
 
 
 class Table:
@@ -24,6 +24,10 @@ class Table:
             "server CPU-µs": figures.get("cpu", 0),
         }
         self.add(server, work, **values)
+        self.add_failures(server, work, figures)
+
+    def add_failures(self, server: str, work: str, figures: Figures) -> None:
+        self.add(server, work, **failures(figures))
 
     def median(self, server: str, work: str, name: str) -> float | None:
         values = self.rows.get((work, name), {}).get(server)
@@ -59,4 +63,6 @@ def aligned(line: list[str], widths: list[int]) -> str:
 def shown(value: float | None) -> str:
     if value is None:
         return "–"
+    if 0 < value < 0.1:
+        return f"{value:.3f}"
     return f"{value:,.0f}" if value >= 1000 else f"{value:.1f}" if value >= 10 else f"{value:.2f}"
