@@ -22,30 +22,57 @@ use crate::services::pop::service::{GroupQueue, Pops};
 /// The maximum number of acknowledgements in one change, so that every change fits in a record.
 const ACKS_PER_CHANGE: usize = 64;
 
-/// Acknowledges one message. Repeating an acknowledgement succeeds.
+/// Serves the acknowledgement of one message.
 pub(crate) async fn ack(pops: &Pops, request: &RemotingCommand) -> HandlerResult {
     let header: AckMessageRequestHeader = request.header()?;
     let queue = find_queue(pops, &header.topic, &header.consumer_group, header.queue_id)?;
     let offset = stored_offset(pops, &queue, header.offset)?;
-    let handle = ReceiptHandle::read(&header.extra_info)?;
+    confirm_one(pops, &queue, offset, &ReceiptHandle::read(&header.extra_info)?).await?;
+    Ok(success(request).into())
+}
+
+/// Acknowledges one message of the `topic` that stores it. Repeating an acknowledgement succeeds.
+pub(crate) async fn acknowledge_one(
+    pops: &Pops,
+    topic: &str,
+    group: &str,
+    queue_id: i32,
+    offset: i64,
+    handle: &ReceiptHandle,
+) -> Result<(), Refusal> {
+    let queue = find_queue(pops, topic, group, queue_id)?;
+    confirm_one(pops, &queue, stored_offset(pops, &queue, offset)?, handle).await
+}
+
+async fn confirm_one(
+    pops: &Pops,
+    queue: &GroupQueue<'_>,
+    offset: u64,
+    handle: &ReceiptHandle,
+) -> Result<(), Refusal> {
     let mut outcome = AckOutcome::default();
-    acknowledge(pops, &queue, &handle, &[offset], &mut outcome).await?;
-    outcome.confirm(pops).await?;
+    acknowledge(pops, queue, handle, &[offset], &mut outcome).await?;
+    outcome.confirm(pops).await
+}
+
+/// Serves a batch of acknowledgements.
+pub(crate) async fn batch_ack(pops: &Pops, request: &RemotingCommand) -> HandlerResult {
+    let body = BatchAckMessageRequestBody::decode(&request.body)?;
+    acknowledge_batch(pops, &body.acks).await?;
     Ok(success(request).into())
 }
 
 /// Acknowledges a batch of messages. Entries for unknown topics or queues are ignored. A stale
 /// handle fails the request, but the other acknowledgements take effect.
-pub(crate) async fn batch_ack(pops: &Pops, request: &RemotingCommand) -> HandlerResult {
-    let body = BatchAckMessageRequestBody::decode(&request.body)?;
-    if body.acks.is_empty() {
+pub(crate) async fn acknowledge_batch(pops: &Pops, acks: &[BatchAck]) -> Result<(), Refusal> {
+    if acks.is_empty() {
         return Err(Refusal::new(
             ResponseCode::NO_MESSAGE,
             "the request contains no acknowledgements",
         ));
     }
     let mut outcome = AckOutcome::default();
-    for ack in &body.acks {
+    for ack in acks {
         let topic = topic_of(ack);
         let Ok(queue) = find_queue(pops, &topic, &ack.consumer_group, ack.queue_id) else {
             continue;
@@ -59,8 +86,7 @@ pub(crate) async fn batch_ack(pops: &Pops, request: &RemotingCommand) -> Handler
             acknowledge(pops, &queue, &handle, &chunk, &mut outcome).await?;
         }
     }
-    outcome.confirm(pops).await?;
-    Ok(success(request).into())
+    outcome.confirm(pops).await
 }
 
 /// Renews the leases that the body lists. The response lists those that can no longer be renewed.

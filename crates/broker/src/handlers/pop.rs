@@ -10,14 +10,16 @@ use protocol::header::{
 };
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::{Connection, Reply};
-use runtime::sync::Stop;
+use runtime::sync::{Stop, race};
 
-use crate::base::{HandlerResult, success};
+use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::authorize::Grant;
 use crate::handlers::context::{Context, Leader};
 use crate::services::cluster::forward::{Upstream, forward_long_poll};
 use crate::services::pop::delivery::Found;
-use crate::services::pop::polling::{HOLD_MAX, LongPoll, receive, wait_for_message};
+use crate::services::pop::polling::{
+    HOLD_MAX, LongPoll, ResponseMemory, cancellation, receive, wait_for_message,
+};
 use crate::services::pop::request::{ORDERED, PopRequest, millis, parse_filter};
 use crate::services::quotas::read_tokens::ReadTokens;
 use crate::services::quotas::throttle::{Tenant, WaitingRead};
@@ -25,7 +27,49 @@ use crate::services::quotas::throttle::{Tenant, WaitingRead};
 /// The maximum length of the consumer name in a lease, in characters.
 const CONSUMER_LEN_MAX: usize = 128;
 
-/// Leases messages to a consumer.
+/// The parameters of a pop, from a request or from this process's gRPC endpoint.
+pub(crate) struct PopCall<'a> {
+    pub(crate) header: &'a PopMessageRequestHeader,
+    pub(crate) tenant: Tenant<'a>,
+    /// See [`PopMessageRequestHeader::CLIENT_ID`].
+    pub(crate) client: Option<&'a str>,
+    /// See [`PopMessageRequestHeader::AUTO_RENEW`].
+    pub(crate) auto_renew: Option<bool>,
+    /// See [`PopMessageRequestHeader::BYTES_MAX`].
+    pub(crate) bytes_max: u64,
+    /// See [`PopMessageRequestHeader::RESPONSE_TIMEOUT`].
+    pub(crate) response_timeout: Duration,
+    /// See [`Quota::WAIT_FIELD`].
+    pub(crate) quota_wait: Option<Duration>,
+    /// See [`Quota::DELAYED_FIELD`].
+    pub(crate) was_delayed: bool,
+    /// Ends the pop, which then returns any leased messages to its group.
+    pub(crate) cancelled: Option<&'a Stop>,
+    pub(crate) memory: Option<&'a dyn ResponseMemory>,
+}
+
+impl<'a> PopCall<'a> {
+    /// Returns the parameters of a request with this header.
+    pub(crate) fn of(request: &'a RemotingCommand, header: &'a PopMessageRequestHeader) -> Self {
+        let field = |name| request.ext_fields.get(name);
+        let bytes_max = field(PopMessageRequestHeader::BYTES_MAX);
+        let timeout = field(PopMessageRequestHeader::RESPONSE_TIMEOUT);
+        Self {
+            header,
+            tenant: Tenant::of(request, &header.topic, &header.consumer_group),
+            client: field(PopMessageRequestHeader::CLIENT_ID),
+            auto_renew: field(PopMessageRequestHeader::AUTO_RENEW).map(|value| value == "true"),
+            bytes_max: bytes_max.and_then(|len| len.parse().ok()).unwrap_or(u64::MAX),
+            response_timeout: timeout.and_then(|ms| ms.parse().ok()).map_or(HOLD_MAX, millis),
+            quota_wait: quota_wait(request),
+            was_delayed: field(Quota::DELAYED_FIELD).is_some(),
+            cancelled: None,
+            memory: None,
+        }
+    }
+}
+
+/// Serves a pop request.
 pub(crate) async fn serve(
     cx: &Context,
     leader: &Leader,
@@ -33,62 +77,75 @@ pub(crate) async fn serve(
     request: &RemotingCommand,
     grant: Option<&Grant<'_>>,
 ) -> HandlerResult {
-    let permit = cx.acquire_pull_permit()?;
     let header: PopMessageRequestHeader = request.header()?;
-    let pop = PopRequest::parse(&cx.tables, &header)?;
+    let found = pop(cx, leader, connection, PopCall::of(request, &header), grant).await?;
+    Ok(reply(request, &header, found))
+}
+
+/// Leases messages to a consumer. Not cancel safe, because the pop must return its leases: signal
+/// [`PopCall::cancelled`] instead of dropping the future.
+pub(crate) async fn pop(
+    cx: &Context,
+    leader: &Leader,
+    connection: &Connection,
+    call: PopCall<'_>,
+    grant: Option<&Grant<'_>>,
+) -> Result<Found, Refusal> {
+    let ended = grant.map(|_| Stop::new());
+    let cancelled = call.cancelled;
+    let watch = async {
+        if let Some((grant, ended)) = grant.zip(ended.as_ref()) {
+            race(grant.revoked(cx), cancellation(cancelled)).await;
+            ended.stop();
+        }
+        std::future::pending::<Infallible>().await
+    };
+    let call = PopCall { cancelled: ended.as_ref().or(cancelled), ..call };
+    tokio::select! {
+        biased;
+        never = watch => match never {},
+        found = admit_and_receive(cx, leader, connection, call) => found,
+    }
+}
+
+/// Waits for the read quota, and then for messages.
+async fn admit_and_receive(
+    cx: &Context,
+    leader: &Leader,
+    connection: &Connection,
+    call: PopCall<'_>,
+) -> Result<Found, Refusal> {
+    let PopCall { header, client, bytes_max, cancelled, memory, .. } = call;
+    let permit = cx.acquire_pull_permit()?;
+    let pop = PopRequest::parse(&cx.tables, header, call.auto_renew)?;
     let begun = cx.clock.monotonic();
     let deadline = begun + millis(header.poll_time).min(HOLD_MAX);
-    let (tenant, wait) = (Tenant::of(request, pop.topic, pop.group), quota_wait(request));
     let read = WaitingRead {
         connection,
         permit: &permit,
-        deadline: deadline.max(begun + wait.unwrap_or_default()),
-        is_final: wait != Some(Duration::ZERO),
-        was_delayed: request.ext_fields.get(Quota::DELAYED_FIELD).is_some(),
+        deadline: deadline.max(begun + call.quota_wait.unwrap_or_default()),
+        is_final: call.quota_wait != Some(Duration::ZERO),
+        was_delayed: call.was_delayed,
         reserves: true,
     };
-    let mut tokens = ReadTokens::new(&cx.throttle, tenant);
-    match grant {
-        // After a revocation, the pop ends below without waiting.
-        Some(grant) => tokio::select! {
-            biased;
-            admitted = tokens.admit(read) => admitted?,
-            _ = grant.revoked(cx) => {}
-        },
-        None => tokens.admit(read).await?,
+    let mut tokens = ReadTokens::new(&cx.throttle, call.tenant);
+    tokio::select! {
+        biased;
+        admitted = tokens.admit(read) => admitted?,
+        () = cancellation(cancelled) => return Ok(Found::default()),
     }
     let deadline = deadline.max(cx.clock.monotonic());
-    let bytes_max = request.ext_fields.get(PopMessageRequestHeader::BYTES_MAX);
-    let bytes_max = bytes_max.and_then(|it| it.parse().ok()).unwrap_or(u64::MAX);
-    let client = request.ext_fields.get(PopMessageRequestHeader::CLIENT_ID);
-    let watched = grant.map(|grant| (grant, Stop::new()));
-    let (queue_id, revoked) = (header.queue_id, watched.as_ref().map(|it| &it.1));
-    let poll = LongPoll { connection, client, permit, queue_id, deadline, revoked };
-    let timeout = request.ext_fields.get(PopMessageRequestHeader::RESPONSE_TIMEOUT);
-    let timeout = timeout.and_then(|it| it.parse().ok()).map_or(HOLD_MAX, millis);
+    let queue_id = header.queue_id;
+    let poll = LongPoll { connection, client, permit, queue_id, deadline, cancelled, memory };
     let registered = || leader.pops.clients.consumers().client_on(pop.group, connection.id());
     let consumer = client.map(str::to_owned).or_else(registered).map_or_else(
         || connection.client_addr().to_string(),
         |id| id.chars().take(CONSUMER_LEN_MAX).collect(),
     );
-    let auto_renew =
-        request.ext_fields.get(PopMessageRequestHeader::AUTO_RENEW).map(|it| it == "true");
-    let pop = PopRequest { bytes_max, consumer: &consumer, auto_renew, ..pop };
-    // A pop is signalled instead of being cancelled, because it must return its leases.
-    let watch = async {
-        if let Some((grant, revoked)) = &watched {
-            grant.revoked(cx).await;
-            revoked.stop();
-        }
-        std::future::pending::<Infallible>().await
-    };
-    let found = tokio::select! {
-        biased;
-        never = watch => match never {},
-        found = receive(&leader.pops, &poll, &pop, &mut tokens, timeout) => found,
-    }?;
+    let pop = PopRequest { bytes_max, consumer: &consumer, ..pop };
+    let found = receive(&leader.pops, &poll, &pop, &mut tokens, call.response_timeout).await?;
     tokens.charge(found.records.iter().map(|record| record.len() as u64).sum());
-    Ok(reply(request, &pop, found))
+    Ok(found)
 }
 
 /// Returns the value of [`Quota::WAIT_FIELD`].
@@ -119,8 +176,15 @@ pub(crate) async fn notify(
     let header: NotificationRequestHeader = request.header()?;
     let deadline = cx.clock.monotonic() + millis(header.poll_time).min(HOLD_MAX);
     let client = request.ext_fields.get(PopMessageRequestHeader::CLIENT_ID);
-    let poll =
-        LongPoll { connection, client, permit, queue_id: header.queue_id, deadline, revoked: None };
+    let poll = LongPoll {
+        connection,
+        client,
+        permit,
+        queue_id: header.queue_id,
+        deadline,
+        cancelled: None,
+        memory: None,
+    };
     let kind = request.ext_fields.get("expType");
     let filter = request
         .ext_fields
@@ -139,8 +203,12 @@ pub(crate) async fn notify(
 }
 
 /// Builds the response. Clients derive each message's receipt handle from its header.
-fn reply(request: &RemotingCommand, pop: &PopRequest<'_>, found: Found) -> Reply {
-    let kind = if found.is_retry || message::topic::is_retry(pop.topic) { 1 } else { 0 };
+pub(crate) fn reply(
+    request: &RemotingCommand,
+    pop: &PopMessageRequestHeader,
+    found: Found,
+) -> Reply {
+    let kind = if found.is_retry || message::topic::is_retry(&pop.topic) { 1 } else { 0 };
     let by_queue = |write: &dyn Fn(&[u64]) -> String| {
         let lines = found.offsets.iter().map(|(id, all)| format!("{kind} {id} {}", write(all)));
         Some(lines.collect::<Vec<_>>().join(";"))
@@ -148,8 +216,8 @@ fn reply(request: &RemotingCommand, pop: &PopRequest<'_>, found: Found) -> Reply
     let list = |all: &[u64]| all.iter().map(u64::to_string).collect::<Vec<_>>().join(",");
     let header = PopMessageResponseHeader {
         pop_time: found.handle_ms,
-        invisible_time: pop.invisible_time.as_millis() as i64,
-        revive_qid: if pop.mode.is_ordered { ORDERED } else { 0 },
+        invisible_time: pop.invisible_time.max(0),
+        revive_qid: if pop.order { ORDERED } else { 0 },
         rest_num: found.rest as i64,
         start_offset_info: by_queue(&|all| all[0].to_string()),
         msg_offset_info: by_queue(&list),
@@ -166,10 +234,6 @@ fn reply(request: &RemotingCommand, pop: &PopRequest<'_>, found: Found) -> Reply
         runtime::sometimes!("broker: a record exceeded the memory that its pop had reserved");
         command.ext_fields.insert(PopMessageResponseHeader::BYTES_NEEDED, len.to_string());
     }
-    runtime::sim_assert!(
-        found.records.iter().map(|it| it.len() as u64).sum::<u64>() <= pop.bytes_max,
-        "a pop returns more bytes than its consumer has reserved"
-    );
     Reply::with_slices(command, found.records)
 }
 

@@ -269,6 +269,10 @@ async fn try_lease(
         found.count == 0 || found.ticket.is_some(),
         "a pop returns messages without a record"
     );
+    runtime::sim_assert!(
+        found.records.iter().map(|record| record.len() as u64).sum::<u64>() <= pop.bytes_max,
+        "a pop returns more bytes than its consumer has reserved"
+    );
     (found, failure)
 }
 

@@ -47,8 +47,32 @@ pub(crate) struct LongPoll<'a> {
     /// The requested queue. A negative ID selects all queues.
     pub(crate) queue_id: i32,
     pub(crate) deadline: Monotonic,
-    /// Signalled when the client loses its permission.
-    pub(crate) revoked: Option<&'a Stop>,
+    /// Signalled when the client cancels the request or loses its permission.
+    pub(crate) cancelled: Option<&'a Stop>,
+    pub(crate) memory: Option<&'a dyn ResponseMemory>,
+}
+
+impl LongPoll<'_> {
+    fn is_cancelled(&self) -> bool {
+        self.cancelled.is_some_and(Stop::is_stopped)
+    }
+}
+
+/// The caller's memory for popped records. A pop reserves none while it waits for messages.
+pub(crate) trait ResponseMemory: Sync {
+    /// Replaces any earlier reservation without waiting. Returns the length of the records that fit.
+    fn reserve(&self) -> u64;
+
+    /// Frees the reservation.
+    fn release(&self);
+}
+
+/// Completes once `cancelled` is signalled, and never if it is `None`.
+pub(crate) async fn cancellation(cancelled: Option<&Stop>) {
+    match cancelled {
+        Some(cancelled) => cancelled.stopped().await,
+        None => std::future::pending().await,
+    }
 }
 
 /// Pops messages, waiting up to the poll time if none are available. Returns only when the leases
@@ -79,6 +103,9 @@ pub(crate) async fn receive(
     };
     let mut waiter = None;
     let found = loop {
+        if poll.is_cancelled() {
+            break Found::default();
+        }
         // Register before reading, so that no notification is missed.
         let freed = group_leases.freed.notified();
         let (group, mut queues) =
@@ -87,7 +114,9 @@ pub(crate) async fn receive(
         let mixed = consumer.join(pops, &group, pop.topic).await?;
         let mixed = mixed.as_ref();
         let filter = mixed.map_or_else(|| pop.filter.clone(), |mixed| mixed.union());
-        let pop = &PopRequest { filter, mixed, mode: with_reader(pop.mode, mixed), ..*pop };
+        let mode = with_reader(pop.mode, mixed);
+        let bytes_max = pop.bytes_max.min(poll.memory.map_or(u64::MAX, ResponseMemory::reserve));
+        let pop = &PopRequest { filter, mixed, mode, bytes_max, ..*pop };
         let mut scan = Scan::Plain;
         if !pop.mode.is_ordered
             && priority::sort_queues(&pops.tables, pop.topic, &group, &mut queues)
@@ -139,6 +168,9 @@ pub(crate) async fn receive(
         }
         waiter.get_or_insert_with(|| group_leases.waiters.join(interest, poll.client, attempt_id));
         tokens.release();
+        if let Some(memory) = poll.memory {
+            memory.release();
+        }
         if !hold(pops, poll, &found.wakeups, waiter.as_ref().zip(Some(freed))).await {
             break found;
         }
@@ -147,7 +179,7 @@ pub(crate) async fn receive(
             drop(waiter.take());
             let is_admitted = tokio::select! {
                 biased;
-                Some(()) = optional(poll.revoked.map(Stop::stopped)) => false,
+                () = cancellation(poll.cancelled) => false,
                 reserved = tokens.reserve(poll.connection, &poll.permit, poll.deadline) => reserved,
             };
             if !is_admitted {
@@ -187,9 +219,10 @@ async fn commit_leases(
     let (refusal, delay) =
         match pops.log.wait_until(ticket, abandoned_at.min(pops.log.deadline())).await {
             Err(refusal) => (refusal, Duration::ZERO),
-            Ok(()) if poll.revoked.is_some_and(Stop::is_stopped) => {
-                (Refusal::system("the permission was revoked"), Duration::ZERO)
-            }
+            Ok(()) if poll.is_cancelled() => (
+                Refusal::system("the pop was cancelled, or its permission was revoked"),
+                Duration::ZERO,
+            ),
             Ok(()) if poll.connection.is_closed() => {
                 (Refusal::system("the connection is closed"), Duration::ZERO)
             }
@@ -254,7 +287,7 @@ async fn hold(
         () = replica.draining.stopped() => false,
         () = replica.pause.begun() => false,
         _ = poll.connection.closed() => false,
-        Some(()) = optional(poll.revoked.map(Stop::stopped)) => false,
+        () = cancellation(poll.cancelled) => false,
         Some(is_open) = watch => is_open,
         Some(()) = optional(waiter.map(|it| it.signal.notified())) => true,
         () = replica.clock.sleep_until(poll.deadline) => true,

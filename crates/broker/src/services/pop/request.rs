@@ -19,6 +19,10 @@ use crate::services::subscription::{Filter, TagFilter, allowed};
 pub(crate) const ORDERED: i32 = 999;
 /// The maximum number of messages in a response.
 pub(crate) const COUNT_MAX: usize = 32;
+/// The maximum number of messages in an unordered response to the gRPC endpoint.
+const ENDPOINT_COUNT_MAX: usize = 128;
+/// An upper bound on the length of one lease in a state record, with its share of the other fields.
+const LEASE_LEN_MAX: usize = 256;
 /// The maximum length of an `attemptId` in bytes. Clients send a UUID.
 const ATTEMPT_ID_LEN_MAX: usize = 256;
 /// The `initMode` with which a new group starts at the first message.
@@ -57,17 +61,22 @@ pub(crate) struct PopRequest<'a> {
 }
 
 impl<'a> PopRequest<'a> {
-    /// Validates the header's parameters.
+    /// Validates the header's parameters. Only the gRPC endpoint passes `auto_renew`.
     pub(crate) fn parse(
         tables: &Tables,
         header: &'a PopMessageRequestHeader,
+        auto_renew: Option<bool>,
     ) -> Result<Self, Refusal> {
         let invalid = |remark| Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark));
-        let count_max = usize::try_from(header.max_msg_nums).unwrap_or(0).max(1);
-        if count_max > COUNT_MAX {
+        let requested = usize::try_from(header.max_msg_nums).unwrap_or(0).max(1);
+        if requested > COUNT_MAX && auto_renew.is_none() {
             let name = &tables.name;
             return invalid(format!("the broker[{name}] pop message's num is greater than 32"));
         }
+        // The leases of one queue must fit into one record, even if the segments are small.
+        let fitting =
+            (tables.store.state_len_max() / LEASE_LEN_MAX).clamp(COUNT_MAX, ENDPOINT_COUNT_MAX);
+        let count_max = requested.min(if header.order { COUNT_MAX } else { fitting });
         let attempt_id = header.attempt_id.as_deref().filter(|id| header.order && !id.is_empty());
         if attempt_id.is_some_and(|id| id.len() > ATTEMPT_ID_LEN_MAX) {
             return invalid(format!("attemptId is longer than {ATTEMPT_ID_LEN_MAX} bytes"));
@@ -84,7 +93,7 @@ impl<'a> PopRequest<'a> {
             purpose: Purpose::Topic,
             filter: parse_filter(tables, header.exp_type.as_deref(), header.exp.as_deref())?,
             consumer: "",
-            auto_renew: None,
+            auto_renew,
         })
     }
 }
