@@ -15,6 +15,8 @@ use crate::table::Table;
 
 /// The number of consumers from which a state forgets those without a lease.
 const CONSUMERS_PRUNED_FROM: usize = 64;
+/// The maximum number of leases and removals in a merged update, which must fit into any record.
+const MERGED_MAX: usize = 32;
 
 /// A change to one group's POP state in one queue.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +29,16 @@ pub struct PopChange {
     /// The [`PopState::generation`] that the change creates or updates.
     pub generation: u64,
     pub action: Action,
+}
+
+impl PopChange {
+    /// Returns true if both changes refer to the same state.
+    pub fn has_state_of(&self, other: &Self) -> bool {
+        self.generation == other.generation
+            && self.queue_id == other.queue_id
+            && self.topic == other.topic
+            && self.group == other.group
+    }
 }
 
 /// The effect of a [`PopChange`].
@@ -55,6 +67,26 @@ pub struct Update {
     pub remove: Vec<u64>,
     /// A name to add to [`PopState::consumers`].
     pub consumer: Option<String>,
+}
+
+impl Update {
+    /// Adds the effect of the next update of the same state, or returns false and changes nothing.
+    /// Neither update may lower [`PopState::next`], or lease a message that is done.
+    pub fn merge(&mut self, later: &Self) -> bool {
+        let len = self.put.len() + self.remove.len() + later.put.len() + later.remove.len();
+        // The names of the consumers depend on the leases that exist between the two updates.
+        let affects_names = self.consumer.is_some()
+            || later.consumer.is_some()
+            || later.put.iter().any(|(offset, _)| *offset >= self.next);
+        if len > MERGED_MAX || affects_names {
+            return false;
+        }
+        self.next = later.next;
+        self.attempt_id.clone_from(&later.attempt_id);
+        self.put.extend(&later.put);
+        self.remove.extend(&later.remove);
+        true
+    }
 }
 
 /// One group's progress in one queue. Every message before `next` either has a lease or is done.
@@ -248,6 +280,45 @@ mod tests {
         assert!(state.consumers.size() < CONSUMERS_PRUNED_FROM);
         assert_eq!(state.hashed(), leased(0..3).hashed());
         assert_eq!(state, serde_json::from_slice(&serde_json::to_vec(&state).unwrap()).unwrap());
+    }
+
+    /// Returns a random update that a leader could make in `state`.
+    fn random_update(state: &PopState, seed: u64) -> Update {
+        let draw = |salt, end| hash::of_words([seed, salt]) % end;
+        let mut update = Update { next: state.next + draw(0, 2), ..Update::default() };
+        update.attempt_id = (draw(1, 2) == 0).then(|| seed.to_string());
+        update.consumer = (draw(2, 8) == 0).then(|| seed.to_string());
+        for offset in state.leases.iter().map(|(offset, _)| offset).chain(state.next..update.next) {
+            let lease = Lease { since_ms: seed, ..Lease::default() };
+            match draw(3 + offset, 5) {
+                0 => update.remove.push(offset),
+                1 => update.put.push((offset, Lease { is_acknowledged: true, ..lease })),
+                2 | 3 => update.put.push((offset, lease)),
+                _ => {}
+            }
+        }
+        update
+    }
+
+    #[test]
+    fn merged_updates_have_the_effect_of_their_parts() {
+        let mut separate = leased(0..9);
+        let mut merged = separate.clone();
+        let mut pending = Update { next: 9, ..Update::default() };
+        let mut merges = 0;
+        for seed in 0..3_000 {
+            let update = random_update(&separate, seed);
+            if pending.merge(&update) {
+                merges += 1;
+            } else {
+                merged.apply(&std::mem::replace(&mut pending, update.clone()));
+                assert_eq!(merged, separate);
+            }
+            separate.apply(&update);
+        }
+        assert!((1_000..2_500).contains(&merges), "{merges}");
+        let mut full = Update { remove: vec![0; MERGED_MAX], ..Update::default() };
+        assert!(!full.merge(&Update { remove: vec![1], ..Update::default() }));
     }
 
     #[test]

@@ -49,9 +49,13 @@ impl<K: Ord + Clone + Hashed, V: Clone + Hashed> Table<String, Table<K, V>> {
 
     /// Adds or replaces an inner value.
     pub fn insert_in(&mut self, (outer, inner): &(String, K), value: V) {
-        let mut table = self.get(outer).cloned().unwrap_or_default();
+        // The changes of one record copy a shared path only once.
+        let Some(table) = self.0.get_mut(outer) else {
+            return self.insert(outer.clone(), Table::from_iter([(inner.clone(), value)]));
+        };
+        self.1 ^= (outer, &*table).hashed();
         table.insert(inner.clone(), value);
-        self.insert(outer.clone(), table);
+        self.1 ^= (outer, &*table).hashed();
     }
 
     /// Removes an inner value, and its table if that becomes empty.

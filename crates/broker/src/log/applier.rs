@@ -136,10 +136,12 @@ impl Applier {
         while let Some(entry) = cursor.reader.next().await? {
             match entry {
                 StateEntry::Record { offset, store_timestamp, body } => {
-                    let changes = change::decode(&body).map_err(|cause| {
-                        cursor.reader = self.store.state_reader(offset);
-                        ApplyError::Unknown { offset, cause }
-                    })?;
+                    let known = self.machine.appended_changes.lock().take(cursor.position(), &body);
+                    let changes =
+                        known.map_or_else(|| change::decode(&body), Ok).map_err(|cause| {
+                            cursor.reader = self.store.state_reader(offset);
+                            ApplyError::Unknown { offset, cause }
+                        })?;
                     runtime::always!(
                         offset < self.store.visible().reached(),
                         "a state record was applied before it was committed"

@@ -12,6 +12,7 @@ use store::QueueStarts;
 use crate::base::counters::group_events::GroupEvents;
 use crate::base::retention_inputs::RetentionInputs;
 use crate::base::trusted_time::TrustedTime;
+use crate::log::appended_changes::AppendedChanges;
 use crate::log::checks::check_effect;
 use crate::log::compat_files::CompatFiles;
 use crate::log::lineage::{Gap, Lineage};
@@ -79,6 +80,7 @@ pub(crate) struct Machine {
     pub(crate) retired_topics: Vec<TopicConfig>,
     lineage: Mutex<Lineage>,
     pub(super) digests: Mutex<DigestCounts>,
+    pub(super) appended_changes: Mutex<AppendedChanges>,
     /// The version of the topic table, for the caches of connections and for registration.
     pub(crate) topics_changed: Watermark,
     /// The version of the replicated accounts and settings.

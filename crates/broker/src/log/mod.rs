@@ -11,6 +11,7 @@
 
 pub(crate) mod ack;
 pub(crate) mod append;
+mod appended_changes;
 pub(crate) mod applier;
 pub(crate) mod checks;
 pub(crate) mod compat_files;

@@ -1,7 +1,10 @@
 //! Appends state records on the leader, and waits until they are committed and applied.
 //!
 //! Changes wait in one queue, so they reach the log in the order of the calls. All queued changes
-//! share one record, and commits of the same queue are merged while they wait.
+//! share one record, and the commits or POP updates of the same queue are merged while they wait.
+//!
+//! Requests that wait at the same time form a *batch*, whose task appends the queue once. A batch
+//! only delays its requests: each then verifies the commit of its own change.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -9,14 +12,15 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use protocol::ResponseCode;
-use runtime::Monotonic;
-use runtime::sync::{Either, Mutex, race};
-use state::{Change, GroupOffset, Progress, QueueKey, change, queue_key};
-use store::{AppendError, Busy};
+use runtime::sync::{Either, Mutex, Stop, race};
+use runtime::{Monotonic, Tasks};
+use state::{Action, Change, GroupOffset, PopChange, Progress, QueueKey, change, queue_key};
+use store::{AppendError, Busy, FlushMode};
 use tokio::sync::Notify;
 
 use crate::base::response::RETRY_AFTER_OVERLOAD_MS;
 use crate::base::{Limits, Refusal};
+use crate::log::appended_changes::AppendedChanges;
 use crate::log::local_offsets::PendingCommits;
 use crate::log::pending_work::PendingWork;
 use crate::log::queued_progress::QueuedProgress;
@@ -26,6 +30,10 @@ use crate::log::replica::{Replica, deref_to_replica};
 pub(crate) const WRITE_DELAY: Duration = Duration::from_millis(200);
 /// The maximum number of queued changes. The queue grows only while the store rejects appends.
 const QUEUED_MAX: usize = 200_000;
+/// The number of queued changes that are searched for an update of the same queue.
+const MERGE_DISTANCE_MAX: usize = 64;
+/// The delay with which the simulator lets a batch grow.
+const BUGGIFIED_DELAY: Duration = Duration::from_millis(2);
 /// The host in a state record, which has no producer and no message ID.
 pub(crate) const NO_HOST: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
@@ -38,6 +46,9 @@ pub(crate) struct Ticket(u64);
 /// The leader's writer of state records.
 pub(crate) struct StateLog {
     replica: Replica,
+    /// The reference for the task of a batch.
+    this: Weak<Self>,
+    tasks: Tasks,
     backlog: Mutex<Backlog>,
     queued: Notify,
     pending_work: OnceLock<Weak<dyn PendingWork>>,
@@ -64,6 +75,12 @@ struct Backlog {
     last_fence: Ticket,
     /// This is appended before `queued`, so that it is as durable as the commits that caused it.
     progress: QueuedProgress,
+    /// The number of consecutive changes, up to the last, that a POP update may join or overtake.
+    mergeable: usize,
+    /// The signal for the end of the batch that will append `queued`.
+    batch: Option<Stop>,
+    /// The end of the last record that was appended to a flushed log, and so started a flush.
+    flushing_to: u64,
 }
 
 impl Backlog {
@@ -83,10 +100,32 @@ impl Backlog {
             self.last_fence = Ticket(self.last().0 + 1);
         }
         self.queued.push_back(change);
+        self.mergeable = 0;
         if overrides_commits {
             self.commits.clear();
             self.last_override = self.last();
         }
+        self.last()
+    }
+
+    /// Merges a POP update into the previous update of its queue, or else adds it. The update
+    /// overtakes only those of other queues, on which it cannot depend.
+    fn push_update(&mut self, pop: PopChange) -> Ticket {
+        let mergeable = self.mergeable;
+        let mut recent = self.queued.iter_mut().rev().take(mergeable.min(MERGE_DISTANCE_MAX));
+        let previous = recent.find_map(|change| match change {
+            Change::Pop(queued) if queued.has_state_of(&pop) => Some(&mut queued.action),
+            _ => None,
+        });
+        if let (Some(Action::Update(previous)), Action::Update(update)) = (previous, &pop.action)
+            && previous.merge(update)
+        {
+            runtime::sometimes!("broker: two POP updates were merged");
+        } else {
+            self.push(Change::Pop(pop));
+            self.mergeable = mergeable + 1;
+        }
+        // A request waits only for its last ticket, which must cover its earlier changes.
         self.last()
     }
 
@@ -139,14 +178,17 @@ impl Backlog {
 
 impl StateLog {
     /// Creates the writer for a role that has just begun.
-    pub(crate) fn new(replica: Replica) -> Self {
+    pub(crate) fn new(replica: Replica, tasks: Tasks) -> Arc<Self> {
         let backlog = Backlog { applied: (Ticket(0), replica.role_start), ..Backlog::default() };
-        Self {
+        *replica.machine.appended_changes.lock() = AppendedChanges::default();
+        Arc::new_cyclic(|this| Self {
             replica,
+            this: this.clone(),
+            tasks,
             backlog: Mutex::new(backlog),
             queued: Notify::new(),
             pending_work: OnceLock::new(),
-        }
+        })
     }
 
     /// Registers the service that retention must consult.
@@ -183,6 +225,13 @@ impl StateLog {
         let mut backlog = self.backlog.lock();
         self.admit(&backlog)?;
         Ok(backlog.push(change))
+    }
+
+    /// Like [`StateLog::queue`], for an update that meets the conditions of [`state::Update::merge`].
+    pub(crate) fn queue_update(&self, pop: PopChange) -> Result<Ticket, Refusal> {
+        let mut backlog = self.backlog.lock();
+        self.admit(&backlog)?;
+        Ok(backlog.push_update(pop))
     }
 
     /// Queues an offset commit, unless the queue will have that offset anyway.
@@ -293,7 +342,7 @@ impl StateLog {
         self.clock.monotonic() + self.ack_timeout()
     }
 
-    /// Appends a queued change immediately, and waits until it is committed and applied.
+    /// Appends a queued change with the next batch, and waits until it is committed and applied.
     ///
     /// # Errors
     /// Returns SYSTEM_ERROR if the outcome is unknown. The change may still take effect.
@@ -307,16 +356,67 @@ impl StateLog {
             return Ok(());
         }
         let applied = async {
-            self.append_through(ticket).await.map_err(|error| error.to_string())?;
-            let end = self.backlog.lock().end_of(ticket);
-            self.store.expedite(end);
-            self.store.acknowledgeable().wait(end).await.map_err(|closed| closed.to_string())?;
-            self.machine.applied.wait(end).await.map_err(|closed| closed.to_string())
+            if let Some(batch) = self.join_batch(ticket) {
+                batch.stopped().await;
+            }
+            self.commit_through(ticket).await
         };
         match self.clock.timeout_at(until, applied).await {
-            Ok(applied) => applied.map_err(|cause| unknown(&cause)),
+            Ok(applied) => applied,
             Err(_) => Err(timed_out("it was not committed in time")),
         }
+    }
+
+    /// Returns the signal for the end of the batch that appends a change, unless it is in the log.
+    fn join_batch(&self, ticket: Ticket) -> Option<Stop> {
+        let mut backlog = self.backlog.lock();
+        if ticket.0 <= backlog.appended {
+            return None;
+        }
+        if backlog.batch.is_some() {
+            runtime::sometimes!("broker: several requests shared a state record");
+            return backlog.batch.clone();
+        }
+        let log = self.this.upgrade()?;
+        let batch = backlog.batch.insert(Stop::new()).clone();
+        drop(backlog);
+        let others = self.tasks.yield_to_ready();
+        let ended = batch.clone();
+        self.tasks.grouped().detach("broker.state_batch", async move {
+            others.await;
+            log.commit_batch().await;
+            ended.stop();
+        });
+        Some(batch)
+    }
+
+    /// Closes the current batch and commits it. Its requests repeat and report any failure.
+    async fn commit_batch(&self) {
+        if runtime::buggify!("broker: a batch of state changes is late") {
+            self.clock.sleep(BUGGIFIED_DELAY).await;
+        }
+        race(self.await_running_flush(), self.draining.stopped()).await;
+        self.backlog.lock().batch = None;
+        let committed = self.clock.timeout_at(self.deadline(), self.commit_through(self.last()));
+        race(committed, self.draining.stopped()).await;
+    }
+
+    /// Waits while the running flush covers the whole log. Any later record starts the next flush as
+    /// soon as this flush ends, so a longer wait would cost the batch a whole flush.
+    async fn await_running_flush(&self) {
+        let end = self.backlog.lock().flushing_to;
+        if self.config().store.flush == FlushMode::Sync {
+            race(self.store.flushed().wait(end), self.store.appended().wait(end + 1)).await;
+        }
+    }
+
+    /// Appends a change if necessary, and waits until it is committed and applied.
+    async fn commit_through(&self, ticket: Ticket) -> Result<(), Refusal> {
+        self.append_through(ticket).await.map_err(|error| unknown(&error.to_string()))?;
+        let end = self.backlog.lock().end_of(ticket);
+        self.store.expedite(end);
+        self.store.acknowledgeable().wait(end).await.map_err(|closed| unknown(&closed.reason))?;
+        self.machine.applied.wait(end).await.map_err(|closed| unknown(&closed.reason))
     }
 
     /// Returns true if a change is committed and applied.
@@ -437,8 +537,16 @@ impl StateLog {
             .drain(len_max, |body| self.store.state_appender().append_state(body, NO_HOST))?;
         while !backlog.queued.is_empty() {
             let (body, count) = change::encode(&backlog.queued, len_max);
-            let end = self.store.state_appender().append_state(&body, NO_HOST)?;
-            backlog.queued.drain(..count);
+            let mut appender = self.store.state_appender();
+            let is_flushed = self.store.flushed().reached() >= self.store.appended().reached();
+            let end = appender.append_state(&body, NO_HOST)?;
+            // The record becomes visible to the applier once the appender is dropped.
+            let changes = backlog.queued.drain(..count).collect();
+            self.machine.appended_changes.lock().push(end, body, changes);
+            drop(appender);
+            if is_flushed {
+                backlog.flushing_to = end;
+            }
             backlog.appended += count as u64;
             backlog.records.push_back((Ticket(backlog.appended), end));
         }
@@ -486,6 +594,25 @@ fn not_stored(error: &AppendError) -> Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn acknowledgement(queue_id: u32, offsets: &[u64]) -> PopChange {
+        let update = state::Update { next: 9, remove: offsets.into(), ..Default::default() };
+        let action = Action::Update(update);
+        PopChange { topic: "T".into(), group: "g".into(), queue_id, generation: 1, action }
+    }
+
+    #[test]
+    fn pop_update_overtakes_only_the_updates_of_other_queues() {
+        let mut backlog = Backlog::default();
+        let tickets = [(0, 1), (1, 2), (0, 3)]
+            .map(|(queue_id, offset)| backlog.push_update(acknowledgement(queue_id, &[offset])));
+        assert_eq!(tickets, [1, 2, 2].map(Ticket));
+        let commit = Change::Commit(GroupOffset::new("T", "g", 0, 0));
+        backlog.push(commit.clone());
+        backlog.push_update(acknowledgement(1, &[4]));
+        let pop = |queue_id, offsets: &[u64]| Change::Pop(acknowledgement(queue_id, offsets));
+        assert_eq!(backlog.queued, [pop(0, &[1, 3]), pop(1, &[2]), commit, pop(1, &[4])]);
+    }
 
     #[test]
     fn change_that_an_overloaded_store_rejects_can_be_retried() {

@@ -161,7 +161,7 @@ impl RunningRole {
         }
         let applier_stop = Stop::new();
         let applying = jobs::apply_records(cx.clone(), applier_stop.clone());
-        let applier = runtime.tasks.spawn("broker.apply", applying);
+        let applier = runtime.tasks.grouped().spawn("broker.apply", applying);
         ha.iter().for_each(Ha::begin);
         Ok(Some(Self { cx, jobs: Vec::new(), applier, applier_stop }))
     }
@@ -280,7 +280,7 @@ async fn new_context(
     replica.role_start = replica.store.appended().reached();
     let tables = Arc::new(Tables {
         replica: replica.clone(),
-        log: replica.is_leader().then(|| Arc::new(StateLog::new(replica.clone()))),
+        log: replica.is_leader().then(|| StateLog::new(replica.clone(), runtime.tasks.clone())),
         are_new: std::mem::take(&mut *shared.is_new.lock()),
         later_names: LaterNames::new(replica.clone(), shared.clients.clone()),
         case_check: runtime.disk.ignores_case().then(Default::default),

@@ -105,8 +105,13 @@ impl GroupQueue<'_> {
         update: Update,
     ) -> Result<Ticket, Refusal> {
         runtime::sim_check!(leases.check_update(&update, pops.clock.monotonic()));
-        let action = Action::Update(update.clone());
-        let ticket = self.queue_change(pops, leases.state().generation, action)?;
+        let change = self.change(leases.state().generation, Action::Update(update.clone()));
+        let ticket = if update.next < leases.state().next {
+            // A merged update would keep the leases that this update truncates.
+            pops.log.queue(Change::Pop(change))?
+        } else {
+            pops.log.queue_update(change)?
+        };
         leases.apply(&update, pops.clock.monotonic());
         Ok(ticket)
     }
@@ -145,8 +150,11 @@ impl GroupQueue<'_> {
         generation: u64,
         action: Action,
     ) -> Result<Ticket, Refusal> {
-        let (topic, group, queue_id) =
-            (self.topic.to_owned(), self.group.to_owned(), self.queue_id);
-        pops.log.queue(Change::Pop(PopChange { topic, group, queue_id, generation, action }))
+        pops.log.queue(Change::Pop(self.change(generation, action)))
+    }
+
+    fn change(&self, generation: u64, action: Action) -> PopChange {
+        let Self { topic, group, queue_id } = *self;
+        PopChange { topic: topic.to_owned(), group: group.to_owned(), queue_id, generation, action }
     }
 }
