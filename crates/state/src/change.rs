@@ -8,8 +8,9 @@ use protocol::body::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::compact::{self, Entry, Reader};
 use crate::{
-    DefaultRetention, DeferredRange, Hold, Override, PopChange, QueueKey, Skip, TailChange,
+    Action, DefaultRetention, DeferredRange, Hold, Override, PopChange, QueueKey, Skip, TailChange,
     TierSegment, queue_key,
 };
 
@@ -17,7 +18,9 @@ use crate::{
 const FIRST_VERSION: u32 = 1;
 /// The newest record version that this build understands, which replicas report to each other.
 /// Version 2 adds only optional fields, so its bodies still have version 1.
-pub const NEWEST_VERSION: u32 = 5;
+pub const NEWEST_VERSION: u32 = 6;
+/// The record version of [`encode_compact`], which is also the first byte of its bodies.
+pub const COMPACT_VERSION: u32 = 6;
 /// The end of a record's body.
 const SUFFIX: &[u8] = b"]}";
 
@@ -213,6 +216,11 @@ impl Change {
         }
     }
 
+    /// Returns true if [`encode_compact`] shortens this change.
+    pub fn has_compact_form(&self) -> bool {
+        matches!(self, Self::Pop(PopChange { action: Action::Update(_), .. }))
+    }
+
     /// Returns true if this change can move an offset, or alter the effect of a later commit.
     pub fn overrides_commits(&self) -> bool {
         matches!(
@@ -261,6 +269,57 @@ pub fn encode<'a>(
     (body, count)
 }
 
+/// Like [`encode`], for replicas that understand [`COMPACT_VERSION`]. The body is binary only if that
+/// shortens one of its changes.
+pub fn encode_compact<'a>(
+    changes: impl IntoIterator<Item = &'a Change> + Copy,
+    len_max: usize,
+) -> (Vec<u8>, usize) {
+    let mut body = Vec::with_capacity(256);
+    body.push(COMPACT_VERSION as u8);
+    let mut count = 0;
+    for change in changes.into_iter().take_while(|change| change.optional_field().is_none()) {
+        let before = body.len();
+        if let Change::Pop(pop @ PopChange { action: Action::Update(update), .. }) = change {
+            compact::write_update(&mut body, pop, update);
+        } else {
+            let json = serde_json::to_vec(change).expect("changes have string or integer keys");
+            compact::write_json(&mut body, &json);
+        }
+        if count > 0 && body.len() > len_max {
+            body.truncate(before);
+            break;
+        }
+        count += 1;
+    }
+    if changes.into_iter().take(count).any(Change::has_compact_form) {
+        (body, count)
+    } else {
+        encode(changes, len_max)
+    }
+}
+
+/// Returns the JSON form of a valid binary body, or `None` for any other body.
+pub fn compact_to_json(body: &[u8]) -> Option<Vec<u8>> {
+    let changes = decode_compact(body.strip_prefix(&[COMPACT_VERSION as u8])?).ok()?;
+    let changes = serde_json::to_string(&changes).ok()?;
+    Some(format!(r#"{{"version":{COMPACT_VERSION},"changes":{changes}}}"#).into_bytes())
+}
+
+/// Decodes the entries of a binary body.
+fn decode_compact(entries: &[u8]) -> serde_json::Result<Vec<Change>> {
+    let mut reader = Reader(entries);
+    let mut changes = Vec::new();
+    while !reader.0.is_empty() {
+        changes.push(match reader.entry() {
+            Some(Entry::Json(json)) => serde_json::from_slice(json)?,
+            Some(Entry::Pop(pop)) => Change::Pop(pop),
+            None => return Err(serde::de::Error::custom("it has an unknown or malformed entry")),
+        });
+    }
+    Ok(changes)
+}
+
 /// Decodes the body of a record.
 ///
 /// # Errors
@@ -284,6 +343,12 @@ pub fn decode(body: &[u8]) -> Result<Vec<Change>, String> {
     let is_known = |version| matches!(version, FIRST_VERSION | 3..=NEWEST_VERSION);
     let unknown =
         |version| format!("it has version {version}, and this broker reads {NEWEST_VERSION}");
+    if let [version @ ..b' ', entries @ ..] = body {
+        return match u32::from(*version) {
+            COMPACT_VERSION => decode_compact(entries).map_err(|error| error.to_string()),
+            version => Err(unknown(version)),
+        };
+    }
     match serde_json::from_slice::<Body>(body) {
         Ok(Body { version, mut changes, release, digest_request, digest, lost_tail })
             if is_known(version) =>
@@ -305,6 +370,85 @@ pub fn decode(body: &[u8]) -> Result<Vec<Change>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Lease, Update};
+
+    fn pop(update: Update) -> Change {
+        let action = Action::Update(update);
+        Change::Pop(PopChange {
+            topic: "T".into(),
+            group: "g".into(),
+            queue_id: 3,
+            generation: 300,
+            action,
+        })
+    }
+
+    #[test]
+    fn compact_format_is_stable() {
+        let times = Lease { handle_ms: 1, since_ms: 2, invisible_ms: 3, ..Lease::default() };
+        let lease =
+            Lease { deliveries: 4, failures: 2, is_suspended: true, holder: 6.into(), ..times };
+        let put = vec![(7, lease), (8, Lease { is_acknowledged: true, ..lease })];
+        let update =
+            Update { next: 9, attempt_id: None, put, remove: vec![5], consumer: Some("c".into()) };
+        let changes = [pop(update)];
+        let head = [6, 1, 29, 1, b'T', 1, b'g', 3, 0xac, 2, 9, 0, 1, 1, b'c'];
+        let rows = [2, 3, 2, 4, 6, 8, 18, 12, 2, 0, 0, 0, 0, 4, 0, 1, 7];
+        let body = [&head[..], &rows].concat();
+        assert_eq!(encode_compact(&changes, 0), (body.clone(), 1));
+        assert_eq!(decode(&body).unwrap(), changes);
+        assert_eq!(decode(&compact_to_json(&body).unwrap()).unwrap(), changes);
+        for len in 3..body.len() {
+            let mut truncated = body[..len].to_vec();
+            assert!(decode(&truncated).is_err());
+            truncated[2] = len as u8 - 3;
+            assert!(decode(&truncated).is_err(), "the entry lacks its last fields");
+        }
+        assert!(decode(&[6, 2, 0]).is_err());
+        assert!(decode(&[[6; 1].as_slice(), &[0xff; 20]].concat()).is_err());
+        assert!(decode(&[7]).is_err_and(|cause| cause.contains("version 7")));
+    }
+
+    #[test]
+    fn compact_records_fit_and_keep_extreme_values_and_other_changes_in_order() {
+        let mut changes = Vec::new();
+        for value in [0, 1, 0x7f, 0x80, 1 << 63, u64::MAX] {
+            let lease = Lease {
+                handle_ms: value as i64,
+                invisible_ms: !value,
+                failures: value as u32,
+                ..Lease::default()
+            };
+            let put = vec![(!value, lease), (value, Lease::default())];
+            let attempt_id = Some("é".repeat(value as usize % 3));
+            let update = pop(Update {
+                next: value,
+                attempt_id,
+                put,
+                remove: vec![!value, 3],
+                consumer: None,
+            });
+            let commit = Change::Commit(GroupOffset::new("T", "g", 0, value as i64));
+            changes.extend([
+                commit.clone(),
+                update.clone(),
+                update,
+                commit,
+                Change::Release { to: value },
+            ]);
+        }
+        for len_max in [150, 250, 1_000] {
+            let mut decoded = Vec::new();
+            while decoded.len() < changes.len() {
+                let (body, count) = encode_compact(&changes[decoded.len()..], len_max);
+                let record = decode(&body).unwrap();
+                assert!(body.len() <= len_max && record.len() == count);
+                assert_eq!(body[0] != b'{', record.iter().any(Change::has_compact_form));
+                decoded.extend(record);
+            }
+            assert_eq!(decoded, changes);
+        }
+    }
 
     #[test]
     fn changes_are_split_into_records_that_fit_and_decode_in_order() {

@@ -6,6 +6,7 @@
 
 mod apply;
 pub mod change;
+mod compact;
 mod dead_letters;
 mod deferrals;
 mod delays;

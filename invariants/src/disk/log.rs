@@ -123,10 +123,10 @@ impl Record {
 
     /// Returns the changes of one kind in this state record.
     pub fn changes(&self, kind: &str) -> Vec<serde_json::Value> {
-        let body =
-            std::str::from_utf8(self.body()).ok().filter(|it| self.is_state() && it.contains(kind));
-        let body: serde_json::Value = body.and_then(|it| it.parse().ok()).unwrap_or_default();
-        let changes = body["changes"].as_array().into_iter().flatten();
+        if !self.is_state() {
+            return Vec::new();
+        }
+        let changes = super::state_body::changes(self.body(), kind).into_iter();
         changes.filter_map(|change| change.get(kind).cloned()).collect()
     }
 

@@ -21,6 +21,7 @@ mod node;
 mod offsets;
 mod properties;
 mod queue;
+mod state_body;
 mod tables;
 
 pub use checkpoint::Checkpoint;

@@ -89,9 +89,8 @@ impl Tables {
         if !record.is_state() || !record.is_sound() {
             return changed;
         }
-        let body: Value = serde_json::from_slice(record.body()).unwrap_or_default();
-        let changes = body["changes"].as_array().into_iter().flatten();
-        for (kind, change) in changes.filter_map(Value::as_object).flatten() {
+        let changes = super::state_body::changes(record.body(), "");
+        for (kind, change) in changes.iter().filter_map(Value::as_object).flatten() {
             match kind.as_str() {
                 "deleteTopic" => self.deleted_topics.insert(text(&change["topic"])),
                 "pop" => self.pop_groups.insert(text(&change["group"])),

@@ -535,8 +535,12 @@ impl StateLog {
         backlog
             .progress
             .drain(len_max, |body| self.store.state_appender().append_state(body, NO_HOST))?;
+        let is_compact = backlog.queued.iter().any(Change::has_compact_form)
+            && self.supports_version(change::COMPACT_VERSION)
+            && !runtime::buggify!("broker: POP updates are encoded for an older replica");
         while !backlog.queued.is_empty() {
-            let (body, count) = change::encode(&backlog.queued, len_max);
+            let encode = if is_compact { change::encode_compact } else { change::encode };
+            let (body, count) = encode(&backlog.queued, len_max);
             let mut appender = self.store.state_appender();
             let is_flushed = self.store.flushed().reached() >= self.store.appended().reached();
             let end = appender.append_state(&body, NO_HOST)?;

@@ -1,5 +1,6 @@
 //! `hotfire store dump`: prints messages directly from the store's files, one per line.
 
+use std::borrow::Cow;
 use std::io::{self, BufWriter, Stdout, Write};
 use std::path::PathBuf;
 
@@ -143,7 +144,7 @@ impl Lines {
                 let (line, Colours { dim, red, off, .. }) =
                     (escape::line(&line(view)), self.colours);
                 let torn = if view.crc_holds() { "" } else { " checksum mismatch" };
-                let body = escape::line(&preview(printable_body(view), BODY_MAX));
+                let body = escape::line(&preview(&printable_body(view), BODY_MAX));
                 writeln!(self.out, "{line}  {dim}{body}{off}{red}{torn}{off}")
             }
             (Dumped::Bad { offset, why }, true) => {
@@ -163,13 +164,16 @@ impl Lines {
 }
 
 /// Returns the body of a record, or a placeholder for a state record that may contain the secret key
-/// of an account.
-fn printable_body<'a>(view: &View<'a>) -> &'a [u8] {
+/// of an account. A binary state record is converted to JSON.
+fn printable_body<'a>(view: &View<'a>) -> Cow<'a, [u8]> {
     const FIELD: &[u8] = b"\"secretKey\"";
     let has_secret = || view.body.windows(FIELD.len()).any(|window| window == FIELD);
-    match view.topic == topic::STATE && (has_secret() || !view.crc_holds()) {
-        true => b"(not shown: may contain a secret key)",
-        false => view.body,
+    if view.topic != topic::STATE {
+        Cow::Borrowed(view.body)
+    } else if has_secret() || !view.crc_holds() {
+        Cow::Borrowed(b"(not shown: may contain a secret key)")
+    } else {
+        state::change::compact_to_json(view.body).map_or(Cow::Borrowed(view.body), Cow::Owned)
     }
 }
 
@@ -218,7 +222,7 @@ fn object(view: &View<'_>) -> Value {
         "checksumValid": view.crc_holds(),
         "properties": properties,
     });
-    let body = printable_body(view);
+    let body = &*printable_body(view);
     match std::str::from_utf8(body) {
         Ok(text) => object["body"] = text.into(),
         Err(_) => object["bodyBase64"] = base64(body).into(),
@@ -256,6 +260,13 @@ mod tests {
         }
         .encode();
         object(&View::parse(&record).unwrap())["body"].to_string()
+    }
+
+    #[test]
+    fn binary_state_record_is_shown_as_json() {
+        let body = "\x06\x01\x0b\x01T\x01g\x03\x07\x09\0\0\0\0";
+        assert!(dumped_body(topic::STATE, body).contains("queueId"));
+        assert!(!dumped_body("Orders", body).contains("queueId"));
     }
 
     #[test]
