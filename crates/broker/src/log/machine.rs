@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use protocol::body::TopicConfig;
@@ -81,6 +82,7 @@ pub(crate) struct Machine {
     lineage: Mutex<Lineage>,
     pub(super) digests: Mutex<DigestCounts>,
     pub(super) appended_changes: Mutex<AppendedChanges>,
+    pop_state_drops: AtomicU64,
     /// The version of the topic table, for the caches of connections and for registration.
     pub(crate) topics_changed: Watermark,
     /// The version of the replicated accounts and settings.
@@ -197,6 +199,11 @@ impl Machine {
         self.history.lock().versions
     }
 
+    /// Returns a number that increases after anything but a POP change has altered the POP states.
+    pub(crate) fn pop_state_drops(&self) -> u64 {
+        self.pop_state_drops.load(Ordering::Acquire)
+    }
+
     /// Applies the changes of the record at `offset`, and publishes them together.
     pub(crate) fn apply(&self, changes: &[Change], offset: u64, time_ms: u64, out: &mut Cleanup) {
         if self.lineage().position == UNKNOWN {
@@ -204,9 +211,12 @@ impl Machine {
         }
         let mut history = self.history.lock();
         let (mut state, mut effects) = (State::clone(&self.state()), Effects::new());
+        let mut drops_pop_state = false;
         for change in changes {
+            let pops = (!matches!(change, Change::Pop(_))).then(|| state.offsets.pops.clone());
             let record = Record::new(change, offset, time_ms);
             effects.extend(state.apply(&record));
+            drops_pop_state |= pops.is_some_and(|pops| !pops.ptr_eq(&state.offsets.pops));
             runtime::sim_check!(check_effect(&state, &record, &effects));
         }
         let (mut local, mut topic_changes) = (self.local.lock(), 0);
@@ -242,6 +252,7 @@ impl Machine {
             topic_changes += 1;
         }
         let old = self.state.swap(Arc::new(state));
+        self.pop_state_drops.fetch_add(drops_pop_state.into(), Ordering::Release);
         drop(local);
         self.advance_versions(&mut history.versions, &old, topic_changes);
     }
@@ -279,6 +290,7 @@ impl Machine {
         }
         let local = self.local.lock();
         self.state.store(Arc::new(state));
+        self.pop_state_drops.fetch_add(1, Ordering::Release);
         drop(local);
         self.advance_versions(&mut history.versions, &old, u64::from(has_new_topics));
     }

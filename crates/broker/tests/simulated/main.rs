@@ -55,6 +55,7 @@ mod mixed_replicas;
 mod older_leader;
 mod overload;
 mod pop;
+mod pop_costs;
 mod pop_retention;
 mod priority;
 mod proxy_protocol;

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use message::QueueOffset;
 use runtime::sync::{Closed, Watermark};
 
+use super::entry::Entry;
 use super::queue::Queue;
 
 /// A handle to one queue of one topic. It is cheap to clone, so look it up once and keep it.
@@ -79,6 +80,13 @@ impl QueueHandle {
     /// Returns [`Closed`] if the queue's watermark is closed first.
     pub async fn caught_up(&self) -> Result<(), Closed> {
         self.0.dispatched().wait(self.0.found_end()).await
+    }
+
+    /// Returns the tags codes of `count` messages from offset `from`, unless that would require I/O.
+    /// They are in memory when the messages become visible.
+    pub fn buffered_tags_codes(&self, from: QueueOffset, count: u16) -> Option<Vec<i64>> {
+        let entries = self.0.buffered_entries(from.0, count.into())?;
+        entries.as_chunks().0.iter().map(|entry| Some(Entry::decode(entry)?.tags_code)).collect()
     }
 
     /// Returns the watermark of [`QueueHandle::max_offset`]. A consumer at the tail waits for its

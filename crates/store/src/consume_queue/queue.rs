@@ -286,6 +286,14 @@ impl Queue {
         file.slice(at * ENTRY_LEN - span.base, count.min(span.end_offset() - at) * ENTRY_LEN)
     }
 
+    /// Returns `count` encoded entries starting at `at`, if all of them are in the write buffer.
+    pub(super) fn buffered_entries(&self, at: u64, count: u64) -> Option<Bytes> {
+        let InMemory::Buffered(bytes) = self.writer.lock().in_memory(at, count) else {
+            return None;
+        };
+        (bytes.len() as u64 == count * ENTRY_LEN).then_some(bytes)
+    }
+
     /// Returns the first queue offset of the next file after `at`, if there is one.
     pub(crate) fn next_file_after(&self, at: u64) -> Option<u64> {
         self.spans.read().iter().map(Span::first).find(|first| *first > at)

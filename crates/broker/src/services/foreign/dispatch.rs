@@ -23,7 +23,6 @@ use crate::services::consume::mixed::record_dropped;
 use crate::services::foreign::direct::Listener;
 use crate::services::foreign::receivers::{filter_of, has_other_topics, retry_owner};
 use crate::services::pop::delivery::{Found, return_undelivered};
-use crate::services::pop::polling::arrival;
 use crate::services::pop::service::{GroupQueue, Pops};
 use crate::services::pop::{retry_relay, retry_topic};
 use crate::services::retry::{TRANSFERRED, redelivery};
@@ -221,7 +220,7 @@ impl Dispatcher {
         let Some(ticket) = found.ticket else {
             let latest = pops.clock.monotonic() + BACKOFF_MAX;
             let due = found.wakeups.at.map_or(latest, |at| at.min(latest));
-            if matches!(pops.clock.timeout_at(due, arrival(&found.wakeups.ends)).await, Ok(false)) {
+            if matches!(pops.clock.timeout_at(due, found.wakeups.arrival()).await, Ok(false)) {
                 pops.clock.sleep(BACKOFF_MIN).await;
             }
             return Ok(());

@@ -3,7 +3,6 @@
 //! RocketMQ redelivers a message through a retry topic. This broker redelivers it from its original
 //! queue, and moves it to the dead letter topic when the group's retry limit is reached.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -30,11 +29,13 @@ use crate::services::consume::new_groups::{is_first_message_recent, must_read_al
 use crate::services::consume::pull::record_read_time;
 use crate::services::pop::budget::Budget;
 use crate::services::pop::foreign;
-use crate::services::pop::leases::{Leases, Mode};
+use crate::services::pop::leases::Leases;
 use crate::services::pop::priority::Scan;
 use crate::services::pop::request::{COUNT_MAX, PopRequest, Purpose};
 use crate::services::pop::service::{GroupQueue, Pops};
 use crate::services::pop::table::GroupLeases;
+use crate::services::pop::views::{QueueViews, Queues};
+use crate::services::pop::wakeups::Wakeups;
 use crate::services::queues::{explain_failed_read, find_recovered_within, first_offset};
 use crate::services::retry;
 use crate::services::subscription::{Filter, TagFilter};
@@ -68,39 +69,6 @@ pub(crate) struct Found {
     pub(crate) has_left_foreign: bool,
 }
 
-/// The events after which a waiting request may find a message.
-#[derive(Default)]
-pub(crate) struct Wakeups {
-    /// The queues whose new messages the request may lease, each with the next offset to read.
-    pub(crate) ends: Vec<(QueueHandle, u64)>,
-    /// The time of the next redelivery.
-    pub(crate) at: Option<Monotonic>,
-}
-
-impl Wakeups {
-    /// Adds the events of one queue.
-    pub(crate) fn watch(&mut self, queue: QueueHandle, leases: &Leases, mode: Mode<'_>) {
-        if leases.is_blocked(mode) {
-            return;
-        }
-        self.wake_at(leases.next_redelivery(mode));
-        if leases.capacity(mode) > 0 {
-            self.ends.push((queue, leases.state().next));
-        }
-    }
-
-    /// Adds the events of `other`.
-    pub(crate) fn merge(&mut self, other: Self) {
-        self.wake_at(other.at);
-        self.ends.extend(other.ends);
-    }
-
-    /// Adds a time.
-    pub(super) fn wake_at(&mut self, at: Option<Monotonic>) {
-        self.at = self.at.into_iter().chain(at).min();
-    }
-}
-
 /// The messages that a request has selected in one queue, but not leased yet.
 struct Selection<'a> {
     history: History<'a>,
@@ -124,7 +92,7 @@ pub(crate) async fn lease_messages(
     pop: &PopRequest<'_>,
     group: &SubscriptionGroupConfig,
     group_leases: &GroupLeases,
-    queues: &[u32],
+    queues: Queues<'_>,
     scan: Scan,
 ) -> Result<Found, Refusal> {
     let mut reads = DeferredReads::default();
@@ -167,23 +135,33 @@ async fn try_lease(
     pop: &PopRequest<'_>,
     group: &SubscriptionGroupConfig,
     group_leases: &GroupLeases,
-    queues: &[u32],
+    queues: Queues<'_>,
     scan: Scan,
 ) -> (Found, Option<Refusal>) {
     let mut found = Found::default();
     let mut all = group_leases.queues.lock().await;
-    let mut failure = create_states(pops, pop, &mut all, queues).await.err();
-    let mut queues = queues.to_vec();
-    // A repeated request must receive the same messages, so other queues must not fill it first.
-    queues.sort_by_key(|id| !all.get(id).is_some_and(|leases| leases.is_repeated(pop.mode)));
+    let mut ready =
+        all.select(pops, (pop.topic, pop.group), queues, &pop.filter, &mut found.wakeups);
+    let unloaded = Vec::from_iter(ready.iter().copied().filter(|id| all.get(*id).is_none()));
+    let mut failure = create_states(pops, pop, &mut all, &unloaded).await.err();
+    scan.sort(&mut ready, &pops.rng);
+    if pop.mode.attempt_id.is_some() {
+        // A repeated request must receive the same messages, so other queues must not fill it first.
+        ready.sort_by_key(|id| !all.get(*id).is_some_and(|leases| leases.is_repeated(pop.mode)));
+    }
     let (mut selections, mut count) = (Vec::new(), 0);
     let mut budget = Budget::new(Limits::current().pop_bytes_max, pop.bytes_max);
-    for id in queues {
-        let Some(leases) = all.get(&id) else {
+    for id in ready {
+        let queue = pops.store.queue(pop.topic, id);
+        let begun = pops.clock.monotonic();
+        if all.try_mark_idle(&queue, queues, begun, &mut found.wakeups) {
+            continue;
+        }
+        let Some(leases) = queue_of(pop, id).load(pops, &mut all) else {
             found.wakeups.wake_at(Some(pops.clock.monotonic() + RESET_BACKOFF));
             continue;
         };
-        let (queue, update) = (pops.store.queue(pop.topic, id), leases.new_update());
+        let update = leases.new_update();
         let end = queue.max_offset().0;
         let mut selection = Selection {
             history,
@@ -195,7 +173,6 @@ async fn try_lease(
             foreign: vec![],
             update,
         };
-        let begun = pops.clock.monotonic();
         let result =
             selection.select(pops, pop, group, leases, pop.count_max - count, &mut budget).await;
         record_read_time(&pops.statistics, pops.clock.monotonic().since(begun));
@@ -219,7 +196,7 @@ async fn try_lease(
     found.handle_ms = leases.map(|(_, lease)| lease.handle_ms + 1).fold(now_ms as i64, i64::max);
     for mut selection in selections {
         let id = selection.queue.queue_id();
-        let Some(leases) = all.get_mut(&id) else { continue };
+        let Some(leases) = all.get_mut(id) else { continue };
         selection.add_leases(pop, group, leases, found.handle_ms, now_ms, pops.config().speed());
         runtime::sim_check!(leases.check_delivery(
             pop.mode,
@@ -259,7 +236,11 @@ async fn try_lease(
             found.records.extend(selection.records);
         }
         found.rest += selection.queue.max_offset().0.saturating_sub(leases.state().next);
-        found.wakeups.watch(selection.queue, leases, pop.mode);
+        if !all.try_mark_idle(&selection.queue, queues, pops.clock.monotonic(), &mut found.wakeups)
+            && let Some(leases) = all.get(id)
+        {
+            found.wakeups.watch(selection.queue, leases, pop.mode);
+        }
     }
     runtime::sim_assert!(
         found.count <= pop.count_max,
@@ -323,7 +304,7 @@ fn queue_of<'a>(pop: &PopRequest<'a>, queue_id: u32) -> GroupQueue<'a> {
 async fn create_states(
     pops: &Pops,
     pop: &PopRequest<'_>,
-    all: &mut BTreeMap<u32, Leases>,
+    all: &mut QueueViews,
     queues: &[u32],
 ) -> Result<(), Refusal> {
     let is_missing = |id: &u32| queue_of(pop, *id).load(pops, all).is_none();

@@ -178,6 +178,19 @@ impl Leases {
         if mode.is_ordered { self.deadlines.latest() } else { self.deadlines.earliest(mode.reader) }
     }
 
+    /// Returns the time before which no request can redeliver a message, except by repeating a pop.
+    pub(crate) fn earliest_deadline(&self) -> Option<Monotonic> {
+        self.deadlines.earliest(None)
+    }
+
+    /// Returns true if no request of any mode can find a message in a queue that ends at `end`.
+    pub(crate) fn has_nothing_to_deliver(&self, end: u64, now: Monotonic) -> bool {
+        let can_be_repeated = self.state.attempt_id.is_some() && !self.state.leases.is_empty();
+        self.state.next == end
+            && !can_be_repeated
+            && self.earliest_deadline().is_none_or(|deadline| deadline > now)
+    }
+
     /// Returns up to `count_max` leases whose messages a request can redeliver, in offset order. For
     /// an ordered request, they include the acknowledged messages after an unacknowledged message.
     pub(crate) fn due(

@@ -5,6 +5,7 @@
 //! committed.
 
 pub(crate) mod acks;
+mod arrivals;
 pub(crate) mod backlog;
 pub(crate) mod budget;
 pub(crate) mod deadlines;
@@ -23,4 +24,6 @@ pub(crate) mod retry_relay;
 pub(crate) mod retry_topic;
 pub(crate) mod service;
 pub(crate) mod table;
+pub(crate) mod views;
 pub(crate) mod waiters;
+pub(crate) mod wakeups;

@@ -1,35 +1,35 @@
 //! Pops messages with long polling. A pop leases messages to one consumer and hides them from the
 //! rest of the group for the invisible time.
 
-use std::pin::Pin;
-use std::task::Poll;
 use std::time::Duration;
 
 use protocol::body::SubscriptionGroupConfig;
 use protocol::header::NotificationRequestHeader;
 use remoting::Connection;
 use runtime::Monotonic;
-use runtime::sync::{Stop, Wait};
+use runtime::sync::Stop;
 use state::PopState;
-use store::QueueHandle;
 
 use crate::base::{Limits, Permit, Refusal};
 use crate::log::{Replica, Ticket};
 use crate::services::metadata::Tables;
-use crate::services::pop::delivery::{Found, Wakeups, lease_messages, return_undelivered};
+use crate::services::pop::delivery::{Found, lease_messages, return_undelivered};
 use crate::services::pop::foreign::{Consumer, pool_of, with_reader};
 use crate::services::pop::leases::{Leases, Mode};
 use crate::services::pop::priority::{self, Scan};
 use crate::services::pop::request::{COUNT_MAX, PopRequest, Purpose, resolve};
 use crate::services::pop::service::Pops;
+use crate::services::pop::views::Queues;
 use crate::services::pop::waiters::{Interest, POP_GRACE, Waiter};
+use crate::services::pop::wakeups::Wakeups;
 use crate::services::pop::{retry_relay, retry_topic};
 use crate::services::quotas::read_tokens::ReadTokens;
-use crate::services::subscription::Filter;
+use crate::services::subscription::{Filter, TagFilter};
 
 /// The maximum time that a request is held.
 pub(crate) const HOLD_MAX: Duration = Duration::from_secs(60);
 /// The interval at which a watcher reads the settings again, for example to find an added queue.
+/// It also skips the messages that its filter has rejected.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// An upper bound on the length of the header of a response with one message.
 const HEADER_LEN_MAX: usize = 512;
@@ -108,8 +108,7 @@ pub(crate) async fn receive(
         }
         // Register before reading, so that no notification is missed.
         let freed = group_leases.freed.notified();
-        let (group, mut queues) =
-            resolve(&pops.tables, pop.topic, pop.group, poll.queue_id).await?;
+        let (group, queues) = resolve(&pops.tables, pop.topic, pop.group, poll.queue_id).await?;
         let relayed = retry_relay::before_pop(pops, &group, pop.topic).await;
         let mixed = consumer.join(pops, &group, pop.topic).await?;
         let mixed = mixed.as_ref();
@@ -119,7 +118,7 @@ pub(crate) async fn receive(
         let pop = &PopRequest { filter, mixed, mode, bytes_max, ..*pop };
         let mut scan = Scan::Plain;
         if !pop.mode.is_ordered
-            && priority::sort_queues(&pops.tables, pop.topic, &group, &mut queues)
+            && priority::follows_priorities(&pops.tables, pop.topic, &group, queues)
         {
             if priority::reads_retries_first(&pops.tables) {
                 let mut retries = lease_retried(pops, pop, &group).await?;
@@ -129,7 +128,7 @@ pub(crate) async fn receive(
                         pop,
                         &group,
                         &group_leases,
-                        &queues,
+                        queues,
                         Scan::RetriesByPriority,
                     )
                     .await?;
@@ -139,9 +138,8 @@ pub(crate) async fn receive(
                 }
             }
             // As in RocketMQ, retries follow the new messages of all priorities.
-            let new =
-                lease_messages(pops, pop, &group, &group_leases, &queues, Scan::NewByPriority)
-                    .await?;
+            let new = lease_messages(pops, pop, &group, &group_leases, queues, Scan::NewByPriority)
+                .await?;
             if new.count > 0 || new.needed.is_some() {
                 break new;
             }
@@ -151,7 +149,7 @@ pub(crate) async fn receive(
         if retried.count > 0 || retried.needed.is_some() {
             break retried;
         }
-        let mut found = lease_messages(pops, pop, &group, &group_leases, &queues, scan).await?;
+        let mut found = lease_messages(pops, pop, &group, &group_leases, queues, scan).await?;
         found.wakeups.merge(retried.wakeups);
         found.wakeups.merge(relayed);
         if found.has_left_foreign
@@ -254,8 +252,15 @@ async fn lease_retried(
     let purpose = Purpose::Retries(&pop.filter);
     let retry = PopRequest { topic: &topic, filter, purpose, from_first: true, ..*pop };
     let leases = pops.table.of(&topic, pop.group);
-    let found =
-        lease_messages(pops, &retry, group, &leases, &retry_topic::QUEUES, Scan::Plain).await?;
+    let found = lease_messages(
+        pops,
+        &retry,
+        group,
+        &leases,
+        Queues::Listed(&retry_topic::QUEUES),
+        Scan::Plain,
+    )
+    .await?;
     Ok(Found { is_retry: true, ..found })
 }
 
@@ -274,7 +279,7 @@ async fn hold(
         let recheck = replica.clock.monotonic() + RECHECK_INTERVAL;
         let is_open = tokio::select! {
             biased;
-            is_open = arrival(&wakeups.ends) => is_open,
+            is_open = wakeups.arrival() => is_open,
             Some(()) = optional(freed) => true,
             () = replica.clock.sleep_until(wakeups.at.unwrap_or(recheck).min(recheck)) => true,
         };
@@ -296,21 +301,6 @@ async fn hold(
 
 async fn optional<F: Future>(future: Option<F>) -> Option<F::Output> {
     Some(future?.await)
-}
-
-/// Waits until one of the queues has a new message. Returns false if a queue is closed.
-pub(crate) async fn arrival(ends: &[(QueueHandle, u64)]) -> bool {
-    let mut waits: Vec<Wait> =
-        ends.iter().map(|(queue, end)| queue.dispatched().wait(end + 1)).collect();
-    std::future::poll_fn(|context| {
-        for wait in &mut waits {
-            if let Poll::Ready(arrived) = Pin::new(wait).poll(context) {
-                return Poll::Ready(arrived.is_ok());
-            }
-        }
-        Poll::Pending
-    })
-    .await
 }
 
 /// Waits until a message can be popped, without leasing anything. Returns false at the deadline.
@@ -336,20 +326,28 @@ pub(crate) async fn wait_for_message(
     loop {
         let freed = group_leases.as_ref().map(|it| it.freed.notified());
         let (config, queues) = resolve(tables, topic, group, poll.queue_id).await?;
-        let mut mode = mode;
+        let mut mixed = None;
         if let (Some(pops), Some(name), Some(filter)) = (pops, poll.client, filter) {
             let consumer =
                 Consumer { name, connection: poll.connection, filter, is_ordered: header.order };
-            mode = with_reader(mode, consumer.join(pops, &config, topic).await?.as_ref());
+            mixed = consumer.join(pops, &config, topic).await?;
         }
-        let mut sources = vec![(topic.to_owned(), queues, mode)];
-        let retry = retry_topic::find(tables, group, topic);
-        sources.extend(retry.map(|name| (name, retry_topic::QUEUES.to_vec(), mode)));
+        let mode = with_reader(mode, mixed.as_ref());
+        // The pops of a mixed group also classify the foreign messages.
+        let all = Filter::Tags(TagFilter::All);
+        let filter = filter.filter(|_| mixed.is_none()).unwrap_or(&all);
+        let mut wakeups = Wakeups::default();
+        let mut available =
+            peek(tables, pops, (topic, group), queues, mode, filter, &mut wakeups).await;
+        if let Some(name) = retry_topic::find(tables, group, topic) {
+            let queues = Queues::Listed(&retry_topic::QUEUES);
+            available += peek(tables, pops, (&name, group), queues, mode, &all, &mut wakeups).await;
+        }
         let unread = pops.and_then(|pops| retry_relay::unread_pull_retries(pops, group, topic));
-        sources.extend(unread.map(|(name, queues)| (name, queues, retry_relay::MODE)));
-        let (mut wakeups, mut available) = (Wakeups::default(), 0);
-        for (topic, queues, mode) in sources {
-            available += peek(tables, pops, &topic, group, &queues, mode, &mut wakeups).await;
+        if let Some((name, ids)) = unread {
+            let queues = Queues::Listed(&ids);
+            let mode = retry_relay::MODE;
+            available += peek(tables, pops, (&name, group), queues, mode, &all, &mut wakeups).await;
         }
         let now = tables.clock.monotonic();
         if waiter.as_ref().map_or(available > 0, |it| it.claim(available, now))
@@ -372,24 +370,31 @@ pub(crate) async fn wait_for_message(
 async fn peek(
     replica: &Replica,
     pops: Option<&Pops>,
-    topic: &str,
-    group: &str,
-    queues: &[u32],
+    (topic, group): (&str, &str),
+    queues: Queues<'_>,
     mode: Mode<'_>,
+    filter: &Filter,
     wakeups: &mut Wakeups,
 ) -> u64 {
     let group_leases = pops.map(|pops| pops.table.of(topic, group));
-    let all = if let Some(it) = &group_leases { Some(it.queues.lock().await) } else { None };
+    let mut all = if let Some(it) = &group_leases { Some(it.queues.lock().await) } else { None };
+    let ready = match &mut all {
+        Some(all) => all.select(replica, (topic, group), queues, filter, wakeups),
+        None => queues.ids(),
+    };
     let (now_ms, now) = (replica.clock.now_ms(), replica.clock.monotonic());
     let (leader_since, mut available) = (pops.map_or(now, |it| it.leader_since), 0);
-    for id in queues {
+    for id in &ready {
         let queue = replica.store.queue(topic, *id);
+        if all.as_mut().is_some_and(|all| all.try_mark_idle(&queue, queues, now, wakeups)) {
+            continue;
+        }
         let offsets = &replica.state().offsets;
         let state = offsets.pop_state(topic, group, *id);
         let generation = state.map(|state| state.generation);
         // A follower serves this request too, so it must not keep a view that would become stale.
         let temporary;
-        let view = all.as_ref().and_then(|all| all.get(id));
+        let view = all.as_ref().and_then(|all| all.get(*id));
         let leases = match view.filter(|it| Some(it.state().generation) == generation) {
             Some(leases) => leases,
             None => {

@@ -1,9 +1,11 @@
 //! The order in which a pop reads a `PRIORITY` topic, where a queue's number is its priority.
 
 use protocol::body::SubscriptionGroupConfig;
+use runtime::Rng;
 use state::Lease;
 
 use crate::services::metadata::Tables;
+use crate::services::pop::views::Queues;
 
 /// The way in which an attempt to pop reads its queues.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,6 +21,16 @@ pub(crate) enum Scan {
 }
 
 impl Scan {
+    /// Sorts the IDs of the queues into the order in which this scan visits them.
+    pub(crate) fn sort(self, queues: &mut [u32], rng: &Rng) {
+        if self != Self::Plain {
+            queues.sort_unstable_by(|a, b| b.cmp(a));
+        } else if queues.len() > 1 {
+            // Start at a random queue, so that the last queues do not starve.
+            queues.rotate_left(rng.below(queues.len() as u64) as usize);
+        }
+    }
+
     /// Returns true if the scan redelivers the message of an expired lease. A message that was
     /// returned undelivered is still new. A queue without `capacity` for further leases must
     /// redeliver, or else its new messages would wait for all lower priorities.
@@ -27,23 +39,18 @@ impl Scan {
     }
 }
 
-/// Decides whether an unordered pop follows priorities. If so, sorts `queues` from the highest
-/// priority to the lowest, and returns true.
-pub(crate) fn sort_queues(
+/// Decides whether an unordered pop follows priorities.
+pub(crate) fn follows_priorities(
     tables: &Tables,
     topic: &str,
     group: &SubscriptionGroupConfig,
-    queues: &mut [u32],
+    queues: Queues<'_>,
 ) -> bool {
-    let has_priorities = queues.len() > 1
+    let has_priorities = matches!(queues, Queues::All(2..))
         && tables.topic(topic).is_some_and(|config| {
             config.attributes.get("message.type").is_some_and(|kind| kind == "PRIORITY")
         });
-    if !has_priorities || tables.rng.below(100) >= u64::from(group.priority_factor()) {
-        return false;
-    }
-    queues.sort_unstable_by(|a, b| b.cmp(a));
-    true
+    has_priorities && tables.rng.below(100) < u64::from(group.priority_factor())
 }
 
 /// Decides whether a pop that follows priorities reads retries before new messages.

@@ -13,6 +13,7 @@ use crate::services::admission::SEE_FAQ;
 use crate::services::consume::mixed::Mixed;
 use crate::services::metadata::Tables;
 use crate::services::pop::leases::Mode;
+use crate::services::pop::views::Queues;
 use crate::services::subscription::{Filter, TagFilter, allowed};
 
 /// RocketMQ's revive queue ID for ordered pops. Clients echo it in receipt handles.
@@ -110,14 +111,14 @@ pub(crate) fn parse_filter(
     }
 }
 
-/// Validates the request in RocketMQ's order, and returns the group and the IDs of the queues to
+/// Validates the request in RocketMQ's order, and returns the group and the queues to
 /// read. A negative `queue_id` selects all queues.
 pub(crate) async fn resolve(
     tables: &Tables,
     topic: &str,
     group: &str,
     queue_id: i32,
-) -> Result<(Arc<SubscriptionGroupConfig>, Vec<u32>), Refusal> {
+) -> Result<(Arc<SubscriptionGroupConfig>, Queues<'static>), Refusal> {
     let forbidden = |remark: String| Refusal::new(ResponseCode::NO_PERMISSION, remark);
     if !permission::is_readable(tables.config().permission) {
         return Err(forbidden(format!("the broker[{}] pop message is forbidden", tables.name)));
@@ -138,18 +139,14 @@ pub(crate) async fn resolve(
     }
     let count = config.read_queue_nums;
     match u32::try_from(queue_id) {
-        Ok(id) if id < count => Ok((known, vec![id])),
+        Ok(id) if id < count => Ok((known, Queues::One(id))),
         Ok(id) => {
             let remark = format!(
                 "queueId[{id}] is illegal, topic:[{topic}] topicConfig.readQueueNums:[{count}]"
             );
             Err(Refusal::new(ResponseCode::INVALID_PARAMETER, remark))
         }
-        // Start at a random queue, so that the last queues do not starve.
-        Err(_) => {
-            let first = tables.rng.below(u64::from(count.max(1))) as u32;
-            Ok((known, (0..count).map(|at| (first + at) % count).collect()))
-        }
+        Err(_) => Ok((known, Queues::All(count))),
     }
 }
 

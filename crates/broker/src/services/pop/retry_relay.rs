@@ -17,12 +17,14 @@ use state::Update;
 use crate::base::Refusal;
 use crate::base::properties::{self, text_of};
 use crate::log::append::{self, copy_of};
-use crate::services::pop::delivery::{Found, Wakeups, lease_messages, return_undelivered};
+use crate::services::pop::delivery::{Found, lease_messages, return_undelivered};
 use crate::services::pop::leases::Mode;
 use crate::services::pop::priority::Scan;
 use crate::services::pop::request::{COUNT_MAX, PopRequest, Purpose};
 use crate::services::pop::retry_topic;
 use crate::services::pop::service::{GroupQueue, Pops};
+use crate::services::pop::views::Queues;
+use crate::services::pop::wakeups::Wakeups;
 use crate::services::queues::await_acknowledged;
 use crate::services::retry::redelivery;
 use crate::services::subscription::{Filter, TagFilter};
@@ -130,7 +132,7 @@ pub(crate) async fn lease(
         ..Default::default()
     };
     let leases = pops.table.of(source, name);
-    lease_messages(pops, &pop, &unlimited, &leases, queues, Scan::Plain).await
+    lease_messages(pops, &pop, &unlimited, &leases, Queues::Listed(queues), Scan::Plain).await
 }
 
 /// Moves a batch of retries out of `source`. A failure only delays them.

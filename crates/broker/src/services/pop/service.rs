@@ -1,6 +1,5 @@
 //! The leader's POP service, and its access to the log.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +17,7 @@ use crate::services::pop::expiring::Expiring;
 use crate::services::pop::history::{Event, History};
 use crate::services::pop::leases::{Handle, Leases};
 use crate::services::pop::table::PopTable;
+use crate::services::pop::views::QueueViews;
 
 /// Leases messages to consumers and records their acknowledgements.
 pub(crate) struct Pops {
@@ -70,17 +70,13 @@ pub(crate) struct GroupQueue<'a> {
 impl GroupQueue<'_> {
     /// Returns the queue's leases in `all`, loading them from the committed state if they are
     /// missing or obsolete. Returns `None` if the queue has no committed state.
-    pub(crate) fn load<'l>(
-        &self,
-        pops: &Pops,
-        all: &'l mut BTreeMap<u32, Leases>,
-    ) -> Option<&'l mut Leases> {
+    pub(crate) fn load<'l>(&self, pops: &Pops, all: &'l mut QueueViews) -> Option<&'l mut Leases> {
         let (offsets, id) = (&pops.state().offsets, self.queue_id);
         let Some(committed) = offsets.pop_state(self.topic, self.group, id) else {
-            all.remove(&id);
+            all.remove(id);
             return None;
         };
-        if all.get(&id).is_none_or(|it| it.state().generation != committed.generation) {
+        if all.get(id).is_none_or(|it| it.state().generation != committed.generation) {
             let (now_ms, now) = (pops.clock.now_ms(), pops.clock.monotonic());
             let leases = Leases::restore(committed.clone(), now_ms, now, pops.leader_since);
             all.insert(id, leases);
@@ -90,11 +86,11 @@ impl GroupQueue<'_> {
             "leases are loaded from an outdated state"
         );
         runtime::sim_assert!(
-            !pops.log.is_quiescent() || all.get(&id).is_some_and(|it| it.matches(committed)),
+            !pops.log.is_quiescent() || all.get(id).is_some_and(|it| it.matches(committed)),
             "the leader's leases {:?} differ from the committed {committed:?}",
-            all.get(&id).map(Leases::state)
+            all.get(id).map(Leases::state)
         );
-        all.get_mut(&id)
+        all.get_mut(id)
     }
 
     /// Queues an update for the log and applies it to `leases`. After an error, nothing has changed.

@@ -9,7 +9,7 @@ use runtime::sync::Mutex;
 use tokio::sync::Notify;
 
 use crate::log::Machine;
-use crate::services::pop::leases::Leases;
+use crate::services::pop::views::QueueViews;
 use crate::services::pop::waiters::Waiters;
 
 /// The pop state of all groups, keyed by topic and group.
@@ -23,14 +23,14 @@ pub(crate) struct PopTable {
 pub(crate) struct GroupLeases {
     /// The leases by queue ID. The lock is held while messages are read, so that no two consumers
     /// receive the same message. It is never held during a wait for the bucket.
-    pub(crate) queues: tokio::sync::Mutex<BTreeMap<u32, Leases>>,
+    pub(crate) queues: tokio::sync::Mutex<QueueViews>,
     /// Wakes the watchers when a message may have become available earlier than expected.
     pub(crate) freed: Notify,
     pub(crate) waiters: Waiters,
 }
 
-/// A request's reference to a [`GroupLeases`]. Dropping the last reference removes an idle entry
-/// from the table.
+/// A request's reference to a [`GroupLeases`]. Dropping the last reference removes an entry without
+/// views. Other entries keep their ready queues for the next request, until [`PopTable::remove_idle`].
 pub(crate) struct GroupGuard<'a> {
     table: &'a PopTable,
 
@@ -51,7 +51,7 @@ impl Drop for GroupGuard<'_> {
         let mut all = self.table.groups.lock();
         // The two references are the table's and this guard's.
         if Arc::strong_count(&self.leases) == 2
-            && self.leases.is_idle(&self.key, &self.table.machine)
+            && self.leases.queues.try_lock().is_ok_and(|views| views.is_empty())
         {
             all.remove(&self.key);
         }
@@ -73,14 +73,17 @@ impl PopTable {
     /// Removes the unused entries whose state has been committed or dropped, for example by a
     /// deletion.
     pub(crate) fn remove_idle(&self) {
-        self.groups
-            .lock()
-            .retain(|key, it| Arc::strong_count(it) > 1 || !it.is_idle(key, &self.machine));
+        self.groups.lock().retain(|key, entry| self.is_used(key, entry));
+    }
+
+    fn is_used(&self, key: &(String, String), entry: &Arc<GroupLeases>) -> bool {
+        Arc::strong_count(entry) > 1 || !entry.is_idle(key, &self.machine)
     }
 
     /// Returns true if the group has leases or pop requests in progress in the topic.
     pub(crate) fn has(&self, topic: &str, group: &str) -> bool {
-        self.groups.lock().contains_key(&(topic.to_owned(), group.to_owned()))
+        let key = (topic.to_owned(), group.to_owned());
+        self.groups.lock().get(&key).is_some_and(|entry| self.is_used(&key, entry))
     }
 
     /// Wakes the group's waiting requests after its offsets were changed.
@@ -118,6 +121,7 @@ mod tests {
     use state::{Action, Change, PopChange, PopState, Update};
 
     use super::*;
+    use crate::services::pop::leases::Leases;
 
     #[test]
     fn entry_is_removed_once_its_updates_are_committed() {
@@ -137,7 +141,8 @@ mod tests {
         drop(request);
         assert!(pops.has("T", "g"), "an update is not committed yet");
         commit(Action::Update(Update { next: 5, ..Update::default() }));
-        pops.remove_idle();
         assert!(!pops.has("T", "g"));
+        pops.remove_idle();
+        assert!(pops.groups.lock().is_empty());
     }
 }
