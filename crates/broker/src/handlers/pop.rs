@@ -17,9 +17,7 @@ use crate::handlers::authorize::Grant;
 use crate::handlers::context::{Context, Leader};
 use crate::services::cluster::forward::{Upstream, forward_long_poll};
 use crate::services::pop::delivery::Found;
-use crate::services::pop::polling::{
-    HOLD_MAX, LongPoll, ResponseMemory, cancellation, receive, wait_for_message,
-};
+use crate::services::pop::polling::{HOLD_MAX, LongPoll, cancellation, receive, wait_for_message};
 use crate::services::pop::request::{ORDERED, PopRequest, millis, parse_filter};
 use crate::services::quotas::read_tokens::ReadTokens;
 use crate::services::quotas::throttle::{Tenant, WaitingRead};
@@ -45,7 +43,6 @@ pub(crate) struct PopCall<'a> {
     pub(crate) was_delayed: bool,
     /// Ends the pop, which then returns any leased messages to its group.
     pub(crate) cancelled: Option<&'a Stop>,
-    pub(crate) memory: Option<&'a dyn ResponseMemory>,
 }
 
 impl<'a> PopCall<'a> {
@@ -64,7 +61,6 @@ impl<'a> PopCall<'a> {
             quota_wait: quota_wait(request),
             was_delayed: field(Quota::DELAYED_FIELD).is_some(),
             cancelled: None,
-            memory: None,
         }
     }
 }
@@ -78,7 +74,11 @@ pub(crate) async fn serve(
     grant: Option<&Grant<'_>>,
 ) -> HandlerResult {
     let header: PopMessageRequestHeader = request.header()?;
-    let found = pop(cx, leader, connection, PopCall::of(request, &header), grant).await?;
+    let registered = poll_id(request, PopMessageRequestHeader::POLL_ID)
+        .map(|id| leader.pops.cancellations.register(connection.id(), id));
+    let cancelled = registered.as_ref().map(|registered| &registered.cancelled);
+    let call = PopCall { cancelled, ..PopCall::of(request, &header) };
+    let found = pop(cx, leader, connection, call, grant).await?;
     Ok(reply(request, &header, found))
 }
 
@@ -115,7 +115,7 @@ async fn admit_and_receive(
     connection: &Connection,
     call: PopCall<'_>,
 ) -> Result<Found, Refusal> {
-    let PopCall { header, client, bytes_max, cancelled, memory, .. } = call;
+    let PopCall { header, client, bytes_max, cancelled, .. } = call;
     let permit = cx.acquire_pull_permit()?;
     let pop = PopRequest::parse(&cx.tables, header, call.auto_renew)?;
     let begun = cx.clock.monotonic();
@@ -136,7 +136,7 @@ async fn admit_and_receive(
     }
     let deadline = deadline.max(cx.clock.monotonic());
     let queue_id = header.queue_id;
-    let poll = LongPoll { connection, client, permit, queue_id, deadline, cancelled, memory };
+    let poll = LongPoll { connection, client, permit, queue_id, deadline, cancelled };
     let registered = || leader.pops.clients.consumers().client_on(pop.group, connection.id());
     let consumer = client.map(str::to_owned).or_else(registered).map_or_else(
         || connection.client_addr().to_string(),
@@ -146,6 +146,10 @@ async fn admit_and_receive(
     let found = receive(&leader.pops, &poll, &pop, &mut tokens, call.response_timeout).await?;
     tokens.charge(found.records.iter().map(|record| record.len() as u64).sum());
     Ok(found)
+}
+
+fn poll_id(request: &RemotingCommand, field: &str) -> Option<u64> {
+    request.ext_fields.get(field)?.parse().ok()
 }
 
 /// Returns the value of [`Quota::WAIT_FIELD`].
@@ -166,12 +170,18 @@ pub(crate) async fn forward(
     forward_long_poll(upstream, connection.client_addr(), request.clone(), hold).await
 }
 
-/// Reports whether a message can be popped.
+/// Reports whether a message can be popped, or cancels a pop of the same connection.
 pub(crate) async fn notify(
     cx: &Context,
     connection: &Connection,
     request: &RemotingCommand,
 ) -> HandlerResult {
+    if let Some(id) = poll_id(request, PopMessageRequestHeader::CANCELLED_POLL_ID) {
+        if let Some(leader) = cx.as_leader() {
+            leader.pops.cancellations.cancel(connection.id(), id);
+        }
+        return Ok(success(request).with_header(&NotificationResponseHeader::default()).into());
+    }
     let permit = cx.acquire_pull_permit()?;
     let header: NotificationRequestHeader = request.header()?;
     let deadline = cx.clock.monotonic() + millis(header.poll_time).min(HOLD_MAX);
@@ -183,7 +193,6 @@ pub(crate) async fn notify(
         queue_id: header.queue_id,
         deadline,
         cancelled: None,
-        memory: None,
     };
     let kind = request.ext_fields.get("expType");
     let filter = request

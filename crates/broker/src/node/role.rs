@@ -357,6 +357,7 @@ async fn new_leader(
         new_groups: shared.new_groups.clone(),
         history: Default::default(),
         filters: filters.clone(),
+        cancellations: Default::default(),
         expiring: Default::default(),
         table: PopTable::new(log.machine.clone()),
         leader_since: log.clock.monotonic(),

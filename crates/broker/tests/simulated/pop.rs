@@ -804,3 +804,56 @@ fn message_notifies_one_waiter_and_the_others_only_if_it_is_not_popped() {
         }
     });
 }
+
+#[test]
+fn pop_is_cancelled_only_by_its_connection_and_consumes_nothing() {
+    for (has_leased, is_own) in [(false, true), (true, true), (true, false)] {
+        run(7_413, config(FlushMode::Sync), async |scene| {
+            scene.send("a").await;
+            scene.control.sleep(SECOND).await;
+            ack(&scene, &pop(&scene).await[0]).await;
+            if has_leased {
+                scene.send("b").await;
+                scene.control.sleep(SECOND).await;
+            }
+            slow_disk::stall(&scene.control, &scene.broker);
+            let waiting = PopMessageRequestHeader { poll_time: 60_000, ..header() };
+            let mut request = RemotingCommand::request(RequestCode::POP_MESSAGE, &waiting);
+            request.ext_fields.insert(PopMessageRequestHeader::POLL_ID, "7");
+            let cancel = async {
+                scene.control.sleep(SECOND).await;
+                let mut cancel = RemotingCommand::request(RequestCode::NOTIFICATION, &header());
+                cancel.ext_fields.insert(PopMessageRequestHeader::CANCELLED_POLL_ID, "7");
+                let sender = if is_own { scene.clone() } else { scene.another_client() };
+                sender.ask(cancel).await;
+                slow_disk::release(&scene.control, &scene.broker);
+            };
+            let (response, ()) = tokio::join!(scene.ask(request), cancel);
+            assert_eq!(response.body.is_empty(), is_own);
+            let returned = Vec::from_iter((has_leased && is_own).then_some(("b", 0)));
+            assert_eq!(deliveries(&pop(&scene).await), returned);
+        });
+    }
+}
+
+#[test]
+fn only_an_unordered_pop_of_the_grpc_endpoint_exceeds_32_messages() {
+    for (order, segment_size, count) in
+        [(false, 64 << 10, 128), (true, 64 << 10, 32), (false, 8 << 10, 32)]
+    {
+        let mut config = config(FlushMode::Sync);
+        config.store.segment_size = segment_size;
+        config.store.queue_segment_entries = 256;
+        run(7_414, config, async |scene| {
+            for _ in 0..130 {
+                scene.send("a").await;
+            }
+            let header = PopMessageRequestHeader { order, max_msg_nums: 1_000, ..header() };
+            let mut request = RemotingCommand::request(RequestCode::POP_MESSAGE, &header);
+            let refused = scene.ask(request.clone()).await;
+            assert_eq!(refused.response_code(), ResponseCode::INVALID_PARAMETER);
+            request.ext_fields.insert(PopMessageRequestHeader::AUTO_RENEW, "true");
+            assert_eq!(popped(&scene.ask(request).await).len(), count);
+        });
+    }
+}

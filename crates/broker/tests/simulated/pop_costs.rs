@@ -71,6 +71,7 @@ async fn set_queues(scene: &Scene, count: i32) {
         read_queue_nums: count,
         write_queue_nums: count,
         perm: 6,
+        topic_filter_type: "SINGLE_TAG".into(),
         ..CreateTopicRequestHeader::default()
     };
     let response = scene.request(RequestCode::UPDATE_AND_CREATE_TOPIC, &topic).await;

@@ -162,6 +162,11 @@ impl PopMessageRequestHeader {
     pub const RESPONSE_TIMEOUT: &'static str = "responseTimeout";
     /// A field that is specific to hotfire: the maximum total length of the records, in bytes.
     pub const BYTES_MAX: &'static str = "hotfireBytesMax";
+    /// A field that is specific to hotfire: a number that identifies the pop on its connection.
+    pub const POLL_ID: &'static str = "hotfirePollId";
+    /// A field of a notification that is specific to hotfire: the [`Self::POLL_ID`] of a pop to end.
+    /// That pop still gets a response, which can contain messages.
+    pub const CANCELLED_POLL_ID: &'static str = "hotfireCancelledPollId";
 }
 
 impl PopMessageResponseHeader {

@@ -8,6 +8,7 @@ pub(crate) mod acks;
 mod arrivals;
 pub(crate) mod backlog;
 pub(crate) mod budget;
+pub(crate) mod cancellations;
 pub(crate) mod deadlines;
 pub(crate) mod delivery;
 pub(crate) mod expiring;

@@ -49,22 +49,12 @@ pub(crate) struct LongPoll<'a> {
     pub(crate) deadline: Monotonic,
     /// Signalled when the client cancels the request or loses its permission.
     pub(crate) cancelled: Option<&'a Stop>,
-    pub(crate) memory: Option<&'a dyn ResponseMemory>,
 }
 
 impl LongPoll<'_> {
     fn is_cancelled(&self) -> bool {
         self.cancelled.is_some_and(Stop::is_stopped)
     }
-}
-
-/// The caller's memory for popped records. A pop reserves none while it waits for messages.
-pub(crate) trait ResponseMemory: Sync {
-    /// Replaces any earlier reservation without waiting. Returns the length of the records that fit.
-    fn reserve(&self) -> u64;
-
-    /// Frees the reservation.
-    fn release(&self);
 }
 
 /// Completes once `cancelled` is signalled, and never if it is `None`.
@@ -102,6 +92,7 @@ pub(crate) async fn receive(
         filter: pool_of(&pop.filter),
     };
     let mut waiter = None;
+    let mut has_waited = false;
     let found = loop {
         if poll.is_cancelled() {
             break Found::default();
@@ -109,13 +100,15 @@ pub(crate) async fn receive(
         // Register before reading, so that no notification is missed.
         let freed = group_leases.freed.notified();
         let (group, queues) = resolve(&pops.tables, pop.topic, pop.group, poll.queue_id).await?;
+        // The gRPC endpoint derives the mode from a setting, which can change during a wait.
+        if has_waited && pop.auto_renew.is_some() && group.consume_message_orderly != is_ordered {
+            break Found::default();
+        }
         let relayed = retry_relay::before_pop(pops, &group, pop.topic).await;
         let mixed = consumer.join(pops, &group, pop.topic).await?;
         let mixed = mixed.as_ref();
         let filter = mixed.map_or_else(|| pop.filter.clone(), |mixed| mixed.union());
-        let mode = with_reader(pop.mode, mixed);
-        let bytes_max = pop.bytes_max.min(poll.memory.map_or(u64::MAX, ResponseMemory::reserve));
-        let pop = &PopRequest { filter, mixed, mode, bytes_max, ..*pop };
+        let pop = &PopRequest { filter, mixed, mode: with_reader(pop.mode, mixed), ..*pop };
         let mut scan = Scan::Plain;
         if !pop.mode.is_ordered
             && priority::follows_priorities(&pops.tables, pop.topic, &group, queues)
@@ -166,9 +159,7 @@ pub(crate) async fn receive(
         }
         waiter.get_or_insert_with(|| group_leases.waiters.join(interest, poll.client, attempt_id));
         tokens.release();
-        if let Some(memory) = poll.memory {
-            memory.release();
-        }
+        has_waited = true;
         if !hold(pops, poll, &found.wakeups, waiter.as_ref().zip(Some(freed))).await {
             break found;
         }

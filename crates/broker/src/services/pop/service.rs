@@ -13,6 +13,7 @@ use crate::services::clients::registry::ClientRegistry;
 use crate::services::consume::active_filters::ActiveFilters;
 use crate::services::consume::new_groups::NewGroups;
 use crate::services::metadata::Tables;
+use crate::services::pop::cancellations::Cancellations;
 use crate::services::pop::expiring::Expiring;
 use crate::services::pop::history::{Event, History};
 use crate::services::pop::leases::{Handle, Leases};
@@ -28,6 +29,7 @@ pub(crate) struct Pops {
     pub(crate) new_groups: Arc<NewGroups>,
     pub(crate) filters: Arc<ActiveFilters>,
     pub(crate) table: PopTable,
+    pub(crate) cancellations: Cancellations,
     pub(crate) history: History,
     pub(crate) expiring: Expiring,
     /// The time at which this broker became the leader.
