@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use message::record::View;
 use protocol::header::CheckTransactionStateRequestHeader;
-use protocol::{RemotingCommand, RequestCode};
+use protocol::{Language, RemotingCommand, RequestCode};
 use remoting::{Connection, Relay, RemotingError, Reply, Service};
 use runtime::Boxed;
 use runtime::sync::Mutex;
 
-use crate::convert::outbound;
+use crate::convert::outbound::{self, Recipient};
 use crate::handles::TransactionId;
 use crate::host::Host;
 use crate::loopback::HOST_ADDRESS;
@@ -44,8 +44,9 @@ impl Checks {
             log_offset: header.commit_log_offset,
             broker_name: &self.brokers.lock().get(&connection.id())?.clone(),
         };
+        let recipient = &mut Recipient::new(Language::OTHER);
         let check = TransactionCheck {
-            message: Some(outbound::convert(&view, &request.body, view.topic)),
+            message: Some(outbound::convert(&view, &request.body, view.topic, recipient)),
             transaction_id: id.to_string(),
         };
         producer.push(&Command { check: Some(check), ..Command::default() })

@@ -21,20 +21,22 @@ pub(crate) enum ReadError {
     Stream(#[from] h2::Error),
 }
 
-/// Appends a message and its prefix to `to`.
-pub(crate) fn encode(message: &impl prost::Message, to: &mut BytesMut) {
+/// Appends a message and its prefix to `to`. Unlike a `BytesMut`, a vector needs no function call
+/// for each byte of a number.
+pub(crate) fn encode(message: &impl prost::Message, to: &mut Vec<u8>) {
     let len = message.encoded_len();
     to.reserve(PREFIX_LEN + len);
     to.put_u8(0);
     to.put_u32(len as u32);
-    message.encode(to).expect("a `BytesMut` grows as needed");
+    // `encode` would compute the length again.
+    message.encode_raw(to);
 }
 
 /// Returns a message with its prefix.
 pub(crate) fn encoded(message: &impl prost::Message) -> Bytes {
-    let mut frame = BytesMut::new();
+    let mut frame = Vec::new();
     encode(message, &mut frame);
-    frame.freeze()
+    frame.into()
 }
 
 /// Splits a complete body into its messages.

@@ -54,13 +54,39 @@ impl ReceiptHandle {
             Status::new(Code::INVALID_RECEIPT_HANDLE, cause)
         })
     }
+
+    /// Returns `prefix` followed by the handle. `format!` would take several times as long.
+    pub(crate) fn with_prefix(&self, prefix: &str) -> String {
+        let mut text = String::with_capacity(48 + self.broker_name.len());
+        text.push_str(prefix);
+        for number in [
+            self.pop_time,
+            self.is_ordered.into(),
+            self.is_retry.into(),
+            self.retries.into(),
+            self.queue_id.into(),
+            self.offset,
+        ] {
+            if number < 0 {
+                text.push('-');
+            }
+            push_digits(number.unsigned_abs(), &mut text);
+            text.push(':');
+        }
+        text + &self.broker_name
+    }
+}
+
+fn push_digits(number: u64, to: &mut String) {
+    if number >= 10 {
+        push_digits(number / 10, to);
+    }
+    to.push(char::from(b'0' + (number % 10) as u8));
 }
 
 impl fmt::Display for ReceiptHandle {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { pop_time, retries, queue_id, offset, broker_name, .. } = self;
-        let (ordered, retry) = (u8::from(self.is_ordered), u8::from(self.is_retry));
-        write!(to, "{pop_time}:{ordered}:{retry}:{retries}:{queue_id}:{offset}:{broker_name}")
+        to.write_str(&self.with_prefix(""))
     }
 }
 

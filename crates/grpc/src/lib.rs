@@ -26,6 +26,7 @@ mod framing;
 mod handles;
 mod headers;
 mod host;
+mod last_login;
 mod link;
 mod local_tasks;
 mod loopback;

@@ -14,6 +14,7 @@ use crate::budget::{Budget, Share};
 use crate::checks::Checks;
 use crate::configs::Configs;
 use crate::host::Host;
+use crate::last_login::LastLogin;
 use crate::loopback::Loopback;
 use crate::renewals::{ConnectionState, Renewals};
 use crate::routes::Routes;
@@ -48,6 +49,7 @@ pub(crate) struct Link {
     pub(crate) upstream: remoting::Client,
     pub(crate) checks: Arc<Checks>,
     pub(crate) state: Arc<Mutex<ConnectionState>>,
+    pub(crate) last_login: LastLogin,
     pub(crate) ack_batches: AckBatches,
     /// The latest consumer group on this connection. A failed authentication precedes the call's body.
     pub(crate) group: Mutex<Option<String>>,
@@ -90,6 +92,7 @@ impl Link {
             checks,
             state: Arc::new(Mutex::new(ConnectionState::Open)),
             group: Mutex::default(),
+            last_login: LastLogin::default(),
             ack_batches: AckBatches::default(),
             topics: Configs::default(),
             groups: Configs::default(),

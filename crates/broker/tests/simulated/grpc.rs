@@ -83,11 +83,8 @@ fn both_protocols_share_messages_and_offsets() {
         let received = sdk.receive(1).await;
         assert_eq!(received.iter().map(|it| &it.body).collect::<Vec<_>>(), ["grpc", "remoting"]);
         assert!(received.iter().all(|it| it.user_properties.is_empty()), "{received:?}");
-        // This is the output of `printf grpc | md5sum`, in upper case.
-        assert_eq!(
-            system(&received[0]).digest.as_ref().unwrap().checksum,
-            "5D738324E2189D8E9A1C3974D34F5A95"
-        );
+        // This is the CRC-32 of "grpc".
+        assert_eq!(system(&received[0]).digest.as_ref().unwrap().checksum, "2B44E58C");
         assert_eq!(sdk.ack(&received[0]).await, Code::OK);
         assert_eq!(scene.committed("CG").await, Ok(1));
     });

@@ -1,30 +1,57 @@
 //! Converts a stored message to the form that a gRPC client receives.
 
+use std::net::SocketAddr;
+
 use bytes::Bytes;
-use md5::{Digest as _, Md5};
 use message::record::View;
 use message::{message_id, property};
+use protocol::Language;
 
+use super::digest::digest;
 use super::reserved::{BORN_HOST, TRACE_CONTEXT, is_reserved};
-use crate::proto::{
-    DeadLetter, Digest, DigestKind, Encoding, Message, MessageType, Resource, SystemProperties,
-    Time,
-};
+use crate::proto::{DeadLetter, Encoding, Message, MessageType, Resource, SystemProperties, Time};
 
 /// The maximum length of a decompressed body, in bytes.
 const BODY_LEN_MAX: usize = 64 << 20;
 
+/// The client of one response.
+pub(crate) struct Recipient {
+    language: Language,
+    store_host: LastAddress,
+    born_host: LastAddress,
+}
+
+impl Recipient {
+    pub(crate) fn new(language: Language) -> Self {
+        Self { language, store_host: LastAddress(None), born_host: LastAddress(None) }
+    }
+}
+
+/// The last formatted address, which consecutive messages usually share.
+struct LastAddress(Option<(SocketAddr, String)>);
+
+impl LastAddress {
+    fn format(&mut self, address: SocketAddr) -> String {
+        self.0.take_if(|(last, _)| *last != address);
+        self.0.get_or_insert_with(|| (address, address.to_string())).1.clone()
+    }
+}
+
 /// Converts the record `view`, which was parsed from `record`, to a message of `topic`.
-pub(crate) fn convert(view: &View<'_>, record: &Bytes, topic: &str) -> Message {
+pub(crate) fn convert(
+    view: &View<'_>,
+    record: &Bytes,
+    topic: &str,
+    recipient: &mut Recipient,
+) -> Message {
     let (body, encoding) = body(view, record);
     let offset_message_id = message_id::encode(view.store_host, view.physical_offset);
     let mut system = SystemProperties {
-        // MD5 is the only digest that all SDKs write in the same way, and Node.js requires a digest.
-        digest: Some(Digest { kind: DigestKind::Md5.into(), checksum: md5_hex(&body) }),
+        digest: Some(digest(&body, recipient.language)),
         encoding: encoding.into(),
         born_timestamp: Some(Time::from_ms(view.born_timestamp)),
         store_timestamp: Some(Time::from_ms(view.store_timestamp)),
-        store_host: view.store_host.to_string(),
+        store_host: recipient.store_host.format(view.store_host),
         flag: view.flag,
         queue_id: view.queue_id as i32,
         queue_offset: Some(view.queue_offset.0 as i64),
@@ -77,7 +104,7 @@ pub(crate) fn convert(view: &View<'_>, record: &Bytes, topic: &str) -> Message {
         system.message_id.clone_from(&offset_message_id);
     }
     if system.born_host.is_empty() {
-        system.born_host = view.born_host.to_string();
+        system.born_host = recipient.born_host.format(view.born_host);
     }
     Message { system: Some(SystemProperties { offset_message_id, ..system }), ..message }
 }
@@ -97,9 +124,4 @@ fn body(view: &View<'_>, record: &Bytes) -> (Bytes, Encoding) {
     let (topic, offset) = (view.topic, view.physical_offset.0);
     tracing::warn!(topic, offset, "failed to decompress a body for a gRPC client: {cause}");
     (stored, Encoding::Gzip)
-}
-
-fn md5_hex(body: &[u8]) -> String {
-    let digit = |nibble: u8| char::from(b"0123456789ABCDEF"[usize::from(nibble)]);
-    Md5::digest(body).into_iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use h2::RecvStream;
 use h2::server::SendResponse;
-use http::{HeaderMap, Request, header};
+use http::{HeaderMap, Request};
 use protocol::{RequestCode, limits};
 use runtime::sync::{Either, race};
 
@@ -13,7 +13,7 @@ use super::{health, lease, receive, registration, route, send, telemetry, transa
 use crate::budget::{self, Purpose};
 use crate::call::{Call, deny};
 use crate::framing::{self, MessageReader, ReadError};
-use crate::headers;
+use crate::headers::{self, Headers};
 use crate::link::Link;
 use crate::proto::{Code, Method, Status, StatusResponse};
 use crate::responder::{Cancelled, GrpcStatus, Responder};
@@ -67,25 +67,32 @@ fn authenticate<'a>(
     method: Method,
     headers: &'a HeaderMap,
 ) -> Result<Call<'a>, Status> {
-    let client = headers::text(headers, headers::CLIENT_ID).ok_or_else(|| {
-        Status::new(Code::CLIENT_ID_REQUIRED, "the header x-mq-client-id is missing")
-    })?;
+    let headers = Headers::of(headers);
+    let Headers { client, version, .. } = headers;
+    if client.is_empty() {
+        return Err(Status::new(Code::CLIENT_ID_REQUIRED, "the header x-mq-client-id is missing"));
+    }
     limits::check_name("the client ID", client)
         .map_err(|error| Status::new(Code::BAD_REQUEST, error.to_string()))?;
     let mut login = None;
     if let Some(acl) = link.endpoint.host.acl() {
-        let text = |name| headers::text(headers, name).unwrap_or_default();
-        let authorization = acl::Authorization::parse(text(header::AUTHORIZATION.as_str()));
-        let caller =
-            acl.authenticate_grpc(&authorization, text(headers::DATE_TIME), link.peer.ip());
-        let denied = |denied| deny(link, audited_as(method), authorization.access_key, &denied);
-        login = Some(caller.map_err(denied)?.login());
+        let denied = |denied| {
+            let access_key = acl::Authorization::parse(headers.authorization).access_key;
+            deny(link, audited_as(method), access_key, &denied)
+        };
+        login = Some(link.last_login.authenticate(&acl, &headers, link.peer.ip()).map_err(denied)?);
     }
-    let timeout = headers::timeout(headers).unwrap_or(TIMEOUT_MAX).min(TIMEOUT_MAX);
+    let timeout = headers::timeout(headers.timeout).unwrap_or(TIMEOUT_MAX).min(TIMEOUT_MAX);
     let deadline =
         link.endpoint.clock.monotonic() + (timeout - (timeout / 10).min(RESPONSE_TIME_MAX));
-    let version = headers::text(headers, headers::VERSION).unwrap_or_default();
-    Ok(Call { link, client, language: headers::language(headers), version, login, deadline })
+    Ok(Call {
+        link,
+        client,
+        language: headers::language(headers.language),
+        version,
+        login,
+        deadline,
+    })
 }
 
 /// Returns the request under which the audit log lists a failed authentication.

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use message::record::{View, views};
@@ -24,7 +24,7 @@ use super::request::CallError;
 use super::{keepalive, lease, names, route};
 use crate::budget::{self, Charge, MESSAGE_OVERHEAD, Purpose};
 use crate::call::{Call, Failure, Target, malformed, status_of};
-use crate::convert::outbound;
+use crate::convert::outbound::{self, Recipient};
 use crate::framing::{self, ReadError};
 use crate::handles::{NODE_PUSH_PREFIX, ReceiptHandle};
 use crate::proto::{
@@ -471,16 +471,18 @@ impl<'a> Receive<'a> {
             })?;
         }
         let empty = ReceiveMessageResponse::default;
-        let mut buffer = BytesMut::with_capacity(WRITE_LEN.min(popped.records.len() * 2));
+        let mut buffer = Vec::with_capacity(WRITE_LEN.min(popped.records.len() * 2));
         framing::encode(
             &ReceiveMessageResponse { status: Some(Status::ok()), ..empty() },
             &mut buffer,
         );
+        let recipient = &mut Recipient::new(call.language);
         for ((view, record), lease) in records.iter().zip(&popped.leases) {
             let record = popped.records.slice_ref(record);
-            let (mut message, expansion) = self.convert(view, &record, responder).await?;
+            let (mut message, expansion) =
+                self.convert(view, &record, recipient, responder).await?;
             if let Some(system) = &mut message.system {
-                system.receipt_handle = Some(format!("{}{}", self.handle_prefix, lease.handle));
+                system.receipt_handle = Some(lease.handle.with_prefix(self.handle_prefix));
                 system.invisible = Some(Time::from_ms(self.pop.invisible_time as u64));
             }
             framing::encode(
@@ -488,13 +490,13 @@ impl<'a> Receive<'a> {
                 &mut buffer,
             );
             if buffer.len() >= WRITE_LEN || expansion.is_some() {
-                let data = std::mem::take(&mut buffer).freeze();
+                let data = Bytes::from(std::mem::take(&mut buffer));
                 responder.write(budget::attach(data, (charge.clone(), expansion))).await?;
             }
         }
         let delivery_timestamp = Some(Time::from_ms(call.link.endpoint.clock.now_ms()));
         framing::encode(&ReceiveMessageResponse { delivery_timestamp, ..empty() }, &mut buffer);
-        responder.write(budget::attach(buffer.freeze(), charge)).await?;
+        responder.write(budget::attach(buffer.into(), charge)).await?;
         Ok(responder.finish()?)
     }
 
@@ -503,9 +505,10 @@ impl<'a> Receive<'a> {
         &self,
         view: &View<'_>,
         record: &Bytes,
+        recipient: &mut Recipient,
         responder: &mut Responder,
     ) -> Result<(Message, Option<Charge>), CallError> {
-        let message = outbound::convert(view, record, &self.pop.topic);
+        let message = outbound::convert(view, record, &self.pop.topic, recipient);
         if !view.sys_flag.is_compressed() {
             return Ok((message, None));
         }
@@ -521,7 +524,7 @@ impl<'a> Receive<'a> {
             cancelled = responder.cancelled() => return Err(cancelled.into()),
             () = charge.reserve(len) => {}
         }
-        Ok((outbound::convert(view, record, &self.pop.topic), Some(charge)))
+        Ok((outbound::convert(view, record, &self.pop.topic, recipient), Some(charge)))
     }
 }
 
