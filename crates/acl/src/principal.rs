@@ -220,6 +220,17 @@ impl Principal<'_> {
         self.check_requirement(code, Requirement::Access(resource.into(), right))
     }
 
+    /// Checks that the client may pop and acknowledge the messages of `topic` for `group`.
+    ///
+    /// # Errors
+    /// Returns the first missing permission.
+    pub fn check_consume(&self, topic: &str, group: &str) -> Result<(), Denial> {
+        [Resource::topic(topic), Resource::group(group)].into_iter().try_for_each(|resource| {
+            let requirement = Requirement::Access(resource.into(), Right::Sub);
+            self.check_requirement(RequestCode::POP_MESSAGE, requirement)
+        })
+    }
+
     /// Checks that the client may use `message` in a request with this code. Ending a transaction
     /// requires the permission to send the message, and all other requests read it.
     ///

@@ -1,5 +1,5 @@
 //! Combines the acknowledgements that arrive together on one connection. The SDKs acknowledge each
-//! message in its own call, but one remoting request and one state change can serve many calls.
+//! message in its own call, but one request and one state change can serve many calls.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -52,11 +52,10 @@ impl AckBatches {
         (batch, true)
     }
 
-    /// Closes a batch, and returns the body of its request. Returns `None` for a batch of one.
-    pub(crate) fn close(&self, batch: &Arc<Batch>) -> Option<BatchAckMessageRequestBody> {
+    /// Closes a batch, and returns its leases.
+    pub(crate) fn close(&self, batch: &Arc<Batch>) -> Vec<Lease> {
         self.0.lock().retain(|other| !Arc::ptr_eq(other, batch));
-        let leases = std::mem::take(&mut *batch.leases.lock());
-        (leases.len() > 1).then(|| body_of(&leases))
+        std::mem::take(&mut *batch.leases.lock())
     }
 }
 

@@ -9,15 +9,16 @@ use protocol::body::{SubscriptionGroupConfig, TopicConfig};
 use protocol::header::{GetSubscriptionGroupConfigRequestHeader, TopicRequestHeader};
 use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
 use remoting::RemotingError;
-use runtime::Monotonic;
 use runtime::sync::{Either, race};
+use runtime::{Boxed, Monotonic};
 
 use crate::host::{Leader, STARTUP_FIELD};
 use crate::link::Link;
-use crate::loopback::HOST_ADDRESS;
+use crate::local_tasks::Completing;
 use crate::proto::{Code, Status};
 use crate::routes;
 use crate::sessions::{ClientKey, Session};
+use crate::typed::HostConnection;
 
 /// The backoff between attempts while a broker has no leader.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
@@ -42,6 +43,13 @@ pub(crate) enum Failure {
     Unknown(String),
     /// The request is invalid or not allowed.
     Rejected(Status),
+}
+
+impl Failure {
+    /// Returns the failure of a typed call that has passed its deadline.
+    pub(crate) fn late_host() -> Self {
+        Self::Unknown("the broker did not respond before the call's deadline".to_owned())
+    }
 }
 
 impl From<Status> for Failure {
@@ -140,6 +148,33 @@ impl Call<'_> {
         Ok(request)
     }
 
+    /// Returns the connection for a typed call, if the host is the target's leader and the current
+    /// accounts pass `check`. Otherwise the caller sends a remoting request, which reports any denial.
+    pub(crate) fn typed(
+        &self,
+        target: Target<'_>,
+        check: impl FnOnce(&Principal<'_>) -> Result<(), Denial>,
+    ) -> Option<Arc<dyn HostConnection>> {
+        let endpoint = &self.link.endpoint;
+        if target.broker != endpoint.broker_name || endpoint.host.leader()? != Leader::Host {
+            return None;
+        }
+        if let Some(login) = &self.login {
+            check(&endpoint.host.acl()?.resume(login, None).ok()?).ok()?;
+        }
+        self.link.host()
+    }
+
+    /// Waits for a typed call until the deadline, after which the typed call continues as a task.
+    pub(crate) async fn complete<T: 'static>(
+        &self,
+        typed: Boxed<'static, T>,
+    ) -> Result<T, Failure> {
+        let completing = Completing::new(typed, &self.link.tasks);
+        let result = self.link.endpoint.clock.timeout_at(self.deadline, completing).await;
+        result.map_err(|_| Failure::late_host())
+    }
+
     /// Returns the broker that a handle names. Fails with `invalid` if the topic does not exist.
     pub(crate) async fn target<'t>(
         &self,
@@ -166,9 +201,19 @@ impl Call<'_> {
         repeat: Repeat,
     ) -> Result<RemotingCommand, Status> {
         let request = self.authorize(request)?;
+        self.retry(target, repeat, || self.attempt(target, request.clone())).await
+    }
+
+    /// Repeats `attempt` until it returns a response or must not be repeated.
+    pub(crate) async fn retry<F: Future<Output = Result<RemotingCommand, Failure>>>(
+        &self,
+        target: Target<'_>,
+        repeat: Repeat,
+        attempt: impl Fn() -> F,
+    ) -> Result<RemotingCommand, Status> {
         let mut unknown = None;
         loop {
-            let failure = match self.attempt(target, request.clone()).await {
+            let failure = match attempt().await {
                 // A leader that loses its role reports pending changes with this code.
                 Ok(it) if repeat == Repeat::Always && it.code == ResponseCode::SYSTEM_ERROR.0 => {
                     Failure::Unknown(it.remark.unwrap_or_default())
@@ -205,23 +250,19 @@ impl Call<'_> {
         target: Target<'_>,
         request: RemotingCommand,
     ) -> Result<RemotingCommand, Failure> {
-        let upstream = &self.link.upstream;
         let response = match self.leader(target, routes::AGE_MAX) {
-            Some(Leader::Host) => match upstream.connection(HOST_ADDRESS).await {
-                Ok(connection) => {
-                    connection.request(request, self.deadline.since(self.now())).await
-                }
-                Err(error) => Err(error),
-            },
+            Some(Leader::Host) => {
+                let refused =
+                    || Failure::Unavailable("it accepts no further connection".to_owned());
+                let host = self.link.host().ok_or_else(refused)?;
+                host.remoting().request(request, self.deadline.since(self.now())).await
+            }
             // Boxing the larger future keeps local calls small.
             Some(Leader::At(address)) => Box::pin(self.forward(target, &address, request)).await?,
             None => return Err(Failure::Unavailable(format!("{} has no leader", target.broker))),
         };
         match response {
-            Ok(it) if it.response_code() == ResponseCode::SERVICE_NOT_AVAILABLE => {
-                Err(Failure::Unavailable(it.remark.unwrap_or_default()))
-            }
-            Ok(response) => Ok(response),
+            Ok(response) => unless_unavailable(response),
             Err(error @ RemotingError::TooManyRequests { .. }) => {
                 Err(Status::new(Code::TOO_MANY_REQUESTS, error.to_string()).into())
             }
@@ -333,6 +374,14 @@ impl Call<'_> {
             _ => Err(status_of(&response).into()),
         }
     }
+}
+
+/// Returns `response`, unless it reports that the broker is unavailable.
+pub(crate) fn unless_unavailable(response: RemotingCommand) -> Result<RemotingCommand, Failure> {
+    if response.response_code() == ResponseCode::SERVICE_NOT_AVAILABLE {
+        return Err(Failure::Unavailable(response.remark.unwrap_or_default()));
+    }
+    Ok(response)
 }
 
 /// The requests under which the route query and the settings of a starting SDK are denied.

@@ -14,7 +14,6 @@ use runtime::sync::Mutex;
 use crate::convert::outbound::{self, Recipient};
 use crate::handles::TransactionId;
 use crate::host::Host;
-use crate::loopback::HOST_ADDRESS;
 use crate::proto::{Command, TransactionCheck};
 use crate::sessions::Telemetry;
 
@@ -56,13 +55,10 @@ impl Checks {
 impl Service for Checks {
     fn handshake(
         &self,
-        address: String,
+        _address: String,
         connection: Connection,
     ) -> Boxed<'static, Result<(), RemotingError>> {
-        // The in-memory connection already has the client's address.
-        let wanted =
-            if address == HOST_ADDRESS { Relay::Unauthenticated } else { Relay::Client(self.peer) };
-        self.host.introduce(connection, wanted)
+        self.host.introduce(connection, Relay::Client(self.peer))
     }
 
     fn serve(

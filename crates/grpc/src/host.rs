@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use acl::{Authorizer, Denial};
 use protocol::RemotingCommand;
-use remoting::{Connection, Relay, RemotingError};
+use remoting::{Connection, Relay, RemotingError, Service};
 use runtime::sync::Watermark;
-use runtime::{Boxed, Stream, Tasks};
+use runtime::{Boxed, Tasks};
 
 use crate::proto::Method;
+use crate::typed::HostConnection;
 
 /// The replica that accepts writes for the host's broker name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,8 +30,14 @@ pub const STARTUP_FIELD: &str = "grpcStartup";
 
 /// The broker in whose process the endpoint runs.
 pub trait Host: Send + Sync + 'static {
-    /// Serves `stream` as a remoting connection, whose task is spawned on `tasks`.
-    fn accept(&self, stream: Stream, tasks: &Tasks);
+    /// Opens a connection for the client at `peer`. `client` serves the broker's requests in a task
+    /// on `tasks`. Returns `None` if the broker accepts no further connection.
+    fn connect(
+        &self,
+        peer: SocketAddr,
+        client: Arc<dyn Service>,
+        tasks: &Tasks,
+    ) -> Option<Arc<dyn HostConnection>>;
 
     /// Performs the forwarding handshake on a new connection to a broker, requesting the mode `wanted`.
     fn introduce(

@@ -8,7 +8,8 @@
 //! Each call is translated into remoting requests, which go to the leader of the broker that the
 //! call concerns. Both protocols therefore share one implementation of every feature, and any node
 //! serves the whole cluster. Each gRPC connection has its own remoting connections, so brokers list
-//! its clients and can send them transaction checks.
+//! its clients and can send them transaction checks. If this broker is the leader, sends, pops and
+//! acknowledgements skip the translation, and use the typed calls of a [`HostConnection`].
 //!
 //! *Invariants:* the endpoint stores nothing, because receipt handles and transaction IDs contain
 //! all that a later call needs. It authorizes every request itself, because another broker may
@@ -29,7 +30,6 @@ mod host;
 mod last_login;
 mod link;
 mod local_tasks;
-mod loopback;
 mod methods;
 mod name_servers;
 mod pipeline;
@@ -40,9 +40,11 @@ mod routes;
 mod server;
 mod sessions;
 mod transport;
+mod typed;
 
 pub use client::{Client, ClientError, Commands, Responses};
 pub use handles::ReceiptHandle;
 pub use host::{BUDGET_LEN, Host, Leader, STARTUP_FIELD};
 pub use pipeline::Pipeline;
 pub use server::{Server, ServerConfig};
+pub use typed::{HostConnection, SendOutcome, TypedSend};

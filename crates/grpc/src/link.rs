@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use protocol::body::{SubscriptionGroupConfig, TopicConfig};
 use remoting::{ClientConfig, Handles};
 use runtime::sync::{Mutex, Stop};
-use runtime::{Clock, Net, Tasks};
+use runtime::{Clock, Tasks};
 
 use crate::ack_batches::AckBatches;
 use crate::budget::{Budget, Share};
@@ -15,10 +15,10 @@ use crate::checks::Checks;
 use crate::configs::Configs;
 use crate::host::Host;
 use crate::last_login::LastLogin;
-use crate::loopback::Loopback;
 use crate::renewals::{ConnectionState, Renewals};
 use crate::routes::Routes;
 use crate::sessions::Sessions;
+use crate::typed::HostConnection;
 
 /// The state that all connections share.
 pub(crate) struct Endpoint {
@@ -45,7 +45,10 @@ pub(crate) struct Link {
     pub(crate) peer: SocketAddr,
     pub(crate) local: SocketAddr,
     pub(crate) budget: Share,
-    /// This connection's own remoting connections to the brokers.
+    pub(crate) tasks: Tasks,
+    /// The connection to the host, once a call has needed it.
+    pub(crate) to_host: Mutex<Option<Arc<dyn HostConnection>>>,
+    /// This connection's own remoting connections to other nodes.
     pub(crate) upstream: remoting::Client,
     pub(crate) checks: Arc<Checks>,
     pub(crate) state: Arc<Mutex<ConnectionState>>,
@@ -73,20 +76,20 @@ impl Link {
         local: SocketAddr,
         tasks: Tasks,
     ) -> Self {
-        let (host, net) = (endpoint.host.clone(), endpoint.handles.net.clone());
         let checks = Arc::new(Checks {
-            host: host.clone(),
+            host: endpoint.host.clone(),
             peer,
             stream: Mutex::default(),
             brokers: Mutex::default(),
         });
-        let net = Loopback { net, host, tasks: tasks.clone(), peer, broker: endpoint.broker_addr };
-        let handles = Handles { net: Net::new(net), tasks, ..endpoint.handles.clone() };
+        let handles = Handles { tasks: tasks.clone(), ..endpoint.handles.clone() };
         Self {
             endpoint: endpoint.clone(),
             peer,
             local,
             budget: endpoint.budget.share(),
+            tasks,
+            to_host: Mutex::default(),
             has_started: AtomicBool::new(false),
             upstream: remoting::Client::new(handles, Some(checks.clone()), ClientConfig::default()),
             checks,
@@ -105,6 +108,26 @@ impl Link {
     /// Creates a link without a gRPC connection, for requests on behalf of a client at `peer`.
     pub(crate) fn detached(endpoint: &Arc<Endpoint>, peer: SocketAddr) -> Self {
         Self::new(endpoint, peer, endpoint.broker_addr, endpoint.handles.tasks.clone())
+    }
+
+    /// Returns the connection to the host, which it opens if necessary.
+    pub(crate) fn host(&self) -> Option<Arc<dyn HostConnection>> {
+        let mut to_host = self.to_host.lock();
+        if to_host.as_ref().is_none_or(|host| host.remoting().server_side().is_closed()) {
+            *to_host = self.endpoint.host.connect(self.peer, self.checks.clone(), &self.tasks);
+        }
+        to_host.clone()
+    }
+
+    /// Closes the connections to all brokers, and waits until they have ended.
+    pub(crate) async fn shutdown(&self) {
+        let to_host = self.to_host.lock().take();
+        if let Some(host) = to_host {
+            let connection = host.remoting().server_side();
+            connection.close();
+            connection.closed().await;
+        }
+        self.upstream.shutdown().await;
     }
 }
 

@@ -1,14 +1,14 @@
 //! Runs a connection's helper tasks inside the connection's own task.
 //!
-//! A call passes through the gRPC connection and both ends of an in-memory remoting connection. As
+//! A call passes through the gRPC connection, and the host's send queue or a remoting connection. As
 //! separate tasks, these stages interleave with those of other connections, and each stage finds the
 //! call's data evicted from the CPU cache. In one task, a batch of calls usually completes in one poll.
 
 use std::future::poll_fn;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Wake, Waker, ready};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -88,6 +88,38 @@ impl LocalTasks {
     }
 }
 
+/// A future that continues as a task if its caller stops waiting.
+pub(crate) struct Completing<'a, T: 'static> {
+    /// `None` once the future has completed.
+    future: Option<Boxed<'static, T>>,
+    tasks: &'a Tasks,
+}
+
+impl<'a, T> Completing<'a, T> {
+    pub(crate) fn new(future: Boxed<'static, T>, tasks: &'a Tasks) -> Self {
+        Self { future: Some(future), tasks }
+    }
+}
+
+impl<T> Future for Completing<'_, T> {
+    type Output = T;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        let future = self.future.as_mut().expect("a future completes only once");
+        let output = ready!(future.as_mut().poll(context));
+        self.future = None;
+        Poll::Ready(output)
+    }
+}
+
+impl<T> Drop for Completing<'_, T> {
+    fn drop(&mut self) {
+        if let Some(future) = self.future.take() {
+            self.tasks.detach("request", async move { drop(future.await) });
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use runtime::sync::{Watermark, yield_now};
@@ -109,6 +141,16 @@ mod tests {
             progress.wait(1).await.expect("the watermark is open");
         };
         assert_eq!(count_polls(local.run(main)), 1);
+    }
+
+    #[test]
+    fn abandoned_future_completes_as_a_task() {
+        let local = LocalTasks::default();
+        let progress = Watermark::default();
+        let helper = progress.clone();
+        drop(Completing::new(Box::pin(async move { helper.raise_to(1) }), &local.handle()));
+        count_polls(local.run(async {}));
+        assert_eq!(progress.reached(), 1);
     }
 
     #[test]

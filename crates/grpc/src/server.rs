@@ -147,7 +147,7 @@ impl Acceptor {
             "grpc.connection",
             local.run(async move {
                 connection::serve(stream, &link).await;
-                link.upstream.shutdown().await;
+                link.shutdown().await;
                 drop(open);
             }),
         );

@@ -1,5 +1,6 @@
 //! Turns a stream into a connection handle and the future that drives the connection.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -28,12 +29,24 @@ pub(crate) struct OpenOptions {
     pub(crate) limits: Limits,
 }
 
+impl OpenOptions {
+    /// Creates the handle of a connection between these addresses.
+    pub(crate) fn connection(&self, peer: SocketAddr, local: SocketAddr) -> Connection {
+        let id = IDS.fetch_add(1, Ordering::Relaxed);
+        let shared = Shared::new(
+            id,
+            (peer, local),
+            self.clock.clone(),
+            self.limits.clone(),
+            self.limiter.clone(),
+        );
+        Connection::new(Arc::new(shared))
+    }
+}
+
 /// Returns the handle of a new connection, and the future that the caller must run to drive it.
 pub(crate) fn open(stream: Stream, with: OpenOptions) -> (Connection, Boxed<'static, ()>) {
-    let id = IDS.fetch_add(1, Ordering::Relaxed);
-    let ends = (stream.peer_addr(), stream.local_addr());
-    let shared = Shared::new(id, ends, with.clock, with.limits, with.limiter.clone());
-    let connection = Connection::new(Arc::new(shared));
+    let connection = with.connection(stream.peer_addr(), stream.local_addr());
     let ordinary = Ordinary {
         connection: connection.clone(),
         service: with.service,

@@ -52,7 +52,7 @@ impl Ordinary {
             && !self.inline.as_ref().is_some_and(InlineSet::is_full)
             && !self.connection.shared().has_queued()
             && !runtime::buggify!("remoting: a quick request gets its own task");
-        match self.admit() {
+        match Permit::acquire(self.connection.shared(), &self.limiter) {
             Ok(permit) if is_quick => {
                 let responder = Some((permit, RequestInfo::of(&request)));
                 let serving = self.service.serve(self.connection.clone(), request);
@@ -62,25 +62,12 @@ impl Ordinary {
                 }
             }
             Ok(permit) => {
-                let (service, connection) = (self.service.clone(), self.connection.clone());
-                let queue_timeout = self.service.patience(&request);
-                let arrived = self.connection.shared().clock.monotonic();
-                self.tasks.detach_paced("request", async move {
-                    let info = RequestInfo::of(&request);
-                    let waited = connection.shared().clock.monotonic().since(arrived);
-                    let reply = match queue_timeout {
-                        Some(queue_timeout) if waited > queue_timeout => {
-                            Some(queue_timeout_response(&request, waited, queue_timeout))
-                        }
-                        _ => service.serve(connection, request).await,
-                    };
-                    permit.respond(&info, reply);
-                });
+                let info = RequestInfo::of(&request);
+                let serving = serve_later(self.service.clone(), self.connection.clone(), request);
+                self.tasks
+                    .detach_paced("request", async move { permit.respond(&info, serving.await) });
             }
             Err(remark) => {
-                if self.limiter.refuse() {
-                    tracing::warn!(peer = %self.connection.peer_addr(), "{remark}");
-                }
                 if !request.is_oneway() {
                     let busy = RemotingCommand::response_to(&request, ResponseCode::SYSTEM_BUSY);
                     // This cannot fail, because a short remark always fits in a frame.
@@ -110,23 +97,24 @@ impl Ordinary {
     pub(crate) fn release_memory(&mut self) {
         self.inline.take_if(|inline| inline.is_empty());
     }
+}
 
-    fn admit(&self) -> Result<Permit, String> {
-        let shared = self.connection.shared();
-        shared.enter().map_err(|taken| {
-            format!(
-                "[OVERLOAD]{taken} requests of this connection are in flight, which is the limit; \
-                 send fewer at a time or retry later"
-            )
-        })?;
-        if let Err(taken) = self.limiter.enter() {
-            shared.leave();
-            return Err(format!(
-                "[OVERLOAD]{taken} requests are in flight on this server, which is the limit; \
-                 retry later"
-            ));
+/// Returns a future that serves `request`, unless its first poll comes after the service's patience.
+pub(crate) fn serve_later(
+    service: Arc<dyn Service>,
+    connection: Connection,
+    request: RemotingCommand,
+) -> impl Future<Output = Option<Reply>> + Send {
+    let queue_timeout = service.patience(&request);
+    let arrived = connection.shared().clock.monotonic();
+    async move {
+        let waited = connection.shared().clock.monotonic().since(arrived);
+        match queue_timeout {
+            Some(queue_timeout) if waited > queue_timeout => {
+                Some(queue_timeout_response(&request, waited, queue_timeout))
+            }
+            _ => service.serve(connection, request).await,
         }
-        Ok(Permit { shared: shared.clone(), limiter: self.limiter.clone() })
     }
 }
 
@@ -206,12 +194,37 @@ impl RequestInfo {
 
 /// A permit for one in-flight request on the ordinary path. It is released on drop, however the
 /// task ends.
-struct Permit {
+pub(crate) struct Permit {
     shared: Arc<Shared>,
     limiter: Arc<RequestLimiter>,
 }
 
 impl Permit {
+    /// Admits a request, or returns the remark of its `SYSTEM_BUSY` response.
+    pub(crate) fn acquire(
+        shared: &Arc<Shared>,
+        limiter: &Arc<RequestLimiter>,
+    ) -> Result<Self, String> {
+        let remark = if let Err(taken) = shared.enter() {
+            format!(
+                "[OVERLOAD]{taken} requests of this connection are in flight, which is the limit; \
+                 send fewer at a time or retry later"
+            )
+        } else if let Err(taken) = limiter.enter() {
+            shared.leave();
+            format!(
+                "[OVERLOAD]{taken} requests are in flight on this server, which is the limit; \
+                 retry later"
+            )
+        } else {
+            return Ok(Self { shared: shared.clone(), limiter: limiter.clone() });
+        };
+        if limiter.refuse() {
+            tracing::warn!(peer = %shared.peer, "{remark}");
+        }
+        Err(remark)
+    }
+
     fn respond(&self, info: &RequestInfo, reply: Option<Reply>) {
         self.respond_with(info, reply, |reply| self.shared.queue_response(reply));
     }

@@ -114,6 +114,12 @@ impl Outbox {
         self.push_bytes(tail);
     }
 
+    /// Returns a copy of all queued bytes.
+    pub(crate) fn into_bytes(mut self) -> Bytes {
+        self.chunks.push_back(self.tail.freeze());
+        self.chunks.make_contiguous().concat().into()
+    }
+
     /// Returns all queued bytes if they are a single slice.
     pub(crate) fn contiguous(&self) -> Option<&[u8]> {
         match self.chunks.front() {

@@ -7,12 +7,13 @@ use std::sync::{Arc, MutexGuard};
 
 use runtime::probe::register_budget;
 use runtime::sync::{Either, Mutex, Stop, race};
-use runtime::{Listener, Stream, Task, Tasks};
+use runtime::{Boxed, Listener, Stream, Task, Tasks};
 
 use crate::config::{Limits, ServerConfig};
 use crate::connection::Connection;
 use crate::frame_budget::FrameBudget;
 use crate::handles::ServerHandles;
+use crate::local::LocalConnection;
 use crate::open::{OpenOptions, open};
 use crate::request_limiter::RequestLimiter;
 use crate::service::Service;
@@ -89,6 +90,11 @@ impl Server {
         }
     }
 
+    /// Returns a handle with which clients in this process connect to the server.
+    pub fn local_connector(&self) -> LocalConnector {
+        LocalConnector(self.inner.clone())
+    }
+
     fn accepting(&self) -> MutexGuard<'_, Vec<Task>> {
         self.accepting.lock()
     }
@@ -133,27 +139,60 @@ impl Server {
     }
 }
 
+/// Opens connections to a [`Server`] from within its process.
+pub struct LocalConnector(Arc<Inner>);
+
+impl LocalConnector {
+    /// Opens a connection that the server sees as a connection from `peer` to `local`. `client`
+    /// serves the server's requests one at a time, in a task that is spawned on `tasks`.
+    ///
+    /// Returns `None` after the shutdown, or if the server has too many connections.
+    pub fn connect(
+        &self,
+        peer: SocketAddr,
+        local: SocketAddr,
+        client: Arc<dyn Service>,
+        tasks: &Tasks,
+    ) -> Option<LocalConnection> {
+        let with = self.0.admit(peer).filter(|_| !self.0.stop.is_stopped())?;
+        let server_side = with.connection(peer, local);
+        let (connection, driven) = LocalConnection::open(server_side.clone(), with, client);
+        self.0.run(server_side, driven, tasks);
+        Some(connection)
+    }
+}
+
 impl Inner {
     fn connections(&self) -> MutexGuard<'_, BTreeMap<u64, Connection>> {
         self.connections.lock()
     }
 
     fn start_connection(self: &Arc<Self>, stream: Stream, tasks: &Tasks) {
-        let peer = stream.peer_addr();
+        if let Some(with) = self.admit(stream.peer_addr()) {
+            let (connection, driven) = open(stream, with);
+            self.run(connection, driven, tasks);
+        }
+    }
+
+    /// Returns the options of a new connection, or `None` if there are too many connections.
+    fn admit(&self, peer: SocketAddr) -> Option<OpenOptions> {
         let count = self.connections().len();
         if count >= self.config.connections_max {
             tracing::warn!(%peer, count, "connection refused: connections_max is reached");
-            return;
+            return None;
         }
-        let with = OpenOptions {
+        Some(OpenOptions {
             service: self.service.clone(),
             tasks: self.handles.tasks.clone(),
             clock: self.handles.clock.clone(),
             limiter: self.limiter.clone(),
             frame_budget: self.frame_budget.clone(),
             limits: Limits::from(&self.config),
-        };
-        let (connection, driven) = open(stream, with);
+        })
+    }
+
+    /// Lists a connection for as long as its task runs.
+    fn run(self: &Arc<Self>, connection: Connection, driven: Boxed<'static, ()>, tasks: &Tasks) {
         let (inner, id) = (self.clone(), connection.id());
         self.connections().insert(id, connection);
         tasks.grouped().detach_paced("connection", async move {

@@ -254,6 +254,11 @@ impl Shared {
         }
     }
 
+    /// Returns true if the connection accepts new requests.
+    pub(crate) fn is_open(&self) -> bool {
+        matches!(self.state().phase, Phase::Open)
+    }
+
     /// Returns true if the connection is closing or has ended.
     pub(crate) fn is_closed(&self) -> bool {
         matches!(self.state().phase, Phase::Closing(_) | Phase::Ended(_))

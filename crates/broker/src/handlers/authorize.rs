@@ -56,6 +56,12 @@ pub(crate) fn allows_fast_path(acl: &Authorizer, request: &RemotingCommand, peer
     })
 }
 
+/// Returns true if [`Principal::check_consume`] is the only check for consuming the topic `name`.
+pub(crate) fn allows_typed_calls(cx: &Context, name: &str) -> bool {
+    cx.shared.access.is_none()
+        || !(contains_other_topics(name) || name.ends_with(topic::REPLY_SUFFIX))
+}
+
 /// Authorizes a request. Returns `None` if access control is disabled.
 ///
 /// # Errors

@@ -166,6 +166,19 @@ impl Context {
         self.lacks_majority().map_or(Ok(()), |cause| Err(Refusal::unavailable(cause)))
     }
 
+    /// Returns the leader's services, unless the ordinary path would delay or reject a change, or
+    /// inject a fault into it.
+    pub(crate) fn leader_for_typed_calls(&self) -> Option<&Arc<Leader>> {
+        let is_serving = !self.pause.is_active()
+            && !self.draining.is_stopped()
+            && self.is_ready()
+            && self.check_quorum().is_ok()
+            && self.shared.access.as_ref().is_none_or(|access| access.confirmed.is_stopped())
+            && self.shared.chaos.is_none()
+            && !runtime::buggify!("broker: a typed call is declined");
+        self.as_leader().filter(|_| is_serving)
+    }
+
     /// Returns the broker's accounts, or an error if access control is disabled.
     pub(crate) fn access(&self) -> Result<&Access, Refusal> {
         accounts::enabled(self.shared.access.as_deref())

@@ -44,3 +44,4 @@ pub(crate) mod shortened_retention;
 pub(crate) mod tier;
 pub(crate) mod topics;
 pub(crate) mod transactions;
+pub(crate) mod typed;

@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use acl::{Authorizer, Denial};
 use grpc::proto::Method;
-use grpc::{Host, Leader, Server, ServerConfig};
+use grpc::{Host, HostConnection, Leader, Server, ServerConfig};
 use protocol::RemotingCommand;
-use remoting::{Connection, Relay, RemotingError};
+use remoting::{Connection, LocalConnector, Relay, RemotingError, Service};
 use runtime::sync::Watermark;
-use runtime::{Boxed, Runtime, Stream, Tasks};
+use runtime::{Boxed, Runtime, Tasks};
 
 use crate::base::{Limits, StartError};
 use crate::handlers::authorize::audit_denial;
 use crate::handlers::context::{ActiveRole, GrpcStatus};
+use crate::handlers::typed::TypedCalls;
 use crate::node::service::BrokerService;
 
 /// Starts the endpoint. Returns `None` if it is disabled, or if it is optional and its port is in use.
@@ -32,7 +33,11 @@ pub(crate) async fn start(
         broker_addr: cx.advertised.get().copied().unwrap_or(remoting.local_addr()),
         connections_max: cx.config().connections_max,
     };
-    let host = BrokerHost { service: service.clone(), accept: remoting.acceptor() };
+    let host = BrokerHost {
+        service: service.clone(),
+        connector: remoting.local_connector(),
+        address: config.broker_addr,
+    };
     match Server::start(runtime, config, Arc::new(host)).await {
         Ok(server) => {
             let (address, connections) =
@@ -53,14 +58,22 @@ pub(crate) async fn start(
     }
 }
 
-struct BrokerHost<A> {
+struct BrokerHost {
     service: Arc<BrokerService>,
-    accept: A,
+    connector: LocalConnector,
+    /// The address on which the broker serves remoting clients.
+    address: SocketAddr,
 }
 
-impl<A: Fn(Stream, &Tasks) + Send + Sync + 'static> Host for BrokerHost<A> {
-    fn accept(&self, stream: Stream, tasks: &Tasks) {
-        (self.accept)(stream, tasks);
+impl Host for BrokerHost {
+    fn connect(
+        &self,
+        peer: SocketAddr,
+        client: Arc<dyn Service>,
+        tasks: &Tasks,
+    ) -> Option<Arc<dyn HostConnection>> {
+        let connection = self.connector.connect(peer, self.address, client, tasks)?;
+        Some(Arc::new(TypedCalls::new(self.service.context(), connection)))
     }
 
     fn introduce(

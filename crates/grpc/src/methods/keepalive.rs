@@ -62,14 +62,14 @@ pub(crate) async fn run(endpoint: Arc<Endpoint>) {
                 .extract_if(.., |_, (_, used_at)| now.since(*used_at) > LINK_IDLE_MAX)
                 .collect();
             for (_, (link, _)) in idle {
-                link.upstream.shutdown().await;
+                link.shutdown().await;
             }
             previous = now;
         }
     };
     race(endpoint.stop.stopped(), renewing).await;
     for (link, _) in links.into_values() {
-        link.upstream.shutdown().await;
+        link.shutdown().await;
     }
 }
 

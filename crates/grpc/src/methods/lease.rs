@@ -1,5 +1,6 @@
 //! The calls about received messages, and the return of leases.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -14,8 +15,8 @@ use runtime::sync::yield_now;
 
 use super::names;
 use super::settings::{INVISIBLE_MAX, retry_delays};
-use crate::ack_batches::ORDERED;
-use crate::call::{Call, Repeat, Target, malformed, status_of};
+use crate::ack_batches::{ORDERED, body_of};
+use crate::call::{Call, Failure, Repeat, Target, malformed, status_of, unless_unavailable};
 use crate::handles::{NODE_PUSH_PREFIX, ReceiptHandle};
 use crate::proto::{
     AckEntry, AckMessageRequest, AckMessageResponse, AckResult, ChangeInvisibleRequest,
@@ -138,10 +139,14 @@ fn parse((group, topic, handle): Named<'_>) -> Result<Lease, Status> {
 async fn end(call: &Call<'_>, named: Named<'_>, code: RequestCode) -> Result<(), Status> {
     let lease = parse(named)?;
     call.link.endpoint.renewals.remove(&call.key(), &lease);
-    if code == RequestCode::ACK_MESSAGE && acknowledge_in_batch(call, &lease).await {
+    if code == RequestCode::DEAD_LETTER_POPPED {
+        let moving = Box::pin(send(call, &lease, RemotingCommand::request(code, &header(&lease))));
+        return moving.await.map(drop);
+    }
+    if acknowledge_in_batch(call, &lease).await {
         return Ok(());
     }
-    Box::pin(send(call, &lease, RemotingCommand::request(code, &header(&lease)))).await.map(drop)
+    Box::pin(acknowledge_all(call, std::slice::from_ref(&lease))).await
 }
 
 /// Acknowledges a message together with the others that have just arrived. Returns false if there are
@@ -153,18 +158,46 @@ async fn acknowledge_in_batch(call: &Call<'_>, lease: &Lease) -> bool {
         // The connection's other new calls run first.
         yield_now().await;
         let mut is_confirmed = false;
-        if let Some(body) = batches.close(&batch) {
+        let leases = batches.close(&batch);
+        if leases.len() > 1 {
             runtime::sometimes!("grpc: acknowledgements were combined");
-            let request = RemotingCommand::request_without_header(RequestCode::BATCH_ACK_MESSAGE);
             // The other callers may have earlier deadlines.
             let call =
                 Call { deadline: call.deadline.min(call.now() + BATCH_TIMEOUT), ..call.clone() };
-            is_confirmed =
-                Box::pin(send(&call, lease, request.with_body(body.encode()))).await.is_ok();
+            is_confirmed = Box::pin(acknowledge_all(&call, &leases)).await.is_ok();
         }
         batch.finish(is_confirmed);
     }
     batch.is_confirmed().await
+}
+
+/// Acknowledges one or more leases with the same destination.
+async fn acknowledge_all(call: &Call<'_>, leases: &[Lease]) -> Result<(), Status> {
+    let target = target_of(call, &leases[0]).await?;
+    let attempt = || try_acknowledge(call, target, leases);
+    check_response(call.retry(target, Repeat::Always, attempt).await?).map(drop)
+}
+
+/// Makes one attempt of [`acknowledge_all`].
+async fn try_acknowledge(
+    call: &Call<'_>,
+    target: Target<'_>,
+    leases: &[Lease],
+) -> Result<RemotingCommand, Failure> {
+    let host = call.typed(target, |caller| caller.check_consume(target.topic, &leases[0].group));
+    let typed = host.and_then(|host| match leases {
+        [lease] => host.acknowledge(storing_topic(lease), lease.group.clone(), &lease.handle),
+        _ => host.acknowledge_batch(body_of(leases).acks),
+    });
+    if let Some(typed) = typed {
+        return unless_unavailable(call.complete(typed).await?);
+    }
+    let request = match leases {
+        [lease] => RemotingCommand::request(RequestCode::ACK_MESSAGE, &header(lease)),
+        _ => RemotingCommand::request_without_header(RequestCode::BATCH_ACK_MESSAGE)
+            .with_body(body_of(leases).encode()),
+    };
+    Box::pin(call.attempt(target, call.authorize(request)?)).await
 }
 
 /// Sets the remaining invisible time, and returns the valid handle.
@@ -201,27 +234,40 @@ pub(super) async fn change(
 }
 
 /// Returns the fields that identify a lease in a remoting request.
-fn header(Lease { handle, group, topic }: &Lease) -> AckMessageRequestHeader {
+fn header(lease: &Lease) -> AckMessageRequestHeader {
+    let Lease { handle, group, .. } = lease;
     let revive_queue_id = if handle.is_ordered { ORDERED } else { 0 };
     AckMessageRequestHeader {
         consumer_group: group.to_string(),
-        topic: if handle.is_retry { topic::pop_retry(group, topic) } else { topic.to_string() },
+        topic: storing_topic(lease).to_string(),
         queue_id: handle.queue_id,
         extra_info: format!("0 {} 0 {revive_queue_id}", handle.pop_time),
         offset: handle.offset,
     }
 }
 
-/// Sends a request about a lease. The SDKs repeat such a request forever unless it fails with
-/// INVALID_RECEIPT_HANDLE, so every permanent failure has that code.
+/// Returns the topic that stores a leased message.
+fn storing_topic(Lease { handle, group, topic }: &Lease) -> Arc<str> {
+    if handle.is_retry { topic::pop_retry(group, topic).into() } else { topic.clone() }
+}
+
+async fn target_of<'a>(call: &Call<'_>, lease: &'a Lease) -> Result<Target<'a>, Status> {
+    call.target(&lease.topic, &lease.handle.broker_name, Code::INVALID_RECEIPT_HANDLE).await
+}
+
+/// Sends a request about a lease.
 pub(super) async fn send(
     call: &Call<'_>,
     lease: &Lease,
     request: RemotingCommand,
 ) -> Result<RemotingCommand, Status> {
+    check_response(call.request(target_of(call, lease).await?, request, Repeat::Always).await?)
+}
+
+/// Checks the response to a request about a lease. The SDKs repeat such a request forever unless it
+/// fails with INVALID_RECEIPT_HANDLE, so every permanent failure has that code.
+fn check_response(response: RemotingCommand) -> Result<RemotingCommand, Status> {
     let invalid = Code::INVALID_RECEIPT_HANDLE;
-    let target = call.target(&lease.topic, &lease.handle.broker_name, invalid).await?;
-    let response = call.request(target, request, Repeat::Always).await?;
     match response.response_code() {
         ResponseCode::SUCCESS => Ok(response),
         ResponseCode::NO_MESSAGE

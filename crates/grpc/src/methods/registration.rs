@@ -18,7 +18,6 @@ use super::{lease, names};
 use crate::call::{Call, Target};
 use crate::host::Leader;
 use crate::link::Link;
-use crate::loopback::HOST_ADDRESS;
 use crate::proto::{ClientType, HeartbeatRequest, Status, StatusResponse, TerminationRequest};
 use crate::routes;
 use crate::sessions::{TOPICS_MAX, Telemetry};
@@ -110,7 +109,7 @@ impl<'a> Registration<'a> {
         sessions.with(&self.call.key(), |session| session.streams.retain(|it| it != stream));
         call.link.checks.stream.lock().take_if(|it| it == stream);
         match self.own_link.get() {
-            Some(Some(link)) => link.upstream.shutdown().await,
+            Some(Some(link)) => link.shutdown().await,
             _ => unregister(&call, &self.membership.lock()),
         }
     }
@@ -172,13 +171,19 @@ async fn register(call: &Call<'_>, membership: &Membership, request: RemotingCom
     let subscribed = membership.subscriptions.iter().map(|it| &it.topic);
     let topics: Vec<&String> = membership.topics.iter().chain(subscribed).collect();
     let send = async |broker: &str, topic: &str| {
-        let address = match call.leader(Target { topic, broker }, routes::AGE_MAX)? {
-            Leader::Host => HOST_ADDRESS.to_owned(),
-            Leader::At(address) => address,
-        };
-        let connection = link.upstream.connection(&address).await.ok()?;
-        link.checks.brokers.lock().insert(connection.id(), broker.to_owned());
-        connection.request(request.clone(), WAIT_MAX).await.ok()
+        let remember = |id| link.checks.brokers.lock().insert(id, broker.to_owned());
+        match call.leader(Target { topic, broker }, routes::AGE_MAX)? {
+            Leader::Host => {
+                let host = link.host()?;
+                remember(host.remoting().server_side().id());
+                host.remoting().request(request.clone(), WAIT_MAX).await.ok()
+            }
+            Leader::At(address) => {
+                let connection = link.upstream.connection(&address).await.ok()?;
+                remember(connection.id());
+                connection.request(request.clone(), WAIT_MAX).await.ok()
+            }
+        }
     };
     let registering = async {
         let routes = join_all(topics.iter().map(|topic| endpoint.routes.get(topic))).await;
@@ -199,6 +204,7 @@ async fn register(call: &Call<'_>, membership: &Membership, request: RemotingCom
 /// Removes the client from its groups, on all brokers of the call's link.
 fn unregister(call: &Call<'_>, Membership { topics, group, .. }: &Membership) {
     let connections = call.link.upstream.connections();
+    let host = call.link.to_host.lock().clone();
     let groups = group.iter().map(|it| (None, Some(it)));
     for (producer, consumer) in groups.chain(topics.iter().map(|it| (Some(it), None))) {
         let header = UnregisterClientRequestHeader {
@@ -212,6 +218,9 @@ fn unregister(call: &Call<'_>, Membership { topics, group, .. }: &Membership) {
         for (_, connection) in &connections {
             // A broker that misses this request removes the client after its heartbeats have ended.
             let _ = connection.oneway(request.clone());
+        }
+        if let Some(host) = &host {
+            let _ = host.remoting().oneway(request);
         }
     }
 }

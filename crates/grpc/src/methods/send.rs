@@ -16,7 +16,7 @@ use runtime::sync::{race, yield_now};
 use super::request::{self, CallError};
 use super::{names, registration, route};
 use crate::budget::{Charge, MESSAGE_OVERHEAD, Purpose};
-use crate::call::{Call, Failure, Repeat, Target, malformed, status_of};
+use crate::call::{Call, Failure, Repeat, Target, malformed, status_of, unless_unavailable};
 use crate::convert::inbound::{self, Inbound};
 use crate::framing::ReadError;
 use crate::handles::TransactionId;
@@ -26,6 +26,7 @@ use crate::proto::{
 };
 use crate::responder::GrpcStatus;
 use crate::routes::{BrokerRoute, TopicRoute};
+use crate::typed::{SendOutcome, TypedSend};
 
 /// The maximum number of messages in one request.
 const MESSAGES_MAX: usize = 1_024;
@@ -256,21 +257,38 @@ async fn attempt(
         // A header value cannot contain the separators.
         properties.extend(["\u{2}", property::PRODUCER_CLIENT_ID, "\u{1}", call.client]);
     }
-    let born_ms = message.born_ms.unwrap_or_else(|| call.link.endpoint.clock.now_ms());
-    let header = SendMessageRequestHeader {
-        producer_group: target.topic.to_owned(),
+    let send = TypedSend {
         topic: target.topic.to_owned(),
-        default_topic: topic::AUTO_CREATE.to_owned(),
-        default_topic_queue_nums: route::AUTO_CREATED_QUEUES as i32,
         queue_id: queue_id as i32,
         sys_flag: SysFlag(0).with_transaction(transaction).0 as i32,
-        born_timestamp: born_ms as i64,
+        born_ms: message.born_ms.unwrap_or_else(|| call.link.endpoint.clock.now_ms()),
         properties,
-        ..SendMessageRequestHeader::default()
+        body: message.body.clone(),
+        login: call.login.clone(),
+        deadline: call.deadline,
     };
-    let request = RemotingCommand::request(RequestCode::SEND_MESSAGE_V2, &header);
-    let request = call.authorize(request.with_body(message.body.clone()))?;
-    let mut response = call.attempt(target, request).await?;
+    let outcome = match call.typed(target, |caller| caller.check_send(target.topic)) {
+        Some(host) => host.send(send, &call.link.tasks).await.map_err(|_| Failure::late_host())?,
+        None => SendOutcome::Declined(Box::new(send)),
+    };
+    let mut response = match outcome {
+        SendOutcome::Stored { offset_message_id, queue_id, queue_offset } => {
+            return Ok(SendResult {
+                status: Some(Status::ok()),
+                offset: queue_offset,
+                offset_message_id,
+                broker_name: target.broker.to_owned(),
+                queue_id,
+                ..SendResult::default()
+            });
+        }
+        SendOutcome::Response(response) => unless_unavailable(*response)?,
+        SendOutcome::Declined(send) => {
+            // Boxing the larger future keeps typed sends small.
+            let attempt = Box::pin(call.attempt(target, call.authorize(remoting_request(*send))?));
+            attempt.await?
+        }
+    };
     *hold = Quota::take_hold(&mut response);
     if !response.response_code().is_stored() {
         return Err(status_of(&response).into());
@@ -293,6 +311,21 @@ async fn attempt(
         broker_name: target.broker.to_owned(),
         queue_id: stored.queue_id,
     })
+}
+
+fn remoting_request(send: TypedSend) -> RemotingCommand {
+    let header = SendMessageRequestHeader {
+        producer_group: send.topic.clone(),
+        topic: send.topic,
+        default_topic: topic::AUTO_CREATE.to_owned(),
+        default_topic_queue_nums: route::AUTO_CREATED_QUEUES as i32,
+        queue_id: send.queue_id,
+        sys_flag: send.sys_flag,
+        born_timestamp: send.born_ms as i64,
+        properties: send.properties,
+        ..SendMessageRequestHeader::default()
+    };
+    RemotingCommand::request(RequestCode::SEND_MESSAGE_V2, &header).with_body(send.body)
 }
 
 /// Recalls a delayed message that has not been delivered yet.

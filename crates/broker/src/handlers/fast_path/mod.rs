@@ -7,3 +7,4 @@ pub(crate) mod pending;
 pub(crate) mod permissions;
 pub(crate) mod senders;
 pub(crate) mod sends;
+pub(crate) mod typed_sends;

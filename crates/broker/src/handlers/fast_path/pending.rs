@@ -77,6 +77,13 @@ pub(crate) struct PendingResponse {
     pub(crate) held_until: Option<Monotonic>,
 }
 
+/// The successful response to a plain message, before its encoding.
+pub(super) struct Confirmed {
+    pub(super) opaque: i32,
+    pub(super) queue_id: u32,
+    pub(super) location: Appended,
+}
+
 /// The pending responses of one connection.
 pub(crate) struct PendingResponses {
     writer: Arc<Writer>,
@@ -94,13 +101,25 @@ pub(crate) struct PendingResponses {
     timer: Option<Boxed<'static, ()>>,
     /// The complete responses that a quota holds. [`PendingResponses::len`] omits them.
     pub(super) throttled: ThrottledResponses,
+    /// If set, receives the successful responses to plain messages, unless a quota holds them.
+    pub(super) confirmed: Option<Vec<Confirmed>>,
 }
 
 impl PendingResponses {
     /// Creates an empty queue. Message IDs will contain `store_host`.
     pub(crate) fn new(writer: Arc<Writer>, store_host: SocketAddr) -> Self {
         let (queue, late, reads, throttled) = Default::default();
-        Self { writer, store_host, queue, late, reads, wait: None, timer: None, throttled }
+        Self {
+            writer,
+            store_host,
+            queue,
+            late,
+            reads,
+            wait: None,
+            timer: None,
+            throttled,
+            confirmed: None,
+        }
     }
 
     /// Returns the number of pending responses.
@@ -297,6 +316,14 @@ impl PendingResponses {
         code: ResponseCode,
         out: &mut Outbox,
     ) {
+        if let Some(confirmed) = &mut self.confirmed
+            && let ResponseKind::Message(queue_id) = pending.kind
+            && code == ResponseCode::SUCCESS
+            && pending.held_until.is_none()
+        {
+            let opaque = pending.correlation.opaque;
+            return confirmed.push(Confirmed { opaque, queue_id, location: pending.location });
+        }
         let (start, held_until) = (out.buffer().len(), pending.held_until);
         self.encode(config, pending, code, out);
         if let Some(until) = held_until {

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering;
 
 use message::{property, topic};
 use protocol::body::{Quota, QuotaKind, TopicConfig};
-use protocol::fast::{LastSend, end_transaction};
+use protocol::fast::{LastSend, SendView, end_transaction};
 use protocol::frame::Frame;
 use remoting::Outbox;
 use runtime::Monotonic;
@@ -117,6 +117,16 @@ struct Target {
     sender: Option<LastSender>,
 }
 
+/// A send whose header needs no further decoding.
+pub(super) struct DecodedSend<'a> {
+    pub(super) view: &'a SendView<'a>,
+    /// The access key. It is needed only if an account has a quota.
+    pub(super) account: &'a [u8],
+    pub(super) body: &'a [u8],
+    /// `None` for a oneway send.
+    pub(super) correlation: Option<Correlation>,
+}
+
 /// A send that passed every check, ready to be appended.
 struct FastSend {
     /// The index in `frames` of the request, which contains the body.
@@ -186,15 +196,7 @@ impl FastSendPath {
             }
         }
         if !scratch.sends.is_empty() {
-            let (decoded, before) = (self.service.clock.monotonic(), self.pending.len());
-            if let Err(refusal) = self.append(&mut scratch, frames, decoded, out) {
-                scratch.refuse(&refusal, out);
-            }
-            let appended = self.service.clock.monotonic();
-            let stages = Stages { read: Some(read), decoded, appended };
-            self.pending.time(self.pending.len() - before, stages);
-            scratch.sends.clear();
-            scratch.charges.clear();
+            self.append_prepared(&mut scratch, &|at| &frames[at].body[..], read, out);
             scratch.remove_handled(frames);
             self.pending.respond_acknowledged(out);
         }
@@ -205,6 +207,51 @@ impl FastSendPath {
             self.pending.respond_acknowledged(out);
         }
         SCRATCH.set(Some(scratch));
+    }
+
+    /// Appends sends that have no frames. Returns the ascending indexes of the sends that get a
+    /// response. The other sends need the ordinary path.
+    pub(super) fn serve_decoded(
+        &mut self,
+        sends: &[DecodedSend<'_>],
+        out: &mut Outbox,
+    ) -> Vec<usize> {
+        let read = self.service.clock.monotonic();
+        self.refresh();
+        let mut scratch = SCRATCH.take().unwrap_or_else(Scratch::new);
+        let config = self.service.config();
+        for (at, send) in sends.iter().enumerate() {
+            let Scratch { buffer, charges, sends: prepared, .. } = &mut *scratch;
+            prepared.extend(self.prepare_decoded(&config, buffer, charges, at, send));
+        }
+        if !scratch.sends.is_empty() {
+            self.append_prepared(&mut scratch, &|at| sends[at].body, read, out);
+        }
+        let handled = scratch.handled.clone();
+        scratch.handled.clear();
+        scratch.buffer.clear();
+        SCRATCH.set(Some(scratch));
+        handled
+    }
+
+    /// Appends or rejects the prepared sends, which arrived at `read`, and records their times.
+    fn append_prepared<'a>(
+        &mut self,
+        scratch: &mut Scratch,
+        body_of: &dyn Fn(usize) -> &'a [u8],
+        read: Monotonic,
+        out: &mut Outbox,
+    ) {
+        let decoded = self.service.clock.monotonic();
+        let before = self.pending.len();
+        if let Err(refusal) = self.append(scratch, body_of, decoded, out) {
+            scratch.refuse(&refusal, out);
+        }
+        let appended = self.service.clock.monotonic();
+        let stages = Stages { read: Some(read), decoded, appended };
+        self.pending.time(self.pending.len() - before, stages);
+        scratch.sends.clear();
+        scratch.charges.clear();
     }
 
     /// Like [`FastSendPath::serve`], for the sends of `client` in an envelope. Returns their own queue
@@ -260,6 +307,22 @@ impl FastSendPath {
         if view.batch && self.service.writer.deduplicator.is_some() {
             return None;
         }
+        let correlation = Correlation::of(frame, view.opaque, view.flag);
+        let send = DecodedSend { view: &view, account, body: &frame.body, correlation };
+        self.prepare_decoded(config, &mut scratch.buffer, &mut scratch.charges, at, &send)
+    }
+
+    /// Prepares the send at index `at`. Returns `None` to leave it to the ordinary path.
+    #[inline]
+    fn prepare_decoded(
+        &mut self,
+        config: &BrokerConfig,
+        buffer: &mut SendBuffer,
+        charges: &mut Charges,
+        at: usize,
+        send: &DecodedSend<'_>,
+    ) -> Option<FastSend> {
+        let DecodedSend { view, account, body, correlation } = *send;
         let mut queue_id = u32::try_from(view.queue_id).ok()?;
         let target = self.target(view.topic, queue_id)?;
         let request = SendRequest {
@@ -276,9 +339,9 @@ impl FastSendPath {
             born_timestamp: view.born_timestamp,
             reconsume_times: u32::try_from(view.reconsume_times).ok()?,
             properties: view.properties,
-            body: &frame.body,
+            body,
         };
-        let prepared = scratch.buffer.prepare(&request).ok()?;
+        let prepared = buffer.prepare(&request).ok()?;
         if let Some(priority_queue) = prepared.priority_queue(&self.targets[target].config) {
             queue_id = priority_queue;
             self.target(view.topic, queue_id)?;
@@ -288,10 +351,9 @@ impl FastSendPath {
             self.service.tables.topic(topic::TRANS_HALF)?;
             self.half_messages = Some(self.service.store.queue(topic::TRANS_HALF, QUEUE));
         }
-        let correlation = Correlation::of(frame, view.opaque, view.flag);
         let meters =
             if self.quotas.is_empty() { None } else { self.meters(target, account, view.group) };
-        let sender = meters.map(|meters| scratch.charges.add(meters, prepared.usage));
+        let sender = meters.map(|meters| charges.add(meters, prepared.usage));
         let is_batch = view.batch;
         Some(FastSend { frame: at, prepared, is_batch, target, queue_id, correlation, sender })
     }
@@ -341,10 +403,10 @@ impl FastSendPath {
     ///
     /// # Errors
     /// Returns the response for all sends if flow control rejects them.
-    fn append(
+    fn append<'a>(
         &mut self,
         scratch: &mut Scratch,
-        frames: &[Frame],
+        body_of: &dyn Fn(usize) -> &'a [u8],
         now: Monotonic,
         out: &mut Outbox,
     ) -> Result<(), Refusal> {
@@ -367,7 +429,7 @@ impl FastSendPath {
         charges.begin(now);
         for send in &*sends {
             let Some(queue) = send.queue(&self.targets, &self.half_messages) else { continue };
-            let body = &frames[send.frame].body;
+            let body = body_of(send.frame);
             let messages = buffer.messages(&send.prepared);
             let first = [buffer.properties(&messages[0])];
             let appends =
