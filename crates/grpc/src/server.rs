@@ -143,7 +143,7 @@ impl Acceptor {
             Link::new(&self.endpoint, stream.peer_addr(), stream.local_addr(), local.handle());
         let link = Link { sends: turn(), receives: turn(), ..link };
         let open = self.connections.subscribe();
-        self.endpoint.handles.tasks.detach_paced(
+        self.endpoint.handles.tasks.grouped().detach_paced(
             "grpc.connection",
             local.run(async move {
                 connection::serve(stream, &link).await;
