@@ -135,9 +135,6 @@ impl Call<'_> {
     ) -> Result<RemotingCommand, Status> {
         let code = request.request_code();
         request.language = self.language;
-        if code == RequestCode::POP_MESSAGE && self.login.is_some() {
-            *self.link.group.lock() = request.ext_fields.get("consumerGroup").map(str::to_owned);
-        }
         self.check(code, |caller| {
             caller.check(&request)?;
             if let Some(credentials) = caller.credentials() {
@@ -250,7 +247,17 @@ impl Call<'_> {
         target: Target<'_>,
         request: RemotingCommand,
     ) -> Result<RemotingCommand, Failure> {
-        let response = match self.leader(target, routes::AGE_MAX) {
+        self.attempt_at(self.leader(target, routes::AGE_MAX), target, request).await
+    }
+
+    /// Like [`Call::attempt`], for a leader that the caller has looked up.
+    pub(crate) async fn attempt_at(
+        &self,
+        leader: Option<Leader>,
+        target: Target<'_>,
+        request: RemotingCommand,
+    ) -> Result<RemotingCommand, Failure> {
+        let response = match leader {
             Some(Leader::Host) => {
                 let refused =
                     || Failure::Unavailable("it accepts no further connection".to_owned());
@@ -278,7 +285,7 @@ impl Call<'_> {
         address: &str,
         request: RemotingCommand,
     ) -> Result<Result<RemotingCommand, RemotingError>, Failure> {
-        let is_poll = request.request_code() == RequestCode::NOTIFICATION;
+        let is_poll = request.ext_fields.get("pollTime").is_some_and(|ms| ms != "0");
         let age_max = if is_poll { routes::AGE_MAX } else { routes::SUSPECT_AGE_MAX };
         let replaced = || async {
             let same = Leader::At(address.to_owned());

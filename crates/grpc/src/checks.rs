@@ -13,7 +13,8 @@ use runtime::sync::Mutex;
 
 use crate::convert::outbound::{self, Recipient};
 use crate::handles::TransactionId;
-use crate::host::Host;
+use crate::host::{EXTENDED_POPS_FIELD, Host};
+use crate::pop_hints::PopHints;
 use crate::proto::{Command, TransactionCheck};
 use crate::sessions::Telemetry;
 
@@ -26,6 +27,8 @@ pub(crate) struct Checks {
     pub(crate) stream: Mutex<Option<Telemetry>>,
     /// The broker name of each remoting connection on which a client has been registered.
     pub(crate) brokers: Mutex<BTreeMap<u64, String>>,
+    /// Receives the results of the handshakes.
+    pub(crate) pop_hints: Arc<PopHints>,
 }
 
 impl Checks {
@@ -55,10 +58,17 @@ impl Checks {
 impl Service for Checks {
     fn handshake(
         &self,
-        _address: String,
+        address: String,
         connection: Connection,
     ) -> Boxed<'static, Result<(), RemotingError>> {
-        self.host.introduce(connection, Relay::Client(self.peer))
+        let introducing = self.host.introduce(connection.clone(), Relay::Client(self.peer));
+        let pop_hints = self.pop_hints.clone();
+        Box::pin(async move {
+            if introducing.await?.get(EXTENDED_POPS_FIELD).is_some() {
+                pop_hints.add_extended(address, connection);
+            }
+            Ok(())
+        })
     }
 
     fn serve(

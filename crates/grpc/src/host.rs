@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use acl::{Authorizer, Denial};
-use protocol::RemotingCommand;
+use protocol::{ExtFields, RemotingCommand};
 use remoting::{Connection, Relay, RemotingError, Service};
 use runtime::sync::Watermark;
 use runtime::{Boxed, Tasks};
@@ -28,6 +28,10 @@ pub const BUDGET_LEN: usize = protocol::limits::GRPC_BUDGET_LEN;
 /// The field of a request in [`Host::record_denial`] whose denial keeps an SDK from starting.
 pub const STARTUP_FIELD: &str = "grpcStartup";
 
+/// The field of a handshake response with which a node offers *extended pops*. Such a pop has a poll
+/// ID, can be cancelled, returns up to 128 messages, and is never forwarded.
+pub const EXTENDED_POPS_FIELD: &str = "extendedPops";
+
 /// The broker in whose process the endpoint runs.
 pub trait Host: Send + Sync + 'static {
     /// Opens a connection for the client at `peer`. `client` serves the broker's requests in a task
@@ -40,13 +44,12 @@ pub trait Host: Send + Sync + 'static {
     ) -> Option<Arc<dyn HostConnection>>;
 
     /// Performs the forwarding handshake on a new connection to a broker, requesting the mode `wanted`.
+    /// Returns the fields of the broker's first response.
     fn introduce(
         &self,
-        _connection: Connection,
-        _wanted: Relay,
-    ) -> Boxed<'static, Result<(), RemotingError>> {
-        Box::pin(std::future::ready(Ok(())))
-    }
+        connection: Connection,
+        wanted: Relay,
+    ) -> Boxed<'static, Result<ExtFields, RemotingError>>;
 
     /// Returns the leader of the host's broker name, if the host knows a leader.
     fn leader(&self) -> Option<Leader>;

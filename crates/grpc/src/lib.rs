@@ -33,6 +33,7 @@ mod local_tasks;
 mod methods;
 mod name_servers;
 mod pipeline;
+mod pop_hints;
 pub mod proto;
 mod renewals;
 mod responder;
@@ -44,7 +45,7 @@ mod typed;
 
 pub use client::{Client, ClientError, Commands, Responses};
 pub use handles::ReceiptHandle;
-pub use host::{BUDGET_LEN, Host, Leader, STARTUP_FIELD};
+pub use host::{BUDGET_LEN, EXTENDED_POPS_FIELD, Host, Leader, STARTUP_FIELD};
 pub use pipeline::Pipeline;
 pub use server::{Server, ServerConfig};
-pub use typed::{HostConnection, SendOutcome, TypedSend};
+pub use typed::{HostConnection, PopOutcome, SendOutcome, TypedPop, TypedSend};

@@ -15,6 +15,7 @@ use crate::checks::Checks;
 use crate::configs::Configs;
 use crate::host::Host;
 use crate::last_login::LastLogin;
+use crate::pop_hints::PopHints;
 use crate::renewals::{ConnectionState, Renewals};
 use crate::routes::Routes;
 use crate::sessions::Sessions;
@@ -52,6 +53,7 @@ pub(crate) struct Link {
     pub(crate) upstream: remoting::Client,
     pub(crate) checks: Arc<Checks>,
     pub(crate) state: Arc<Mutex<ConnectionState>>,
+    pub(crate) pop_hints: Arc<PopHints>,
     pub(crate) last_login: LastLogin,
     pub(crate) ack_batches: AckBatches,
     /// The latest consumer group on this connection. A failed authentication precedes the call's body.
@@ -81,6 +83,7 @@ impl Link {
             peer,
             stream: Mutex::default(),
             brokers: Mutex::default(),
+            pop_hints: Arc::default(),
         });
         let handles = Handles { tasks: tasks.clone(), ..endpoint.handles.clone() };
         Self {
@@ -92,6 +95,7 @@ impl Link {
             to_host: Mutex::default(),
             has_started: AtomicBool::new(false),
             upstream: remoting::Client::new(handles, Some(checks.clone()), ClientConfig::default()),
+            pop_hints: checks.pop_hints.clone(),
             checks,
             state: Arc::new(Mutex::new(ConnectionState::Open)),
             group: Mutex::default(),

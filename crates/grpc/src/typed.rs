@@ -5,12 +5,15 @@
 //! unusual cases.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use acl::Login;
 use bytes::Bytes;
 use protocol::RemotingCommand;
 use protocol::body::BatchAck;
+use protocol::header::PopMessageRequestHeader;
 use remoting::LocalConnection;
+use runtime::sync::Stop;
 use runtime::{Boxed, Monotonic, Tasks};
 use tokio::sync::oneshot;
 
@@ -24,6 +27,9 @@ pub trait HostConnection: Send + Sync {
     /// Queues a send for a task on `tasks`, which appends all queued sends together. The receiver
     /// fails if the outcome is still unknown at the send's deadline.
     fn send(&self, send: TypedSend, tasks: &Tasks) -> oneshot::Receiver<SendOutcome>;
+
+    /// Leases messages. Returns `None` to decline the call.
+    fn pop(&self, pop: Arc<TypedPop>) -> Option<Boxed<'static, PopOutcome>>;
 
     /// Acknowledges a message that is stored in `topic`. Returns `None` to decline the call.
     fn acknowledge(
@@ -74,4 +80,45 @@ pub enum SendOutcome {
     Response(Box<RemotingCommand>),
     /// The host has stored nothing, and needs a remoting request.
     Declined(Box<TypedSend>),
+}
+
+/// The parameters of one pop.
+#[non_exhaustive]
+pub struct TypedPop {
+    /// The header of the equivalent request.
+    pub header: PopMessageRequestHeader,
+    /// See [`PopMessageRequestHeader::CLIENT_ID`].
+    pub client: String,
+    /// The client, whose account's quota applies.
+    pub login: Option<Login>,
+    /// See [`PopMessageRequestHeader::AUTO_RENEW`].
+    pub auto_renew: bool,
+    /// See [`PopMessageRequestHeader::BYTES_MAX`].
+    pub bytes_max: usize,
+    /// See [`PopMessageRequestHeader::RESPONSE_TIMEOUT`].
+    pub response_timeout: Duration,
+    /// True if the endpoint repeats the pop after a quota has rejected it.
+    pub is_repeatable: bool,
+    /// True if the endpoint has already waited for a quota.
+    pub was_delayed: bool,
+    /// Ends the pop, which then returns any leased messages to its group.
+    pub cancelled: Stop,
+}
+
+/// The result of a [`TypedPop`].
+#[non_exhaustive]
+pub enum PopOutcome {
+    /// The leases of at least one message are committed.
+    Leased {
+        /// Runs of complete records.
+        records: Vec<Bytes>,
+        /// The time in the receipt handles.
+        pop_time: i64,
+    },
+    /// No message is available.
+    Empty,
+    /// The first record has this length, which exceeds [`TypedPop::bytes_max`].
+    TooLong(usize),
+    /// The pop has failed with this response.
+    Refused(Box<RemotingCommand>),
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::body::Quota;
+use protocol::header::PopMessageRequestHeader;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply};
 
@@ -386,6 +387,10 @@ async fn execute(
     if let (ServedBy::Leader | ServedBy::LeaderOrPair, Some(upstream)) = (served_by, cx.upstream())
     {
         if code == RequestCode::POP_MESSAGE {
+            if request.ext_fields.get(PopMessageRequestHeader::POLL_ID).is_some() {
+                let remark = "a follower cannot cancel a pop; send the request to the leader";
+                return Some(Refusal::unavailable(remark).reply_to(request).into());
+            }
             return Box::pin(pop::forward(upstream, connection, request)).await;
         }
         return Box::pin(forward::forward_request(upstream, peer, request.clone())).await;

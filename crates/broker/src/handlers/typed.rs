@@ -1,8 +1,10 @@
 //! Serves the typed calls of this process's gRPC endpoint with the handlers of the equivalent requests.
 
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-use grpc::{HostConnection, SendOutcome, TypedSend};
+use acl::Login;
+use grpc::{HostConnection, PopOutcome, SendOutcome, TypedPop, TypedSend};
 use protocol::body::BatchAck;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{InFlight, LocalConnection, Relay};
@@ -15,7 +17,9 @@ use crate::handlers::acks;
 use crate::handlers::authorize::allows_typed_calls;
 use crate::handlers::context::{Context, Leader};
 use crate::handlers::fast_path::typed_sends::{self, QueuedSend};
+use crate::handlers::pop::{self, PopCall};
 use crate::services::pop::acks::ReceiptHandle;
+use crate::services::quotas::throttle::Tenant;
 use crate::services::send::prepare::Hosts;
 
 /// The broker's side of one gRPC connection.
@@ -100,6 +104,38 @@ impl HostConnection for TypedCalls {
         // A failure drops the sender, which fails the receiver.
         let _ = queue.send((send, sender));
         outcome
+    }
+
+    fn pop(&self, typed: Arc<TypedPop>) -> Option<Boxed<'static, PopOutcome>> {
+        let admitted = self.admit(RequestCode::POP_MESSAGE, &typed.header.topic)?;
+        let connection = self.connection.server_side().clone();
+        Some(Box::pin(async move {
+            let header = &typed.header;
+            let account = typed.login.as_ref().and_then(Login::access_key).unwrap_or_default();
+            let call = PopCall {
+                header,
+                tenant: Tenant { topic: &header.topic, account, group: &header.consumer_group },
+                client: Some(&typed.client),
+                auto_renew: Some(typed.auto_renew),
+                bytes_max: typed.bytes_max as u64,
+                response_timeout: typed.response_timeout,
+                quota_wait: typed.is_repeatable.then_some(Duration::ZERO),
+                was_delayed: typed.was_delayed,
+                cancelled: Some(&typed.cancelled),
+            };
+            let popped = pop::pop(&admitted.cx, &admitted.leader, &connection, call, None).await;
+            match popped {
+                Ok(found) if found.count > 0 => {
+                    admitted.finish(ResponseCode::SUCCESS);
+                    PopOutcome::Leased { records: found.records, pop_time: found.handle_ms }
+                }
+                Ok(found) => {
+                    admitted.finish(ResponseCode::POLLING_TIMEOUT);
+                    found.needed.map_or(PopOutcome::Empty, |len| PopOutcome::TooLong(len as usize))
+                }
+                Err(refusal) => PopOutcome::Refused(Box::new(admitted.respond(Err(refusal)))),
+            }
+        }))
     }
 
     fn acknowledge(

@@ -7,7 +7,7 @@ use std::time::Duration;
 use acl::{Authorizer, Denial};
 use grpc::proto::Method;
 use grpc::{Host, HostConnection, Leader, Server, ServerConfig};
-use protocol::RemotingCommand;
+use protocol::{ExtFields, RemotingCommand};
 use remoting::{Connection, LocalConnector, Relay, RemotingError, Service};
 use runtime::sync::Watermark;
 use runtime::{Boxed, Runtime, Tasks};
@@ -80,7 +80,7 @@ impl Host for BrokerHost {
         &self,
         connection: Connection,
         wanted: Relay,
-    ) -> Boxed<'static, Result<(), RemotingError>> {
+    ) -> Boxed<'static, Result<ExtFields, RemotingError>> {
         let auth = self.service.context().shared.forward_auth.clone();
         Box::pin(auth.introduce(connection, wanted))
     }

@@ -5,6 +5,7 @@ mod health;
 pub(crate) mod keepalive;
 mod lease;
 mod names;
+mod pop;
 mod receive;
 mod registration;
 mod renew;

@@ -1,9 +1,10 @@
 //! ReceiveMessage.
 //!
-//! A call waits with notifications, which lease nothing, and pops only when a broker has a message.
-//! It can therefore wait at several brokers, and a cancellation during the wait consumes nothing.
+//! A call for one broker waits in a pop. A call for several brokers waits with notifications, which
+//! lease nothing, and pops when a broker has a message. So does a call whose pop cannot wait.
 //! Messages that were popped for a cancelled call are returned to the group.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,12 +15,12 @@ use message::record::{View, views};
 use protocol::body::{Quota, SubscriptionData};
 use protocol::header::{
     NotificationRequestHeader, NotificationResponseHeader, PopMessageRequestHeader,
-    PopMessageResponseHeader,
 };
 use protocol::{Cause, Language, RemotingCommand, RequestCode, ResponseCode};
 use runtime::Monotonic;
-use runtime::sync::{Either, race};
+use runtime::sync::{Either, Stop, race};
 
+use super::pop::{self, COUNT_MAX, PLAIN_COUNT_MAX, RESPONSE_TIMEOUT};
 use super::request::CallError;
 use super::{keepalive, lease, names, route};
 use crate::budget::{self, Charge, MESSAGE_OVERHEAD, Purpose};
@@ -32,9 +33,8 @@ use crate::proto::{
 };
 use crate::renewals::{LEASE, Lease};
 use crate::responder::Responder;
+use crate::typed::{PopOutcome, TypedPop};
 
-/// The maximum number of messages in a response.
-const COUNT_MAX: i32 = 32;
 /// The wait of a request that specifies none.
 const WAIT_DEFAULT: Duration = Duration::from_secs(20);
 /// The maximum wait of one notification. A notification cannot be cancelled, so this bounds the
@@ -43,8 +43,6 @@ const NOTIFICATION_WAIT_MAX: Duration = Duration::from_secs(30);
 /// The maximum wait of a call's first notifications at several brokers, of which a busy consumer
 /// abandons all but one.
 const FIRST_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The time that a broker has for a request, in addition to any wait.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time before the deadline at which the wait ends.
 const WAIT_MARGIN: Duration = Duration::from_millis(100);
 /// The backoff after another consumer has taken the messages that a notification reported.
@@ -54,6 +52,8 @@ const WRITE_LEN: usize = 256 << 10;
 /// The length of the records for which a pop reserves memory, normally and while memory is scarce.
 const POP_LEN: usize = 4 << 20;
 const SMALL_POP_LEN: usize = 64 << 10;
+/// The maximum length of the records of a waiting pop, which are charged only when they arrive.
+const WAITING_POP_LEN: usize = 256 << 10;
 /// The time for which a call may wait for memory even if it does not wait for messages.
 const MEMORY_WAIT_MIN: Duration = Duration::from_secs(1);
 /// The `initMode` with which a new group starts near the end of a queue.
@@ -72,9 +72,39 @@ struct Receive<'a> {
 
 /// The messages of one pop.
 struct Popped {
-    records: Bytes,
+    /// Runs of complete records.
+    records: Vec<Bytes>,
     /// The lease of each record.
     leases: Vec<Lease>,
+}
+
+impl Popped {
+    fn records_len(&self) -> usize {
+        self.records.iter().map(Bytes::len).sum()
+    }
+
+    /// Changes `charge` to the memory of these messages. Returns false if it is not available.
+    fn try_charge(&self, charge: &mut Charge) -> bool {
+        charge.try_resize(delivery_cost(self.records_len(), self.leases.len()))
+    }
+}
+
+/// The result of one pop.
+enum Attempt {
+    Popped(Popped),
+    Empty,
+    /// Another pop must follow, with more memory or after a wait for a quota.
+    Repeat(Needs),
+    /// The leader does not let the pop wait, so nothing was popped.
+    CannotWait,
+}
+
+/// The parameters that differ between the pops of a call.
+struct PopLimits {
+    len_max: usize,
+    /// The time for which the pop waits for messages.
+    wait: Duration,
+    needs: Needs,
 }
 
 /// The requirements of the next pop of a call.
@@ -129,6 +159,9 @@ async fn deliver(
     let Some(popped) = receive.next(&brokers, responder, &mut charge).await? else {
         return Err(Status::new(Code::MESSAGE_NOT_FOUND, "no new message").into());
     };
+    if popped.records_len() <= WAITING_POP_LEN / 2 {
+        link.pop_hints.add_skip();
+    }
     if request.auto_renew {
         keepalive::hold(call, &popped.leases);
     }
@@ -136,17 +169,22 @@ async fn deliver(
     let result = link.endpoint.clock.timeout_at(call.deadline + WAIT_MARGIN, writing).await;
     let result = result.unwrap_or(Err(CallError::Cancelled));
     if let Err(error) = &result {
-        runtime::sometimes!("grpc: undelivered messages were returned to their group");
         for lease in &popped.leases {
             link.endpoint.renewals.remove(&call.key(), lease);
         }
-        drop(popped.records);
         // A consumer that may not read the messages must not pop them again immediately.
         let is_denied = matches!(error, CallError::Status(_));
         let delay = if is_denied { lease::TERMINATION_GRACE } else { Duration::ZERO };
-        lease::give_back(call, popped.leases, delay, lease::Scope::Any).await;
+        Box::pin(give_back(call, popped, delay)).await;
     }
     result.map(|()| Code::OK)
+}
+
+/// Returns messages that the client has not received to their group.
+async fn give_back(call: &Call<'_>, popped: Popped, delay: Duration) {
+    runtime::sometimes!("grpc: undelivered messages were returned to their group");
+    drop(popped.records);
+    lease::give_back(call, popped.leases, delay, lease::Scope::Any).await;
 }
 
 /// Adds the cause of a call's first failed pop, because its last pop often only runs out of time.
@@ -185,6 +223,9 @@ impl<'a> Receive<'a> {
             attempt_id: request.attempt_id.clone(),
             ..PopMessageRequestHeader::default()
         };
+        if call.login.is_some() {
+            *call.link.group.lock() = Some(pop.consumer_group.clone());
+        }
         if topic == call.link.endpoint.reply_topic {
             call.check(RequestCode::POP_MESSAGE, |caller| {
                 caller.check_shared_topic(RequestCode::POP_MESSAGE, topic)
@@ -216,7 +257,12 @@ impl<'a> Receive<'a> {
         let (mut is_notified, mut first_failure) = (false, None::<Status>);
         loop {
             // A pop is never abandoned, because its leases could not be returned.
-            let failure = match self.reserve_and_pop(broker, responder, charge).await? {
+            let popped = if brokers.len() == 1 {
+                self.pop_or_wait(broker, responder, charge).await?
+            } else {
+                Box::pin(self.reserve_and_pop(broker, responder, charge)).await?
+            };
+            let failure = match popped {
                 Ok(Some(popped)) => return Ok(Some(popped)),
                 Ok(None) => None,
                 Err(Failure::Rejected(status)) => return Err(status.into()),
@@ -243,6 +289,50 @@ impl<'a> Receive<'a> {
         }
     }
 
+    /// Pops the available messages, or waits in a pop. Returns no messages before the end of the wait
+    /// if the leader does not let the pop wait, or ends the pop early.
+    async fn pop_or_wait(
+        &self,
+        broker: &str,
+        responder: &mut Responder,
+        charge: &mut Charge,
+    ) -> Result<Result<Option<Popped>, Failure>, CallError> {
+        let link = self.call.link;
+        let cost = delivery_cost(WAITING_POP_LEN, self.pop.max_msg_nums as usize);
+        // A backlog and scarce memory both need a pop with a reservation.
+        let mut skips_first =
+            link.pop_hints.take_skip() && link.budget.charge(Purpose::Delivery).try_resize(cost);
+        loop {
+            let has_popped = !std::mem::take(&mut skips_first);
+            if has_popped {
+                match Box::pin(self.reserve_and_pop(broker, responder, charge)).await? {
+                    Ok(None) => {}
+                    result => return Ok(result),
+                }
+            }
+            let wait = self.until.since(self.call.now());
+            let attempt = if wait.is_zero() {
+                Ok(Attempt::CannotWait)
+            } else {
+                let limits = PopLimits { len_max: WAITING_POP_LEN, wait, needs: Needs::default() };
+                self.pop(broker, limits, responder).await
+            };
+            match attempt {
+                Ok(Attempt::Popped(popped)) if popped.try_charge(charge) => {
+                    runtime::sometimes!("grpc: a waiting pop returned messages");
+                    return Ok(Ok(Some(popped)));
+                }
+                Ok(Attempt::Popped(popped)) => {
+                    Box::pin(give_back(self.call, popped, Duration::ZERO)).await
+                }
+                Ok(Attempt::Repeat(_)) => {}
+                Ok(Attempt::CannotWait) if !has_popped => {}
+                Ok(Attempt::CannotWait | Attempt::Empty) => return Ok(Ok(None)),
+                Err(failure) => return Ok(Err(failure)),
+            }
+        }
+    }
+
     /// Reserves memory and pops as many messages as fit. `charge` stays empty if there are none.
     async fn reserve_and_pop(
         &self,
@@ -261,13 +351,15 @@ impl<'a> Receive<'a> {
                     () = endpoint.clock.sleep_until(retry_at) => {}
                 }
             }
-            let (reserved, len) = self.reserve(needs, responder).await?;
-            match self.pop(broker, len, needs, &mut next).await {
-                Ok(Some(popped)) => {
+            let (reserved, len_max) = self.reserve(needs, responder).await?;
+            let limits = PopLimits { len_max, wait: Duration::ZERO, needs };
+            match self.pop(broker, limits, responder).await {
+                Ok(Attempt::Popped(popped)) => {
                     *charge = reserved;
                     return Ok(Ok(Some(popped)));
                 }
-                Ok(None) => {}
+                Ok(Attempt::Repeat(needs)) => next = Some(needs),
+                Ok(Attempt::Empty | Attempt::CannotWait) => {}
                 Err(failure) => return Ok(Err(failure)),
             }
         }
@@ -290,7 +382,7 @@ impl<'a> Receive<'a> {
             }
         }
         // A client without permission must not delay the other waiting calls.
-        call.authorize(RemotingCommand::request(RequestCode::POP_MESSAGE, &self.pop))?;
+        self.check_permission()?;
         let wait_min = MEMORY_WAIT_MIN.min(call.deadline.since(call.now()) / 2);
         let until = self.until.max(call.now() + wait_min);
         let reserving =
@@ -304,72 +396,130 @@ impl<'a> Receive<'a> {
         if is_reserved { Ok((charge, small)) } else { Err(ReadError::Overloaded.into()) }
     }
 
-    /// Pops up to `len_max` bytes of one broker's available messages, without waiting for more.
-    /// Sets `next` instead if the first record is larger, or if the pop must wait for a quota.
+    fn check_permission(&self) -> Result<(), Status> {
+        let PopMessageRequestHeader { topic, consumer_group, .. } = &self.pop;
+        self.call
+            .check(RequestCode::POP_MESSAGE, |caller| caller.check_consume(topic, consumer_group))
+    }
+
+    /// Completes when a change of the accounts denies the call.
+    async fn revoked(&self) -> Status {
+        if self.call.login.is_none() {
+            return std::future::pending().await;
+        }
+        let version = self.call.link.endpoint.host.acl_version();
+        loop {
+            // The wait cannot fail, because the watermark is never closed.
+            let changed = version.wait(version.reached() + 1);
+            match self.check_permission() {
+                Ok(()) => _ = changed.await,
+                Err(status) if status.code() == Code::UNAUTHORIZED => {
+                    return Status::new(Code::FORBIDDEN, status.message);
+                }
+                Err(status) => return status,
+            }
+        }
+    }
+
+    /// Sends one pop. Cancels the pop if the call ends or loses its permission, or the endpoint stops.
     async fn pop(
         &self,
         broker: &str,
-        mut len_max: usize,
-        needs: Needs,
-        next: &mut Option<Needs>,
-    ) -> Result<Option<Popped>, Failure> {
-        let (call, target) = (self.call.with_timeout(RESPONSE_TIMEOUT), self.target(broker));
+        limits: PopLimits,
+        responder: &mut Responder,
+    ) -> Result<Attempt, Failure> {
+        let target = self.target(broker);
+        let mut call = self.call.with_timeout(RESPONSE_TIMEOUT);
         let order = call.group(target, &self.pop.consumer_group).await?.consume_message_orderly;
-        let header = PopMessageRequestHeader { order, ..self.pop.clone() };
-        let mut request = RemotingCommand::request(RequestCode::POP_MESSAGE, &header);
-        let timeout = call.deadline.since(call.now()).saturating_sub(WAIT_MARGIN).as_millis();
-        request.ext_fields.insert(PopMessageRequestHeader::RESPONSE_TIMEOUT, timeout.to_string());
-        request.ext_fields.insert(PopMessageRequestHeader::CLIENT_ID, call.client);
-        request.ext_fields.insert(PopMessageRequestHeader::AUTO_RENEW, self.auto_renew.to_string());
-        if !order && runtime::buggify!("grpc: a pop has too little memory for its first record") {
-            len_max = 1;
+        let wait = limits.wait.min(self.until.since(call.now()));
+        call.deadline = call.deadline.max(self.call.deadline.min(call.deadline + wait));
+        let typed = Arc::new(self.parameters(&call, order, &PopLimits { wait, ..limits }));
+        let mut has_started = false;
+        let mut popping = pin!(pop::send(&call, target, &typed));
+        let interrupted = tokio::select! {
+            biased;
+            _ = responder.cancelled() => Ok(Attempt::Empty),
+            () = call.link.endpoint.stop.stopped() => Ok(Attempt::Empty),
+            status = self.revoked() => Err(status.into()),
+            outcome = async { has_started = true; popping.as_mut().await } => {
+                return self.interpret(broker, &typed, outcome?, limits.needs);
+            }
+        };
+        typed.cancelled.stop();
+        // The caller delivers or returns the messages that the pop has leased in the meantime.
+        if has_started && let Ok(leased @ Some(PopOutcome::Leased { .. })) = popping.await {
+            return self.interpret(broker, &typed, leased, limits.needs);
         }
-        request.ext_fields.insert(PopMessageRequestHeader::BYTES_MAX, len_max.to_string());
-        let may_wait = self.until.since(call.now()).as_millis() > 0;
-        if may_wait {
-            request.ext_fields.insert(Quota::WAIT_FIELD, "0");
+        interrupted
+    }
+
+    /// Returns the parameters of a pop that must end by the deadline of `call`.
+    fn parameters(&self, call: &Call<'_>, order: bool, limits: &PopLimits) -> TypedPop {
+        let now = call.now();
+        let is_starved =
+            !order && runtime::buggify!("grpc: a pop has too little memory for its first record");
+        let count_max = if order { PLAIN_COUNT_MAX } else { COUNT_MAX };
+        TypedPop {
+            header: PopMessageRequestHeader {
+                order,
+                max_msg_nums: self.pop.max_msg_nums.min(count_max),
+                poll_time: limits.wait.as_nanos().div_ceil(1_000_000) as i64,
+                ..self.pop.clone()
+            },
+            client: call.client.to_owned(),
+            login: call.login.clone(),
+            auto_renew: self.auto_renew,
+            bytes_max: if is_starved { 1 } else { limits.len_max },
+            response_timeout: call.deadline.since(now).saturating_sub(limits.wait + WAIT_MARGIN),
+            is_repeatable: self.until.since(now).as_millis() > 0,
+            was_delayed: limits.needs.retry_at.is_some(),
+            cancelled: Stop::new(),
         }
-        if needs.retry_at.is_some() {
-            request.ext_fields.insert(Quota::DELAYED_FIELD, "true");
-        }
-        let request = call.authorize(request)?;
-        let response = call.attempt(target, request).await?;
-        match response.response_code() {
-            ResponseCode::SUCCESS => {}
-            ResponseCode::FLOW_CONTROL if may_wait => {
+    }
+
+    /// Converts the outcome of `pop`, which had these `needs`.
+    fn interpret(
+        &self,
+        broker: &str,
+        pop: &TypedPop,
+        outcome: Option<PopOutcome>,
+        needs: Needs,
+    ) -> Result<Attempt, Failure> {
+        let (records, pop_time) = match outcome {
+            Some(PopOutcome::Leased { records, pop_time }) => (records, pop_time),
+            Some(PopOutcome::Empty) => return Ok(Attempt::Empty),
+            Some(PopOutcome::TooLong(len_min)) => {
+                return Ok(Attempt::Repeat(Needs { len_min, retry_at: None }));
+            }
+            Some(PopOutcome::Refused(response)) => {
+                if response.response_code() != ResponseCode::FLOW_CONTROL || !pop.is_repeatable {
+                    return Err(failure_of(&response));
+                }
                 let ms = response.ext_fields.get(Quota::RETRY_AFTER_FIELD);
                 let delay =
                     ms.and_then(|ms| ms.parse().ok()).map_or(Duration::MAX, Duration::from_millis);
-                let retry_at = self.until.min(call.now() + delay.min(Quota::RECHECK_INTERVAL));
-                *next = Some(Needs { retry_at: Some(retry_at), ..needs });
-                return Ok(None);
+                let retry_at = self.until.min(self.call.now() + delay.min(Quota::RECHECK_INTERVAL));
+                return Ok(Attempt::Repeat(Needs { retry_at: Some(retry_at), ..needs }));
             }
-            ResponseCode::POLLING_TIMEOUT => {
-                let len = response.ext_fields.get(PopMessageResponseHeader::BYTES_NEEDED);
-                *next = len
-                    .and_then(|it| it.parse().ok())
-                    .map(|len_min| Needs { len_min, retry_at: None });
-                return Ok(None);
-            }
-            _ => return Err(failure_of(&response)),
-        }
-        let PopMessageResponseHeader { pop_time, .. } = response.header().map_err(malformed)?;
-        let (group, topic): (Arc<str>, Arc<str>) =
-            (header.consumer_group.into(), header.topic.into());
-        let lease = |(view, _): (View<'_>, _)| {
+            None => return Ok(Attempt::CannotWait),
+        };
+        let group: Arc<str> = self.pop.consumer_group.as_str().into();
+        let topic: Arc<str> = self.pop.topic.as_str().into();
+        let mut leases = Vec::new();
+        for record in records.iter().flat_map(|run| views(run)) {
+            let (view, _) = record.map_err(malformed)?;
             let handle = ReceiptHandle {
                 pop_time,
-                is_ordered: order,
+                is_ordered: pop.header.order,
                 is_retry: view.topic != &*topic,
                 retries: view.reconsume_times,
                 queue_id: view.queue_id as i32,
                 offset: view.queue_offset.0 as i64,
                 broker_name: broker.to_owned(),
             };
-            Lease { handle, group: group.clone(), topic: topic.clone() }
-        };
-        let leases = views(&response.body).map(|it| it.map(lease)).collect::<Result<_, _>>();
-        Ok(Some(Popped { leases: leases.map_err(malformed)?, records: response.body }))
+            leases.push(Lease { handle, group: group.clone(), topic: topic.clone() });
+        }
+        Ok(Attempt::Popped(Popped { records, leases }))
     }
 
     /// Returns a broker that has a message, or `None` at the end of the wait. Fails if a broker
@@ -450,18 +600,19 @@ impl<'a> Receive<'a> {
         mut charge: Charge,
     ) -> Result<(), CallError> {
         // This shrinks the reservation, unless an older broker has ignored the limit.
-        if !charge.try_resize(delivery_cost(popped.records.len(), popped.leases.len())) {
+        if !popped.try_charge(&mut charge) {
             return Err(ReadError::Overloaded.into());
         }
         let charge = Arc::new(charge);
 
         let (call, topic) = (self.call, self.pop.topic.as_str());
-        let records: Vec<(View<'_>, &[u8])> = views(&popped.records).flatten().collect();
-        if call.login.is_some() {
-            // The accounts may have changed while another broker served the pop.
-            let pop = RemotingCommand::request(RequestCode::POP_MESSAGE, &self.pop);
-            call.check(RequestCode::POP_MESSAGE, |caller| caller.check(&pop))?;
+        let mut records = Vec::with_capacity(popped.leases.len());
+        for run in &popped.records {
+            records
+                .extend(views(run).flatten().map(|(view, record)| (view, run.slice_ref(record))));
         }
+        // The accounts may have changed while a broker served the pop.
+        self.check_permission()?;
         if message::topic::is_retry(topic) || message::topic::is_dead_letter(topic) {
             // These topics contain the messages of other topics.
             call.check(RequestCode::POP_MESSAGE, |caller| {
@@ -471,16 +622,14 @@ impl<'a> Receive<'a> {
             })?;
         }
         let empty = ReceiveMessageResponse::default;
-        let mut buffer = Vec::with_capacity(WRITE_LEN.min(popped.records.len() * 2));
+        let mut buffer = Vec::with_capacity(WRITE_LEN.min(popped.records_len() * 2));
         framing::encode(
             &ReceiveMessageResponse { status: Some(Status::ok()), ..empty() },
             &mut buffer,
         );
         let recipient = &mut Recipient::new(call.language);
         for ((view, record), lease) in records.iter().zip(&popped.leases) {
-            let record = popped.records.slice_ref(record);
-            let (mut message, expansion) =
-                self.convert(view, &record, recipient, responder).await?;
+            let (mut message, expansion) = self.convert(view, record, recipient, responder).await?;
             if let Some(system) = &mut message.system {
                 system.receipt_handle = Some(lease.handle.with_prefix(self.handle_prefix));
                 system.invisible = Some(Time::from_ms(self.pop.invisible_time as u64));

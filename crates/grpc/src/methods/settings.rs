@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use protocol::body::{CustomizedRetryPolicy, SubscriptionGroupConfig};
 
+use super::pop::{COUNT_MAX, PLAIN_COUNT_MAX};
 use crate::proto::{
     CustomizedBackoff, ExponentialBackoff, Publishing, RetryPolicy, SdkLanguage, Settings,
     Subscription, Time,
@@ -32,9 +33,10 @@ pub(super) fn for_producer(own: Settings, body_len_max: usize) -> Settings {
 /// Completes a consumer's settings with those of its group.
 pub(super) fn for_consumer(own: Settings, group: &SubscriptionGroupConfig, speed: u32) -> Settings {
     let subscription = own.subscription.unwrap_or_default();
+    let batch_size = if group.consume_message_orderly { PLAIN_COUNT_MAX } else { COUNT_MAX };
     let subscription = Subscription {
         fifo: Some(group.consume_message_orderly),
-        receive_batch_size: Some(32),
+        receive_batch_size: Some(batch_size),
         long_polling: Some(Time::from_ms(20_000)),
         ..subscription
     };

@@ -119,6 +119,10 @@ impl ConnectionPath {
         {
             response.ext_fields.insert(FORWARDS_TO_FIELD, leader);
         }
+        // A chaos plan disables typed pops, and the consumers of all nodes must wait in the same way.
+        if self.cx.shared.chaos.is_none() && !runtime::buggify!("broker: pops are not extended") {
+            response.ext_fields.insert(grpc::EXTENDED_POPS_FIELD, "true");
+        }
         response.encode(out.buffer());
         self.hosts.born = self.connection.client_addr();
         if let Some(sends) = &mut self.sends {

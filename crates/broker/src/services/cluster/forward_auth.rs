@@ -78,7 +78,8 @@ impl ForwardAuth {
         }
     }
 
-    /// Starts a forwarding connection, and requests the mode `wanted`.
+    /// Starts a forwarding connection, and requests the mode `wanted`. Returns the fields of the
+    /// peer's first response.
     ///
     /// # Errors
     /// Returns an error if the peer does not respond.
@@ -86,14 +87,14 @@ impl ForwardAuth {
         self,
         connection: Connection,
         wanted: Relay,
-    ) -> Result<(), RemotingError> {
-        let secret = self.secret.as_ref().filter(|_| wanted != Relay::Unauthenticated);
+    ) -> Result<ExtFields, RemotingError> {
+        let secret = self.secret.as_ref();
         let client_nonce = secret.map(|_| new_nonce(&self.nonces));
         let body = client_nonce.map(|nonce| nonce.to_vec()).unwrap_or_default();
         let response =
             connection.request(step(RequestCode::CLUSTER_AUTH_CHALLENGE, body), TIMEOUT).await?;
         if response.response_code() != ResponseCode::SUCCESS {
-            return Ok(());
+            return Ok(ExtFields::new());
         }
         let mut relay = Relay::Unauthenticated;
         if let Some((secret, client_nonce)) = secret.zip(client_nonce)
@@ -110,7 +111,7 @@ impl ForwardAuth {
             }
         }
         connection.set_relay(relay);
-        Ok(())
+        Ok(response.ext_fields)
     }
 
     /// Returns the response to `frame` if it continues the handshake. Any other frame ends the
@@ -162,7 +163,8 @@ impl Service for ForwardAuth {
         _: String,
         connection: Connection,
     ) -> Boxed<'static, Result<(), RemotingError>> {
-        Box::pin(self.clone().introduce(connection, Relay::AnyClient))
+        let introducing = self.clone().introduce(connection, Relay::AnyClient);
+        Box::pin(async move { introducing.await.map(drop) })
     }
 
     fn serve(&self, _: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
