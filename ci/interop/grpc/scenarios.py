@@ -115,6 +115,20 @@ def push(c: Context) -> None:
     expect(sorted(message["id"] for message in consumer.callbacks), sorted(sent))
 
 
+def backlog(c: Context) -> None:
+    """A push consumer drops a message with a wrong digest. The CRCs of these bodies have 7 or 8 hex digits."""
+    c.create()
+    producer = c.start("producer")
+    sent = [f"message {number}" for number in range(160)]
+    for body in sent:
+        producer.send(body)
+    expect(bodies(c.start("simple", group=f"{c.name}-simple").poll(200)), sent[:128])
+    consumer = c.start("push")
+    wait_for("the backlog", lambda: len(consumer.callbacks) >= len(sent))
+    c.await_acknowledgements()
+    expect(sorted(bodies(consumer.callbacks)), sorted(sent))
+
+
 def filters(c: Context) -> None:
     c.create()
     producer = c.start("producer")
@@ -370,7 +384,8 @@ Scenario = Callable[[Context], None]
 SINGLE_BROKER: list[Scenario] = [
     *(normal, push, filters, fifo_push, fifo_simple, delay, transactions, invisible_time, retries, fifo_retries),
     *(exponential_retries, automatic_topic, message_type, plaintext, client_list, mixed_protocols, compressed_bodies),
+    backlog,
 ]
 SECURED: list[Scenario] = [configured_certificate, accounts]
 # These scenarios also run with a topic that exists only on a broker other than the endpoint's.
-FORWARDED: list[Scenario] = [normal, delay, transactions, invisible_time, retries, fifo_retries]
+FORWARDED: list[Scenario] = [normal, backlog, delay, transactions, invisible_time, retries, fifo_retries]

@@ -55,3 +55,34 @@ fn is_equal(left: &str, right: &str) -> bool {
     let difference = pairs.fold(0, |difference, (left, right)| difference | (left ^ right));
     left.len() == right.len() && std::hint::black_box(difference) == 0
 }
+
+#[cfg(test)]
+mod tests {
+    use acl::{AclFiles, Credentials, Enforcement};
+
+    use super::*;
+
+    fn accounts(secret_key: &str) -> Arc<Authorizer> {
+        let text = format!("accounts: [{{accessKey: the-shop, secretKey: {secret_key}}}]");
+        let files = AclFiles::parse(&[("acl.yml".to_owned(), text)].into()).unwrap();
+        Arc::new(Authorizer::new(&files, "", Enforcement::default()).unwrap())
+    }
+
+    #[test]
+    fn cached_login_needs_the_same_signature_date_and_accounts() {
+        let cache = LastLogin::default();
+        let accepts = |acl: &Arc<Authorizer>, secret_key: &str, date_time: &str| {
+            let credentials =
+                Credentials { access_key: "the-shop".into(), secret_key: secret_key.into() };
+            let authorization = &credentials.authorization("today");
+            let headers = Headers { authorization, date_time, ..Headers::default() };
+            cache.authenticate(acl, &headers, [10, 0, 0, 1].into()).is_ok()
+        };
+        let acl = accounts("first-secret");
+        assert!(accepts(&acl, "first-secret", "today"));
+        assert!(!accepts(&acl, "other-secret", "today"));
+        assert!(!accepts(&acl, "first-secret", "tomorrow"));
+        assert!(!accepts(&accounts("other-secret"), "first-secret", "today"));
+        assert!(accepts(&acl, "first-secret", "today"));
+    }
+}

@@ -157,7 +157,10 @@ pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
         number,
         seed: rng.next_u64(),
         is_push: rng.chance(0.4),
-        count_max: 1 + rng.below(16),
+        count_max: match rng.below(16) {
+            14.. => 128,
+            small => 1 + small,
+        },
         invisible_ms: Span { low: 2_000, high: 20_000 }.draw(rng),
         fails_per_thousand: rng.below(300),
     };

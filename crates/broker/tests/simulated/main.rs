@@ -39,6 +39,8 @@ mod gateway_retries;
 mod grpc;
 mod grpc_cluster;
 mod grpc_sessions;
+mod grpc_typed;
+mod grpc_waiting;
 mod health;
 mod identify_master;
 mod interruptions;

@@ -2,7 +2,7 @@
 
 use broker::BrokerConfig;
 use futures_util::future::join_all;
-use grpc::proto::Code;
+use grpc::proto::{Code, ReceiveMessageRequest};
 use message::record::View;
 use namesrv::NamesrvConfig;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
@@ -10,8 +10,8 @@ use runtime::{Net, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 
 use crate::deployment::run;
-use crate::scene::{Pulled, SECOND, pull_header};
-use crate::sdk::{Sdk, message};
+use crate::scene::{Pulled, SECOND, TOPIC, pull_header};
+use crate::sdk::{Sdk, message, receive_request};
 
 /// The field by which a leader recognises the handshake.
 const MARKER: &[u8] = b"forwarding";
@@ -60,5 +60,9 @@ fn follower_and_grpc_endpoint_send_separate_requests_to_an_older_leader() {
         assert_eq!(Pulled::of(pulled).header.max_offset, 6);
         let sdk = Sdk::connect(&cluster.control, &cluster.address(2, 8081), None).await;
         assert_eq!(sdk.try_send(message("x", |_| ())).await, Code::OK);
+        // An older leader rejects a pop of more than 32 messages.
+        join_all((0..40).map(|_| cluster.send(0))).await;
+        let receive = ReceiveMessageRequest { batch_size: 128, ..receive_request(TOPIC, 1) };
+        assert_eq!(sdk.try_receive(receive).await.1.len(), 32);
     });
 }
