@@ -294,7 +294,7 @@ impl Load {
     fn send_request(&self, number: u64) -> SendMessageRequest {
         let now_ms = self.runtime.clock.now_ms();
         let system = SystemProperties {
-            message_id: format!("01{now_ms:016X}{number:016X}"),
+            message_id: format!("01{:016X}{number:016X}", self.runtime.rng.next_u64()),
             message_type: MessageType::Normal.into(),
             encoding: grpc::proto::Encoding::Identity.into(),
             born_timestamp: Some(Time::from_ms(now_ms)),
