@@ -1,10 +1,13 @@
 //! Finds messages by log offset.
 
+use std::io;
+
 use bytes::Bytes;
 use message::PhysicalOffset;
 
 use crate::commit_log::{BadRecord, CommitLog, valid_record_at};
 use crate::error::ReadError;
+use crate::segment_set::Segment;
 
 /// The number of bytes loaded for a record that is looked up by offset, when its length is unknown.
 const HEAD_LEN: u64 = 4096;
@@ -21,12 +24,7 @@ pub(crate) async fn message_at(
         return Err(ReadError::Damaged { offset, cause });
     }
     let Some(segment) = log.segments.find(offset.0) else { return Ok(None) };
-    // The record's length is unknown. Most records fit into a page or two, and a load reads ahead
-    // anyway.
-    let head = offset.0..segment.end().min(offset.0 + HEAD_LEN);
-    if !log.recent().contains(&offset.0) && !segment.is_loaded(head.clone()) {
-        log.load(&segment, head).await;
-    }
+    load_head(log, &segment, offset.0).await;
     match valid_record_at(&segment, offset.0) {
         Ok(record) => Ok(Some(record)),
         Err(BadRecord::Disk(_)) => {
@@ -59,6 +57,38 @@ pub(crate) fn recent_message_at(log: &CommitLog, offset: PhysicalOffset) -> Opti
         return None;
     }
     valid_record_at(&log.segments.find(offset.0)?, offset.0).ok()
+}
+
+/// See [`crate::Store::appended_record_at`].
+pub(crate) async fn appended_record_at(log: &CommitLog, offset: u64) -> io::Result<Option<Bytes>> {
+    log.appended.wait(offset + 1).await.map_err(io::Error::other)?;
+    if offset >= log.committed.reached() {
+        log.drain_pool().await?;
+    }
+    let Some(segment) = log.segments.find(offset) else { return Ok(None) };
+    load_head(log, &segment, offset).await;
+    if log.quarantine.end_of(offset).is_none()
+        && let Ok(record) = valid_record_at(&segment, offset)
+    {
+        return Ok(Some(record));
+    }
+    if !log.examine(offset).await? {
+        // The scan may have repaired the record, so read it again.
+        return valid_record_at(&segment, offset).map(Some).map_err(io::Error::other);
+    }
+    if log.may_restore(offset..offset + 1) {
+        return Err(io::Error::other("the record is corrupt and awaits a repair"));
+    }
+    Ok(None)
+}
+
+/// Loads the start of the record at `offset` into memory. The record's length is unknown, but most
+/// records fit into a page or two, and a load reads ahead anyway.
+async fn load_head(log: &CommitLog, segment: &Segment, offset: u64) {
+    let head = offset..segment.end().min(offset + HEAD_LEN);
+    if !log.recent().contains(&offset) && !segment.is_loaded(head.clone()) {
+        log.load(segment, head).await;
+    }
 }
 
 /// Returns the record at `offset`, to which a queue or index entry points. Returns `None` if the

@@ -40,7 +40,7 @@ use crate::index::{Index, QueryRequest, QueryResult, query};
 use crate::layout::Layout;
 use crate::quarantine::Quarantined;
 use crate::retention::Retention;
-use crate::search::{message_at, recent_message_at, referenced_record_at};
+use crate::search::{appended_record_at, message_at, recent_message_at, referenced_record_at};
 
 #[derive(Default)]
 struct ScrubCounters {
@@ -342,6 +342,15 @@ impl Store {
     /// Returns the first log offset that is still stored.
     pub fn min_offset(&self) -> PhysicalOffset {
         PhysicalOffset(self.0.log.min_offset())
+    }
+
+    /// Returns the record that was appended at `offset`, even if it is not visible yet. Waits until
+    /// the record is written. Returns `None` if it is deleted or permanently lost.
+    ///
+    /// # Errors
+    /// Returns an error if the record cannot be read now, or awaits a repair.
+    pub async fn appended_record_at(&self, offset: PhysicalOffset) -> io::Result<Option<Bytes>> {
+        appended_record_at(&self.0.log, offset.0).await
     }
 
     /// Calls `seen`, in log order, for each record that is no older than `age` and within the last

@@ -11,7 +11,8 @@ use store::{Append, AppendError, Appended, Appender, Busy, QueueHandle};
 use crate::base::Refusal;
 use crate::base::counters::send_times::Stages;
 use crate::log::ack;
-use crate::log::deduplication::Fingerprint;
+use crate::log::deduplication::{self, Deduplicator};
+use crate::log::fingerprint_table::Fingerprint;
 use crate::log::writer::Writer;
 
 /// Maximum time that a send waits for the next segment to be allocated. By default producers time
@@ -78,31 +79,15 @@ pub(crate) async fn send(
     mut then: impl FnMut(&[Appended]) + Send,
 ) -> Result<Stored, Refusal> {
     let decoded = writer.clock.monotonic();
-
-    let once = writer.deduplicator.as_ref().zip(fingerprints);
-    let mut earlier_queue = None;
-    let attempt = |appender: &mut Appender<'_>| {
-        writer.check_unsealed()?;
-        let Some((deduplicator, keys)) = &once else {
-            return append_all(appender, messages, &mut then);
-        };
-        let earlier: Option<Vec<_>> = keys.iter().map(|key| deduplicator.find(*key)).collect();
-        if let Some(earlier) = earlier {
-            if let Some(closed) = writer.store.appended().closed() {
-                return Err(ack::store_failed(&closed.reason));
-            }
-            runtime::sometimes!("broker: a message that was sent again was stored once");
-            earlier_queue = earlier.first().map(|(queue_id, _)| *queue_id);
-            return Ok(Some(earlier.into_iter().map(|(_, location)| location).collect()));
+    let (locations, earlier_queue) = match writer.deduplicator.as_ref().zip(fingerprints) {
+        Some((deduplicator, keys)) => {
+            append_once(writer, deduplicator, messages, &keys, then).await?
         }
-        let locations = append_all(appender, messages, &mut then)?;
-        for ((key, message), location) in keys.iter().zip(messages).zip(locations.iter().flatten())
-        {
-            deduplicator.remember(*key, message.queue, *location);
+        None => {
+            let attempt = |appender: &mut Appender<'_>| append_all(appender, messages, &mut then);
+            (append(writer, attempt).await?, None)
         }
-        Ok(locations)
     };
-    let locations = append(writer, attempt).await?;
     let end = locations.iter().map(|location| location.end).max().unwrap_or(0);
     let code = match no_wait {
         // Wait only until the message has been written or the store has failed.
@@ -117,6 +102,53 @@ pub(crate) async fn send(
         }
     };
     Ok(Stored { code, locations, earlier_queue })
+}
+
+/// Appends `messages` unless all of them are resends. For resends, returns the locations and the
+/// queue ID of the originals.
+async fn append_once(
+    writer: &Writer,
+    deduplicator: &Deduplicator,
+    messages: &[Append<'_>],
+    keys: &[Fingerprint],
+    mut then: impl FnMut(&[Appended]) + Send,
+) -> Result<(Vec<Appended>, Option<u32>), Refusal> {
+    let mut mismatched = Vec::new();
+    loop {
+        let mut candidates = None;
+        let attempt = |appender: &mut Appender<'_>| {
+            let now = writer.clock.monotonic();
+            candidates =
+                deduplicator.find(keys.iter().copied(), now).filter(|found| *found != mismatched);
+            if candidates.is_some() {
+                return Ok(Some(Vec::new()));
+            }
+            append_all(appender, messages, &mut |locations| {
+                deduplicator.remember(keys.iter().copied(), locations, now);
+                then(locations);
+            })
+        };
+        let locations = append(writer, attempt).await?;
+        let Some(offsets) = candidates else { return Ok((locations, None)) };
+        // The comparison may wait for the disk, so it runs without the append lock.
+        let confirming = Box::pin(deduplication::confirm(&writer.store, messages, &offsets));
+        let confirmed = writer.clock.timeout(writer.ack_timeout(), confirming).await;
+        if let Some(closed) = writer.store.appended().closed() {
+            return Err(ack::store_failed(&closed.reason));
+        }
+        match confirmed.map_err(|_| ack::unconfirmed(&writer.store))? {
+            Ok(Some(originals)) => {
+                runtime::sometimes!("broker: a message that was sent again was stored once");
+                return Ok((originals.locations, Some(originals.queue_id)));
+            }
+            Ok(None) => mismatched = offsets,
+            Err(error) => {
+                let remark =
+                    format!("failed to read the original of a resent message: {error}; try again");
+                return Err(Refusal::system(remark));
+            }
+        }
+    }
 }
 
 /// Like [`send`], but waits only until the messages are written. Returns the end of the last one.
@@ -165,7 +197,11 @@ async fn append(
 ) -> Result<Vec<Appended>, Refusal> {
     let deadline = writer.clock.monotonic() + SEGMENT_WAIT_MAX;
     loop {
-        let appended = attempt(&mut writer.store.admit().map_err(|busy| refuse(&busy))?)?;
+        let appended = {
+            let mut appender = writer.store.admit().map_err(|busy| refuse(&busy))?;
+            writer.check_unsealed()?;
+            attempt(&mut appender)?
+        };
         match appended {
             Some(locations) => return Ok(locations),
             None => {

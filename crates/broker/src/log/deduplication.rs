@@ -5,60 +5,40 @@
 //! with the same UNIQ_KEY. The new leader has indexed the tail of its log at startup, so it finds
 //! the message and responds with the original offsets.
 //!
-//! *Invariant:* the index is read and updated only under the append lock, and contains only
+//! *Invariant:* the index is searched and updated only under the append lock, and contains only
 //! messages that are in this broker's log.
+//!
+//! *Invariant:* a send is dropped only after a comparison with the stored record, so a hash collision
+//! cannot lose a message.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::io;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
-use md5::{Digest, Md5};
-use message::property;
+use message::record::View;
+use message::{PhysicalOffset, property};
 use runtime::sync::Mutex;
-use runtime::{Clock, Monotonic};
-use store::{Appended, QueueHandle, Store};
+use runtime::{Clock, Monotonic, Rng};
+use store::{Append, Appended, Store};
+use twox_hash::XxHash64;
 
-/// The maximum number of indexed messages. Each entry takes about 150 bytes.
-const REMEMBERED_MAX: usize = 1 << 20;
+use crate::log::fingerprint_table::{Fingerprint, FingerprintTable};
+
 /// The maximum number of log bytes that are scanned at startup, before any request is served.
 const READ_LEN_MAX: u64 = 256 << 20;
 
-/// A digest that identifies a message across resends.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Fingerprint([u8; 16]);
-
-impl Fingerprint {
-    /// Computes the fingerprint of a message in its stored form. Returns `None` if the message has
-    /// no unique key, and for delayed, transactional and retried messages, which brokers and
-    /// operators duplicate on purpose.
-    pub(crate) fn of(topic: &str, body_crc: u32, properties: &[u8]) -> Option<Self> {
-        let names = [property::UNIQ_KEY, property::REAL_TOPIC, property::ORIGIN_MESSAGE_ID];
-        let [Some(_), None, None] = property::find_all(properties, names) else { return None };
-        // The Go client writes the properties in a different order each time.
-        let mut pairs: Vec<_> = property::iter(properties).collect();
-        // The trace properties depend on the settings and the version of the broker.
-        pairs.retain(|(name, _)| !matches!(*name, b"MSG_REGION" | b"TRACE_ON"));
-        pairs.sort_unstable();
-        let mut digest = Md5::new_with_prefix(body_crc.to_be_bytes()).chain_update(topic);
-        for (name, value) in pairs {
-            [&[2], name, &[1], value].iter().for_each(|part| digest.update(part));
-        }
-        Some(Self(digest.finalize().into()))
-    }
-}
-
 /// An index of recently stored messages.
 pub(crate) struct Deduplicator {
-    clock: Clock,
-    window: Duration,
-    remembered: Mutex<Remembered>,
+    /// A random seed, so that a producer cannot choose the slots of its messages.
+    seed: u64,
+    table: Mutex<FingerprintTable>,
 }
 
-#[derive(Default)]
-struct Remembered {
-    messages: BTreeMap<Fingerprint, (QueueHandle, Appended)>,
-    /// The insertion time, fingerprint and record end of each entry, oldest first.
-    order: VecDeque<(Monotonic, Fingerprint, u64)>,
+/// The stored messages that a send repeats.
+pub(crate) struct Originals {
+    /// The queue of the first message.
+    pub(crate) queue_id: u32,
+    pub(crate) locations: Vec<Appended>,
 }
 
 impl Deduplicator {
@@ -66,62 +46,135 @@ impl Deduplicator {
     ///
     /// # Errors
     /// Returns an error if the log cannot be read.
-    pub(crate) async fn load(store: &Store, clock: Clock, window: Duration) -> io::Result<Self> {
-        let deduplicator = Self { clock, window, remembered: Mutex::default() };
+    pub(crate) async fn load(
+        store: &Store,
+        clock: &Clock,
+        rng: &Rng,
+        window: Duration,
+    ) -> io::Result<Self> {
+        let seed = rng.stream("deduplication").next_u64();
+        let deduplicator = Self { seed, table: Mutex::new(FingerprintTable::new(window)) };
         let read = store.each_newest(window, READ_LEN_MAX, |record| {
-            let Some(key) = Fingerprint::of(record.topic, record.body_crc, record.properties)
-            else {
-                return;
-            };
-            let location = Appended {
-                physical: record.physical_offset,
-                end: record.physical_offset.0 + u64::from(record.store_size),
-                queue_offset: record.queue_offset,
-                store_timestamp: record.store_timestamp,
-                len: record.store_size,
-            };
-            deduplicator.remember(key, &store.queue(record.topic, record.queue_id), location);
+            if let Some(key) =
+                deduplicator.fingerprint(record.topic, record.body_crc, record.properties)
+            {
+                deduplicator.table.lock().insert(key, record.physical_offset.0, clock.monotonic());
+            }
         });
         read.await?;
         Ok(deduplicator)
     }
 
-    /// Returns the queue ID and offsets of the message if it was stored within the window and has
-    /// not been deleted.
-    pub(crate) fn find(&self, key: Fingerprint) -> Option<(u32, Appended)> {
-        let mut remembered = self.remembered.lock();
-        let now = self.clock.monotonic();
-        while remembered.order.front().is_some_and(|(since, ..)| now.since(*since) > self.window) {
-            remembered.forget_oldest();
+    /// Computes the fingerprint of a message in its stored form. Returns `None` if the message has
+    /// no unique key, and for delayed, transactional and retried messages, which brokers and
+    /// operators duplicate on purpose.
+    pub(crate) fn fingerprint(
+        &self,
+        topic: &str,
+        body_crc: u32,
+        properties: &[u8],
+    ) -> Option<Fingerprint> {
+        let seed = XxHash64::oneshot(self.seed ^ u64::from(body_crc), topic.as_bytes());
+        let mut sum = 0_u64;
+        let mut has_key = false;
+        for (name, pair) in identifying_pairs(properties) {
+            if name == property::REAL_TOPIC.as_bytes()
+                || name == property::ORIGIN_MESSAGE_ID.as_bytes()
+            {
+                return None;
+            }
+            has_key |= name == property::UNIQ_KEY.as_bytes();
+            // The Go client writes the properties in a different order each time.
+            sum = sum.wrapping_add(XxHash64::oneshot(seed, pair));
         }
-        let (queue, location) = remembered.messages.get(&key)?;
-        (location.queue_offset >= queue.min_offset()).then(|| (queue.queue_id(), *location))
+        has_key.then_some(Fingerprint(NonZeroU64::new(sum).unwrap_or(NonZeroU64::MIN)))
+    }
+
+    /// Loads the slots of `keys` into the CPU cache. Call this before taking the append lock.
+    pub(crate) fn prefetch(&self, keys: impl Iterator<Item = Fingerprint>) {
+        let table = self.table.lock();
+        keys.for_each(|key| table.prefetch(key));
+    }
+
+    /// Returns the log offsets for [`confirm`] if the window contains all of `keys`.
+    pub(crate) fn find(
+        &self,
+        keys: impl Iterator<Item = Fingerprint>,
+        now: Monotonic,
+    ) -> Option<Vec<u64>> {
+        let mut table = self.table.lock();
+        keys.map(|key| table.find(key, now)).collect()
+    }
+
+    /// Adds messages that have just been appended.
+    pub(crate) fn remember(
+        &self,
+        keys: impl Iterator<Item = Fingerprint>,
+        locations: &[Appended],
+        now: Monotonic,
+    ) {
+        let mut table = self.table.lock();
+        for (key, location) in keys.zip(locations) {
+            table.insert(key, location.physical.0, now);
+        }
     }
 
     /// Frees the index when its role has ended.
     pub(crate) fn clear(&self) {
-        *self.remembered.lock() = Remembered::default();
-    }
-
-    /// Adds a message that has just been appended.
-    pub(crate) fn remember(&self, key: Fingerprint, queue: &QueueHandle, location: Appended) {
-        let mut remembered = self.remembered.lock();
-        if remembered.order.len() == REMEMBERED_MAX {
-            remembered.forget_oldest();
-        }
-        remembered.messages.insert(key, (queue.clone(), location));
-        remembered.order.push_back((self.clock.monotonic(), key, location.end));
+        self.table.lock().clear();
     }
 }
 
-impl Remembered {
-    fn forget_oldest(&mut self) {
-        // Keep the entry if the message was stored again, in another batch or after its topic was
-        // deleted.
-        if let Some((_, key, end)) = self.order.pop_front()
-            && self.messages.get(&key).is_some_and(|(_, location)| location.end == end)
-        {
-            self.messages.remove(&key);
+/// Compares `messages` with the records at `offsets`. Returns `None` if a record differs, or is lost
+/// or deleted.
+///
+/// # Errors
+/// Returns an error if a record cannot be read now, but may still be delivered.
+pub(crate) async fn confirm(
+    store: &Store,
+    messages: &[Append<'_>],
+    offsets: &[u64],
+) -> io::Result<Option<Originals>> {
+    let mut queue_id = None;
+    let mut locations = Vec::with_capacity(messages.len());
+    for (message, offset) in messages.iter().zip(offsets) {
+        let Some(bytes) = store.appended_record_at(PhysicalOffset(*offset)).await? else {
+            return Ok(None);
+        };
+        let record = View::parse(&bytes).map_err(io::Error::other)?;
+        let is_deleted =
+            record.queue_offset < store.queue(record.topic, record.queue_id).min_offset();
+        if is_deleted || !is_resend(message, &record) {
+            return Ok(None);
         }
+        queue_id.get_or_insert(record.queue_id);
+        locations.push(Appended {
+            physical: record.physical_offset,
+            end: offset + u64::from(record.store_size),
+            queue_offset: record.queue_offset,
+            store_timestamp: record.store_timestamp,
+            len: record.store_size,
+        });
     }
+    Ok(queue_id.map(|queue_id| Originals { queue_id, locations }))
+}
+
+fn is_resend(message: &Append<'_>, record: &View<'_>) -> bool {
+    let properties = message.properties.concat();
+    let [sent, stored] = [&properties[..], record.properties].map(|properties| {
+        let mut pairs: Vec<_> = identifying_pairs(properties).collect();
+        pairs.sort_unstable();
+        pairs
+    });
+    message.queue.topic() == record.topic && message.body == record.body && sent == stored
+}
+
+/// Returns the name and the encoded pair of each property that a resend must repeat.
+fn identifying_pairs(properties: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    property::pairs(properties).filter_map(|pair| {
+        let (name, value) = property::split_pair(pair);
+        // The trace properties depend on the settings and the version of the broker.
+        let is_ignored = value.is_empty() || matches!(name, b"" | b"MSG_REGION" | b"TRACE_ON");
+        (!is_ignored).then_some((name, pair))
+    })
 }

@@ -19,6 +19,7 @@ pub(crate) mod consumer_filters;
 pub(crate) mod deduplication;
 pub(crate) mod digest;
 pub(crate) mod digest_writer;
+pub(crate) mod fingerprint_table;
 pub(crate) mod history;
 pub(crate) mod last_run;
 pub(crate) mod lineage;

@@ -340,7 +340,7 @@ async fn new_leader(
     let (window, mut deduplicator) =
         (Duration::from_millis(log.config().duplicate_window_ms), None);
     if !window.is_zero() {
-        let loaded = Deduplicator::load(&log.store, log.clock.clone(), window).await;
+        let loaded = Deduplicator::load(&log.store, &log.clock, &log.rng, window).await;
         deduplicator = Some(loaded.map_err(StartError::disk("commitlog"))?);
     }
     let writer =

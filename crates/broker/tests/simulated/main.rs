@@ -21,6 +21,7 @@ mod cluster_secret;
 mod copied_stores;
 mod dead_letter_marks;
 mod dead_letters;
+mod deduplication;
 mod delay;
 mod deployment;
 mod dispatch_lag;

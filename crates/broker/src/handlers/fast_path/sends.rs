@@ -303,10 +303,6 @@ impl FastSendPath {
             true => scratch.decoder.view_with_key(frame)?,
             false => (scratch.decoder.view(frame)?, &[][..]),
         };
-        // The ordinary path deduplicates batches.
-        if view.batch && self.service.writer.deduplicator.is_some() {
-            return None;
-        }
         let correlation = Correlation::of(frame, view.opaque, view.flag);
         let send = DecodedSend { view: &view, account, body: &frame.body, correlation };
         self.prepare_decoded(config, &mut scratch.buffer, &mut scratch.charges, at, &send)
@@ -415,6 +411,10 @@ impl FastSendPath {
         let due = now + service.ack_timeout();
         let queues = sends.iter().filter_map(|it| it.queue(&self.targets, &self.half_messages));
         queues.for_each(|queue| queue.touch());
+        if let Some(deduplicator) = &service.writer.deduplicator {
+            let messages = sends.iter().flat_map(|send| buffer.messages(&send.prepared));
+            deduplicator.prefetch(messages.filter_map(|message| message.fingerprint));
+        }
         let admitted = service.store.admit();
         let mut appender = match admitted.and_then(|it| it.has_room(0).map(|()| it)) {
             Ok(appender) => appender,
@@ -435,10 +435,16 @@ impl FastSendPath {
             let appends =
                 |properties| buffer.appends(&send.prepared, body, queue, properties, self.hosts);
             let single = if send.is_batch { None } else { appends(&first).next() };
-            let fingerprint = messages[0].fingerprint.filter(|_| !send.is_batch);
-            let once = service.writer.deduplicator.as_ref().zip(fingerprint);
-            if once.is_some_and(|(deduplicator, key)| deduplicator.find(key).is_some()) {
-                // The ordinary path responds with the offsets of the original message.
+            let keys = || messages.iter().filter_map(|message| message.fingerprint);
+            let deduplicator =
+                service.writer.deduplicator.as_ref().filter(|_| keys().count() == messages.len());
+            let mut remember = |locations: &[Appended]| {
+                if let Some(deduplicator) = deduplicator {
+                    deduplicator.remember(keys(), locations, now);
+                }
+            };
+            if deduplicator.is_some_and(|index| index.find(keys(), now).is_some()) {
+                // The ordinary path compares the send with the original, and returns its offsets.
                 continue;
             }
             if let Some(excess) = send.sender.and_then(|it| charges.exhausted(it, now)) {
@@ -449,6 +455,7 @@ impl FastSendPath {
             let stored = match single {
                 Some(message) => match appender.append(&message) {
                     Ok(location) => {
+                        remember(&[location]);
                         service.activity.lock().record_messages(&[message], &[location]);
                         Ok((location, self.response_kind(buffer, send, &location)))
                     }
@@ -462,7 +469,7 @@ impl FastSendPath {
                     let Some(permit) = service.limiter.try_acquire() else { break };
                     let all: Vec<_> = messages.iter().map(|it| buffer.properties(it)).collect();
                     let appends: Vec<_> = appends(&all).collect();
-                    let locations = append::append_all(&mut appender, &appends, &mut |_| ());
+                    let locations = append::append_all(&mut appender, &appends, &mut remember);
                     let Some(locations) = locations.transpose() else { break };
                     locations.map(|locations| {
                         service.activity.lock().record_messages(&appends, &locations);
@@ -473,9 +480,6 @@ impl FastSendPath {
                 }
             };
             handled.push(send.frame);
-            if let (Ok((location, _)), Some((deduplicator, key))) = (&stored, once) {
-                deduplicator.remember(key, queue, *location);
-            }
             if let (Ok((location, _)), Some(ms)) = (&stored, send.prepared.check_after_ms) {
                 must_wake |= transactions::register_half(&service.transactions, location, ms);
             }
@@ -497,8 +501,8 @@ impl FastSendPath {
             }
         }
         charges.settle(now);
-        // A `WAIT=false` response and a deduplication check both need the record to be written.
-        match unwaited.is_empty() && service.writer.deduplicator.is_none() {
+        // A `WAIT=false` response needs the record to be written.
+        match unwaited.is_empty() {
             true => self.log_end = service.store.release_combining(appender, self.log_end),
             false => drop(appender),
         }

@@ -16,7 +16,7 @@ use store::{Append, AppendError, QueueHandle};
 
 use crate::base::properties::{self, SendOptions};
 use crate::base::{BrokerConfig, Refusal};
-use crate::log::deduplication::Fingerprint;
+use crate::log::fingerprint_table::Fingerprint;
 use crate::log::{Writer, append};
 use crate::services::admission;
 use crate::services::delay::{self, Due};
@@ -304,7 +304,7 @@ impl SendBuffer {
                 .writer
                 .deduplicator
                 .as_ref()
-                .and_then(|_| Fingerprint::of(request.topic, body_crc, stored)),
+                .and_then(|index| index.fingerprint(request.topic, body_crc, stored)),
             delay_queue,
         });
         Ok(())
