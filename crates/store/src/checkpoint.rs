@@ -23,6 +23,9 @@ const MARK_LEN: usize = 40;
 const MAGIC_1: [u8; 8] = *b"hotfire1";
 /// The older section's length before its CRC: magic, offset, entries.
 const MARK_LEN_1: usize = 24;
+/// The byte at which [`Checkpoint::committed_to`] starts. That field has its own CRC, so that older
+/// versions still accept the mark.
+const COMMITTED_AT: usize = MARK_AT + MARK_LEN + 4;
 
 /// The durable state that a checkpoint records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,6 +33,9 @@ pub(crate) struct Checkpoint {
     /// Every record below this CommitLog offset is durable, and so is its ConsumeQueue entry. The
     /// offset is always the end of a record.
     pub(crate) durable_to: u64,
+    /// Every record below this offset is durable and has been visible, but its entries may not be
+    /// durable. The offset is at least `durable_to`.
+    pub(crate) committed_to: u64,
     /// The sum of all queues' end offsets when dispatch reached `durable_to`. A different sum at
     /// startup means that a queue was lost.
     pub(crate) queue_entries: u64,
@@ -82,6 +88,11 @@ impl Checkpoint {
         mark[32..36].copy_from_slice(&self.index.count.to_be_bytes());
         let crc = crc32fast::hash(&page[..MARK_AT + MARK_LEN]);
         page[MARK_AT + MARK_LEN..][..4].copy_from_slice(&crc.to_be_bytes());
+        if self.committed_to > self.durable_to {
+            page[COMMITTED_AT..][..8].copy_from_slice(&self.committed_to.to_be_bytes());
+            let crc = crc32fast::hash(&page[COMMITTED_AT..][..8]);
+            page[COMMITTED_AT + 8..][..4].copy_from_slice(&crc.to_be_bytes());
+        }
         page
     }
 
@@ -105,8 +116,12 @@ impl Checkpoint {
             index.count = u32_at(page, MARK_AT + 32);
             index.timestamp = u64_at(page, 16);
         }
+        let durable_to = u64_at(page, MARK_AT + 8);
+        let committed = page.get(COMMITTED_AT..COMMITTED_AT + 12);
+        let committed = committed.filter(|field| crc32fast::hash(&field[..8]) == u32_at(field, 8));
         Some(Self {
-            durable_to: u64_at(page, MARK_AT + 8),
+            durable_to,
+            committed_to: committed.map_or(0, |field| u64_at(field, 0)).max(durable_to),
             queue_entries: u64_at(page, MARK_AT + 16),
             index,
             store_timestamp: u64_at(page, 0),
@@ -129,7 +144,13 @@ mod tests {
 
     fn checkpoint() -> Checkpoint {
         let index = IndexMark { file: 20_240_229_235_959_999, count: 19_999_999, timestamp: 1_699 };
-        Checkpoint { durable_to: 7 << 40, queue_entries: 12, index, store_timestamp: 1_700_000 }
+        Checkpoint {
+            durable_to: 7 << 40,
+            committed_to: 7 << 40,
+            queue_entries: 12,
+            index,
+            store_timestamp: 1_700_000,
+        }
     }
 
     #[test]
@@ -139,6 +160,16 @@ mod tests {
         assert_eq!(Checkpoint::decode(&page), Some(checkpoint()));
         let times = Times { physic: 1_700_000, logics: 1_700_000, index: 1_699 };
         assert_eq!(Times::decode(&page), times);
+    }
+
+    #[test]
+    fn committed_offset_leaves_the_mark_unchanged_and_is_ignored_if_corrupt() {
+        let extended = Checkpoint { committed_to: 8 << 40, ..checkpoint() };
+        let mut page = extended.encode();
+        assert_eq!(page[..108], checkpoint().encode()[..108]);
+        assert_eq!(Checkpoint::decode(&page), Some(extended));
+        page[108] ^= 1;
+        assert_eq!(Checkpoint::decode(&page), Some(checkpoint()));
     }
 
     #[test]
@@ -164,7 +195,13 @@ mod tests {
         let crc = crc32fast::hash(&page[..88]);
         page[88..92].copy_from_slice(&crc.to_be_bytes());
         let index = IndexMark::default();
-        let old = Checkpoint { durable_to: 1000, queue_entries: 3, index, store_timestamp: 5 };
+        let old = Checkpoint {
+            durable_to: 1000,
+            committed_to: 1000,
+            queue_entries: 3,
+            index,
+            store_timestamp: 5,
+        };
         assert_eq!(Checkpoint::decode(&page), Some(old));
         page[80] = 1;
         assert_eq!(Checkpoint::decode(&page), None);

@@ -1,12 +1,16 @@
 //! Writes checkpoints. The order is always: fsync the log, then the queues, then the index, and
 //! finally write the checkpoint file.
+//!
+//! An fsync writes at least one page for each active queue, so checkpoints are rare while messages
+//! keep arriving. In between, the file records only the committed offset of the log. Recovery needs a
+//! recent offset to distinguish corruption from a torn tail.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use runtime::sync::{Closed, Either, Stop, Watermark, race};
-use runtime::{Clock, Disk};
+use runtime::sync::{Closed, Either, Mutex, Stop, Watermark, race};
+use runtime::{Clock, Disk, Monotonic};
 
 use crate::checkpoint::{Checkpoint, IndexMark};
 use crate::commit_log::CommitLog;
@@ -25,10 +29,14 @@ pub(crate) struct Checkpointer {
     pub(crate) queues: Arc<Queues>,
     pub(crate) index: Arc<Index>,
     pub(crate) progress: Arc<Progress>,
-    /// The interval between two checkpoints.
+    /// The maximum interval between two checkpoints.
     pub(crate) interval: Duration,
     /// The log offset covered by the checkpoint on disk.
     pub(crate) checkpointed: Watermark,
+    /// The highest committed offset that the file may contain.
+    pub(crate) committed_to: Watermark,
+    /// The contents of the file, once this process has written a checkpoint.
+    pub(crate) saved: Mutex<Option<Checkpoint>>,
     /// Set once an fsync has failed. No further checkpoint may be written, because a retry would
     /// find no dirty pages and falsely succeed.
     pub(crate) failed: OnceLock<Closed>,
@@ -51,35 +59,80 @@ pub(crate) enum CheckpointError {
 /// A checkpoint is written early once this many bytes have been dispatched since the last one,
 /// because recovery from an unclean shutdown must read them again.
 const EARLY_CHECKPOINT_LEN: u64 = 64 << 20;
-/// The maximum number of checkpoints per interval, however much is dispatched.
-const CHECKPOINTS_PER_INTERVAL_MAX: u32 = 8;
+/// The time between two updates of the file, unless the interval is shorter or very long.
+const TICK: Duration = Duration::from_secs(1);
+const TICKS_PER_INTERVAL_MAX: u32 = 30;
+/// The maximum number of checkpoints per tick, however much is dispatched.
+const CHECKPOINTS_PER_TICK_MAX: u32 = 8;
 
 impl Checkpointer {
     /// Checkpoints dispatched records within one interval, until `stop` is raised or the store
     /// fails. Sets no timer while idle.
     pub(crate) async fn keep_checkpointing(self: Arc<Self>, stop: Stop) {
+        let mut deadline = None;
         loop {
-            let due = self.due(self.checkpointed.reached());
-            let Either::Right(Ok(())) = race(stop.stopped(), due).await else { return };
-            match self.write_checkpoint().await {
-                Ok(_) => {}
+            let tick = self.next_tick(&mut deadline);
+            let Either::Right(Ok(is_due)) = race(stop.stopped(), tick).await else { return };
+            let saved = *self.saved.lock();
+            let written = match saved.filter(|_| !is_due) {
+                Some(page) if page.committed_to >= self.committed_offset() => Ok(()),
+                Some(page) => self.save(page).await,
+                None => {
+                    let written = self.write_checkpoint().await;
+                    // A failed checkpoint stays due.
+                    deadline = written.is_err().then(|| self.clock.monotonic() + self.tick());
+                    written.map(drop)
+                }
+            };
+            match written {
+                Ok(()) => {}
                 Err(CheckpointError::Closed(_)) => return,
                 Err(error) => tracing::warn!(%error, "checkpoint failed; retrying"),
             }
         }
     }
 
-    /// Waits until a checkpoint is due: one interval after new records are dispatched, or sooner if
-    /// there are many.
-    async fn due(&self, checkpointed: u64) -> Result<(), Closed> {
+    fn tick(&self) -> Duration {
+        TICK.clamp(self.interval / TICKS_PER_INTERVAL_MAX, self.interval)
+    }
+
+    /// Waits for one tick after new records are dispatched, or less if there are many. Returns true if
+    /// a checkpoint is due. Sets `deadline` to the end of the interval if it is unset.
+    async fn next_tick(&self, deadline: &mut Option<Monotonic>) -> Result<bool, Closed> {
+        let checkpointed = self.checkpointed.reached();
         self.progress.position.wait(checkpointed + 1).await?;
-        let pause = self.interval / CHECKPOINTS_PER_INTERVAL_MAX;
-        self.clock.sleep(pause).await;
+        let began = self.clock.monotonic();
+        let deadline = *deadline.get_or_insert(began + self.interval);
+        let end = deadline.min(began + self.tick());
+        let entries = self.progress.snapshot().queue_entries;
+        self.clock.sleep(self.interval.min(TICK) / CHECKPOINTS_PER_TICK_MAX).await;
         let much = self.progress.position.wait(checkpointed.saturating_add(EARLY_CHECKPOINT_LEN));
-        match self.clock.timeout(self.interval - pause, much).await {
-            Ok(reached) => reached,
-            Err(_elapsed) => Ok(()),
-        }
+        let is_flooded = self.clock.timeout_at(end, much).await.is_ok();
+        // Without new messages, a later checkpoint would write the same pages.
+        let is_quiet = self.progress.snapshot().queue_entries == entries;
+        // Retention deletes only checkpointed segments.
+        let has_closed_segment = checkpointed < self.log.active_base();
+        let is_requested = self.queues.take_checkpoint_request();
+        Ok(end == deadline || is_flooded || is_quiet || has_closed_segment || is_requested)
+    }
+
+    /// Returns the offset up to which the log is durable and has been visible.
+    fn committed_offset(&self) -> u64 {
+        self.progress.published.reached().min(self.log.flushed.reached())
+    }
+
+    /// Writes `page` with the current committed offset.
+    async fn save(&self, page: Checkpoint) -> Result<(), CheckpointError> {
+        self.committed_to.raise_to(self.committed_offset());
+        let page =
+            Checkpoint { committed_to: self.committed_to.reached().max(page.durable_to), ..page };
+        // Persist the quarantined ranges and clock steps before the checkpoint that covers them.
+        self.log.quarantine.write(&self.disk).await.map_err(CheckpointError::Checkpoint)?;
+        self.log.clock_steps.write(&self.disk).await.map_err(CheckpointError::Checkpoint)?;
+        let written = self.disk.replace(&self.layout.checkpoint(), &page.encode()).await;
+        written.map_err(CheckpointError::Checkpoint)?;
+        *self.saved.lock() = Some(page);
+        Ok(())
     }
 
     /// Waits for the currently dispatched records to be flushed and writes a checkpoint for them.
@@ -124,15 +177,12 @@ impl Checkpointer {
         let index = IndexMark { timestamp, ..now.index };
         let page = Checkpoint {
             durable_to: now.position,
+            committed_to: now.position,
             queue_entries: now.queue_entries,
             index,
             store_timestamp: now.store_timestamp,
         };
-        // Persist the quarantined ranges and clock steps before the checkpoint that covers them.
-        self.log.quarantine.write(&self.disk).await.map_err(CheckpointError::Checkpoint)?;
-        self.log.clock_steps.write(&self.disk).await.map_err(CheckpointError::Checkpoint)?;
-        let written = self.disk.replace(&self.layout.checkpoint(), &page.encode()).await;
-        written.map_err(CheckpointError::Checkpoint)?;
+        self.save(page).await?;
         runtime::sim_assert!(
             page.durable_to <= self.progress.position.reached(),
             "a checkpoint covers undispatched records"

@@ -41,7 +41,12 @@ const QUEUES_AT_ONCE: usize = 256;
 const BUFFER_TIME: Duration = Duration::from_millis(500);
 /// The interval between writes of queue entries on a busy log. The entries are visible much
 /// earlier. Writing hundreds of entries costs about as much as writing one.
-const WRITE_INTERVAL: Duration = Duration::from_millis(20);
+const WRITE_INTERVAL: Duration = Duration::from_millis(500);
+/// The lower limit of that interval, for a store with frequent checkpoints.
+const WRITE_INTERVAL_MIN: Duration = Duration::from_millis(20);
+/// The entries of a few queues are written once they cover this many log bytes, because a checkpoint
+/// covers only written entries.
+const UNWRITTEN_LEN_MAX: u64 = 8 << 20;
 /// The properties that dispatch needs from every message. They are found in a single pass.
 const LOOKED_UP: [&str; 4] =
     [property::TAGS, property::TIMER_DEQUEUE_MS, property::UNIQ_KEY, property::KEYS];
@@ -51,8 +56,12 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 /// The progress of dispatch, shared with the checkpointer and with waiters.
 #[derive(Default)]
 pub(crate) struct Progress {
-    /// The end of the last record that was dispatched.
+    /// The end of the last record whose entries are written.
     pub(crate) position: Watermark,
+    /// The end of the last record whose entries are visible.
+    pub(crate) published: Watermark,
+    /// The offset at which entries are written without delay, because a caller waits for `position`.
+    pub(crate) write_wanted: Watermark,
     snapshot: Mutex<Snapshot>,
     /// The log offsets of the half messages whose commits were found in the recovered records.
     committed: Mutex<BTreeSet<u64>>,
@@ -89,6 +98,7 @@ impl Progress {
         let mut found_to = self.found_to.lock();
         queues.all().iter().for_each(|queue| queue.prepare_for_writes());
         *found_to = Some(end);
+        self.write_wanted.raise_to(end);
         drop(found_to);
         self.finish_catch_up(queues);
     }
@@ -98,6 +108,7 @@ impl Progress {
         if let Some(found_to) = self.found_to.lock().as_mut() {
             *found_to = to.min(*found_to);
         }
+        self.write_wanted.rewind_to(to);
         self.finish_catch_up(queues);
     }
 
@@ -129,6 +140,7 @@ impl Progress {
             "dispatch moved backwards"
         );
         *self.snapshot.lock() = snapshot;
+        self.published.raise_to(snapshot.position);
         self.position.raise_to(snapshot.position);
     }
 }
@@ -205,6 +217,7 @@ impl Dispatcher {
         let progress = Arc::new(Progress::default());
         progress.set(at);
         *progress.found_to.lock() = Some(log.appended.reached());
+        progress.write_wanted.raise_to(log.appended.reached());
         Self {
             log,
             queue_cache: QueueCache::new(queues.clone()),
@@ -241,7 +254,7 @@ impl Dispatcher {
                 reached = removals => if reached.is_err() { return },
             }
             if runtime::buggify!("store: dispatch is late") {
-                clock.sleep(WRITE_INTERVAL).await;
+                clock.sleep(WRITE_INTERVAL_MIN).await;
             }
             let caught_up = match self.remove_deleted_queues().await {
                 Ok(()) => self.catch_up(&clock, &stop).await,
@@ -310,9 +323,11 @@ impl Dispatcher {
     async fn catch_up(&mut self, clock: &Clock, stop: &Stop) -> Result<(), DispatchError> {
         let mut buffered = self.buffer_records(stop).await;
         let now = clock.monotonic();
+        let checkpoint_interval = Duration::from_millis(self.log.config.queue_flush_interval_ms);
+        let interval = (checkpoint_interval / 4).clamp(WRITE_INTERVAL_MIN, WRITE_INTERVAL);
         let next_write = match self.written_at {
             _ if self.is_spread() => now + BUFFER_TIME,
-            Some(last) => last + WRITE_INTERVAL,
+            Some(last) => last + interval,
             None => now,
         };
         if buffered.is_ok() && next_write > now {
@@ -347,7 +362,7 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// Keeps buffering entries until `end`, or until the buffers are full.
+    /// Keeps buffering entries until `end`, or until a write or a removal is due.
     async fn buffer_until(
         &mut self,
         end: Monotonic,
@@ -357,16 +372,31 @@ impl Dispatcher {
         let log = self.log.clone();
         // Reuse one timer for all iterations, because setting a timer wakes a thread.
         let mut time_is_up = clock.sleep_until(end);
-        while !self.is_buffer_full() {
+        let removals = self.deleter.removals();
+        let mut removal = removals.requested.wait(removals.completed().reached() + 1);
+        let write_wanted = self.progress.write_wanted.clone();
+        let mut request = write_wanted.wait(write_wanted.reached() + 1);
+        while !self.is_write_due() {
             tokio::select! {
                 biased;
                 () = stop.stopped() => break,
                 more = log.visible().wait(self.at.position + 1) => if more.is_err() { break },
                 () = &mut time_is_up => break,
+                _ = &mut removal => break,
+                _ = &mut request => request = write_wanted.wait(write_wanted.reached() + 1),
             }
             self.buffer_records(stop).await?;
         }
         Ok(())
+    }
+
+    /// Returns true if the buffered entries must be written before their interval has passed.
+    fn is_write_due(&self) -> bool {
+        let written = self.progress.position.reached();
+        let is_awaited =
+            (written + 1..=self.at.position).contains(&self.progress.write_wanted.reached());
+        let is_long = self.at.position - written >= UNWRITTEN_LEN_MAX;
+        is_awaited || is_long && self.unwritten.len() <= QUEUES_AT_ONCE || self.is_buffer_full()
     }
 
     /// Returns true if more queues have unwritten entries than are written in one batch.
@@ -389,6 +419,7 @@ impl Dispatcher {
         // visible.
         self.index.publish();
         self.delays.apply(&mut self.delay_events, self.at.position);
+        self.progress.published.raise_to(self.at.position);
     }
 
     /// Returns true if the current position is durable. Invalid data there is corruption, not the

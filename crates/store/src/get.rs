@@ -244,7 +244,7 @@ async fn resolve_corruption(
     };
     // The log is valid at that offset or ends before it, so the queue entry must be corrupt.
     let is_conclusive = *at < log.flushed.reached() || *at >= log.appended.reached();
-    if !is_conclusive || log.refusal().is_some() || !queue.is_durable(*queue_offset) {
+    if !is_conclusive || log.refusal().is_some() || !queue.require_durable(*queue_offset) {
         return Ok(false);
     }
     if !rebuild_entry(log, queue, *queue_offset).await? {
@@ -550,7 +550,7 @@ impl<'a> Batch<'a> {
         if !is_out_of_order {
             return Ok(None);
         }
-        if self.log.refusal().is_some() || !queue.is_durable(queue_offset) {
+        if self.log.refusal().is_some() || !queue.require_durable(queue_offset) {
             let cause = format!("the entry at {queue_offset} is out of order and may be corrupt");
             return Err(io::Error::other(cause));
         }

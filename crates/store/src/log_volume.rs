@@ -51,7 +51,7 @@ async fn splits_a_record(disk: &Disk, layout: &Layout) -> io::Result<bool> {
     };
     for entry in disk.list(&layout.commit_log()).await? {
         let position =
-            segment_base(&entry.name).and_then(|base| checkpoint.durable_to.checked_sub(base));
+            segment_base(&entry.name).and_then(|base| checkpoint.committed_to.checked_sub(base));
         if let Some(position) = position.filter(|position| position + 8 <= entry.len) {
             let segment = disk.open_segment(&join(&layout.commit_log(), &entry.name)).await?;
             let found = segment.slice(position + 4, 4)?;

@@ -87,6 +87,8 @@ struct Shared {
     /// Set once [`Store::truncate_at_next_open`] has been called.
     truncation_pending: AtomicBool,
     has_lost_tail: AtomicBool,
+    /// See [`Store::has_corrupt_tail`].
+    has_corrupt_tail: bool,
     scrubbed: ScrubCounters,
     checkpointer: Arc<Checkpointer>,
     cleaner: Arc<Cleaner>,
@@ -290,7 +292,18 @@ impl Store {
         self.0.log.visible()
     }
 
-    /// Returns the watermark of records that have been dispatched to the queues.
+    /// Returns the watermark of records that readers find in the queues and indexes.
+    pub fn published(&self) -> &Watermark {
+        &self.0.progress.published
+    }
+
+    /// Makes [`Store::dispatched`] reach `end` as soon as that offset is published.
+    pub fn expedite_dispatch(&self, end: u64) {
+        self.0.progress.write_wanted.raise_to(end);
+    }
+
+    /// Returns the watermark of records whose queue entries are written to their files. It follows
+    /// [`Store::published`] by about half a second.
     pub fn dispatched(&self) -> &Watermark {
         &self.0.progress.position
     }

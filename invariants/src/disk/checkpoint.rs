@@ -20,6 +20,8 @@ pub struct Checkpoint {
     /// The log offset below which the log and its queues are durable, or `None` without a valid
     /// mark.
     pub durable_to: Option<u64>,
+    /// The later log offset below which only the log is durable, if the file has one.
+    pub committed_to: Option<u64>,
     /// A description of the corruption, if the mark is corrupt.
     pub damage: Option<String>,
 }
@@ -43,6 +45,9 @@ pub(super) fn read(image: &DiskImage) -> Option<Checkpoint> {
         let sum = page.get(..crc_at).map(|covered| u64::from(crc::of(covered)));
         if sum.is_some() && sum == number::<4>(page, crc_at) {
             checkpoint.durable_to = number::<8>(page, MARK_AT + 8);
+            let sum = page.get(MARK_AT + 44..MARK_AT + 52).map(|field| u64::from(crc::of(field)));
+            checkpoint.committed_to =
+                number::<8>(page, MARK_AT + 44).filter(|_| sum == number::<4>(page, MARK_AT + 52));
         } else {
             checkpoint.damage = Some("the durability mark has a checksum mismatch".to_owned());
         }

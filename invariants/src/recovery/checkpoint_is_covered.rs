@@ -54,6 +54,11 @@ fn wrong(
     if durable_to > end {
         return Some(format!("the log is valid only up to {end}"));
     }
+    if let Some(committed_to) = checkpoint.committed_to.filter(|offset| *offset > end) {
+        return Some(format!(
+            "its committed offset {committed_to} is after the valid log's end {end}"
+        ));
+    }
     let below: Vec<_> = sound.iter().filter(|record| record.address < durable_to).collect();
     let newest_ms = below.iter().map(|record| record.store_timestamp).max();
     let told_ms = checkpoint.physic_ms.max(checkpoint.logics_ms);

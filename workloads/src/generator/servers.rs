@@ -106,7 +106,7 @@ fn settings(selection: &Selection, rng: &Rng) -> Settings {
         flush_interval_ms: one_of(&[100, 500, 500, 2_000]),
         flush_pages_least: one_of(&[0, 4, 16]),
         flush_thorough_ms: one_of(&[2_000, 10_000]),
-        queue_flush_interval_ms: one_of(&[300, 1_000, 1_000]),
+        queue_flush_interval_ms: one_of(&[300, 30_000, 30_000]),
         slave_catch_up_rate: catch_up_rate.filter(|_| selection.has(FlowControl)),
         cluster_secret: selection.has(ClusterSecret),
     }

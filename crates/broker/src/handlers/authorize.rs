@@ -385,7 +385,7 @@ fn named_consumers(cx: &Context, request: &RemotingCommand) -> Result<Vec<u64>, 
 async fn read_message(cx: &Context, offset: PhysicalOffset) -> Result<Bytes, Refusal> {
     let store = &cx.store;
     // A follower that forwards the request sees the message slightly later than its leader.
-    let dispatched = store.dispatched().wait(offset.0.saturating_add(1));
+    let dispatched = store.published().wait(offset.0.saturating_add(1));
     let _ = cx.clock.timeout(MESSAGE_WAIT_MAX, dispatched).await;
     let missing = || no_message(offset);
     let Some(record) = store.message_at(offset).await? else {

@@ -157,7 +157,7 @@ fn since(time: Duration) -> String {
 /// Returns the number of acknowledged log bytes that have not been dispatched to their queues.
 fn dispatch_behind(cx: &Context) -> u64 {
     let acknowledgeable = cx.store.acknowledgeable().reached();
-    acknowledgeable.saturating_sub(cx.store.dispatched().reached())
+    acknowledgeable.saturating_sub(cx.store.published().reached())
 }
 
 /// Formats the disk capacity as RocketMQ does: `Total : 252.0 GiB, Free : 74.1 GiB.`

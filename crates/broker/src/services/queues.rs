@@ -42,9 +42,8 @@ pub(crate) async fn await_acknowledged(
     if queue.max_offset().0 >= appended {
         return Ok(());
     }
-    // The queue's last messages may never be acknowledged. The store's progress excludes them, but
-    // advances only after the queue entries are written.
-    let acknowledged = replica.store.dispatched().wait(replica.store.acknowledgeable().reached());
+    // The queue's last messages may never be acknowledged. The store's progress excludes them.
+    let acknowledged = replica.store.published().wait(replica.store.acknowledgeable().reached());
     let visible = race(queue.dispatched().wait(appended), acknowledged);
     if let Ok(Either::Left(Ok(())) | Either::Right(Ok(()))) =
         replica.clock.timeout(CATCH_UP_WAIT_MAX, visible).await

@@ -411,7 +411,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "Time, in milliseconds, after which the transient store pool is written regardless of \
          commitCommitLogLeastPages.",
     ),
-    ("flushIntervalConsumeQueue", "Interval, in milliseconds, between ConsumeQueue flushes."),
+    (
+        "flushIntervalConsumeQueue",
+        "Maximum interval, in milliseconds, between ConsumeQueue flushes. A flush also follows \
+         64 MiB of log, or a pause in the sends. RocketMQ's default is 1000.",
+    ),
     (
         "flushConsumeQueueLeastPages",
         "Minimum number of dirty 4 KiB pages for a ConsumeQueue flush.",

@@ -124,7 +124,7 @@ impl Cleaner {
                 Either::Left(_) => return Err(TRUNCATED.into()),
                 Either::Right(flushed) => flushed.map_err(|closed| closed.to_string())?,
             }
-            let dispatched = self.clock.timeout(WAIT_MAX, self.dispatched.wait(end)).await;
+            let dispatched = self.clock.timeout(WAIT_MAX, self.published.wait(end)).await;
             dispatched
                 .map_err(|_| "timed out waiting for the copied delayed messages to be dispatched")?
                 .map_err(|closed| closed.to_string())?;

@@ -52,7 +52,7 @@ pub(crate) struct Cleaner {
     pub(crate) index: Arc<Index>,
     pub(crate) delays: Arc<Saver>,
     pub(crate) expired: Arc<ExpiredTable>,
-    pub(crate) dispatched: Watermark,
+    pub(crate) published: Watermark,
     pub(crate) checkpointer: Arc<Checkpointer>,
     pub(crate) policy: Mutex<Retention>,
     pub(crate) state: CleanerState,

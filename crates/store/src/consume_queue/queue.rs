@@ -39,6 +39,8 @@ pub(super) struct Common {
     pub(super) buffered: AtomicU64,
     /// Queues that started a new file after all messages in the previous file were deleted.
     pub(super) stale: StaleQueues,
+    /// Whether a queue needs a checkpoint before the interval has passed.
+    pub(super) wants_checkpoint: AtomicBool,
 }
 
 /// The byte range of one queue file. Byte offsets continue from one file to the next.
@@ -234,6 +236,20 @@ impl Queue {
     /// Returns true if the entry at `at` has been fsynced.
     pub(crate) fn is_durable(&self, at: u64) -> bool {
         at < self.writer.lock().to_sync().from
+    }
+
+    /// Like [`Queue::is_durable`], for an entry that seems corrupt. Requests a checkpoint if the entry
+    /// is not durable, so that a later attempt can rebuild it.
+    pub(crate) fn require_durable(&self, at: u64) -> bool {
+        let is_durable = self.is_durable(at);
+        if !is_durable {
+            self.request_checkpoint();
+        }
+        is_durable
+    }
+
+    fn request_checkpoint(&self) {
+        self.common.wants_checkpoint.store(true, Ordering::Relaxed);
     }
 
     /// Returns the directory of the queue's files.
@@ -654,6 +670,8 @@ impl Queue {
     }
 
     async fn unlink(&self, span: &Span) -> io::Result<()> {
+        // Recovery rebuilds all queues if it cannot find the end offsets of the last checkpoint.
+        self.request_checkpoint();
         self.common.open_files.forget((self.number, span.base));
         let path = join(&self.directory(), &segment_name(span.base));
         self.common.open_files.disk().remove_file(&path).await

@@ -46,6 +46,7 @@ impl Queues {
                 file_entries,
                 buffered: AtomicU64::new(0),
                 stale: StaleQueues::default(),
+                wants_checkpoint: false.into(),
             }),
             topics: RwLock::default(),
             dirty: Mutex::default(),
@@ -104,6 +105,11 @@ impl Queues {
     /// Returns the number of entries that are buffered but not written yet.
     pub(crate) fn buffered(&self) -> u64 {
         self.common.buffered.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if a queue has requested a checkpoint since the last call.
+    pub(crate) fn take_checkpoint_request(&self) -> bool {
+        self.common.wants_checkpoint.swap(false, Ordering::Relaxed)
     }
 
     /// Returns the number of open queue files.

@@ -161,7 +161,7 @@ impl Pass<'_> {
         let (at, time) = (view.physical_offset.0, view.store_timestamp);
         let torn = checksum == Checksum::Absent && view.properties.contains(&0);
         let is_whole = view.crc_holds() && checksum != Checksum::Mismatch;
-        if (torn || !is_whole) && !self.trust.covers(at, self.last_ms) {
+        if (torn || !is_whole) && !self.trust.covers_record(at, self.last_ms) {
             // This is a record that an unclean shutdown left half written.
             self.tail(at, "the record there is torn").await;
             return false;
@@ -213,7 +213,7 @@ impl Pass<'_> {
     fn bad(&mut self, at: u64, bad: &Bad) -> bool {
         let (file, byte) = self.walk.file_of(at);
         let location = (file, Some(byte));
-        let covered = self.trust.covers(at, self.last_ms);
+        let covered = self.trust.covers_record(at, self.last_ms);
         self.report.is_log_unreadable |= matches!(bad.cause, Cause::Disk(_));
         let Some(next) = bad.next else {
             return self.ends(at, bad, location);
@@ -237,7 +237,7 @@ impl Pass<'_> {
     /// Reports the end of the log at `at`, after which no record follows. Always returns false.
     fn ends(&mut self, at: u64, bad: &Bad, location: (String, Option<u64>)) -> bool {
         let cause = &bad.cause;
-        let checkpointed = self.trust.page.mark.is_some_and(|mark| at < mark.durable_to);
+        let checkpointed = self.trust.page.mark.is_some_and(|mark| at < mark.committed_to);
         if checkpointed || matches!(cause, Cause::Disk(_)) {
             let what = format!("offset {at}: {cause}; no record follows");
             self.report.add(Severity::Error, kind_of(cause), location, what);
@@ -294,7 +294,8 @@ impl Pass<'_> {
         let file = || ("checkpoint".to_owned(), None);
         if let Some(mark) = page.mark {
             let to = mark.durable_to;
-            if end < to {
+            if end < mark.committed_to {
+                let to = mark.committed_to;
                 let what = format!(
                     "the checkpoint covers offset {to}, but the last valid record ends at {end}"
                 );

@@ -23,6 +23,8 @@ pub(super) struct Page {
 pub(super) struct Mark {
     /// All records below this log offset are durable, and so are their queue entries.
     pub(super) durable_to: u64,
+    /// All records below this log offset are durable.
+    pub(super) committed_to: u64,
     /// The name of the newest IndexFile, or 0 if the mark does not cover the key index.
     pub(super) index_file: u64,
 }
@@ -31,8 +33,11 @@ impl Page {
     /// Parses a checkpoint file of any length.
     pub(super) fn read(page: &[u8]) -> Self {
         let has_magic = matches!(page.get(MARK_AT..MARK_AT + 8), Some(b"hotfire1" | b"hotfire2"));
-        let mark = Checkpoint::decode(page)
-            .map(|mark| Mark { durable_to: mark.durable_to, index_file: mark.index.file });
+        let mark = Checkpoint::decode(page).map(|mark| Mark {
+            durable_to: mark.durable_to,
+            committed_to: mark.committed_to,
+            index_file: mark.index.file,
+        });
         let times = [0, 8, 16].map(|at| u64_at(page, at));
         Self { times, mark, is_void: has_magic && mark.is_none() }
     }
@@ -55,6 +60,11 @@ impl Trust {
             Some(mark) => at < mark.durable_to,
             None => !self.unclean || store_time_ms <= self.rocketmq_ms(),
         }
+    }
+
+    /// Like [`Trust::covers`], for the record alone.
+    pub(super) fn covers_record(&self, at: u64, store_time_ms: u64) -> bool {
+        self.covers(at, store_time_ms) || self.page.mark.is_some_and(|mark| at < mark.committed_to)
     }
 
     /// Returns the severity of a problem with the record at `at`.
@@ -107,10 +117,13 @@ mod tests {
     #[test]
     fn both_mark_versions_are_read_and_modification_invalidates_them() {
         let old = Page::read(&page(b"hotfire1", &[700, 3]));
-        assert_eq!(old.mark, Some(Mark { durable_to: 700, index_file: 0 }));
+        assert_eq!(old.mark, Some(Mark { durable_to: 700, committed_to: 700, index_file: 0 }));
         let mut bytes = page(b"hotfire2", &[900, 3, 20_260_101_000_000_000, 7]);
         let new = Page::read(&bytes);
-        assert_eq!(new.mark, Some(Mark { durable_to: 900, index_file: 20_260_101_000_000_000 }));
+        assert_eq!(
+            new.mark,
+            Some(Mark { durable_to: 900, committed_to: 900, index_file: 20_260_101_000_000_000 })
+        );
         bytes[3] ^= 1;
         assert!(Page::read(&bytes).is_void);
         assert_eq!(Page::read(&[]), Page::default());

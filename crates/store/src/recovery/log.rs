@@ -20,7 +20,7 @@ use crate::segment_set::{Segment, SegmentSet};
 
 /// What recovery knows about the durability of the log.
 pub(super) struct Durability {
-    /// The checkpoint covers everything below this offset.
+    /// The checkpoint records that the log is durable below this offset.
     pub(super) durable_to: u64,
     /// The log is known to extend at least to this offset. An invalid record before it is
     /// corruption, and one after it is a torn tail.

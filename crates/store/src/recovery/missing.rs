@@ -25,7 +25,7 @@ pub(crate) async fn refuse_missing_log(disk: &Disk, layout: &Layout) -> Result<(
     }
     let mut left = Vec::new();
     let (path, checkpoint, times) = read_checkpoint(disk, layout).await?;
-    if checkpoint.is_some_and(|page| page.durable_to > 0) || times.physic > 0 {
+    if checkpoint.is_some_and(|page| page.committed_to > 0) || times.physic > 0 {
         left.push(path);
     }
     // The depth is that of the files below the directory.

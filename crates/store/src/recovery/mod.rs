@@ -2,7 +2,7 @@
 //! it is killed at any write, the next run starts over and produces the same log.
 //!
 //! *Invariant:* data covered by the checkpoint is not changed. Later records are validated one by
-//! one, and the first invalid one ends the log.
+//! one, and the first invalid one after the committed offset ends the log.
 
 mod log;
 mod lost_offsets;
@@ -70,6 +70,10 @@ pub(crate) struct Recovered {
     pub(crate) dispatcher: Dispatcher,
     /// The log offset up to which the log and the queues are checkpointed.
     pub(crate) checkpointed: u64,
+    /// See [`Checkpoint::committed_to`].
+    pub(crate) committed_to: u64,
+    /// See [`crate::Store::has_corrupt_tail`].
+    pub(crate) has_corrupt_tail: bool,
 }
 
 /// Recovers the store so that it can accept messages. The caller must hold the store's lock.
@@ -102,7 +106,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
             break (start, files, expired);
         }
     };
-    let Start { checkpoint, times, is_truncated, first, checkpointed, .. } = start;
+    let Start { checkpoint, times, is_truncated, first, checkpointed, committed_to, .. } = start;
     let restored = restore_queues(context, &start, &files, &expired).await?;
     let end = scan_log(context, shutdown, &files, &restored).await?;
     let has_lost_offsets = lost_offsets::detect(&start, &files, &restored, &expired, end.offset)?;
@@ -113,7 +117,13 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     let expired = Arc::new(ExpiredTable::open(disk, layout.expired(), &restored.queues, expired));
     let (mut opened, has_plan) = truncate_log(context, shutdown, files, &end).await?;
     let end = end.offset;
-    opened.shown = checkpointed.min(end);
+    opened.shown = committed_to.min(end);
+    let has_corrupt_tail = !config.is_in_group()
+        && opened
+            .quarantine
+            .all()
+            .iter()
+            .any(|range| range.from.max(checkpointed) < range.to.min(committed_to));
     let Indexes { index, indexed, delays, from } =
         open_indexes(context, &start, &opened, &restored, end).await?;
     let unclean = shutdown.unclean;
@@ -152,7 +162,18 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     // Subtract 1 to force a checkpoint, so that a rebuilt index becomes durable even if nothing is
     // appended.
     let checkpointed = filled_to.saturating_sub(u64::from(is_truncated || indexed < filled_to));
-    Ok(Recovered { log, queues, index, delays, deleter, expired, dispatcher, checkpointed })
+    Ok(Recovered {
+        log,
+        queues,
+        index,
+        delays,
+        deleter,
+        expired,
+        dispatcher,
+        checkpointed,
+        committed_to,
+        has_corrupt_tail,
+    })
 }
 
 /// The way in which the last process ended.
@@ -186,6 +207,7 @@ struct Start {
     times: Times,
     first: u64,
     checkpointed: u64,
+    committed_to: u64,
 }
 
 struct RestoredQueues {
@@ -239,7 +261,10 @@ async fn open_log(
         (page.durable_to, page.index, times) = (to, IndexMark::default(), Times::default());
         is_truncated = true;
     }
-    let durable_to = checkpoint.map_or(0, |checkpoint| checkpoint.durable_to);
+    if let Some(page) = &mut checkpoint {
+        page.committed_to = page.committed_to.min(shutdown.limit());
+    }
+    let durable_to = checkpoint.map_or(0, |checkpoint| checkpoint.committed_to);
     let mut segments = log::open(disk, &layout.commit_log()).await?;
     if let Some(Plan::BeginAt(at)) = plan {
         plan::begin_at(
@@ -252,7 +277,7 @@ async fn open_log(
         .await?;
     }
     let known_end = match checkpoint {
-        Some(checkpoint) => checkpoint.durable_to,
+        Some(_) => durable_to,
         None => log::known_end_without_checkpoint(&segments, unclean)?,
     };
     let durability = log::Durability { durable_to, known_end, unclean };
@@ -264,8 +289,18 @@ async fn open_log(
         segments = padded.map_err(|error| OpenError::disk(&layout.commit_log(), error))?;
     }
     let first = segments.first().map_or(0, |first| first.base);
-    let checkpointed = durable_to.max(first);
-    let start = Start { shutdown, saved, checkpoint, is_truncated, times, first, checkpointed };
+    let checkpointed = checkpoint.map_or(0, |page| page.durable_to).max(first);
+    let committed_to = durable_to.max(first);
+    let start = Start {
+        shutdown,
+        saved,
+        checkpoint,
+        is_truncated,
+        times,
+        first,
+        checkpointed,
+        committed_to,
+    };
     Ok((start, LogFiles { segments, durability, quarantine }))
 }
 
@@ -276,7 +311,8 @@ async fn restore_queues(
     LogFiles { segments, quarantine, .. }: &LogFiles,
     expired: &ExpiredOffsets,
 ) -> Result<RestoredQueues, OpenError> {
-    let Start { shutdown, saved, checkpoint, is_truncated, times, first, checkpointed } = *start;
+    let Start { shutdown, saved, checkpoint, is_truncated, times, first, checkpointed, .. } =
+        *start;
     let Shutdown { plan, unclean, .. } = shutdown;
     let queues = queues::open(disk, layout, config).await?;
     if unclean {
@@ -430,13 +466,13 @@ fn check_recovered(log: &CommitLog, queues: &Queues, start: &Start, undispatched
     guard!(end <= limit, "recovery kept records after the truncation offset {limit}");
     guard!(from <= checkpointed, "dispatch would skip the records after {checkpointed}");
     runtime::sim_assert!(
-        log.is_on_device(checkpointed..log.flushed.reached()),
+        log.is_on_device(start.committed_to..log.flushed.reached()),
         "recovered records are marked as flushed but are not durable"
     );
     runtime::sim_assert!(
         config.shows_found
             || config.copies == ReplicationMode::Ignored
-            || log.visible().reached() <= checkpointed,
+            || log.visible().reached() <= start.committed_to,
         "recovery made records visible that may not be committed"
     );
     guard!(
@@ -458,9 +494,14 @@ async fn update_checkpoint(
     let Start { checkpoint, is_truncated, times, checkpointed, .. } = *start;
     let RestoredQueues { queue_entries, filled_to, was_rebuilding, .. } = *restored;
     create_parent(disk, layout, &layout.checkpoint()).await?;
+    if let Some(page) = checkpoint.filter(|_| !is_truncated && checkpoint != start.saved) {
+        // The truncation has lowered only the committed offset.
+        write_initial_checkpoint(disk, layout, &page).await?;
+    }
     if checkpoint.is_none() || is_truncated {
         let mark = Checkpoint {
             durable_to: checkpointed,
+            committed_to: checkpointed,
             queue_entries: if filled_to < checkpointed { REBUILDING } else { queue_entries },
             index: IndexMark { timestamp: times.index, ..IndexMark::default() },
             store_timestamp,

@@ -74,8 +74,7 @@ impl Store {
             crate::log_volume::bind(&context.disk, &context.layout, token).await?;
         }
         let RecoveryContext { disk, clock, layout, config } = context;
-        let Recovered { log, queues, index, delays, deleter, expired, dispatcher, checkpointed } =
-            recovered;
+        let Recovered { log, queues, index, delays, deleter, expired, dispatcher, .. } = recovered;
         let has_lost_tail = read(&disk, &layout.lost_tail()).await?.is_some();
         let progress = dispatcher.progress.clone();
         let tenure = log.tenure().clone();
@@ -88,7 +87,9 @@ impl Store {
             index: index.clone(),
             progress: progress.clone(),
             interval: Duration::from_millis(config.queue_flush_interval_ms),
-            checkpointed: Watermark::new(checkpointed),
+            checkpointed: Watermark::new(recovered.checkpointed),
+            committed_to: Watermark::new(recovered.committed_to),
+            saved: Mutex::default(),
             failed: OnceLock::new(),
         });
         let cleaner = Arc::new(Cleaner {
@@ -100,7 +101,7 @@ impl Store {
             index: index.clone(),
             delays: delays.clone(),
             expired,
-            dispatched: progress.position.clone(),
+            published: progress.published.clone(),
             checkpointer: checkpointer.clone(),
             policy: Mutex::new(config.retention.clone()),
             state: CleanerState::default(),
@@ -139,6 +140,7 @@ impl Store {
             Arc::new(Shared {
                 truncation_pending: AtomicBool::new(false),
                 has_lost_tail: AtomicBool::new(has_lost_tail),
+                has_corrupt_tail: recovered.has_corrupt_tail,
                 scrubbed: Default::default(),
                 disk,
                 clock,
@@ -227,6 +229,7 @@ impl Store {
             // anyway.
             log.advance_commit_point(u64::MAX);
         }
+        self.expedite_dispatch(log.visible().reached());
         let dispatched = progress.position.wait(log.visible().reached());
         if clock.timeout(DISPATCH_WAIT_MAX, dispatched).await.is_err() {
             tracing::warn!("dispatch is stalled; the next startup will finish it");

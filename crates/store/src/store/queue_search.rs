@@ -104,11 +104,11 @@ impl Store {
         let mut record = self.record_of_entry(queue, at, entry).await?;
         let log_first = self.0.log.segments.first().map_or(0, |first| first.base);
         let is_gone = entry.is_some_and(|entry| entry.is_filler() || entry.physical < log_first);
-        let is_durable = queue.queue().is_durable(at.0) && self.0.log.refusal().is_none();
         // Rebuild a corrupt entry, because a wrong or missing time would derail a binary search.
         if record.is_none()
             && !is_gone
-            && is_durable
+            && self.0.log.refusal().is_none()
+            && queue.queue().require_durable(at.0)
             && rebuild_entry(&self.0.log, queue.queue(), at.0).await.map_err(failed)?
         {
             entry = queue.queue().entry(at.0).await.map_err(failed)?;

@@ -272,7 +272,7 @@ impl Store {
 
     /// Returns the cause and the remedy if corruption keeps the queues or the state from being rebuilt.
     pub fn log_defect(&self) -> Option<String> {
-        let is_blocked = self.awaits_repair(self.dispatched().reached()..u64::MAX)
+        let is_blocked = self.awaits_repair(self.published().reached()..u64::MAX)
             || self.0.log.is_state_reader_blocked();
         is_blocked.then(|| {
             "a corrupt range of the CommitLog awaits a repair; start the other voters".into()
@@ -283,6 +283,12 @@ impl Store {
     /// instead of torn, so that acknowledged records may be missing. Restarts do not reset this.
     pub fn has_lost_tail(&self) -> bool {
         self.0.has_lost_tail.load(Ordering::Acquire)
+    }
+
+    /// Returns true if recovery outside a replica group has skipped corrupt records whose queue entries
+    /// were not durable. New messages may then get the queue offsets of those records.
+    pub fn has_corrupt_tail(&self) -> bool {
+        self.0.has_corrupt_tail
     }
 
     /// Durably resets [`Store::has_lost_tail`].

@@ -63,7 +63,7 @@ impl Store {
             "a role began before a pending truncation"
         );
         runtime::sim_assert!(
-            checkpointer.checkpointed.reached() <= end,
+            checkpointer.checkpointed.reached().max(checkpointer.committed_to.reached()) <= end,
             "the checkpoint is beyond the log"
         );
         if mode != ReplicationMode::Followed {

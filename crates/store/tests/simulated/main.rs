@@ -3,6 +3,7 @@
 mod allocation;
 mod boundary;
 mod catch_up;
+mod checkpoints;
 mod cleaning;
 mod clock;
 mod cold;

@@ -34,6 +34,8 @@ const SECTOR_LEN: u64 = 512;
 
 /// The position of the checkpointed log offset in the checkpoint file.
 const CHECKPOINTED_AT: usize = 72;
+/// The position of the committed log offset, which is 0 unless it is later.
+const COMMITTED_AT: usize = 108;
 
 /// Zeroes one of the last sectors of the log, or of its checkpointed part unless `at_tail` is true.
 /// Returns `None` if that sector has no data on the device.
@@ -46,9 +48,11 @@ pub(crate) fn zero_sector(
     let image = control.disk_image(node).durable;
     let end = match at_tail {
         true => LogScan::of(&image).end + SECTOR_LEN - 1,
-        false => u64::from_be_bytes(
-            *image.get("store/checkpoint")?.get(CHECKPOINTED_AT..)?.first_chunk()?,
-        ),
+        false => {
+            let page = image.get("store/checkpoint")?;
+            let offset = |at: usize| page.get(at..)?.first_chunk().copied().map(u64::from_be_bytes);
+            offset(CHECKPOINTED_AT).max(offset(COMMITTED_AT))?
+        }
     };
     let address = end.checked_sub((1 + place % 4) * SECTOR_LEN)?;
     let (path, offset) = bit_rot::places(control, node).into_iter().find_map(|(path, page)| {

@@ -149,7 +149,7 @@ fn broker_metrics(cx: &Context, page: &mut Page) {
         page.put("hotfire_unconsumed_deleted_total", &labels, *count as f64);
     }
     let acknowledgeable = store.acknowledgeable().reached();
-    let behind = acknowledgeable.saturating_sub(store.dispatched().reached());
+    let behind = acknowledgeable.saturating_sub(store.published().reached());
     let stored = store.appended().reached().saturating_sub(store.min_offset().0);
     let connections = cx.clients.connection_count();
     for (name, value) in [

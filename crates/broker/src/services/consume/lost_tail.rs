@@ -78,6 +78,7 @@ impl LostTail {
 
     /// Returns the loss of the messages that another store has received from log offset `fork` on.
     pub(super) async fn of_fork(replica: &Replica, fork: u64) -> std::io::Result<Self> {
+        replica.store.expedite_dispatch(fork);
         replica.store.dispatched().wait(fork).await.map_err(std::io::Error::other)?;
         let mut ends = QueueTable::default();
         for queue in replica.store.queues() {

@@ -63,7 +63,7 @@ impl Decommission {
         self.log.wait(self.log.last()).await?;
         let end = self.store.appended().reached();
         self.store.expedite(end);
-        match self.clock.timeout(self.ack_timeout(), self.store.dispatched().wait(end)).await {
+        match self.clock.timeout(self.ack_timeout(), self.store.published().wait(end)).await {
             Ok(Ok(())) if self.store.are_delays_loaded() => Ok(()),
             _ => Err(busy("the broker has not indexed its latest messages")),
         }

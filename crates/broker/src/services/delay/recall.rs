@@ -31,7 +31,7 @@ pub(crate) async fn cancel(
     let mut has_recalled = false;
     loop {
         let is_current =
-            replica.store.dispatched().reached() >= appended && replica.store.are_delays_loaded();
+            replica.store.published().reached() >= appended && replica.store.are_delays_loaded();
         let pending = find_pending(&replica.store, handle).await?;
         let mut is_busy = false;
         for waiting in &pending {

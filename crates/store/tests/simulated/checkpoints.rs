@@ -1,0 +1,146 @@
+//! Tests when queue entries are written and checkpointed, and what recovery knows in between.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use sim::{Node, World, fault};
+use store::{Appended, FlushMode, Store, StoreConfig};
+
+use crate::harness::{append_plain, open, open_without_catch_up};
+use crate::replication::{catch_up, replica_config};
+
+const STEP: Duration = Duration::from_millis(100);
+
+fn config(segment_size: u64) -> StoreConfig {
+    StoreConfig { segment_size, flush: FlushMode::Sync, ..StoreConfig::default() }
+}
+
+fn run(segment_size: u64, test: impl AsyncFnOnce(&World, &Node, Store)) {
+    let world = World::new(1);
+    let node = world.node("broker");
+    world.block_on(async {
+        let store = open(&world, &node, config(segment_size)).await.unwrap();
+        test(&world, &node, store).await;
+    });
+}
+
+/// Appends `count` messages, one per [`STEP`], and returns the last.
+async fn trickle(world: &World, store: &Store, count: usize) -> Appended {
+    let mut last = None;
+    for _ in 0..count {
+        last = Some(append_plain(store, &store.queue("Orders", 0), b"body").await.unwrap());
+        world.sleep(STEP).await;
+    }
+    last.unwrap()
+}
+
+async fn checkpointed(world: &World, node: &Node) -> u64 {
+    let page = world.runtime(node).disk.read("store/checkpoint").await.unwrap();
+    u64::from_be_bytes(*page[72..].first_chunk().unwrap())
+}
+
+#[test]
+fn a_steady_load_is_visible_at_once_but_rarely_written_and_checkpointed() {
+    run(1 << 20, async |world, node, store| {
+        let mut writes = BTreeSet::new();
+        let mut checkpoints = BTreeSet::new();
+        for _ in 0..700 {
+            let last = trickle(world, &store, 1).await;
+            assert_eq!(store.published().reached(), last.end);
+            writes.insert(store.dispatched().reached());
+            checkpoints.insert(checkpointed(world, node).await);
+        }
+        assert!((120..160).contains(&writes.len()), "{} writes", writes.len());
+        assert_eq!(checkpoints.len(), 4, "at startup, and after 1, 31 and 61 seconds");
+        world.sleep(30 * STEP).await;
+        assert_eq!(checkpointed(world, node).await, store.appended().reached());
+    });
+}
+
+#[test]
+fn a_flood_is_checkpointed_by_its_size() {
+    run(128 << 20, async |world, node, store| {
+        trickle(world, &store, 15).await;
+        let body = vec![1; 1 << 20];
+        for _ in 0..80 {
+            let last = append_plain(&store, &store.queue("Orders", 0), &body).await.unwrap();
+            store.published().wait(last.end).await.unwrap();
+            assert!(last.end - store.dispatched().reached() < 10 << 20);
+        }
+        trickle(world, &store, 2).await;
+        assert!(checkpointed(world, node).await >= 64 << 20);
+    });
+}
+
+#[test]
+fn a_closed_segment_and_a_deleted_topic_are_checkpointed_early() {
+    run(64 << 10, async |world, node, store| {
+        trickle(world, &store, 15).await;
+        for _ in 0..3 {
+            append_plain(&store, &store.queue("Bills", 0), &vec![1; 25_000]).await.unwrap();
+        }
+        let last = trickle(world, &store, 40).await;
+        assert!((64 << 10..last.end).contains(&checkpointed(world, node).await));
+        store.delete_topic("Bills").await.unwrap();
+        trickle(world, &store, 15).await;
+        assert!(checkpointed(world, node).await >= last.end);
+    });
+}
+
+#[test]
+fn an_awaited_write_of_queue_entries_skips_the_interval() {
+    run(1 << 20, async |world, _, store| {
+        let last = trickle(world, &store, 2).await;
+        assert!(store.dispatched().reached() < last.end);
+        store.expedite_dispatch(last.end);
+        world.sleep(STEP / 10).await;
+        assert_eq!(store.dispatched().reached(), last.end);
+    });
+}
+
+#[test]
+fn corruption_between_two_checkpoints_does_not_truncate_the_log() {
+    run(1 << 20, async |world, node, store| {
+        let corrupt = trickle(world, &store, 50).await.physical.0;
+        let last = trickle(world, &store, 15).await;
+        assert!(checkpointed(world, node).await < corrupt);
+        world.power_fail(node);
+        assert!(fault::bit_rot::flip(
+            world,
+            node,
+            &format!("store/commitlog/{:020}", 0),
+            (corrupt + 4, 0)
+        ));
+        world.restart(node);
+        let store = open(world, node, config(1 << 20)).await.unwrap();
+        assert_eq!(store.appended().reached(), last.end);
+        assert_eq!(store.queue("Orders", 0).max_offset().0, 65);
+        assert!(store.has_corrupt_tail());
+    });
+}
+
+#[test]
+fn a_replica_keeps_its_committed_offset_until_a_truncation_lowers_it() {
+    run(1 << 20, async |world, _, master| {
+        let node = world.node("replica");
+        let config = StoreConfig { shows_found: false, ..replica_config(&config(1 << 20)) };
+        let restart = async || {
+            world.power_fail(&node);
+            world.restart(&node);
+            open_without_catch_up(world, &node, config.clone()).await.unwrap()
+        };
+        let replica = restart().await;
+        let mut ends = Vec::new();
+        for _ in 0..60 {
+            ends.push(trickle(world, &master, 1).await.end);
+            catch_up(world, &master, &replica).await;
+        }
+        let replica = restart().await;
+        assert!(replica.visible().reached() >= ends[45]);
+        replica.truncate_at_next_open(ends[30]).await.unwrap();
+        assert!(checkpointed(world, &node).await < ends[30]);
+        for _ in 0..2 {
+            assert_eq!(restart().await.appended().reached(), ends[30]);
+        }
+    });
+}
