@@ -13,7 +13,7 @@ use runtime::sync::yield_now;
 use store::{AppendError, Part, ReplicateError};
 use tokio::io::{BufReader, split};
 
-use crate::frame::{self, Frame, Hello, Reader, Refused, Welcome, Writer};
+use crate::frame::{self, Frame, Hello, Reader, Refused, WINDOW_LEN, Welcome, Writer};
 use crate::legacy::apply_table;
 use crate::node::Ha;
 use crate::replica_state::UNKNOWN_END;
@@ -346,7 +346,7 @@ impl Ha {
         }
     }
 
-    /// Sends an acknowledgement whenever the log advances, and at least once per heartbeat
+    /// Sends an acknowledgement whenever the stored log advances, and at least once per heartbeat
     /// interval. Returns when `term` ends, or when the follower needs a snapshot from the leader.
     async fn send_acks(
         &self,
@@ -367,6 +367,8 @@ impl Ha {
         }
         // The leader may need this follower's acknowledgements before it has a newer snapshot.
         let stays_until = shared.handles.clock.monotonic() + shared.config.silence_max / 4;
+        // Only `held` can commit a record. The leader needs `appended` for its window and its lag limit.
+        let unreported_max = (WINDOW_LEN.min(shared.config.behind_max) / 4).max(1);
         loop {
             if has_snapshots
                 && shared.tables.needs_snapshot()
@@ -413,7 +415,7 @@ impl Ha {
             }
             tokio::select! {
                 biased;
-                more = store.appended().wait(appended + 1) => more.map_err(io::Error::other)?,
+                more = store.appended().wait(appended + unreported_max) => more.map_err(io::Error::other)?,
                 more = store.held().wait(held + 1) => more.map_err(io::Error::other)?,
                 () = shared.handles.clock.sleep(shared.config.heartbeat) => {}
             }

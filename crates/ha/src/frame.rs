@@ -24,6 +24,8 @@ pub(crate) type Writer = tokio::io::WriteHalf<runtime::Stream>;
 
 /// The version of the replication protocol.
 pub(crate) const VERSION: u32 = 1;
+/// The maximum number of unacknowledged bytes in flight to a slave.
+pub(crate) const WINDOW_LEN: u64 = 32 << 20;
 /// The maximum payload length. The largest frames carry one record or one metadata table.
 pub(crate) const LEN_MAX: u32 = 256 << 20;
 /// The maximum number of bytes allocated for a payload before it has arrived.

@@ -10,15 +10,15 @@ use runtime::sync::{Either, Watermark, race, yield_now};
 use store::Part;
 use tokio::io::{BufReader, split};
 
-use crate::frame::{self, Frame, Hello, NodeInfo, Refused, VERSION, Welcome, Writer, invalid_data};
+use crate::frame::{
+    self, Frame, Hello, NodeInfo, Refused, VERSION, WINDOW_LEN, Welcome, Writer, invalid_data,
+};
 use crate::legacy::TablePush;
 use crate::mode::Mode;
 use crate::node::Ha;
 
 /// The interval at which an idle stream checks its term and its heartbeat.
 const IDLE_INTERVAL: Duration = Duration::from_millis(200);
-/// The maximum number of unacknowledged bytes in flight to a slave.
-const WINDOW_LEN: u64 = 32 << 20;
 /// The maximum size of a batch of records. It is small enough that the slave acknowledges one batch
 /// while the next is in flight.
 const PART_LEN: u64 = 256 << 10;

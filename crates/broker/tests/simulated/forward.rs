@@ -1,12 +1,15 @@
 //! Sends that a follower of a DLedger group forwards to the leader.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use broker::{BrokerConfig, Peers};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig, Handles};
+use runtime::sync::Mutex;
 use sim::{Control, Node, World};
 use store::FlushMode;
 use tokio::io::AsyncWriteExt;
@@ -169,5 +172,26 @@ fn follower_forwards_the_sends_of_a_closed_connection() {
         sending.await.expect("the client is running");
         group.control.sleep(3 * SECOND).await;
         assert_eq!(group.pipeline(leader, 0..1).await[0].queue_offset(), 4);
+    });
+}
+
+#[test]
+fn a_follower_acknowledges_each_synchronous_send_once() {
+    run(1, async |group| {
+        let leader = group.await_leader().await;
+        let follower = group.nodes[(leader + 1) % 3].clone();
+        let writes = Arc::new(Mutex::new(BTreeMap::<u64, u32>::new()));
+        let by_connection = writes.clone();
+        group.control.trace().watch(move |event| {
+            if event.what == "send" && event.node == Some(&follower) {
+                *by_connection.lock().entry(event.numbers[0]).or_default() += 1;
+            }
+        });
+        for number in 0..100 {
+            group.pipeline(leader, number..number + 1).await;
+            group.control.sleep(Duration::from_millis(20)).await;
+        }
+        let acks = writes.lock().values().copied().max().unwrap_or(0);
+        assert!((90..=130).contains(&acks), "{acks} acknowledgements");
     });
 }
