@@ -70,7 +70,7 @@ impl Ha {
     }
 
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        let task = self.0.handles.tasks.spawn(name, task);
+        let task = self.0.handles.tasks.grouped().spawn(name, task);
         self.0.tasks.lock().push(task);
     }
 

@@ -134,7 +134,7 @@ impl Ha {
         let accept = || self.0.handles.accept(&listener, BACKOFF_AFTER_FAILURE);
         while let Either::Right(stream) = race(self.0.ended.stopped(), accept()).await {
             let ha = self.clone();
-            self.0.handles.tasks.detach("ha.serve", async move {
+            self.0.handles.tasks.grouped().detach("ha.serve", async move {
                 if let Some(peer) = ha.serve(None, stream).await {
                     race(ha.0.ended.stopped(), ha.handle_probe(&peer)).await;
                 }

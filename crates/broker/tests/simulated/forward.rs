@@ -10,6 +10,7 @@ use broker::{BrokerConfig, Peers};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig, Handles};
 use runtime::sync::Mutex;
+use runtime::{Boxed, Runtime, TaskBackend, Tasks};
 use sim::{Control, Node, World};
 use store::FlushMode;
 use tokio::io::AsyncWriteExt;
@@ -193,5 +194,43 @@ fn a_follower_acknowledges_each_synchronous_send_once() {
         }
         let acks = writes.lock().values().copied().max().unwrap_or(0);
         assert!((90..=130).contains(&acks), "{acks} acknowledgements");
+    });
+}
+
+/// Records the names of the grouped tasks.
+struct GroupRecorder {
+    tasks: Tasks,
+    names: Arc<Mutex<Vec<&'static str>>>,
+}
+
+impl TaskBackend for GroupRecorder {
+    fn spawn(&self, name: &'static str, task: Boxed<'static, ()>) {
+        self.tasks.detach(name, task);
+    }
+
+    fn spawn_grouped(&self, name: &'static str, task: Boxed<'static, ()>) {
+        self.names.lock().push(name);
+        self.spawn(name, task);
+    }
+}
+
+#[test]
+fn replication_runs_in_the_task_group() {
+    run(1, async |group| {
+        let names = Arc::new(Mutex::new(Vec::new()));
+        let recorded = names.clone();
+        group.control.wrap_runtimes(move |_, _, runtime| {
+            let recorder = GroupRecorder { tasks: runtime.tasks.clone(), names: recorded.clone() };
+            Runtime { tasks: Tasks::new(recorder), ..runtime }
+        });
+        for (index, node) in group.nodes.iter().enumerate() {
+            group.control.kill(node);
+            group.control.restart(node);
+            group.start(index);
+        }
+        group.await_leader().await;
+        for name in ["ha.follow", "ha.agree", "ha.election.read"] {
+            assert!(names.lock().contains(&name), "{name}");
+        }
     });
 }

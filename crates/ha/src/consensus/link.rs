@@ -151,7 +151,8 @@ impl Election {
         loop {
             let (stream, election) =
                 (self.0.handles.accept(&listener, BACKOFF).await, self.clone());
-            self.0.handles.tasks.detach("ha.election.read", async move {
+            // Replication stays in this task, whereas an election link moves to the urgent thread.
+            self.0.handles.tasks.grouped().detach("ha.election.read", async move {
                 race(election.0.ended.stopped(), election.read(stream)).await;
             });
         }
