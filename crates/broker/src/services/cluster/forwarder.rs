@@ -8,15 +8,16 @@
 //! - A rejected send is retried only if no later send may have been stored. Otherwise the client
 //!   receives the rejection, as it would from the leader.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use protocol::fast::{Peeked, peek};
+use protocol::fast::{LastSend, Peeked, peek};
 use protocol::frame::{FRAME_SIZE_MAX, Frame, split_frame};
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use protocol::{RemotingCommand, RequestCode, ResponseCode, SerializeType};
 use remoting::{Connection, Outbox};
 use runtime::sync::{Either, race};
 use runtime::{Boxed, Monotonic};
@@ -353,6 +354,19 @@ pub(crate) fn is_send(frame: &Frame) -> bool {
 
 /// Returns the code, request ID and flag of `frame` if it is a send.
 fn send_head(frame: &Frame) -> Option<Peeked> {
+    thread_local! {
+        /// Matching an earlier header is cheaper than scanning a JSON header.
+        static DECODER: RefCell<LastSend> = RefCell::default();
+    }
+    if frame.serialize_type == SerializeType::Json {
+        let head = DECODER.with_borrow_mut(|decoder| {
+            let view = decoder.view(frame)?;
+            Some(Peeked { code: view.code, opaque: view.opaque, flag: view.flag })
+        });
+        if head.is_some() {
+            return head;
+        }
+    }
     let head = peek(frame).or_else(|| {
         let RemotingCommand { code, opaque, flag, .. } = frame.decode().ok()?;
         Some(Peeked { code, opaque, flag })
