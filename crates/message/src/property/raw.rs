@@ -97,6 +97,7 @@ pub fn iter(raw: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
 
 /// Returns true if the properties contain a zero byte. The store rejects such properties on append,
 /// and treats a stored record that contains them as a torn write.
+#[inline]
 pub fn has_zero(raw: &[u8]) -> bool {
     memchr(0, raw).is_some()
 }

@@ -48,6 +48,7 @@ pub(super) fn encode(offset: PhysicalOffset, parts: &[&[u8]]) -> [u8; CHECKSUM_L
 
 /// Verifies the record at `offset`, given its bytes before the body, its bytes between the body and
 /// the properties, and its stored properties.
+#[inline]
 pub(super) fn verify(offset: PhysicalOffset, [head, middle, properties]: [&[u8]; 3]) -> Checksum {
     let Some((stored, rest)) = properties.split_first_chunk::<CHECKSUM_LEN>() else {
         return Checksum::Absent;
@@ -91,6 +92,7 @@ pub(super) fn crc(parts: &[&[u8]]) -> u32 {
 
 /// Returns the lowercase hexadecimal digits of `number`. It converts all eight at once, because this
 /// runs under the append lock.
+#[inline]
 fn hex(number: u32) -> [u8; 8] {
     const EACH_BYTE: u64 = u64::MAX / 0xff;
     let mut digits = u64::from(number);

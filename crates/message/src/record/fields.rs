@@ -53,6 +53,7 @@ pub struct Fields<'a> {
 
 impl Fields<'_> {
     /// Returns the size of the encoded record, in bytes.
+    #[inline]
     pub fn encoded_len(&self) -> usize {
         let wide = |host: SocketAddr| if host.is_ipv6() { 12 } else { 0 };
         let v2 = usize::from(self.is_v2());
@@ -61,6 +62,7 @@ impl Fields<'_> {
     }
 
     /// Returns the total size of the encoded properties, in bytes.
+    #[inline]
     pub fn properties_len(&self) -> usize {
         self.properties.iter().map(|part| part.len()).sum()
     }
@@ -94,6 +96,7 @@ impl Fields<'_> {
 
     /// Returns the number of bytes that [`Fields::with_checksummed_parts`] adds to the record. It is
     /// 0 if the properties are so close to their limit that the checksum does not fit.
+    #[inline]
     pub fn checksum_len(&self) -> usize {
         if self.properties_len() + CHECKSUM_LEN <= property::LEN_MAX { CHECKSUM_LEN } else { 0 }
     }
@@ -149,6 +152,7 @@ impl Fields<'_> {
         self.with_parts(|parts| parts.concat())
     }
 
+    #[inline]
     fn is_v2(&self) -> bool {
         self.topic.len() > TOPIC_V1_MAX
     }

@@ -27,6 +27,7 @@ pub(super) const HEAD_LEN_MAX: usize = 112;
 
 /// Returns the checksum that a record stores for `body`: its CRC-32 with the top bit cleared,
 /// because Java's `int` is signed. The checksum of an empty body is 0.
+#[inline]
 pub fn body_crc(body: &[u8]) -> u32 {
     super::checksum::crc(&[body]) & 0x7fff_ffff
 }

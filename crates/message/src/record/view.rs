@@ -87,12 +87,14 @@ impl<'a> View<'a> {
 
     /// Returns true if the body matches its checksum. An empty body has no checksum and always
     /// passes.
+    #[inline]
     pub fn crc_holds(&self) -> bool {
         self.body.is_empty() || body_crc(self.body) == self.body_crc
     }
 
     /// Verifies everything except the body. `record` must be the bytes from which this view was
     /// parsed.
+    #[inline]
     pub fn checksum(&self, record: &[u8]) -> Checksum {
         let tail = &record[self.body_at + self.body.len()..self.store_size as usize];
         let lengths = if self.magic == MAGIC_V2 { 4 } else { 3 };
