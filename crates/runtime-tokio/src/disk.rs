@@ -8,7 +8,7 @@ use std::fs::{File, OpenOptions};
 use std::io::ErrorKind::{StorageFull, Unsupported};
 use std::io::{self, Write};
 use std::ops::Range;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, MutexGuard, Weak};
 use std::time::{Duration, Instant};
@@ -207,6 +207,20 @@ impl DiskBackend for OsDisk {
         self.blocking("open the sparse file", path, move |path| {
             Ok(SegmentFile::new(AsyncSegment::new(Sparse::open(path)?, handle.clone())))
         })
+    }
+
+    fn read_ranges(&self, ranges: Vec<(String, Range<u64>)>) -> Boxed<'_, Vec<Option<Bytes>>> {
+        let count = ranges.len();
+        let ranges: Vec<_> =
+            ranges.into_iter().map(|(path, range)| (self.resolve(&path).ok(), range)).collect();
+        let read = |(path, range): (Option<PathBuf>, Range<u64>)| {
+            let mut bytes = vec![0; (range.end - range.start) as usize];
+            File::open(path?).ok()?.read_exact_at(&mut bytes, range.start).ok()?;
+            Some(Bytes::from(bytes))
+        };
+        let reading =
+            self.handle.spawn_blocking(move || ranges.into_iter().map(read).collect::<Vec<_>>());
+        Box::pin(async move { reading.await.unwrap_or_else(|_| vec![None; count]) })
     }
 
     fn read<'a>(&'a self, path: &'a str) -> Boxed<'a, io::Result<Bytes>> {

@@ -81,6 +81,19 @@ pub trait DiskBackend: Send + Sync {
     fn create_sparse<'a>(&'a self, path: &'a str, len: u64) -> Boxed<'a, io::Result<SegmentFile>>;
     /// See [`Disk::open_sparse`].
     fn open_sparse<'a>(&'a self, path: &'a str) -> Boxed<'a, io::Result<SegmentFile>>;
+    /// See [`Disk::read_ranges`].
+    fn read_ranges(&self, ranges: Vec<(String, Range<u64>)>) -> Boxed<'_, Vec<Option<Bytes>>> {
+        Box::pin(async move {
+            let mut parts = Vec::with_capacity(ranges.len());
+            for (path, range) in ranges {
+                let file = self.open_sparse(&path).await;
+                parts.push(
+                    file.and_then(|file| file.slice(range.start, range.end - range.start)).ok(),
+                );
+            }
+            parts
+        })
+    }
     /// See [`Disk::read`].
     fn read<'a>(&'a self, path: &'a str) -> Boxed<'a, io::Result<Bytes>>;
     /// See [`Disk::write`].
@@ -294,6 +307,12 @@ impl Disk {
     pub async fn open_sparse(&self, path: &str) -> io::Result<SegmentFile> {
         self.1.fetch_add(1, Ordering::Relaxed);
         self.0.open_sparse(path).await
+    }
+
+    /// Reads one short range from each of many sparse segments, which is cheaper than opening them one
+    /// by one. Returns `None` for each range that cannot be read.
+    pub async fn read_ranges(&self, ranges: Vec<(String, Range<u64>)>) -> Vec<Option<Bytes>> {
+        self.0.read_ranges(ranges).await
     }
 
     /// Reads a small file in full.

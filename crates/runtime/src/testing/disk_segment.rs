@@ -171,6 +171,9 @@ async fn holes_stay_holes(disk: &Disk) {
     sparse.sync(0..4096).await.expect("sync");
     let second = disk.open_sparse("segments/sparse").await.expect("open");
     assert_eq!(second.slice(100, 5).expect("read"), "again");
+    let ranges = [("missing", 0..1), ("sparse", 100..105), ("sparse", 1 << 30..(1 << 30) + 1)];
+    let ranges = ranges.map(|(name, range)| (format!("segments/{name}"), range));
+    assert_eq!(disk.read_ranges(ranges.into()).await, [None, Some("again".into()), None]);
     let over = second.write_at((1 << 30) - 1, &[b"no"]);
     assert_eq!(error_kind(over, "write past the end"), ErrorKind::InvalidInput);
     let end = second.data_end().expect("query the end of the data");

@@ -8,6 +8,7 @@
 //! A queue does not keep its files open. They are cached in [`OpenFiles`].
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -308,6 +309,15 @@ impl Queue {
             return None;
         };
         (bytes.len() as u64 == count * ENTRY_LEN).then_some(bytes)
+    }
+
+    /// Returns the path and the byte range of the entry at `at`, if it is written and its file is closed.
+    pub(crate) fn closed_entry_location(&self, at: u64) -> Option<(String, Range<u64>)> {
+        let span = self.span(at).filter(|_| at < self.end())?;
+        let start = at * ENTRY_LEN - span.base;
+        let is_closed = self.common.open_files.find((self.number, span.base)).is_none();
+        is_closed
+            .then(|| (join(&self.directory(), &segment_name(span.base)), start..start + ENTRY_LEN))
     }
 
     /// Returns the first queue offset of the next file after `at`, if there is one.

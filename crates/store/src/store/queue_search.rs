@@ -89,6 +89,39 @@ impl Store {
         Ok(Some(message.stored_ms))
     }
 
+    /// Caches the store times of messages in idle queues. [`Store::store_time`] would open each queue's
+    /// file separately, and evict the files of active queues. Errors are left for it to report.
+    pub async fn preload_times(&self, messages: &[(QueueHandle, QueueOffset)]) {
+        let mut missing = Vec::new();
+        let mut ranges = Vec::new();
+        for (queue, at) in messages {
+            if (queue.min_offset()..queue.max_offset()).contains(at)
+                && queue.queue().with_summary(|summary| summary.time(at.0).is_none())
+                && let Some(range) = queue.queue().closed_entry_location(at.0)
+            {
+                missing.push((queue, *at));
+                ranges.push(range);
+            }
+        }
+        if ranges.is_empty() {
+            return;
+        }
+        let entries = self.0.disk.read_ranges(ranges).await;
+        for ((queue, at), bytes) in missing.into_iter().zip(entries) {
+            let entry = bytes.and_then(|bytes| Entry::decode(bytes.first_chunk()?));
+            if let Ok(Some(record)) = self.record_of_entry(queue, at, entry).await
+                && let Ok(view) = View::parse(&record)
+            {
+                let time = MessageTime {
+                    offset: at.0,
+                    physical: view.physical_offset.0,
+                    stored_ms: view.store_timestamp,
+                };
+                queue.queue().with_summary(|summary| summary.record_time(time));
+            }
+        }
+    }
+
     /// Like [`Store::store_time`], but bypasses the cache, which one binary search would fill.
     async fn read_time(
         &self,

@@ -81,3 +81,23 @@ fn retention_reads_only_the_queues_with_messages_before_the_new_log_start() {
         assert_eq!(store.expired_offsets(boundary + 1).await.unwrap().topics["Resumed"][&0], 4);
     });
 }
+
+#[test]
+fn preloaded_store_times_need_no_further_read() {
+    let world = World::new(3);
+    let node = world.node("broker");
+    world.block_on(async {
+        let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
+        // The last three queues close the files of the first two.
+        for topic in ["A", "B", "C", "D", "E"] {
+            fill(&world, &store, topic).await;
+        }
+        let messages = ["A", "B"].map(|topic| (store.queue(topic, 0), QueueOffset(1)));
+        store.preload_times(&messages).await;
+        fault::io_error::reads(&world, &node, 1.0);
+        for (queue, _) in &messages {
+            let time = async |offset| store.store_time(queue, QueueOffset(offset)).await.unwrap();
+            assert!(time(0).await < time(1).await && time(1).await < time(2).await);
+        }
+    });
+}

@@ -1,7 +1,7 @@
 //! Collects the metrics of consumer groups, in time linear in the number of groups and queues.
 
-use message::group;
 use message::topic::{self, DLQ_PREFIX, RETRY_PREFIX};
+use message::{QueueOffset, group};
 use runtime::sync::yield_now;
 use state::queue_key;
 use store::QueueHandle;
@@ -22,12 +22,32 @@ const GROUPS_AT_ONCE: usize = 64;
 pub(super) async fn collect(cx: &Context, page: &mut Page) {
     let history = cx.history().within(TIERED_TIMES_WAIT_MAX);
     let mut topics = cx.state().offsets.topics_by_group();
-    for (index, group) in cx.state().groups.names().iter().enumerate() {
-        group_metrics(cx, history, group, topics.remove(group).unwrap_or_default(), page).await;
-        if (index + 1).is_multiple_of(GROUPS_AT_ONCE) {
-            yield_now().await;
+    for groups in cx.state().groups.names().chunks(GROUPS_AT_ONCE) {
+        if cx.is_leader() {
+            let mut oldest = Vec::new();
+            for group in groups {
+                for topic in topics.get(group).into_iter().flatten() {
+                    oldest.extend(oldest_unconsumed(cx, group, topic));
+                }
+            }
+            cx.store.preload_times(&oldest).await;
         }
+        for group in groups {
+            group_metrics(cx, history, group, topics.remove(group).unwrap_or_default(), page).await;
+        }
+        yield_now().await;
     }
+}
+
+/// Returns the first local message at or after each committed offset of a group.
+fn oldest_unconsumed(cx: &Context, group: &str, topic: &str) -> Vec<(QueueHandle, QueueOffset)> {
+    let commits = cx.state().offsets.of(topic, group);
+    let oldest = commits.iter().filter_map(|(id, offset)| {
+        let queue = cx.store.find_queue(topic, *id as u32)?;
+        let next = QueueOffset((*offset).max(0) as u64).max(queue.min_offset());
+        Some((queue, next))
+    });
+    oldest.collect()
 }
 
 async fn group_metrics(
