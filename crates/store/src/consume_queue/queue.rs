@@ -42,6 +42,8 @@ pub(super) struct Common {
     pub(super) stale: StaleQueues,
     /// Whether a queue needs a checkpoint before the interval has passed.
     pub(super) wants_checkpoint: AtomicBool,
+    /// The number of changes that may have lowered a queue's [`Queue::unused_to`].
+    pub(super) start_changes: AtomicU64,
 }
 
 /// The byte range of one queue file. Byte offsets continue from one file to the next.
@@ -221,7 +223,26 @@ impl Queue {
 
     /// Advances the queue's minimum offset to at least `min`.
     pub(crate) fn raise_min(&self, min: u64) {
-        self.min.fetch_max(min, Ordering::AcqRel);
+        if self.min.fetch_max(min, Ordering::AcqRel) == 0 && min > 0 {
+            self.note_start_change();
+        }
+    }
+
+    /// Returns a log offset before which this queue has certainly used no offset, if one is known.
+    pub(super) fn unused_to(&self) -> Option<u64> {
+        if self.min_offset() > 0 {
+            return None;
+        }
+        let writer = self.writer.lock();
+        if writer.buffered_end() == 0 {
+            return Some(u64::MAX);
+        }
+        writer.summary.as_ref()?.first_physical(0)
+    }
+
+    /// Call this after each change that can lower [`Queue::unused_to`].
+    fn note_start_change(&self) {
+        self.common.start_changes.fetch_add(1, Ordering::AcqRel);
     }
 
     /// Returns the watermark of visible entries.
@@ -350,6 +371,7 @@ impl Queue {
     /// fsync.
     pub(crate) fn recovered(&self, min: u64, end: u64, zeroed: bool) {
         *self.writer.lock() = Writer::ending(end, zeroed);
+        self.note_start_change();
         self.raise_min(min);
         self.dispatched.raise_to(end);
     }
@@ -409,6 +431,9 @@ impl Queue {
         if matches!(put, Put::Done(_)) {
             let message = MessageTime { offset: at, physical: entry.physical, stored_ms };
             writer.summary.get_or_insert_default().record_newest(message, was_empty);
+            if was_empty {
+                self.note_start_change();
+            }
         }
         put
     }
@@ -481,6 +506,7 @@ impl Queue {
             summary.last_deleted = None;
             if at == self.min_offset() {
                 summary.first = Some((at, entry.physical));
+                self.note_start_change();
             }
         });
         self.common.open_files.wrote((self.number, span.base));

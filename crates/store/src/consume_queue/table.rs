@@ -23,6 +23,15 @@ use crate::segment_set::FileError;
 /// would be nondeterministic.
 type Topics = IndexMap<Arc<str>, BTreeMap<u32, Arc<Queue>>, BuildHasherDefault<DefaultHasher>>;
 
+/// The result of a search for [`Queues::used_before`].
+struct UsedQueues {
+    queues: Vec<Arc<Queue>>,
+    /// No other queue has used an offset before this log offset.
+    valid_to: u64,
+    /// The value of [`Common::start_changes`] before the search.
+    start_changes: u64,
+}
+
 /// The queues of a store.
 pub(crate) struct Queues {
     common: Arc<Common>,
@@ -32,6 +41,8 @@ pub(crate) struct Queues {
     dirty: Mutex<Vec<Arc<Queue>>>,
     /// If more queues than this are dirty, the whole file system is synced instead.
     syncs_max: u64,
+    /// Retention repeats that search several times for each segment.
+    used: Mutex<Option<UsedQueues>>,
 }
 
 impl Queues {
@@ -47,9 +58,11 @@ impl Queues {
                 buffered: AtomicU64::new(0),
                 stale: StaleQueues::default(),
                 wants_checkpoint: false.into(),
+                start_changes: AtomicU64::new(0),
             }),
             topics: RwLock::default(),
             dirty: Mutex::default(),
+            used: Mutex::default(),
             syncs_max: config.queue_syncs_max,
         }
     }
@@ -94,12 +107,27 @@ impl Queues {
     /// Returns the queues that may have used an offset before the log offset `position`, in the order
     /// of their topics' creation. Reads no file.
     pub(crate) fn used_before(&self, position: u64) -> Vec<Arc<Queue>> {
-        let topics = self.topics.read();
-        let queues = topics.values().flat_map(BTreeMap::values);
+        let start_changes = self.common.start_changes.load(Ordering::Acquire);
+        let last = self.used.lock().take();
+        let last =
+            last.filter(|last| last.start_changes == start_changes && position <= last.valid_to);
+        let mut used = last.unwrap_or_else(|| {
+            let queues = self.topics.read().values().flat_map(BTreeMap::values).cloned().collect();
+            UsedQueues { queues, valid_to: u64::MAX, start_changes }
+        });
+        used.queues.retain(|queue| {
+            let unused_to = queue.unused_to().filter(|offset| *offset >= position);
+            used.valid_to = used.valid_to.min(unused_to.unwrap_or(u64::MAX));
+            unused_to.is_none()
+        });
+        runtime::sim_assert!(
+            self.all().iter().filter(|queue| queue.unused_to() < Some(position)).count()
+                == used.queues.len(),
+            "retention missed a queue that starts before {position}"
+        );
+        let queues = used.queues.clone();
+        *self.used.lock() = Some(used);
         queues
-            .filter(|queue| queue.min_offset() > 0 || queue.may_start_before(0, position))
-            .cloned()
-            .collect()
     }
 
     /// Returns the number of entries that are buffered but not written yet.

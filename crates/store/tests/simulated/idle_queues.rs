@@ -101,3 +101,16 @@ fn preloaded_store_times_need_no_further_read() {
         }
     });
 }
+
+#[test]
+fn retention_finds_a_queue_that_started_after_its_last_search() {
+    let world = World::new(4);
+    world.block_on(async {
+        let store = open(&world, &world.node("broker"), small(FlushMode::Sync)).await.unwrap();
+        for topic in ["First", "Second"] {
+            fill(&world, &store, topic).await;
+            let offsets = store.expired_offsets(store.appended().reached()).await.unwrap();
+            assert_eq!(offsets.topics[topic][&0], 3);
+        }
+    });
+}
