@@ -218,6 +218,11 @@ impl StoreConfig {
         !self.shows_found && self.copies != ReplicationMode::Ignored
     }
 
+    /// Returns true if a queue entry proves that its record was durable and committed.
+    pub(crate) fn entries_prove_commits(&self) -> bool {
+        self.is_in_group() && self.flush == FlushMode::Sync
+    }
+
     /// Returns the length of the longest record that fits into a segment of the configured size.
     pub(crate) fn record_len_max(&self) -> u64 {
         self.segment_size - BLANK_HEAD_LEN

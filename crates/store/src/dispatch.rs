@@ -42,7 +42,8 @@ const BUFFER_TIME: Duration = Duration::from_millis(500);
 /// The interval between writes of queue entries on a busy log. The entries are visible much
 /// earlier. Writing hundreds of entries costs about as much as writing one.
 const WRITE_INTERVAL: Duration = Duration::from_millis(500);
-/// The lower limit of that interval, for a store with frequent checkpoints.
+/// The lower limit of that interval, for a store with frequent checkpoints. It is also the interval
+/// for [`Dispatcher::newest`].
 const WRITE_INTERVAL_MIN: Duration = Duration::from_millis(20);
 /// The entries of a few queues are written once they cover this many log bytes, because a checkpoint
 /// covers only written entries.
@@ -199,6 +200,9 @@ pub(crate) struct Dispatcher {
     /// Queues with entries that are not written yet. Entries are buffered in log order and written
     /// in batches, because one write per entry would dominate the cost of dispatch.
     unwritten: Vec<Arc<Queue>>,
+    /// The queue of the newest entry, while it is unwritten, if entries prove commits. That queue is
+    /// written early, because recovery detects a lost log tail by an entry beyond the log.
+    newest: Option<Arc<Queue>>,
     /// Whether queues are being written. New entries must not have to wait for that write.
     is_writing: bool,
     /// The time of the last write of queue entries.
@@ -231,6 +235,7 @@ impl Dispatcher {
             at,
             unpublished: Vec::new(),
             unwritten: Vec::new(),
+            newest: None,
             is_writing: false,
             written_at: None,
         }
@@ -376,10 +381,17 @@ impl Dispatcher {
         let mut removal = removals.requested.wait(removals.completed().reached() + 1);
         let write_wanted = self.progress.write_wanted.clone();
         let mut request = write_wanted.wait(write_wanted.reached() + 1);
+        let mut pause = clock.sleep_until(self.written_at.unwrap_or_default() + WRITE_INTERVAL_MIN);
         while !self.is_write_due() {
             tokio::select! {
                 biased;
                 () = stop.stopped() => break,
+                () = &mut pause, if self.newest.is_some() => {
+                    if let Some(queue) = self.newest.take() {
+                        queue.write().await?;
+                    }
+                    pause = clock.sleep_until(clock.monotonic() + WRITE_INTERVAL_MIN);
+                }
                 more = log.visible().wait(self.at.position + 1) => if more.is_err() { break },
                 () = &mut time_is_up => break,
                 _ = &mut removal => break,
@@ -460,6 +472,7 @@ impl Dispatcher {
         let mut reached = self.at;
         let mut left = std::mem::take(&mut self.unwritten);
         let mut written: io::Result<()> = Ok(());
+        self.newest = None;
         self.is_writing = true;
         while !left.is_empty() {
             let rest = left.split_off(left.len().min(queues_at_once()));
@@ -517,6 +530,10 @@ impl Dispatcher {
         let Some(segment) = self.log.segments.find(from) else {
             return Err(self.corrupt("no segment contains the offset"));
         };
+        if from == segment.base {
+            // Retention and its safeguards treat a segment as closed once its entries are written.
+            self.progress.write_wanted.raise_to(from);
+        }
         let end = limit.min(segment.end());
         if end - from < BLANK_HEAD_LEN {
             self.at.position = end;
@@ -610,6 +627,9 @@ impl Dispatcher {
             Put::Done(moved) => self.at.queue_entries += moved,
             Put::Already => {}
             Put::Gap => return Err(self.corrupt("the queue offset is far beyond the queue's end")),
+        }
+        if self.log.config.entries_prove_commits() {
+            self.newest = Some(queue.clone());
         }
         if !queue.mark_unpublished() {
             self.unpublished.push(queue.clone());

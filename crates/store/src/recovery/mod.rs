@@ -25,7 +25,7 @@ use runtime::{Clock, Disk};
 use crate::checkpoint::{Checkpoint, IndexMark, Times};
 use crate::clock_steps::ClockSteps;
 use crate::commit_log::{CommitLog, Opened, has_queue_offset, record_at};
-use crate::config::{FlushMode, ReplicationMode, StoreConfig};
+use crate::config::{ReplicationMode, StoreConfig};
 use crate::consume_queue::{EndsStamp, Queues};
 use crate::delay::{self, EverDelayed, Saver};
 use crate::deleted::{Deleted, Deleter};
@@ -342,8 +342,7 @@ async fn restore_queues(
         log_first: first,
     });
     let mut log_view = queues::LogView::new(segments, quarantine, checkpointed);
-    // With SYNC_FLUSH, a queue entry proves that its record was durable and committed.
-    let is_proof = config.is_in_group() && config.flush == FlushMode::Sync && plan.is_none();
+    let is_proof = config.entries_prove_commits() && plan.is_none();
     log_view.dispatched = is_proof.then(Default::default);
     log_view.unclean = unclean;
     log_view.starts = Some((expired, &deleted));

@@ -75,10 +75,12 @@ fn a_flood_is_checkpointed_by_its_size() {
 #[test]
 fn a_closed_segment_and_a_deleted_topic_are_checkpointed_early() {
     run(64 << 10, async |world, node, store| {
-        trickle(world, &store, 15).await;
+        trickle(world, &store, 17).await;
         for _ in 0..3 {
             append_plain(&store, &store.queue("Bills", 0), &vec![1; 25_000]).await.unwrap();
         }
+        world.sleep(STEP / 5).await;
+        assert_eq!(store.closed_segments().len(), 1);
         let last = trickle(world, &store, 40).await;
         assert!((64 << 10..last.end).contains(&checkpointed(world, node).await));
         store.delete_topic("Bills").await.unwrap();
@@ -142,5 +144,30 @@ fn a_replica_keeps_its_committed_offset_until_a_truncation_lowers_it() {
         for _ in 0..2 {
             assert_eq!(restart().await.appended().reached(), ends[30]);
         }
+    });
+}
+
+#[test]
+fn a_member_detects_the_loss_of_its_newest_record_before_the_periodic_write() {
+    run(1 << 20, async |world, _, master| {
+        let node = world.node("member");
+        let config = StoreConfig { shows_found: false, ..replica_config(&config(1 << 20)) };
+        let member = open(world, &node, config.clone()).await.unwrap();
+        let path = format!("store/commitlog/{:020}", 0);
+        let mut outdated = Vec::new();
+        for topic in ["Orders", "Bills"] {
+            outdated = world.disk_image(&node).cache[&path].to_vec();
+            let appended = append_plain(&master, &master.queue(topic, 0), b"body").await.unwrap();
+            let part = master.part(appended.physical.0, 1).await.unwrap().unwrap();
+            member.append_replicated(&part).await.unwrap();
+            member.flushed().wait(appended.end).await.unwrap();
+            member.advance_commit_point(appended.end);
+            world.sleep(STEP).await;
+        }
+        assert!(member.dispatched().reached() < member.published().reached());
+        world.kill(&node);
+        world.lay_file(&node, &path, &outdated).unwrap();
+        world.restart(&node);
+        assert!(open_without_catch_up(world, &node, config).await.unwrap().has_lost_tail());
     });
 }

@@ -31,6 +31,7 @@ async fn fill(store: &Store, queue: &QueueHandle, count: usize) {
         let appended = append(store, queue, &[1; 4_000]).await.unwrap();
         store.acknowledgeable().wait(appended.end).await.unwrap();
     }
+    store.expedite_dispatch(store.appended().reached());
     store.dispatched().wait(store.appended().reached()).await.unwrap();
 }
 
