@@ -199,12 +199,12 @@ fn waiting_pop_without_memory_uses_no_attempt() {
                 .1
         };
         // The new groups first receive the existing messages.
-        join_all((0..8).map(&receive)).await;
+        join_all((0..8).map(receive)).await;
         let send = async {
             cluster.sleep(2).await;
             producer.send(message("live", |_| ())).await;
         };
-        for received in join(join_all((0..8).map(&receive)), send).await.0 {
+        for received in join(join_all((0..8).map(receive)), send).await.0 {
             assert_eq!(attempts(&received), [("live", 1)]);
         }
         assert!(
