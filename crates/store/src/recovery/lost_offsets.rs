@@ -15,7 +15,7 @@ use crate::checked_file::{self, Checked};
 use crate::commit_log::has_queue_offset;
 use crate::config::ReplicationMode;
 use crate::error::OpenError;
-use crate::expired::ExpiredOffsets;
+use crate::expired::{ExpiredOffsets, ExpiredTable};
 use crate::layout::join;
 
 /// Returns true if `expired` is outdated, and neither the queue files nor the log account for all
@@ -76,6 +76,18 @@ pub(super) async fn require_replicas(context: &RecoveryContext) -> Result<(), Op
     );
     let error = std::io::Error::new(std::io::ErrorKind::InvalidData, message);
     Err(OpenError::disk(&layout.queues(), error))
+}
+
+/// Records the loss in `expired.json`, because the rebuild of the queues removes the evidence from the
+/// checkpoint. A full disk must not prevent the startup, which lets retention free space.
+pub(super) async fn record(
+    RecoveryContext { disk, layout, .. }: &RecoveryContext,
+    expired: &ExpiredOffsets,
+) -> Result<(), OpenError> {
+    match ExpiredTable::replace(disk, &layout.expired(), expired, true).await {
+        Err(error) if error.kind() == std::io::ErrorKind::StorageFull => Ok(()),
+        saved => saved.map_err(|error| OpenError::disk(&layout.expired(), error)),
+    }
 }
 
 /// Returns true if the store is replicated. Only `identity.json` distinguishes an asynchronous master

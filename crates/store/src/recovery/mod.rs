@@ -109,6 +109,9 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     if has_lost_offsets {
         lost_offsets::require_replicas(context).await?;
     }
+    if has_lost_offsets && !is_rebuilt {
+        lost_offsets::record(context, &expired).await?;
+    }
     let expired = (expired, is_rebuilt || has_lost_offsets);
     let expired = Arc::new(ExpiredTable::open(disk, layout.expired(), &restored.queues, expired));
     let (mut opened, has_plan) = truncate_log(context, shutdown, files, &end).await?;

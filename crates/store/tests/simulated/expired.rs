@@ -113,8 +113,12 @@ fn queue_loss_after_retention_on_a_full_disk_is_detected() {
         assert_eq!(send(&open(&world, &single, config()).await.unwrap()).await, 30);
 
         lose_after_full_disk(&world, &replica, "/Quiet/").await;
-        let store = open(&world, &replica, replica_config(&config())).await.unwrap();
-        assert!(store.has_rebuilt_expired_offsets().await);
+        for _ in 0..2 {
+            let store = open(&world, &replica, replica_config(&config())).await.unwrap();
+            assert!(store.has_rebuilt_expired_offsets().await);
+            world.kill(&replica);
+            world.restart(&replica);
+        }
     });
 }
 
