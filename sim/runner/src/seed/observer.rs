@@ -231,14 +231,16 @@ impl Observer {
         }
     }
 
-    /// Returns true if `node` has other replicas, and none of them has a record.
+    /// Returns true if `node` has other replicas, none of them has a record, and one has lost its disk.
     fn has_only_empty_peers(&self, node: &Node) -> bool {
         let is_empty = |name: &str| {
             let image = self.control.disk_image(&self.control.node(name)).cache;
             LogScan::of(&image).records.is_empty()
         };
+        let has_lost_disk =
+            |name: &str| self.watch.ledger().of(name).any(|entry| entry.fault == Fault::DiskLost);
         self.watch.cluster().values().any(|broker| {
-            broker.copies.len() > 1
+            broker.copies.iter().any(|it| it.node != node.name() && has_lost_disk(&it.node))
                 && broker.copies.iter().any(|replica| replica.node == node.name())
                 && broker.copies.iter().all(|it| it.node == node.name() || is_empty(&it.node))
         })
