@@ -87,7 +87,7 @@ impl LostTails {
 
     /// Returns true if a lost tail moves a consumer to `offset` at `at_ms`. The target is a recorded
     /// end, a later start of the queue, or a group's progress since the loss. `is_unrecorded` is true if
-    /// the caller knows that `offset` is such a start or such progress.
+    /// the caller knows that `offset` is the first offset of the queue or such progress.
     pub(crate) fn is_target(
         &self,
         queue: &MessageQueue,

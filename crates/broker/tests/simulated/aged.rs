@@ -135,7 +135,7 @@ fn slave_that_discarded_its_expired_log_refuses_a_promotion_during_its_catch_up(
         cluster.start(0, short_lived(cluster.replica(0)));
         cluster.lead(0).await;
         cluster.try_send(0, 0, "old").await;
-        cluster.start(1, cluster.replica(1));
+        cluster.start(1, short_lived(cluster.replica(1)));
         cluster.lead(0).await;
         cluster.control.kill(&cluster.node(1));
         cluster.age().await;

@@ -1,13 +1,47 @@
 //! A leased message ends acknowledged or as a dead letter, although its retention ends.
 
+use std::fmt::Debug;
+use std::sync::Arc;
+
 use protocol::header::{CreateTopicRequestHeader, PopMessageRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use runtime::sync::Mutex;
 use sim::Bucket;
+use sim::fault::io_error;
 use store::FlushMode;
+use tracing::field::Field;
+use tracing::{Dispatch, Event, Metadata, Subscriber, span};
 
 use crate::pop::{Popped, deliveries, header, pop, pop_with};
 use crate::retry::all;
 use crate::scene::{SECOND, Scene, TOPIC, config, run};
+
+/// Collects the numbers of dead letters that retention logs.
+#[derive(Clone, Default)]
+struct LoggedCounts(Arc<Mutex<Vec<usize>>>);
+
+impl Subscriber for LoggedCounts {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        metadata.target().ends_with("pop::retention")
+    }
+
+    fn event(&self, event: &Event<'_>) {
+        event.record(&mut |field: &Field, value: &dyn Debug| {
+            if field.name() == "count" {
+                self.0.lock().push(format!("{value:?}").parse().expect("a number"));
+            }
+        });
+    }
+
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+    fn enter(&self, _: &span::Id) {}
+    fn exit(&self, _: &span::Id) {}
+}
 
 /// Pops three messages of a topic with this retention, and acknowledges all but the first.
 async fn fail_first(scene: &Scene, retention: &str, invisible_time: i64) {
@@ -82,6 +116,29 @@ fn abandoned_or_endless_lease_becomes_a_dead_letter_when_its_message_expires() {
             );
         });
     }
+}
+
+#[test]
+fn retention_logs_all_dead_letters_despite_read_errors() {
+    let logged = LoggedCounts::default();
+    // With only one subscriber, `tracing` lets another test's thread disable a shared call site.
+    let _second = Dispatch::new(LoggedCounts::default());
+    let _default = tracing::subscriber::set_default(logged.clone());
+    run(6, config(FlushMode::Sync), async |scene| {
+        fail_first(&scene, "15s", 10_000).await;
+        for _ in 0..30 {
+            scene.send("bad").await;
+        }
+        scene.control.sleep(SECOND).await;
+        assert_eq!(pop(&scene).await.len(), 30);
+        io_error::reads(&scene.control, &scene.broker, 0.1);
+        scene.control.sleep(700 * SECOND).await;
+        io_error::reads(&scene.control, &scene.broker, 0.0);
+        assert_eq!(first_offset_after(&scene, 100).await, 33);
+    });
+    let counts = logged.0.lock().clone();
+    assert!(counts.len() > 1, "no pass was interrupted: {counts:?}");
+    assert_eq!(counts.iter().sum::<usize>(), 31);
 }
 
 #[test]
