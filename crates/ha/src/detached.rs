@@ -35,10 +35,38 @@ impl ReplicaState {
         self.detached_at = Some(self.detached_at.map_or(position, |earlier| earlier.min(position)));
     }
 
-    fn begin_unreplicated_epoch(&mut self, handles: &Handles, store: &Store) {
-        self.is_unreplicated = true;
-        let writer = handles.rng.stream("ha/writer").next_u64();
-        self.epochs.begin(writer, (store.min_offset().0, store.replicated_to()), false);
+    /// Durably detaches this replica at the end of `log`. A master also begins an epoch there.
+    async fn save_detachment(
+        &mut self,
+        handles: &Handles,
+        files: &LocalFiles,
+        log: (u64, u64),
+        is_master: bool,
+    ) -> Result<(), ReplicaStateError> {
+        self.detach(log.1);
+        if is_master {
+            self.is_unreplicated = true;
+            self.epochs.begin(handles.rng.stream("ha/writer").next_u64(), log, false);
+        }
+        self.save_with_copy(files).await
+    }
+
+    /// Durably detaches a member that starts outside its group, with the first and end offsets `log`.
+    /// Call this before the store starts, because that store treats the uncommitted tail as committed.
+    ///
+    /// # Errors
+    /// Returns an error if the state cannot be saved.
+    pub async fn leave_group(
+        &mut self,
+        handles: &Handles,
+        files: &LocalFiles,
+        log: (u64, u64),
+        is_master: bool,
+    ) -> Result<(), ReplicaStateError> {
+        if !self.was_in_group() || self.detached_at.is_some() {
+            return Ok(());
+        }
+        self.save_detachment(handles, files, log, is_master).await
     }
 
     /// Returns the last epoch that a detached replica shares with its former peers. Returns `None`
@@ -81,9 +109,7 @@ pub async fn lead_unreplicated(
     let was_replica = state.was_in_group() || !state.peers.is_empty() && !state.epochs.is_empty();
     let has_own_epoch = state.is_unreplicated && state.epochs.reached(end) == state.epochs.last();
     if was_replica && !has_own_epoch {
-        state.detach(end);
-        state.begin_unreplicated_epoch(handles, store);
-        state.save_with_copy(&files).await?;
+        state.save_detachment(handles, &files, (store.min_offset().0, end), true).await?;
     }
     let known = files.load_identity().await;
     let log_id = match &known {
@@ -95,29 +121,6 @@ pub async fn lead_unreplicated(
         files.save_identity(&identity).await;
     }
     Ok(identity.log_id)
-}
-
-/// Detaches a member whose startup outside its group has failed with an open store. Closing that
-/// store checkpoints the uncommitted tail, which the member would later treat as committed.
-///
-/// # Errors
-/// Returns an error if the [`ReplicaState`] file at `path` cannot be read or saved.
-pub async fn detach_after_failed_startup(
-    handles: &Handles,
-    path: &str,
-    store: &Store,
-    is_master: bool,
-) -> Result<(), ReplicaStateError> {
-    let files = LocalFiles::with_state_path(&handles.disk, path);
-    let mut state = files.load_paired().await?.unwrap_or_default();
-    if state.was_in_group() && state.detached_at.is_none() {
-        state.detach(store.replicated_to());
-        if is_master {
-            state.begin_unreplicated_epoch(handles, store);
-        }
-        state.save_with_copy(&files).await?;
-    }
-    Ok(())
 }
 
 impl Ha {

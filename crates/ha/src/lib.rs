@@ -50,7 +50,7 @@ mod snapshot_reader;
 pub use compat::*;
 pub use config::{Foreign, HaConfig, SnapshotChunks, Table, Tables};
 pub use consensus::{Election, ElectionError};
-pub use detached::{detach_after_failed_startup, lead_unreplicated};
+pub use detached::lead_unreplicated;
 pub use election::epochs::{Epoch, Epochs, PROMOTION};
 pub use election::{Change, ElectionConfig, Voter, startup};
 pub use handles::Handles;

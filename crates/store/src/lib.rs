@@ -88,4 +88,4 @@ pub use quarantine::Quarantined;
 pub use recovery_watch::RecoveryWatch;
 pub use retention::Retention;
 pub use set_aside::{SET_ASIDE_NOTE, SetAside, SetAsideReason};
-pub use store::{Boundary, QueueEntry, Store, StoreHandles};
+pub use store::{Boundary, QueueEntry, RecoveredStore, Store, StoreHandles};

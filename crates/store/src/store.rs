@@ -10,6 +10,7 @@ mod scrub;
 mod state;
 mod tiering;
 
+pub use lifecycle::RecoveredStore;
 pub use queue_search::{Boundary, QueueEntry};
 
 use std::collections::BTreeSet;

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use ha::startup::StoreMode;
 use ha::{Election, Ha};
 use remoting::{Client, ClientConfig, Handles, Server, ServerConfig};
 use runtime::sync::{Either, Mutex, Stop, Watermark, race};
@@ -26,7 +27,7 @@ use crate::log::{Replica, retention};
 use crate::node::metrics::http;
 use crate::node::role::{RoleConfig, RunningRole};
 use crate::node::service::BrokerService;
-use crate::node::{drain, endpoint, jobs, replication};
+use crate::node::{drain, endpoint, jobs, known_logs, replication};
 use crate::services::cluster::forward_auth::ForwardAuth;
 use crate::services::cluster::member_name_servers;
 use crate::services::security::access::Access;
@@ -62,8 +63,9 @@ impl Broker {
     /// # Errors
     /// Returns a [`StartError`] after closing everything that was opened.
     pub async fn start(runtime: &Runtime, config: BrokerConfig) -> Result<Broker, StartError> {
+        let last_mode = check_store(runtime, &config).await?;
         let election = start_election(runtime, &config).await?;
-        let started = Self::start_in(runtime, config, election.clone()).await;
+        let started = Self::start_boxed(runtime, config, election.clone(), last_mode).await;
         if let (Err(_), Some(election)) = (&started, election) {
             election.shutdown(false).await;
         }
@@ -80,7 +82,7 @@ impl Broker {
         config: BrokerConfig,
         election: Option<Election>,
     ) -> Result<Broker, StartError> {
-        Self::start_boxed(runtime, config, election).await
+        Self::start_boxed(runtime, config, election, None).await
     }
 
     /// Erases the future's type, so that only this crate compiles its code. The other `_boxed`
@@ -89,14 +91,16 @@ impl Broker {
         runtime: &Runtime,
         config: BrokerConfig,
         election: Option<Election>,
+        last_mode: Option<StoreMode>,
     ) -> Boxed<'_, Result<Broker, StartError>> {
-        Box::pin(Self::open_and_start(runtime, config, election))
+        Box::pin(Self::open_and_start(runtime, config, election, last_mode))
     }
 
     async fn open_and_start(
         runtime: &Runtime,
         config: BrokerConfig,
         election: Option<Election>,
+        last_mode: Option<StoreMode>,
     ) -> Result<Broker, StartError> {
         let config = super::segment_size::keep(&runtime.disk, config).await;
         let advertise = advertise(runtime, &config).await?;
@@ -109,18 +113,20 @@ impl Broker {
             election.watch_recovery(config.store.recovery.clone());
         }
         loop {
-            let role = RoleConfig::resolve(runtime, &config, election.as_ref()).await?;
-            let store = Store::open(store_handles.clone(), role.store()).await?;
+            let mut role = RoleConfig::resolve(runtime, &config, election.as_ref()).await?;
+            let recovered = Store::recover(store_handles.clone(), role.store()).await?;
+            if election.is_none() {
+                let replica = (role.role.kind, role.replica_state.as_mut());
+                let log = recovered.log_bounds();
+                replication::leave_group(runtime, &config, replica, last_mode, log).await?;
+            }
+            let store = recovered.start().await?;
             store.set_awaits_releases(true);
-            let is_master = role.role.kind != Role::Slave;
             // Boxing this large future keeps the callers' stack frames small.
             let starting = start_on(runtime, &config, role, &store, advertise, election.clone());
             let started = Box::pin(starting).await;
             if let Ok(Some(broker)) = started {
                 return Ok(broker);
-            }
-            if started.is_err() && election.is_none() {
-                replication::record_failed_startup(runtime, &config, &store, is_master).await;
             }
             let closed = match started {
                 Ok(_) => store.close_for_reopening().await,
@@ -375,15 +381,23 @@ impl Broker {
     }
 }
 
-/// Checks that the store is supported, and starts the election of a replica group's member.
+/// Checks that the store is supported and belongs to this broker. Returns its recorded mode.
+fn check_store<'a>(
+    runtime: &'a Runtime,
+    config: &'a BrokerConfig,
+) -> Boxed<'a, Result<Option<StoreMode>, StartError>> {
+    Box::pin(async move {
+        takeover::refuse_unsupported(&runtime.disk, &config.store).await?;
+        known_logs::refuse_foreign_store(runtime, config).await
+    })
+}
+
+/// Starts the election of a replica group's member.
 fn start_election<'a>(
     runtime: &'a Runtime,
     config: &'a BrokerConfig,
 ) -> Boxed<'a, Result<Option<Election>, StartError>> {
-    Box::pin(async move {
-        takeover::refuse_unsupported(&runtime.disk, &config.store).await?;
-        replication::start_election(runtime, config).await
-    })
+    Box::pin(replication::start_election(runtime, config))
 }
 
 /// Resolves the configured advertised address, if any. IPv4 is preferred, because every client can

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use ha::ReplicaState;
+use ha::startup::StoreMode;
 use protocol::known_brokers::KnownLog;
 use remoting::{Client, ClientConfig};
 use runtime::Runtime;
@@ -17,15 +18,15 @@ use crate::services::cluster::registered_logs::{self, QUERY_TIMEOUT};
 const RENAME_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Fails if the store has recorded other names, and the configured name belongs to another log. A
-/// renamed broker passes, because its new name is unknown or has this log.
+/// renamed broker passes, because its new name is unknown or has this log. Returns the recorded mode.
 pub(super) async fn refuse_foreign_store(
     runtime: &Runtime,
     config: &BrokerConfig,
-) -> Result<(), StartError> {
+) -> Result<Option<StoreMode>, StartError> {
     let identity = config.local_files(&runtime.disk).load_identity().await;
-    let name = &config.name;
+    let (name, mode) = (&config.name, identity.as_ref().map(|identity| identity.mode));
     let Some(identity) = identity.filter(|own| !own.has_names(&config.cluster, name)) else {
-        return Ok(());
+        return Ok(mode);
     };
     let deadline = runtime.clock.monotonic() + RENAME_WAIT_MAX;
     let logs = loop {
@@ -43,7 +44,7 @@ pub(super) async fn refuse_foreign_store(
             "this store contains {identity}, and starts as {name} in cluster {}",
             config.cluster
         );
-        return Ok(());
+        return Ok(mode);
     };
     let cause = format!(
         "the store contains {identity}, but {name} in cluster {} has the log {}; mount the correct \

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use ha::startup::StoreMode;
 use ha::{
     AssignedRole, Election, ElectionConfig, ElectionError, Foreign, Ha, HaConfig, Handles,
     ReplicaState, SnapshotChunks, SnapshotReader, Status, Table, role_at_startup_with_secret,
@@ -46,7 +47,6 @@ pub(crate) async fn start_election(
     runtime: &Runtime,
     config: &BrokerConfig,
 ) -> Result<Option<Election>, StartError> {
-    known_logs::refuse_foreign_store(runtime, config).await?;
     let Some(peers) = &config.peers else { return Ok(None) };
     crate::services::health::reserve::release_at_startup(&runtime.disk, config).await;
     create_root(runtime, config).await?;
@@ -262,18 +262,24 @@ pub(crate) async fn start_unreplicated(
     Ok(ha::lead_unreplicated(&handles(runtime), files.state_path(), names, &replica.store).await?)
 }
 
-/// Records that a failed startup has opened the store outside its replica group, if it has one.
-pub(crate) async fn record_failed_startup(
+/// Detaches the store of a broker without an election from its replica group, if it had one. `state`
+/// is `None` if replication is disabled, and `last_mode` is the mode in the store's identity.
+pub(crate) async fn leave_group(
     runtime: &Runtime,
     config: &BrokerConfig,
-    store: &store::Store,
-    is_master: bool,
-) {
-    let (handles, files) = (handles(runtime), config.local_files(&runtime.disk));
-    let detached = ha::detach_after_failed_startup(&handles, files.state_path(), store, is_master);
-    if let Err(error) = detached.await {
-        tracing::warn!(%error, "failed to update the replication state after an aborted startup");
+    (role, state): (Role, Option<&mut ReplicaState>),
+    last_mode: Option<StoreMode>,
+    log: (u64, u64),
+) -> Result<(), StartError> {
+    let files = config.local_files(&runtime.disk);
+    // A former member records another mode only after it has been detached.
+    let may_be_member = last_mode.map_or(log.1 > 0, |mode| mode == StoreMode::Group);
+    let mut saved =
+        if state.is_none() && may_be_member { files.load_paired().await? } else { None };
+    if let Some(state) = state.or(saved.as_mut()) {
+        state.leave_group(&handles(runtime), &files, log, role != Role::Slave).await?;
     }
+    Ok(())
 }
 
 /// Creates the store's directory, for files that are written before the store opens.

@@ -1,6 +1,7 @@
 //! Replicas that start on the wrong volume, on no volume, or without their replication settings.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use broker::{Broker, BrokerConfig, Role};
 use bytes::Bytes;
@@ -8,7 +9,7 @@ use hotfire_client::health::Kind;
 use hotfire_client::{Client, ClientConfig};
 use protocol::header::{PullMessageRequestHeader, SendMessageRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
-use sim::fault::wiped_disk;
+use sim::fault::{partition, slow_disk, wiped_disk};
 
 use crate::aged::short_lived;
 use crate::failover::{Cluster, run};
@@ -256,6 +257,35 @@ fn a_slave_that_restarts_as_a_master_waits_once_for_unknown_locks() {
             assert_eq!(String::from_utf8_lossy(&response.body).contains(TOPIC), expected);
         }
     });
+}
+
+#[test]
+fn a_member_that_starts_alone_checkpoints_no_tail_before_it_is_detached() {
+    for has_replication_port in [false, true] {
+        run(4, async |cluster| {
+            (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
+            cluster.lead(0).await;
+            cluster.send(0, "shared").await;
+            cluster.control.sleep(SECOND).await;
+            // Replication to the other members stops, but the leader does not notice that at once.
+            let node = cluster.node(0);
+            (1..3).for_each(|at| partition::both_ways(&cluster.control, &node, &cluster.node(at)));
+            cluster.request(0, send_request(&send_header(""), "uncommitted")).await;
+            cluster.control.sleep(10 * SECOND).await;
+            let checkpoint = || cluster.files(0)["store/checkpoint"].clone();
+            let before = checkpoint();
+
+            let mut alone = BrokerConfig { role: Role::AsyncMaster, ..cluster.replica(0) };
+            alone.ha_listen.take_if(|_| !has_replication_port);
+            slow_disk::files(&cluster.control, &node, "epochs.json", 100 * SECOND);
+            cluster.reconfigure(0, alone);
+            cluster.control.sleep(60 * SECOND).await;
+            assert_eq!(checkpoint(), before);
+            slow_disk::files(&cluster.control, &node, "epochs.json", Duration::ZERO);
+            cluster.control.sleep(120 * SECOND).await;
+            assert_ne!(checkpoint(), before);
+        });
+    }
 }
 
 #[test]

@@ -21,6 +21,30 @@ use crate::recovery::{Recovered, RecoveryContext, read, recover, refuse_missing_
 /// How long a shutdown waits for dispatch, which may stall on a full disk.
 const DISPATCH_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// A locked and recovered store without background tasks. It has neither dispatched nor checkpointed
+/// the records after its checkpoint.
+pub struct RecoveredStore {
+    context: RecoveryContext,
+    recovered: Recovered,
+    tasks: Tasks,
+    locks: Vec<DiskLock>,
+}
+
+impl RecoveredStore {
+    /// Returns the values of [`Store::min_offset`] and [`Store::replicated_to`].
+    pub fn log_bounds(&self) -> (u64, u64) {
+        (self.recovered.log.min_offset(), self.recovered.log.replicated_to())
+    }
+
+    /// Starts the background tasks.
+    ///
+    /// # Errors
+    /// Returns an [`OpenError`] if a file cannot be read.
+    pub fn start(self) -> Boxed<'static, Result<Store, OpenError>> {
+        Box::pin(Store::start_tasks(self))
+    }
+}
+
 impl Store {
     /// Opens the store: acquires its lock, runs recovery and starts the background tasks. Nothing
     /// is read before the lock is held.
@@ -29,21 +53,26 @@ impl Store {
     /// Returns an [`OpenError`] if the configuration is invalid, the store is locked, or recovery
     /// fails.
     pub async fn open(handles: StoreHandles, config: StoreConfig) -> Result<Store, OpenError> {
-        Self::open_boxed(handles, config).await
+        let starting = Self::recover(handles, config).await?.start();
+        starting.await
     }
 
-    /// Erases the future's type, so that only this crate compiles its code.
-    fn open_boxed(
+    /// Like [`Store::open`], but does not start the background tasks yet. The future's type is erased,
+    /// so that only this crate compiles its code.
+    ///
+    /// # Errors
+    /// See [`Store::open`].
+    pub fn recover(
         handles: StoreHandles,
         config: StoreConfig,
-    ) -> Boxed<'static, Result<Store, OpenError>> {
+    ) -> Boxed<'static, Result<RecoveredStore, OpenError>> {
         Box::pin(Self::lock_and_recover(handles, config))
     }
 
     async fn lock_and_recover(
         handles: StoreHandles,
         config: StoreConfig,
-    ) -> Result<Store, OpenError> {
+    ) -> Result<RecoveredStore, OpenError> {
         config.check()?;
         let StoreHandles { disk, clock, tasks } = handles;
         let layout = Layout::with(&config.root, &config.paths);
@@ -73,6 +102,11 @@ impl Store {
         if let Some(token) = log_token {
             crate::log_volume::bind(&context.disk, &context.layout, token).await?;
         }
+        Ok(RecoveredStore { context, recovered, tasks, locks })
+    }
+
+    async fn start_tasks(store: RecoveredStore) -> Result<Store, OpenError> {
+        let RecoveredStore { context, recovered, tasks, locks } = store;
         let RecoveryContext { disk, clock, layout, config } = context;
         let Recovered { log, queues, index, delays, deleter, expired, dispatcher, checkpointed } =
             recovered;
