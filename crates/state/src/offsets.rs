@@ -197,13 +197,11 @@ impl Offsets {
         let (mut lowered, mut count) = (self.clone(), 0);
         for (key, offset) in self.committed.entries() {
             let end = end_of(split(&key.0).map_or(&key.0, |(topic, _)| topic), key.1);
-            match self.pops.get_in(&key).filter(|pop| pop.next as i64 > end) {
-                // The leases and acknowledgements of the remaining messages stay valid.
-                Some(pop) if *offset < end => {
-                    lowered.pops.insert_in(&key, pop.truncated_to(end as u64))
-                }
-                Some(_) => lowered.pops.remove_in(&key),
-                None => {}
+            if let Some(pop) = self.pops.get_in(&key).filter(|pop| pop.next as i64 > end) {
+                // The leases and acknowledgements of the remaining messages stay valid. Even a state
+                // without leases must remain, because a master can still recover the log's tail,
+                // whose acknowledgements apply only to this generation.
+                lowered.pops.insert_in(&key, pop.truncated_to(end as u64));
             }
             if *offset > end {
                 lowered.committed.insert_in(&key, end);
@@ -280,10 +278,9 @@ mod tests {
         let advance =
             |next| change(1, Action::Update(crate::Update { next, ..Default::default() }));
         type Edit = fn(&mut Offsets);
-        let drops: [(Edit, i64); 5] = [
+        let drops: [(Edit, i64); 4] = [
             (|it| _ = it.reset(queue_key("T", "g", 0), 5), 5),
             (|it| _ = it.commit(queue_key("T", "g", 0), 4), 4),
-            (|it| *it = it.lowered_to(|_, _| 3).0, 3),
             (|it| _ = it.delete(Scope::Group("g")), 0),
             (|it| _ = it.delete(Scope::Topic("T")), 0),
         ];
@@ -308,6 +305,28 @@ mod tests {
         let (lowered, _) = offsets.lowered_to(|_, _| 6);
         let pop = lowered.pop_state("T", "g", 0).expect("offsets 3 to 5 are acknowledged");
         assert_eq!((pop.committed_offset(), pop.next, pop.leases.size()), (2, 6, 1));
+    }
+
+    #[test]
+    fn acknowledgements_in_a_recovered_tail_apply_to_a_lowered_queue() {
+        let apply = |offsets: &mut Offsets, action| {
+            let (topic, group) = ("T".into(), "g".into());
+            let change = PopChange { topic, group, queue_id: 0, generation: 1, action };
+            offsets.apply_pop(&change, &mut Vec::new());
+        };
+        let put = [3, 4].map(|offset| (offset, crate::Lease::default())).to_vec();
+        let tail = [
+            Action::Update(crate::Update { next: 5, put, ..Default::default() }),
+            Action::Update(crate::Update { next: 5, remove: vec![3], ..Default::default() }),
+        ];
+        let mut offsets = Offsets::default();
+        apply(&mut offsets, Action::Create(3));
+        tail.iter().for_each(|action| apply(&mut offsets, action.clone()));
+        let (mut lowered, _) = offsets.lowered_to(|_, _| 3);
+        assert_eq!(lowered.get("T", "g", 0), Some(3));
+        tail.into_iter().for_each(|action| apply(&mut lowered, action));
+        assert_eq!(lowered.get("T", "g", 0), Some(4));
+        assert_eq!(lowered.pop_state("T", "g", 0), offsets.pop_state("T", "g", 0));
     }
 
     #[test]
