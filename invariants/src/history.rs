@@ -267,12 +267,6 @@ pub enum What {
         /// The subscribed tags, or `None` for all tags.
         tags: Option<Vec<String>>,
     },
-    /// A group's pops use the mode that starts at the last message, as all gRPC receives do. The broker
-    /// applies that mode only in a queue whose first message has left the local log.
-    PopsFromLast {
-        /// The consumer group.
-        group: String,
-    },
     /// A consumer joined a group that is not guaranteed any particular message. The group starts at
     /// the end of its queues, and its consumers may have different subscriptions.
     JoinedLate {

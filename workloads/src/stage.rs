@@ -16,6 +16,8 @@ pub struct Stage {
     pub namesrv: Vec<String>,
     /// The client's credentials, for brokers that require authentication.
     pub credentials: Option<Credentials>,
+    /// Whether a broker's retention is short enough to delete segments during the run.
+    pub has_retention: bool,
     /// The recorder for the client's events.
     pub recorder: Recorder,
     /// The number of times that this client has been restarted.

@@ -288,27 +288,6 @@ impl<'a> Log<'a> {
                 .any(|(at_ms, start)| record.queue_offset < *start && period.contains(at_ms))
     }
 
-    /// Returns true if `group` skips a record by starting to pop at the last message of its queue.
-    /// That requires the queue's first message to have left the local log by the group's first pop.
-    pub(crate) fn precedes_pop_start(&self, group: &str, Written { record, .. }: &Written) -> bool {
-        let is_pop = |written: &&&Written| {
-            let changes = written.record.changes("pop");
-            changes.iter().any(|change| change["group"] == group && change["topic"] == record.topic)
-        };
-        let Some(pop) = self.kept.iter().find(is_pop) else { return false };
-        let queue = &self.queues[&(record.topic.clone(), record.queue_id)];
-        let backlog = &queue[..queue.partition_point(|written| written.index < pop.index)];
-        let [first, .., last] = backlog else { return false };
-        let deletions =
-            self.broker.copies.iter().flat_map(|replica| self.ledger.deletions(&replica.node));
-        let mut starts = (deletions.map(|deletion| (deletion.at_ms, deletion.end)))
-            .chain(self.releases.iter().map(|release| (release.at_ms, release.to)));
-        record.queue_offset < last.record.queue_offset
-            && (self.is_trimmed(first, pop.at_ms())
-                || starts
-                    .any(|(at_ms, start)| at_ms <= pop.at_ms() && first.record.address < start))
-    }
-
     /// Returns true if a visible record with the same queue offset was legally truncated.
     pub(crate) fn replaces_visible(&self, Written { record, .. }: &Written) -> bool {
         self.lost.keys().map(|index| &self.tree.records[*index]).any(|lost| {

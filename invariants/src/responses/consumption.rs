@@ -26,8 +26,6 @@ type Subscription<'a> = (usize, &'a Option<Vec<String>>);
 pub(super) struct Groups<'a> {
     /// The first subscription, by group and topic.
     subscriptions: BTreeMap<(&'a str, &'a str), Subscription<'a>>,
-    /// The groups whose pops use the mode that starts at the last message.
-    from_last: BTreeSet<&'a str>,
     processed: BTreeSet<(&'a str, Identity)>,
     /// The group, message, topic and queue offset of each record that was sent back for a retry.
     sent_back: BTreeSet<(&'a str, Identity, &'a str, u64)>,
@@ -39,7 +37,6 @@ impl<'a> Groups<'a> {
             What::Subscribed { group, topic, tags } => {
                 self.subscriptions.entry((group, topic)).or_insert((event.index, tags));
             }
-            What::PopsFromLast { group } => _ = self.from_last.insert(group),
             What::Unsubscribed { group, topic } => _ = self.subscriptions.remove(&(group, topic)),
             What::Processed { group, id, .. } => _ = self.processed.insert((group, *id)),
             What::HandedBack { group, queue, offset, id } => {
@@ -90,7 +87,6 @@ impl<'a> Groups<'a> {
             || log.records_of(id).any(|it| it.record.topic.strip_prefix("%DLQ%") == Some(group))
             || log.is_trimmed(written, at_ms)
             || model.history.is_reset_past(group, (topic, written.record.queue_id), offset)
-            || self.from_last.contains(group) && log.precedes_pop_start(group, written)
     }
 }
 
@@ -99,8 +95,7 @@ const AT_LEAST_ONCE: Claim = Claim {
     sentence: "When the groups have drained, each has processed or sent back every matching \
                message in the log that was sent after it subscribed.",
     source: "at-least-once delivery; Jepsen's unseen; RocketMQ #7927, #8158",
-    limits: "Retention and offset resets release a group from a message. A gRPC group starts at a \
-             queue's last message if the first has left the local log before the group's first pop.",
+    limits: "Retention and offset resets release a group from a message.",
 };
 
 fn every_message_is_processed(model: &Model<'_>, found: &mut Found) {

@@ -11,8 +11,7 @@ use crate::invariant::Rule;
 use crate::ledger::{Deletion, Fault};
 use crate::promise::Flush;
 use crate::testing::{
-    LOG, Run, address, append_record, changed, deletion, disk, image, lost_tail_disk, placed, pull,
-    queue, seen, state_disk,
+    Run, changed, deletion, disk, lost_tail_disk, placed, pull, queue, seen, state_disk,
 };
 
 const COMMIT: &str = r#"{"commit":{"topic":"t","group":"g","queue":0,"offset":5}}"#;
@@ -185,37 +184,6 @@ fn only_retention_hides_a_message() {
             ask(run, Question::Min, 1);
             commit(run, 1);
             run.event(What::ReadBack { queue: queue(), seen: Vec::new() });
-        });
-    }
-}
-
-#[test]
-fn a_new_group_skips_only_the_backlog_of_a_queue_without_its_first_message() {
-    let pop = r#"{"version":1,"changes":[{"pop":{"topic":"t","group":"g"}}]}"#;
-    for bug in ["pops from the first", "nothing is deleted", "skips the last"] {
-        detects("C3", sync, |run, has_bug| {
-            let has = |name: &str| has_bug && bug == name;
-            if !has("pops from the first") {
-                run.event(What::PopsFromLast { group: "g".into() });
-            }
-            run.event(What::Subscribed { group: "g".into(), topic: "t".into(), tags: None });
-            let ids = [run.send(0, 0), run.send(1, 1), run.send(2, 2)];
-            if !has("nothing is deleted") {
-                let (at_ms, end) = (run.now_ms(), address(1));
-                run.fault(Fault::Deleted(Deletion { at_ms, end, ..deletion() }));
-            }
-            run.pass(20_000);
-            if !has("skips the last") {
-                run.event(What::Processed { group: "g".into(), consumer: "c".into(), id: ids[2] });
-            }
-            let popped = changed(image(&ids), LOG, |log| {
-                let len = log.len();
-                log.truncate(address(3) as usize);
-                append_record(log, message::topic::STATE, pop, "");
-                log.resize(len, 0);
-            });
-            run.write("n", &popped.image);
-            run.quiet(&[popped]);
         });
     }
 }

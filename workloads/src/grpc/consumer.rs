@@ -16,9 +16,10 @@ use message::{QueueOffset, message_id};
 use runtime::sometimes;
 use runtime::sync::race;
 
+use super::Shared;
 use super::connection::{BACKOFF, Connection, TIMEOUT};
 use super::message::from_grpc;
-use super::plan::{MemberPlan, Plan};
+use super::plan::MemberPlan;
 use crate::stage::Stage;
 
 /// The invisible time that the endpoint gives a push consumer's messages, in ms.
@@ -37,14 +38,15 @@ struct Received {
 }
 
 /// Receives and processes messages until all groups have drained.
-pub(super) async fn run(stage: &Stage, plan: &Plan, mine: &MemberPlan) {
+pub(super) async fn run(stage: &Stage, shared: &Shared, mine: &MemberPlan) {
+    let plan = &shared.plan;
     let connection = Connection::new(stage, &plan.member_name(mine), mine.seed);
     let mut consumer = Consumer { connection, plan: mine, group: &plan.group };
     let consuming = async {
         loop {
             let index = consumer.connection.rng.below(plan.topics.len() as u64) as usize;
             // A wait on an empty topic between any two batches would not drain a backlog in time.
-            while consumer.consume(&plan.topics[index]).await && stage.quiet.is_stopped() {}
+            while consumer.consume(shared, index).await && stage.quiet.is_stopped() {}
         }
     };
     race(stage.leave.stopped(), consuming).await;
@@ -69,9 +71,12 @@ impl Consumer<'_> {
         }
     }
 
-    /// Receives once, and processes the messages. Returns true if there were any.
-    async fn consume(&mut self, topic: &str) -> bool {
+    /// Receives once from the topic with this index, and processes the messages.
+    /// Returns true if there were any.
+    async fn consume(&mut self, shared: &Shared, index: usize) -> bool {
+        let topic = &shared.plan.topics[index];
         let Some((asked_ms, messages)) = self.receive(topic).await else { return false };
+        shared.record_subscription(self.connection.stage, index);
         self.handle(topic, &messages, asked_ms).await;
         !messages.is_empty()
     }

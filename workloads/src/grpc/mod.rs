@@ -28,8 +28,18 @@ struct Shared {
     plan: Plan,
     /// The index of each producer's next send.
     next: Vec<AtomicUsize>,
-    /// Whether the group's subscription has been recorded.
-    subscribed: AtomicBool,
+    /// Whether the group's subscription to each topic has been recorded.
+    subscribed: Vec<AtomicBool>,
+}
+
+impl Shared {
+    /// Records the group's subscription to the topic with this index, unless it is recorded.
+    fn record_subscription(&self, stage: &Stage, topic: usize) {
+        if !self.subscribed[topic].swap(true, Ordering::Relaxed) {
+            let (group, topic) = (self.plan.group.clone(), self.plan.topics[topic].clone());
+            stage.recorder.record(What::Subscribed { group, topic, tags: None });
+        }
+    }
 }
 
 impl Operation for Op {
@@ -47,7 +57,8 @@ impl TopicOperation for Op {
 impl Planned for Plan {
     fn workload(&self) -> Arc<dyn Workload> {
         let next = self.producers.iter().map(|_| AtomicUsize::new(0)).collect();
-        Arc::new(Grpc(Arc::new(Shared { plan: self.clone(), next, subscribed: false.into() })))
+        let subscribed = self.topics.iter().map(|_| AtomicBool::new(false)).collect();
+        Arc::new(Grpc(Arc::new(Shared { plan: self.clone(), next, subscribed })))
     }
 
     fn topics(&self) -> &[String] {
@@ -101,14 +112,12 @@ impl Workload for Grpc {
                 let mine = &plan.producers[client];
                 return producer::run(&stage, plan, mine, &shared.next[client]).await;
             };
-            if !shared.subscribed.swap(true, Ordering::Relaxed) {
-                stage.recorder.record(What::PopsFromLast { group: plan.group.clone() });
-                for topic in plan.topics.iter().cloned() {
-                    let group = plan.group.clone();
-                    stage.recorder.record(What::Subscribed { group, topic, tags: None });
-                }
+            // Without retention, a new group starts at the first message. Otherwise it is certain to
+            // have started in a topic only once it has received a message from any broker.
+            if !stage.has_retention {
+                (0..plan.topics.len()).for_each(|topic| shared.record_subscription(&stage, topic));
             }
-            consumer::run(&stage, plan, &plan.members[member]).await;
+            consumer::run(&stage, &shared, &plan.members[member]).await;
         })
     }
 

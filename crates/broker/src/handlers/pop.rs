@@ -36,6 +36,8 @@ pub(crate) async fn serve(
     let permit = cx.acquire_pull_permit()?;
     let header: PopMessageRequestHeader = request.header()?;
     let pop = PopRequest::parse(&cx.tables, &header)?;
+    let age_ms = request.ext_fields.get(PopMessageRequestHeader::GROUP_AGE);
+    let started_ms = age_ms.and_then(|ms| Some(cx.clock.now_ms().saturating_sub(ms.parse().ok()?)));
     let begun = cx.clock.monotonic();
     let deadline = begun + millis(header.poll_time).min(HOLD_MAX);
     let (tenant, wait) = (Tenant::of(request, pop.topic, pop.group), quota_wait(request));
@@ -73,7 +75,7 @@ pub(crate) async fn serve(
     );
     let auto_renew =
         request.ext_fields.get(PopMessageRequestHeader::AUTO_RENEW).map(|it| it == "true");
-    let pop = PopRequest { bytes_max, consumer: &consumer, auto_renew, ..pop };
+    let pop = PopRequest { bytes_max, consumer: &consumer, auto_renew, started_ms, ..pop };
     // A pop is signalled instead of being cancelled, because it must return its leases.
     let watch = async {
         if let Some((grant, revoked)) = &watched {
@@ -109,7 +111,7 @@ pub(crate) async fn forward(
     forward_long_poll(upstream, connection.client_addr(), request.clone(), hold).await
 }
 
-/// Reports whether a message can be popped.
+/// Reports whether a message can be popped, or the [age](PopMessageRequestHeader::GROUP_AGE) of a group.
 pub(crate) async fn notify(
     cx: &Context,
     connection: &Connection,
@@ -117,6 +119,14 @@ pub(crate) async fn notify(
 ) -> HandlerResult {
     let permit = cx.acquire_pull_permit()?;
     let header: NotificationRequestHeader = request.header()?;
+    if request.ext_fields.get(PopMessageRequestHeader::GROUP_AGE).is_some() {
+        cx.tables.wait_until_ready().await?;
+        let mut response = success(request);
+        if let Some(ms) = cx.pulls.new_groups.age_ms(&header.topic, &header.consumer_group, cx) {
+            response.ext_fields.insert(PopMessageRequestHeader::GROUP_AGE, ms.to_string());
+        }
+        return Ok(response.into());
+    }
     let deadline = cx.clock.monotonic() + millis(header.poll_time).min(HOLD_MAX);
     let client = request.ext_fields.get(PopMessageRequestHeader::CLIENT_ID);
     let poll =

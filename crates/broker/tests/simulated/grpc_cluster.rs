@@ -10,6 +10,7 @@ use store::FlushMode;
 
 use crate::access_scene::{ACCOUNTS, FILE, credentials};
 use crate::deployment::{Deployment, run};
+use crate::grpc::push_request;
 use crate::scene::{TOPIC, config};
 use crate::sdk::{Sdk, attempts, message, receive_request};
 
@@ -77,6 +78,43 @@ fn sends_use_every_broker_and_a_receive_waits_at_all_of_them() {
             assert_eq!(sdk.send(message("b", |_| ())).await.broker_name, "broker-0");
         }
         assert_eq!(sdk.receive(1).await.len(), 8);
+    });
+}
+
+#[test]
+fn running_group_skips_nothing_on_a_broker_or_queue_that_it_reaches_late() {
+    run(5, async |cluster| {
+        cluster.start_namesrv("namesrv", NamesrvConfig::default()).await;
+        for at in 0..2 {
+            let (name, listen) = (format!("broker-{at}"), cluster.address(at, 10911));
+            let config =
+                BrokerConfig { name, listen, young_queue_bytes_max: 0, ..config(FlushMode::Async) };
+            cluster.start(at, with_grpc(&cluster, at, config));
+        }
+        cluster.sleep(2).await;
+        let connect =
+            async |at| Sdk::connect(&cluster.control, &cluster.address(at, 8081), None).await;
+        let sdks = [connect(0).await, connect(1).await];
+        // Sends three messages to each of the eight queues.
+        let fill = async |body: &str| {
+            for _ in 0..24 {
+                sdks[0].send(message(body, |_| ())).await;
+            }
+            cluster.sleep(5).await;
+        };
+        let receive = async |at: usize, id| {
+            let mut request = push_request(1);
+            let queue = request.queue.as_mut().unwrap();
+            queue.id = id;
+            queue.broker.get_or_insert_default().name = format!("broker-{at}");
+            sdks[at].try_receive(request).await.1
+        };
+        fill("old").await;
+        assert_eq!(attempts(&receive(0, 0).await), [("old", 1)]);
+        fill("new").await;
+        assert_eq!(attempts(&receive(0, 1).await), [("new", 1); 3]);
+        assert_eq!(attempts(&receive(1, 0).await), [("new", 1); 3]);
+        assert_eq!(attempts(&receive(1, 1).await), [("new", 1); 3]);
     });
 }
 

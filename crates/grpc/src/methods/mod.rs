@@ -1,6 +1,7 @@
 //! The methods of the service. Each translates its call into remoting requests.
 
 pub(crate) mod dispatch;
+mod group_age;
 mod health;
 pub(crate) mod keepalive;
 mod lease;

@@ -20,6 +20,7 @@ use protocol::{Cause, Language, RemotingCommand, RequestCode, ResponseCode};
 use runtime::Monotonic;
 use runtime::sync::{Either, race};
 
+use super::group_age::GroupAge;
 use super::request::CallError;
 use super::{keepalive, lease, names, route};
 use crate::budget::{self, Charge, MESSAGE_OVERHEAD, Purpose};
@@ -84,6 +85,8 @@ struct Needs {
     len_min: usize,
     /// The time until which the pop waits for a quota, before it reserves any memory.
     retry_at: Option<Monotonic>,
+    /// The group's age on the other brokers, if an earlier pop would have skipped messages.
+    age: Option<GroupAge>,
 }
 
 /// Streams the available messages, or MESSAGE_NOT_FOUND if none arrives in time.
@@ -277,7 +280,7 @@ impl<'a> Receive<'a> {
     /// Reserves memory for records of at least `len_min` bytes. Returns it with the length that fits.
     async fn reserve(
         &self,
-        Needs { len_min, retry_at }: Needs,
+        Needs { len_min, retry_at, .. }: Needs,
         responder: &mut Responder,
     ) -> Result<(Charge, usize), CallError> {
         let (call, endpoint) = (self.call, &self.call.link.endpoint);
@@ -305,7 +308,8 @@ impl<'a> Receive<'a> {
     }
 
     /// Pops up to `len_max` bytes of one broker's available messages, without waiting for more.
-    /// Sets `next` instead if the first record is larger, or if the pop must wait for a quota.
+    /// Sets `next` instead if the first record is larger, if the pop must wait for a quota, or if
+    /// the broker needs the group's age.
     async fn pop(
         &self,
         broker: &str,
@@ -315,8 +319,16 @@ impl<'a> Receive<'a> {
     ) -> Result<Option<Popped>, Failure> {
         let (call, target) = (self.call.with_timeout(RESPONSE_TIMEOUT), self.target(broker));
         let order = call.group(target, &self.pop.consumer_group).await?.consume_message_orderly;
-        let header = PopMessageRequestHeader { order, ..self.pop.clone() };
+        let mut header = PopMessageRequestHeader { order, ..self.pop.clone() };
+        let route = call.link.endpoint.routes.cached(target.topic, Duration::MAX);
+        if needs.age.is_none() && route.is_some_and(|route| route.0.len() > 1) {
+            header.init_mode = PopMessageRequestHeader::CONFIRM_SKIP;
+        }
         let mut request = RemotingCommand::request(RequestCode::POP_MESSAGE, &header);
+        // The request can take until its deadline to reach the broker.
+        if let Some(age_ms) = needs.age.and_then(|age| age.ms_at(call.deadline)) {
+            request.ext_fields.insert(PopMessageRequestHeader::GROUP_AGE, age_ms.to_string());
+        }
         let timeout = call.deadline.since(call.now()).saturating_sub(WAIT_MARGIN).as_millis();
         request.ext_fields.insert(PopMessageRequestHeader::RESPONSE_TIMEOUT, timeout.to_string());
         request.ext_fields.insert(PopMessageRequestHeader::CLIENT_ID, call.client);
@@ -344,11 +356,18 @@ impl<'a> Receive<'a> {
                 *next = Some(Needs { retry_at: Some(retry_at), ..needs });
                 return Ok(None);
             }
+            ResponseCode::QUERY_NOT_FOUND if needs.age.is_none() => {
+                let age = Box::pin(GroupAge::query(&call, target, &header.consumer_group)).await;
+                *next = Some(Needs { age: Some(age), ..needs });
+                return Ok(None);
+            }
             ResponseCode::POLLING_TIMEOUT => {
                 let len = response.ext_fields.get(PopMessageResponseHeader::BYTES_NEEDED);
-                *next = len
-                    .and_then(|it| it.parse().ok())
-                    .map(|len_min| Needs { len_min, retry_at: None });
+                *next = len.and_then(|it| it.parse().ok()).map(|len_min| Needs {
+                    len_min,
+                    retry_at: None,
+                    ..needs
+                });
                 return Ok(None);
             }
             _ => return Err(failure_of(&response)),

@@ -162,6 +162,14 @@ impl PopMessageRequestHeader {
     pub const RESPONSE_TIMEOUT: &'static str = "responseTimeout";
     /// A field that is specific to hotfire: the maximum total length of the records, in bytes.
     pub const BYTES_MAX: &'static str = "hotfireBytesMax";
+    /// A field that is specific to hotfire: the time in ms since the group started to consume the
+    /// topic on another broker. The group skips no message of that period. A notification with this
+    /// field only queries a broker's own value, which is absent if the group has no offsets there.
+    pub const GROUP_AGE: &'static str = "hotfireGroupAge";
+    /// An `initMode` that is specific to hotfire. It equals mode 1, but a pop that would skip
+    /// messages fails with QUERY_NOT_FOUND, so that the client can supply [`Self::GROUP_AGE`].
+    /// Older versions treat it as mode 1.
+    pub const CONFIRM_SKIP: i32 = 2;
 }
 
 impl PopMessageResponseHeader {

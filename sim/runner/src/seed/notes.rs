@@ -54,7 +54,6 @@ fn kind(what: &What) -> &'static str {
         What::SendEnded { outcome: Outcome::Rejected { .. }, .. } => "sent-rejected",
         What::SendEnded { outcome: Outcome::Unknown, .. } => "sent-unknown",
         What::Subscribed { .. } => "subscribed",
-        What::PopsFromLast { .. } => "pops-from-last",
         What::JoinedLate { .. } => "joined-late",
         What::Unsubscribed { .. } => "unsubscribed",
         What::Rebalanced { .. } => "rebalanced",

@@ -41,6 +41,16 @@ impl NewGroups {
         u64::MAX
     }
 
+    /// Returns the time in ms since the group started to consume the topic, or `None` if it has no
+    /// offsets. The time is rounded up, and is `u64::MAX` if the group is no longer new.
+    pub(crate) fn age_ms(&self, topic: &str, group: &str, replica: &Replica) -> Option<u64> {
+        replica.state().offsets.has_any(topic, group).then(|| {
+            let entry = self.0.lock().get(&(topic.to_owned(), group.to_owned())).copied();
+            let now = replica.clock.monotonic();
+            entry.map_or(u64::MAX, |(seen_at, _)| now.since(seen_at).as_millis() as u64 + 1)
+        })
+    }
+
     /// Forgets the groups that are no longer new.
     pub(crate) fn expire(&self, now: Monotonic) {
         self.0.lock().retain(|_, (seen_at, _)| now.since(*seen_at) < NEW_FOR);

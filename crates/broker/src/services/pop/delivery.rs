@@ -9,11 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use message::QueueOffset;
 use message::record::{View, views, with_reconsume_times};
+use protocol::ResponseCode;
 use protocol::body::{PopEventKind, SubscriptionGroupConfig};
 use runtime::Monotonic;
 use runtime::sync::{Either, race, yield_now};
 use state::{Action, Holder, Lease, Phase, Update};
-use store::{GetRequest, GetResult, GetStatus, OnLoss, QueueHandle};
+use store::{Boundary, GetRequest, GetResult, GetStatus, OnLoss, QueueHandle};
 use tier::DeferredReads;
 
 use crate::base::response::RETRY_AFTER_OVERLOAD_MS;
@@ -325,12 +326,14 @@ async fn create_states(
     let is_missing = |id: &u32| queue_of(pop, *id).load(pops, all).is_none();
     let missing: Vec<u32> = queues.iter().copied().filter(is_missing).collect();
     let mut last = None;
+    let mut started_ms = None;
     if !missing.is_empty() {
         // The record of a lost tail, or a commit from that tail, may not be applied yet.
         pops.log.wait(pops.log.last()).await?;
+        started_ms = group_start_ms(pops, pop);
     }
     for id in &missing {
-        let action = Action::Create(starting_offset(pops, pop, *id).await?);
+        let action = Action::Create(starting_offset(pops, pop, *id, started_ms).await?);
         last =
             Some(queue_of(pop, *id).queue_change(pops, pops.rng.below(GENERATION_END), action)?);
     }
@@ -343,8 +346,22 @@ async fn create_states(
     Ok(())
 }
 
-/// Returns the offset at which a group starts to pop a queue.
-async fn starting_offset(pops: &Pops, pop: &PopRequest<'_>, queue_id: u32) -> Result<u64, Refusal> {
+/// Returns the time at which a gRPC group started to consume the topic on any broker.
+fn group_start_ms(pops: &Pops, pop: &PopRequest<'_>) -> Option<u64> {
+    // Only the gRPC endpoint sets `auto_renew`.
+    let age_ms = pop.auto_renew.and_then(|_| pops.new_groups.age_ms(pop.topic, pop.group, pops));
+    let local = age_ms.map(|age_ms| pops.clock.now_ms().saturating_sub(age_ms));
+    local.into_iter().chain(pop.started_ms).min()
+}
+
+/// Returns the offset at which a group starts to pop a queue. The group skips no message that was
+/// stored at or after `started_ms`.
+async fn starting_offset(
+    pops: &Pops,
+    pop: &PopRequest<'_>,
+    queue_id: u32,
+    started_ms: Option<u64>,
+) -> Result<u64, Refusal> {
     let id = queue_id as i32;
     let committed = pops.machine.offset(pop.topic, pop.group, id);
     if let Some(committed) = committed {
@@ -367,9 +384,20 @@ async fn starting_offset(pops: &Pops, pop: &PopRequest<'_>, queue_id: u32) -> Re
         {
             first_offset(pops, queue)?
         }
-        // As in RocketMQ, start at the last existing message.
         Some(queue) => {
-            queue.max_offset().0.saturating_sub(1).max(pops.history().first_offset(queue))
+            // As in RocketMQ, a new group starts at the last existing message.
+            let first = pops.history().first_offset(queue);
+            let last = queue.max_offset().0.saturating_sub(1).max(first);
+            if pop.confirms_skip && first < last {
+                let remark = "the group has no offset, and would skip messages".to_owned();
+                return Err(Refusal::new(ResponseCode::QUERY_NOT_FOUND, remark));
+            }
+            match started_ms.filter(|_| first < last) {
+                Some(ms) => {
+                    pops.history().search_offset(queue, ms, Boundary::Lower).await?.min(last)
+                }
+                None => last,
+            }
         }
     })
 }

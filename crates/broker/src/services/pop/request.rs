@@ -45,6 +45,11 @@ pub(crate) struct PopRequest<'a> {
     /// How long the popped messages are hidden from other consumers.
     pub(crate) invisible_time: Duration,
     pub(crate) from_first: bool,
+    /// True in the mode [`PopMessageRequestHeader::CONFIRM_SKIP`].
+    pub(crate) confirms_skip: bool,
+    /// The time at which the group started to consume the topic on another broker, in ms on this
+    /// broker's wall clock.
+    pub(crate) started_ms: Option<u64>,
     pub(crate) mode: Mode<'a>,
     pub(crate) filter: Filter,
     /// The group's filters if it is mixed. `filter` then also selects the foreign messages.
@@ -79,6 +84,8 @@ impl<'a> PopRequest<'a> {
             bytes_max: u64::MAX,
             invisible_time: millis(header.invisible_time),
             from_first: header.init_mode == FROM_FIRST,
+            confirms_skip: header.init_mode == PopMessageRequestHeader::CONFIRM_SKIP,
+            started_ms: None,
             mode: Mode { is_ordered: header.order, attempt_id, reader: None },
             mixed: None,
             purpose: Purpose::Topic,

@@ -116,6 +116,8 @@ pub(crate) async fn lease(
         count_max: COUNT_MAX,
         invisible_time: BACKOFF,
         from_first: true,
+        confirms_skip: false,
+        started_ms: None,
         mode: MODE,
         consumer: &pops.tables.name,
         auto_renew: None,

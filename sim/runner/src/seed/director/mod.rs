@@ -98,6 +98,8 @@ pub(crate) struct Director {
     pub(crate) namesrv: Vec<String>,
     /// Whether the brokers have access control enabled.
     pub(crate) has_accounts: bool,
+    /// Whether a broker has a short retention.
+    pub(crate) has_retention: bool,
     /// Whether brokers restart without an inspection of their recovery.
     pub(crate) starts_directly: bool,
     /// Whether a fault is skipped if it would exceed the fault budget.
@@ -184,6 +186,7 @@ impl Director {
             recorder,
             namesrv: Vec::new(),
             has_accounts: false,
+            has_retention: false,
             starts_directly: false,
             keeps_budget: false,
             is_rolling: false,
@@ -749,6 +752,7 @@ impl Director {
             runtime: self.control.runtime(node),
             namesrv: self.namesrv.clone(),
             credentials: self.has_accounts.then(|| super::config::credentials(node.name())),
+            has_retention: self.has_retention,
             recorder: self.recorder.held_by(node.name()),
             incarnation: self.control.incarnation(node) as u32 - 1,
             quiet: self.quiet.clone(),
