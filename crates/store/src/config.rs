@@ -136,6 +136,9 @@ pub struct StoreConfig {
     pub recovery: RecoveryWatch,
     /// The role of replication in acknowledging messages and making them visible.
     pub copies: ReplicationMode,
+    /// Whether the store last ran in a pair or a replica group. `copies` does not distinguish an
+    /// asynchronous master from a single broker.
+    pub had_replicas: bool,
     /// Whether recovered records are visible immediately. Set this to false if another replica may
     /// be elected without them. They then become visible through
     /// [`Store::advance_commit_point`](crate::Store::advance_commit_point).
@@ -196,6 +199,7 @@ impl Default for StoreConfig {
             delays_in_memory_max: 1 << 20,
             recovery: RecoveryWatch::default(),
             copies: ReplicationMode::default(),
+            had_replicas: false,
             shows_found: true,
         }
     }

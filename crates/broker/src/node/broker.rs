@@ -102,7 +102,8 @@ impl Broker {
         election: Option<Election>,
         last_mode: Option<StoreMode>,
     ) -> Result<Broker, StartError> {
-        let config = super::segment_size::keep(&runtime.disk, config).await;
+        let mut config = super::segment_size::keep(&runtime.disk, config).await;
+        config.store.had_replicas = last_mode.is_some_and(|mode| mode != StoreMode::Single);
         let advertise = advertise(runtime, &config).await?;
         let store_handles = StoreHandles {
             disk: runtime.disk.clone(),

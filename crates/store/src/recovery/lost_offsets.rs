@@ -5,34 +5,36 @@
 //! it contains the sum of all queues' end offsets.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use message::record::View;
-use serde::Deserialize;
+use runtime::Disk;
 
 use super::log::{self, LogFiles};
-use super::{REBUILDING, RecoveryContext, RestoredQueues, Start};
-use crate::checked_file::{self, Checked};
 use crate::commit_log::has_queue_offset;
-use crate::config::ReplicationMode;
+use crate::config::{ReplicationMode, StoreConfig};
+use crate::consume_queue::Queues;
 use crate::error::OpenError;
 use crate::expired::{ExpiredOffsets, ExpiredTable};
-use crate::layout::join;
+use crate::layout::Layout;
+
+/// The part of the store that the checkpoint covers.
+pub(super) struct Checkpointed {
+    pub(super) log: Range<u64>,
+    /// The sum of all queues' end offsets.
+    pub(super) offset_sum: u64,
+}
 
 /// Returns true if `expired` is outdated, and neither the queue files nor the log account for all
 /// checkpointed offsets. Call this after the log is scanned up to `end`, and before `expired` is applied.
 pub(super) fn detect(
-    start: &Start,
+    Checkpointed { log, offset_sum: expected }: Checkpointed,
     LogFiles { segments, durability, quarantine }: &LogFiles,
-    RestoredQueues { queues, queue_entries, .. }: &RestoredQueues,
+    (queues, queue_entries): (&Queues, u64),
     expired: &ExpiredOffsets,
     end: u64,
 ) -> Result<bool, OpenError> {
-    // The sum in a truncated checkpoint includes the removed records.
-    let expected = match start.checkpoint {
-        Some(page) if !start.is_truncated && page.queue_entries != REBUILDING => page.queue_entries,
-        _ => return Ok(false),
-    };
-    if expired.position >= start.first || *queue_entries >= expected {
+    if expired.position >= log.start || queue_entries >= expected {
         return Ok(false);
     }
     let mut after_checkpoint = BTreeMap::new();
@@ -42,7 +44,7 @@ pub(super) fn detect(
             after_checkpoint.entry(key).or_insert(record.queue_offset.0);
         }
     };
-    log::walk(segments, durability, quarantine, start.checkpointed..end, note_first)?;
+    log::walk(segments, durability, quarantine, log.end..end, note_first)?;
     let mut found = 0_u64;
     for queue in queues.all() {
         let listed = expired.start_of(&queue, expired.position);
@@ -58,14 +60,13 @@ pub(super) fn detect(
 }
 
 /// Fails unless another replica can supply the lost offsets.
-pub(super) async fn require_replicas(context: &RecoveryContext) -> Result<(), OpenError> {
-    let layout = &context.layout;
+pub(super) fn require_replicas(config: &StoreConfig, layout: &Layout) -> Result<(), OpenError> {
     let cause = format!(
         "queue files are lost or corrupt, and {} is outdated or missing, so a queue whose messages \
          have all expired could reuse offsets",
         layout.expired()
     );
-    if has_replicas(context).await {
+    if config.copies != ReplicationMode::Ignored || config.had_replicas {
         tracing::error!("{cause}; the other replicas must supply the offsets");
         return Ok(());
     }
@@ -81,26 +82,12 @@ pub(super) async fn require_replicas(context: &RecoveryContext) -> Result<(), Op
 /// Records the loss in `expired.json`, because the rebuild of the queues removes the evidence from the
 /// checkpoint. A full disk must not prevent the startup, which lets retention free space.
 pub(super) async fn record(
-    RecoveryContext { disk, layout, .. }: &RecoveryContext,
+    disk: &Disk,
+    layout: &Layout,
     expired: &ExpiredOffsets,
 ) -> Result<(), OpenError> {
     match ExpiredTable::replace(disk, &layout.expired(), expired, true).await {
         Err(error) if error.kind() == std::io::ErrorKind::StorageFull => Ok(()),
         saved => saved.map_err(|error| OpenError::disk(&layout.expired(), error)),
     }
-}
-
-/// Returns true if the store is replicated. Only `identity.json` distinguishes an asynchronous master
-/// from a single broker.
-async fn has_replicas(RecoveryContext { disk, layout, config, .. }: &RecoveryContext) -> bool {
-    #[derive(Deserialize)]
-    struct Identity {
-        mode: String,
-    }
-
-    if config.copies != ReplicationMode::Ignored {
-        return true;
-    }
-    let identity = checked_file::read(disk, &join(layout.root(), "identity.json")).await;
-    matches!(identity, Ok(Checked::Valid(Identity { mode })) if mode != "single")
 }

@@ -42,6 +42,7 @@ use crate::segment_set::SegmentSet;
 use crate::set_aside::{SetAside, SetAsideReason};
 
 use log::LogFiles;
+use lost_offsets::Checkpointed;
 pub(crate) use missing::{read, refuse_missing_log};
 use missing::{read_checkpoint, refuse_empty_log};
 pub(crate) use plan::Plan;
@@ -105,12 +106,20 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     let Start { checkpoint, times, is_truncated, first, checkpointed, .. } = start;
     let restored = restore_queues(context, &start, &files, &expired).await?;
     let end = scan_log(context, shutdown, &files, &restored).await?;
-    let has_lost_offsets = lost_offsets::detect(&start, &files, &restored, &expired, end.offset)?;
+    let has_lost_offsets = match checkpoint {
+        // The sum in a truncated checkpoint includes the removed records.
+        Some(page) if !is_truncated && page.queue_entries != REBUILDING => {
+            let covered = Checkpointed { log: first..checkpointed, offset_sum: page.queue_entries };
+            let queues = (&restored.queues, restored.queue_entries);
+            lost_offsets::detect(covered, &files, queues, &expired, end.offset)?
+        }
+        _ => false,
+    };
     if has_lost_offsets {
-        lost_offsets::require_replicas(context).await?;
+        lost_offsets::require_replicas(config, layout)?;
     }
     if has_lost_offsets && !is_rebuilt {
-        lost_offsets::record(context, &expired).await?;
+        lost_offsets::record(disk, layout, &expired).await?;
     }
     let expired = (expired, is_rebuilt || has_lost_offsets);
     let expired = Arc::new(ExpiredTable::open(disk, layout.expired(), &restored.queues, expired));
