@@ -280,8 +280,11 @@ fn full_replicas_reject_sends_but_serve_consumers_and_deletions() {
             if count == 3 {
                 // A producer tries both followers within its timeout of 3 s.
                 let begun = cluster.control.elapsed();
-                let forwarded = cluster.try_send(1, 0, "forwarded").await;
-                assert!(forwarded.remark.contains("[DISK]"), "{forwarded:?}");
+                // Queue -1 takes the leader's ordinary path, whose rejections a follower can retry.
+                for queue_id in [0, -1] {
+                    let forwarded = cluster.try_send(1, queue_id, "forwarded").await;
+                    assert!(forwarded.remark.contains("[DISK]"), "{forwarded:?}");
+                }
                 assert!(cluster.control.elapsed() - begun < SECOND);
             }
             let pop = RemotingCommand::request(RequestCode::POP_MESSAGE, &header());
