@@ -129,19 +129,24 @@ fn queue_that_is_lost_before_a_truncation_is_rebuilt() {
     let world = World::new(6);
     let node = world.node("broker");
     world.block_on(async {
-        let before = filled(&world, &node, 100).await;
+        let mut before = filled(&world, &node, 100).await;
         world.restart(&node);
         let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
         let divergent = append(&store, &store.queue("Orders", 0), b"divergent").await.unwrap();
         world.sleep(Duration::from_secs(60)).await;
         store.truncate_at_next_open(divergent.physical.0).await.unwrap();
         // The second loss interrupts the rebuild.
-        for lost in ["Orders/1/", "Orders/1/00000000000000000000"] {
+        for (lost, next) in [("Orders/1/", 25), ("Orders/1/00000000000000000000", 26)] {
             world.kill(&node);
             lost_files::remove(&world, &node, |path| path.contains(lost));
             world.restart(&node);
             let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
             assert_eq!(contents(&store).await, before, "{lost}");
+            // The rebuild of the key index also restores the entries, but not the next offset.
+            let appended = append(&store, &store.queue("Orders", 1), b"new").await.unwrap();
+            assert_eq!(appended.queue_offset.0, next, "{lost}");
+            store.dispatched().wait(appended.end).await.unwrap();
+            before = contents(&store).await;
         }
     });
 }
