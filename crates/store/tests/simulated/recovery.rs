@@ -157,13 +157,18 @@ fn interrupted_rebuild_is_repeated_for_a_queue_after_a_lost_segment() {
     let node = world.node("broker");
     world.block_on(async {
         let mut store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
-        for (topic, count, len) in [("Early", 3, 40_000), ("Late", 30, 1)] {
+        for (topic, count, len) in [("Early", 4, 40_000), ("Late", 30, 1)] {
             for _ in 0..count {
                 append(&store, &store.queue(topic, 0), &vec![1; len]).await.unwrap();
             }
         }
         store.shutdown().await.unwrap();
-        let interrupted = ["Late/0/00000000000000000000", "commitlog/00000000000000065536"];
+        // Without the first segment, `expired.json` cannot reveal where the queue must start.
+        let interrupted = [
+            "Late/0/00000000000000000000",
+            "commitlog/00000000000000000000",
+            "commitlog/00000000000000131072",
+        ];
         for lost in [&["Late/0/"][..], &interrupted] {
             world.kill(&node);
             lost_files::remove(&world, &node, |path| lost.iter().any(|it| path.contains(it)));
