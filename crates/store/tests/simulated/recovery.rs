@@ -152,6 +152,30 @@ fn queue_that_is_lost_before_a_truncation_is_rebuilt() {
 }
 
 #[test]
+fn hole_that_an_interrupted_rebuild_leaves_inside_a_queue_is_filled() {
+    let world = World::new(7);
+    let node = world.node("broker");
+    world.block_on(async {
+        filled(&world, &node, 100).await;
+        let path = "store/consumequeue/Orders/1/00000000000000000000";
+        let complete = world.disk_image(&node).cache[path].clone();
+        world.kill(&node);
+        lost_files::remove(&world, &node, |it| it.contains("Orders/1/"));
+        world.restart(&node);
+        let _rebuilding = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
+        world.kill(&node);
+        // Entries 5 to 9 do not reach the device. Both ends of the queue are valid.
+        let mut torn = complete.to_vec();
+        torn[5 * 20..10 * 20].fill(0);
+        world.lay_file(&node, path, &torn).unwrap();
+        world.restart(&node);
+        open(&world, &node, small(FlushMode::Sync)).await.unwrap().shutdown().await.unwrap();
+        // Compare the file, because a read can repair entries.
+        assert_eq!(world.disk_image(&node).cache[path], complete);
+    });
+}
+
+#[test]
 fn interrupted_rebuild_is_repeated_for_a_queue_after_a_lost_segment() {
     let world = World::new(7);
     let node = world.node("broker");
