@@ -6,7 +6,7 @@ use broker::BrokerConfig;
 use bytes::Bytes;
 use protocol::header::{DeleteTopicRequestHeader, SendMessageRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
-use sim::fault::{bandwidth, full_disk, wiped_disk};
+use sim::fault::{bandwidth, full_disk, lost_files, wiped_disk};
 
 use crate::failover::{Cluster, run};
 use crate::pop::{deliveries, header, popped};
@@ -201,7 +201,12 @@ fn replica_that_lost_its_adopted_offsets_is_not_promoted_before_it_has_them_agai
         cluster.control.kill(&cluster.node(0));
         // The second startup finds the file that the first has rebuilt.
         for lost in ["expired.json", "nothing"] {
-            cluster.restore(1, &cluster.files(1), lost, config(1));
+            // Keep the disk, because a slave with a copied store refuses the promotion in any case.
+            let node = cluster.node(1);
+            cluster.control.kill(&node);
+            lost_files::remove(&cluster.control, &node, |path| path.contains(lost));
+            cluster.control.restart(&node);
+            cluster.start(1, config(1));
             cluster.control.sleep(5 * SECOND).await;
             let promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
             assert_eq!(cluster.code(1, promote).await, Some(ResponseCode::SYSTEM_ERROR), "{lost}");
