@@ -525,6 +525,24 @@ fn tiered_messages_expire_by_their_store_times() {
 }
 
 #[test]
+fn partly_expired_block_keeps_its_pack_after_a_restart() {
+    run(9, async |tiered| {
+        tiered.start_single().await;
+        tiered.set_retention(0, TOPIC, "60s").await;
+        tiered.send(0, 0..17).await;
+        tiered.sleep(30).await;
+        tiered.send(0, 17..30).await;
+        tiered.roll(0, BUSY, 1).await;
+        tiered.sleep(25).await;
+        assert_eq!(tiered.first_offset().await, 17);
+        // The restart makes the leader check the index of the partly expired segment again.
+        tiered.restart(tiered.configure(0, tiered.local_only())).await;
+        tiered.sleep(15).await;
+        assert_eq!(tiered.consume(0, pull_header(17)).await, bodies(17..30));
+    });
+}
+
+#[test]
 fn tier_can_be_added_to_an_old_store_but_not_removed() {
     run(10, async |tiered| {
         let mut old = tiered.local_only();
