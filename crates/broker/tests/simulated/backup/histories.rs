@@ -293,6 +293,9 @@ fn fenced_leader_releases_nothing_until_it_starts_a_new_history() {
         site.sleep(70).await;
         assert_eq!(site.report(0, false).await.log_start, log_start);
         assert!(site.findings(0).await.contains("tier-conflict"));
+        let successor = site.store_id(1).await;
+        let refusal = site.delete_history(0, &successor, true).await.expect_err("a fenced leader");
+        assert!(refusal.contains("may not delete objects"), "{refusal}");
         site.command(0, RequestCode::START_TIER_HISTORY).await.expect("the leader is fenced");
         site.purge(1).await;
         site.sleep(70).await;
