@@ -154,6 +154,22 @@ fn a_message_is_found_by_either_id_without_its_topic() {
 }
 
 #[test]
+fn a_time_range_omits_a_delayed_message_that_was_delivered_later() {
+    run(68, LOOPBACK, None, async |fixture| {
+        // Without a match by store time, the broker would find the delivery by its born time.
+        fixture.send(Message::new(TOPIC, "1").with_keys("k")).await;
+        fixture.control.sleep(SECOND).await;
+        fixture.send(Message::new(TOPIC, "2").with_keys("k").with_delay_level(4)).await;
+        fixture.control.sleep(SECOND).await;
+        let page = fixture.query("/messages?key=k").await;
+        let path = format!("/messages?key=k&to={}", page["items"][0]["storedMs"]);
+        assert_eq!(numbers(&fixture.query(&path).await), [2, 1]);
+        fixture.control.sleep(40 * SECOND).await;
+        assert_eq!(numbers(&fixture.query(&path).await), [1]);
+    });
+}
+
+#[test]
 fn a_key_finds_a_delayed_message_once_in_each_stage() {
     run(68, LOOPBACK, None, async |fixture| {
         fixture.send(Message::new(TOPIC, "1").with_keys("k").with_delay_level(4)).await;
