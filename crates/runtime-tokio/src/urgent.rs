@@ -111,9 +111,13 @@ mod tests {
         let workers = workers();
         let listener = workers.block_on(TcpNet.listen("127.0.0.1:0")).unwrap();
         let mut peer = std::net::TcpStream::connect(listener.local_addr()).unwrap();
-        peer.set_read_timeout(Some(TIMEOUT)).unwrap();
+        peer.set_read_timeout(Some(TIMEOUT / 3)).unwrap();
         let mut stream = workers.block_on(listener.accept()).unwrap();
+        let (sender, has_polled) = mpsc::channel();
         let echo = async move {
+            // tokio reads an accepted socket without an event until a read finds no data.
+            race(stream.read_u8(), async {}).await;
+            sender.send(()).unwrap();
             while let Ok(byte) = stream.read_u8().await {
                 tokio::time::sleep(Duration::from_millis(1)).await;
                 stream.write_u8(byte).await.unwrap();
@@ -121,6 +125,7 @@ mod tests {
         };
         let mut running = Box::pin(run(Box::pin(echo), TIMEOUT));
         workers.block_on(race(&mut running, async {}));
+        has_polled.recv_timeout(TIMEOUT).unwrap();
         peer.write_all(&[7]).unwrap();
         let mut received = [0];
         peer.read_exact(&mut received).unwrap();
