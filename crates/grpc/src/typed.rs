@@ -97,6 +97,8 @@ pub struct TypedPop {
     pub bytes_max: usize,
     /// See [`PopMessageRequestHeader::RESPONSE_TIMEOUT`].
     pub response_timeout: Duration,
+    /// See [`PopMessageRequestHeader::GROUP_AGE`].
+    pub group_age_ms: Option<u64>,
     /// True if the endpoint repeats the pop after a quota has rejected it.
     pub is_repeatable: bool,
     /// True if the endpoint has already waited for a quota.

@@ -37,6 +37,8 @@ pub(crate) struct PopCall<'a> {
     pub(crate) bytes_max: u64,
     /// See [`PopMessageRequestHeader::RESPONSE_TIMEOUT`].
     pub(crate) response_timeout: Duration,
+    /// See [`PopMessageRequestHeader::GROUP_AGE`].
+    pub(crate) group_age_ms: Option<u64>,
     /// See [`Quota::WAIT_FIELD`].
     pub(crate) quota_wait: Option<Duration>,
     /// See [`Quota::DELAYED_FIELD`].
@@ -58,6 +60,7 @@ impl<'a> PopCall<'a> {
             auto_renew: field(PopMessageRequestHeader::AUTO_RENEW).map(|value| value == "true"),
             bytes_max: bytes_max.and_then(|len| len.parse().ok()).unwrap_or(u64::MAX),
             response_timeout: timeout.and_then(|ms| ms.parse().ok()).map_or(HOLD_MAX, millis),
+            group_age_ms: field(PopMessageRequestHeader::GROUP_AGE).and_then(|ms| ms.parse().ok()),
             quota_wait: quota_wait(request),
             was_delayed: field(Quota::DELAYED_FIELD).is_some(),
             cancelled: None,
@@ -118,6 +121,7 @@ async fn admit_and_receive(
     let PopCall { header, client, bytes_max, cancelled, .. } = call;
     let permit = cx.acquire_pull_permit()?;
     let pop = PopRequest::parse(&cx.tables, header, call.auto_renew)?;
+    let started_ms = call.group_age_ms.map(|age_ms| cx.clock.now_ms().saturating_sub(age_ms));
     let begun = cx.clock.monotonic();
     let deadline = begun + millis(header.poll_time).min(HOLD_MAX);
     let read = WaitingRead {
@@ -142,7 +146,7 @@ async fn admit_and_receive(
         || connection.client_addr().to_string(),
         |id| id.chars().take(CONSUMER_LEN_MAX).collect(),
     );
-    let pop = PopRequest { bytes_max, consumer: &consumer, ..pop };
+    let pop = PopRequest { bytes_max, consumer: &consumer, started_ms, ..pop };
     let found = receive(&leader.pops, &poll, &pop, &mut tokens, call.response_timeout).await?;
     tokens.charge(found.records.iter().map(|record| record.len() as u64).sum());
     Ok(found)
@@ -170,7 +174,8 @@ pub(crate) async fn forward(
     forward_long_poll(upstream, connection.client_addr(), request.clone(), hold).await
 }
 
-/// Reports whether a message can be popped, or cancels a pop of the same connection.
+/// Reports whether a message can be popped. With a field that is specific to hotfire, it instead
+/// reports the [age](PopMessageRequestHeader::GROUP_AGE) of a group, or cancels a pop.
 pub(crate) async fn notify(
     cx: &Context,
     connection: &Connection,
@@ -184,6 +189,14 @@ pub(crate) async fn notify(
     }
     let permit = cx.acquire_pull_permit()?;
     let header: NotificationRequestHeader = request.header()?;
+    if request.ext_fields.get(PopMessageRequestHeader::GROUP_AGE).is_some() {
+        cx.tables.wait_until_ready().await?;
+        let mut response = success(request);
+        if let Some(ms) = cx.pulls.new_groups.age_ms(&header.topic, &header.consumer_group, cx) {
+            response.ext_fields.insert(PopMessageRequestHeader::GROUP_AGE, ms.to_string());
+        }
+        return Ok(response.into());
+    }
     let deadline = cx.clock.monotonic() + millis(header.poll_time).min(HOLD_MAX);
     let client = request.ext_fields.get(PopMessageRequestHeader::CLIENT_ID);
     let poll = LongPoll {

@@ -119,6 +119,7 @@ impl HostConnection for TypedCalls {
                 auto_renew: Some(typed.auto_renew),
                 bytes_max: typed.bytes_max as u64,
                 response_timeout: typed.response_timeout,
+                group_age_ms: typed.group_age_ms,
                 quota_wait: typed.is_repeatable.then_some(Duration::ZERO),
                 was_delayed: typed.was_delayed,
                 cancelled: Some(&typed.cancelled),

@@ -6,7 +6,7 @@ use broker::BrokerConfig;
 use bytes::Bytes;
 use protocol::header::{DeleteTopicRequestHeader, SendMessageRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
-use sim::fault::{bandwidth, full_disk, wiped_disk};
+use sim::fault::{bandwidth, full_disk, lost_files, wiped_disk};
 
 use crate::failover::{Cluster, run};
 use crate::pop::{deliveries, header, popped};
@@ -135,7 +135,7 @@ fn slave_that_discarded_its_expired_log_refuses_a_promotion_during_its_catch_up(
         cluster.start(0, short_lived(cluster.replica(0)));
         cluster.lead(0).await;
         cluster.try_send(0, 0, "old").await;
-        cluster.start(1, cluster.replica(1));
+        cluster.start(1, short_lived(cluster.replica(1)));
         cluster.lead(0).await;
         cluster.control.kill(&cluster.node(1));
         cluster.age().await;
@@ -201,7 +201,12 @@ fn replica_that_lost_its_adopted_offsets_is_not_promoted_before_it_has_them_agai
         cluster.control.kill(&cluster.node(0));
         // The second startup finds the file that the first has rebuilt.
         for lost in ["expired.json", "nothing"] {
-            cluster.restore(1, &cluster.files(1), lost, config(1));
+            // Keep the disk, because a slave with a copied store refuses the promotion in any case.
+            let node = cluster.node(1);
+            cluster.control.kill(&node);
+            lost_files::remove(&cluster.control, &node, |path| path.contains(lost));
+            cluster.control.restart(&node);
+            cluster.start(1, config(1));
             cluster.control.sleep(5 * SECOND).await;
             let promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
             assert_eq!(cluster.code(1, promote).await, Some(ResponseCode::SYSTEM_ERROR), "{lost}");
@@ -280,8 +285,11 @@ fn full_replicas_reject_sends_but_serve_consumers_and_deletions() {
             if count == 3 {
                 // A producer tries both followers within its timeout of 3 s.
                 let begun = cluster.control.elapsed();
-                let forwarded = cluster.try_send(1, 0, "forwarded").await;
-                assert!(forwarded.remark.contains("[DISK]"), "{forwarded:?}");
+                // Queue -1 takes the leader's ordinary path, whose rejections a follower can retry.
+                for queue_id in [0, -1] {
+                    let forwarded = cluster.try_send(1, queue_id, "forwarded").await;
+                    assert!(forwarded.remark.contains("[DISK]"), "{forwarded:?}");
+                }
                 assert!(cluster.control.elapsed() - begun < SECOND);
             }
             let pop = RemotingCommand::request(RequestCode::POP_MESSAGE, &header());

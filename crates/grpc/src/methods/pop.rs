@@ -122,6 +122,9 @@ fn encode(pop: &TypedPop, header: &PopMessageRequestHeader) -> RemotingCommand {
     fields.insert(PopMessageRequestHeader::CLIENT_ID, &pop.client);
     fields.insert(PopMessageRequestHeader::AUTO_RENEW, pop.auto_renew.to_string());
     fields.insert(PopMessageRequestHeader::BYTES_MAX, pop.bytes_max.to_string());
+    if let Some(age_ms) = pop.group_age_ms {
+        fields.insert(PopMessageRequestHeader::GROUP_AGE, age_ms.to_string());
+    }
     if pop.is_repeatable {
         fields.insert(Quota::WAIT_FIELD, "0");
     }

@@ -20,6 +20,7 @@ use protocol::{Cause, Language, RemotingCommand, RequestCode, ResponseCode};
 use runtime::Monotonic;
 use runtime::sync::{Either, Stop, race};
 
+use super::group_age::GroupAge;
 use super::pop::{self, COUNT_MAX, PLAIN_COUNT_MAX, RESPONSE_TIMEOUT};
 use super::request::CallError;
 use super::{keepalive, lease, names, route};
@@ -95,6 +96,8 @@ enum Attempt {
     Empty,
     /// Another pop must follow, with more memory or after a wait for a quota.
     Repeat(Needs),
+    /// The pop would have skipped messages, so another pop must follow with the group's age.
+    NeedsAge,
     /// The leader does not let the pop wait, so nothing was popped.
     CannotWait,
 }
@@ -114,6 +117,8 @@ struct Needs {
     len_min: usize,
     /// The time until which the pop waits for a quota, before it reserves any memory.
     retry_at: Option<Monotonic>,
+    /// The group's age on the other brokers, if an earlier pop would have skipped messages.
+    age: Option<GroupAge>,
 }
 
 /// Streams the available messages, or MESSAGE_NOT_FOUND if none arrives in time.
@@ -325,7 +330,7 @@ impl<'a> Receive<'a> {
                 Ok(Attempt::Popped(popped)) => {
                     Box::pin(give_back(self.call, popped, Duration::ZERO)).await
                 }
-                Ok(Attempt::Repeat(_)) => {}
+                Ok(Attempt::Repeat(_) | Attempt::NeedsAge) => {}
                 Ok(Attempt::CannotWait) if !has_popped => {}
                 Ok(Attempt::CannotWait | Attempt::Empty) => return Ok(Ok(None)),
                 Err(failure) => return Ok(Err(failure)),
@@ -359,6 +364,13 @@ impl<'a> Receive<'a> {
                     return Ok(Ok(Some(popped)));
                 }
                 Ok(Attempt::Repeat(needs)) => next = Some(needs),
+                Ok(Attempt::NeedsAge) => {
+                    drop(reserved);
+                    let group = &self.pop.consumer_group;
+                    let age =
+                        Box::pin(GroupAge::query(self.call, self.target(broker), group)).await;
+                    next = Some(Needs { age: Some(age), ..needs });
+                }
                 Ok(Attempt::Empty | Attempt::CannotWait) => {}
                 Err(failure) => return Ok(Err(failure)),
             }
@@ -369,7 +381,7 @@ impl<'a> Receive<'a> {
     /// Reserves memory for records of at least `len_min` bytes. Returns it with the length that fits.
     async fn reserve(
         &self,
-        Needs { len_min, retry_at }: Needs,
+        Needs { len_min, retry_at, .. }: Needs,
         responder: &mut Responder,
     ) -> Result<(Charge, usize), CallError> {
         let (call, endpoint) = (self.call, &self.call.link.endpoint);
@@ -459,9 +471,17 @@ impl<'a> Receive<'a> {
         let is_starved =
             !order && runtime::buggify!("grpc: a pop has too little memory for its first record");
         let count_max = if order { PLAIN_COUNT_MAX } else { COUNT_MAX };
+        let age = limits.needs.age;
+        let route = call.link.endpoint.routes.cached(&self.pop.topic, Duration::MAX);
+        let init_mode = if age.is_none() && route.is_some_and(|route| route.0.len() > 1) {
+            PopMessageRequestHeader::CONFIRM_SKIP
+        } else {
+            self.pop.init_mode
+        };
         TypedPop {
             header: PopMessageRequestHeader {
                 order,
+                init_mode,
                 max_msg_nums: self.pop.max_msg_nums.min(count_max),
                 poll_time: limits.wait.as_nanos().div_ceil(1_000_000) as i64,
                 ..self.pop.clone()
@@ -471,6 +491,8 @@ impl<'a> Receive<'a> {
             auto_renew: self.auto_renew,
             bytes_max: if is_starved { 1 } else { limits.len_max },
             response_timeout: call.deadline.since(now).saturating_sub(limits.wait + WAIT_MARGIN),
+            // The broker converts the age when the pop arrives, which is before any wait.
+            group_age_ms: age.and_then(|age| age.ms_at(now + RESPONSE_TIMEOUT)),
             is_repeatable: self.until.since(now).as_millis() > 0,
             was_delayed: limits.needs.retry_at.is_some(),
             cancelled: Stop::new(),
@@ -489,9 +511,13 @@ impl<'a> Receive<'a> {
             Some(PopOutcome::Leased { records, pop_time }) => (records, pop_time),
             Some(PopOutcome::Empty) => return Ok(Attempt::Empty),
             Some(PopOutcome::TooLong(len_min)) => {
-                return Ok(Attempt::Repeat(Needs { len_min, retry_at: None }));
+                return Ok(Attempt::Repeat(Needs { len_min, retry_at: None, ..needs }));
             }
             Some(PopOutcome::Refused(response)) => {
+                if response.response_code() == ResponseCode::QUERY_NOT_FOUND && needs.age.is_none()
+                {
+                    return Ok(Attempt::NeedsAge);
+                }
                 if response.response_code() != ResponseCode::FLOW_CONTROL || !pop.is_repeatable {
                     return Err(failure_of(&response));
                 }

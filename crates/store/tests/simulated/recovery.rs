@@ -129,20 +129,49 @@ fn queue_that_is_lost_before_a_truncation_is_rebuilt() {
     let world = World::new(6);
     let node = world.node("broker");
     world.block_on(async {
-        let before = filled(&world, &node, 100).await;
+        let mut before = filled(&world, &node, 100).await;
         world.restart(&node);
         let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
         let divergent = append(&store, &store.queue("Orders", 0), b"divergent").await.unwrap();
         world.sleep(Duration::from_secs(60)).await;
         store.truncate_at_next_open(divergent.physical.0).await.unwrap();
         // The second loss interrupts the rebuild.
-        for lost in ["Orders/1/", "Orders/1/00000000000000000000"] {
+        for (lost, next) in [("Orders/1/", 25), ("Orders/1/00000000000000000000", 26)] {
             world.kill(&node);
             lost_files::remove(&world, &node, |path| path.contains(lost));
             world.restart(&node);
             let store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
             assert_eq!(contents(&store).await, before, "{lost}");
+            // The rebuild of the key index also restores the entries, but not the next offset.
+            let appended = append(&store, &store.queue("Orders", 1), b"new").await.unwrap();
+            assert_eq!(appended.queue_offset.0, next, "{lost}");
+            store.dispatched().wait(appended.end).await.unwrap();
+            before = contents(&store).await;
         }
+    });
+}
+
+#[test]
+fn hole_that_an_interrupted_rebuild_leaves_inside_a_queue_is_filled() {
+    let world = World::new(7);
+    let node = world.node("broker");
+    world.block_on(async {
+        filled(&world, &node, 100).await;
+        let path = "store/consumequeue/Orders/1/00000000000000000000";
+        let complete = world.disk_image(&node).cache[path].clone();
+        world.kill(&node);
+        lost_files::remove(&world, &node, |it| it.contains("Orders/1/"));
+        world.restart(&node);
+        let _rebuilding = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
+        world.kill(&node);
+        // Entries 5 to 9 do not reach the device. Both ends of the queue are valid.
+        let mut torn = complete.to_vec();
+        torn[5 * 20..10 * 20].fill(0);
+        world.lay_file(&node, path, &torn).unwrap();
+        world.restart(&node);
+        open(&world, &node, small(FlushMode::Sync)).await.unwrap().shutdown().await.unwrap();
+        // Compare the file, because a read can repair entries.
+        assert_eq!(world.disk_image(&node).cache[path], complete);
     });
 }
 
@@ -152,13 +181,18 @@ fn interrupted_rebuild_is_repeated_for_a_queue_after_a_lost_segment() {
     let node = world.node("broker");
     world.block_on(async {
         let mut store = open(&world, &node, small(FlushMode::Sync)).await.unwrap();
-        for (topic, count, len) in [("Early", 3, 40_000), ("Late", 30, 1)] {
+        for (topic, count, len) in [("Early", 4, 40_000), ("Late", 30, 1)] {
             for _ in 0..count {
                 append(&store, &store.queue(topic, 0), &vec![1; len]).await.unwrap();
             }
         }
         store.shutdown().await.unwrap();
-        let interrupted = ["Late/0/00000000000000000000", "commitlog/00000000000000065536"];
+        // Without the first segment, `expired.json` cannot reveal where the queue must start.
+        let interrupted = [
+            "Late/0/00000000000000000000",
+            "commitlog/00000000000000000000",
+            "commitlog/00000000000000131072",
+        ];
         for lost in [&["Late/0/"][..], &interrupted] {
             world.kill(&node);
             lost_files::remove(&world, &node, |path| lost.iter().any(|it| path.contains(it)));
