@@ -27,6 +27,10 @@ const QUEUE_ENTRY_LEN: u64 = 20;
 /// The election tick. With this value, followers detect an unresponsive leader after one to two
 /// seconds.
 pub const ELECTION_TICK_MS: u64 = 100;
+/// The default of `flushIntervalConsumeQueue` in a replica group. After a crash, a member repairs a
+/// corrupt record from its peers. Any other broker needs the record's durable queue entry, or it
+/// could assign that queue offset again.
+const GROUP_QUEUE_FLUSH_INTERVAL_MS: u64 = 30_000;
 
 /// Builds the broker configuration from `settings`. The store is placed at the root of the
 /// runtime's disk.
@@ -53,7 +57,7 @@ pub fn broker_config(
         Some(peers) => Some(peer_listen(&listen, peers)),
         None => ha_listen(settings, &listen)?,
     };
-    Ok(BrokerConfig {
+    let config = BrokerConfig {
         role,
         configured_id: id,
         cluster_secret: cluster::secret(settings)?,
@@ -125,7 +129,20 @@ pub fn broker_config(
         vip_port: settings.flag("vipPortEnable"),
         metrics_listen: metrics_listen(settings),
         ..BrokerConfig::new(&name, store_config(settings, machine)?)
-    })
+    };
+    Ok(with_group_defaults(config, settings))
+}
+
+/// Applies the defaults that differ in a replica group.
+fn with_group_defaults(mut config: BrokerConfig, settings: &Settings) -> BrokerConfig {
+    const KEY: &str = "flushIntervalConsumeQueue";
+    if config.peers.is_some() && !settings.is_set(KEY) {
+        config.store.queue_flush_interval_ms = GROUP_QUEUE_FLUSH_INTERVAL_MS;
+        for (_, value) in config.properties.iter_mut().filter(|(key, _)| key == KEY) {
+            *value = GROUP_QUEUE_FLUSH_INTERVAL_MS.to_string();
+        }
+    }
+    config
 }
 
 /// Returns the listen address of the gRPC endpoint, or `None` if the endpoint is disabled. A broker
@@ -467,6 +484,22 @@ mod tests {
         assert_eq!(config.name, "b");
         assert_eq!(config.store.flush, FlushMode::Sync);
         assert_eq!((config.body_size_max, config.store.message_size_max), (1000, 1000));
+    }
+
+    #[test]
+    fn only_a_replica_group_defers_its_checkpoints_by_default() {
+        let interval = |set: &[&str]| config(None, set).unwrap().store.queue_flush_interval_ms;
+        assert_eq!(interval(&[]), 1_000);
+        assert_eq!(interval(&["brokerRole=SYNC_MASTER"]), 1_000);
+        let member = [
+            "flushIntervalConsumeQueue=1000",
+            "brokerName=b",
+            "enableDLegerCommitLog=true",
+            "dLegerSelfId=n0",
+            "dLegerPeers=n0-127.0.0.1:1;n1-127.0.0.1:2;n2-127.0.0.1:3",
+        ];
+        assert_eq!(interval(&member), 1_000);
+        assert_eq!(interval(&member[1..]), 30_000);
     }
 
     #[test]

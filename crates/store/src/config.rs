@@ -178,7 +178,7 @@ impl Default for StoreConfig {
             flush_interval_ms: 500,
             flush_pages_least: 4,
             flush_thorough_ms: 10_000,
-            queue_flush_interval_ms: 30_000,
+            queue_flush_interval_ms: 1_000,
             queue_files_open_max: 4_096,
             queue_syncs_max: 64,
             settle_len_max: 64 << 20,

@@ -329,7 +329,8 @@ impl Dispatcher {
         let mut buffered = self.buffer_records(stop).await;
         let now = clock.monotonic();
         let checkpoint_interval = Duration::from_millis(self.log.config.queue_flush_interval_ms);
-        let interval = (checkpoint_interval / 4).clamp(WRITE_INTERVAL_MIN, WRITE_INTERVAL);
+        // A checkpoint covers only written entries, so they must be recent.
+        let interval = (checkpoint_interval / 50).clamp(WRITE_INTERVAL_MIN, WRITE_INTERVAL);
         let next_write = match self.written_at {
             _ if self.is_spread() => now + BUFFER_TIME,
             Some(last) => last + interval,

@@ -304,7 +304,7 @@ impl Store {
     }
 
     /// Returns the watermark of records whose queue entries are written to their files. It follows
-    /// [`Store::published`] by about half a second.
+    /// [`Store::published`] by up to about half a second.
     pub fn dispatched(&self) -> &Watermark {
         &self.0.progress.position
     }

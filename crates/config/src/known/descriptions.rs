@@ -414,7 +414,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     (
         "flushIntervalConsumeQueue",
         "Maximum interval, in milliseconds, between ConsumeQueue flushes. A flush also follows \
-         64 MiB of log, or a pause in the sends. RocketMQ's default is 1000.",
+         64 MiB of log, or a pause in the sends. The default in a replica group is 30000.",
     ),
     (
         "flushConsumeQueueLeastPages",

@@ -27,7 +27,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::number("commitIntervalCommitLog", "200").within(1, 3_600_000).supported(),
     Key::number("commitCommitLogLeastPages", "4").supported(),
     Key::number("commitCommitLogThoroughInterval", "200").within(1, 3_600_000).supported(),
-    Key::number("flushIntervalConsumeQueue", "30000").supported(),
+    Key::number("flushIntervalConsumeQueue", "1000").supported(),
     Key::number("flushConsumeQueueLeastPages", "2"),
     Key::number("flushConsumeQueueThoroughInterval", "60000"),
     Key::number("syncFlushTimeout", "5000").supported(),

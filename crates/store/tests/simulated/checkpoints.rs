@@ -12,7 +12,12 @@ use crate::replication::{catch_up, replica_config};
 const STEP: Duration = Duration::from_millis(100);
 
 fn config(segment_size: u64) -> StoreConfig {
-    StoreConfig { segment_size, flush: FlushMode::Sync, ..StoreConfig::default() }
+    StoreConfig {
+        segment_size,
+        flush: FlushMode::Sync,
+        queue_flush_interval_ms: 30_000,
+        ..StoreConfig::default()
+    }
 }
 
 fn run(segment_size: u64, test: impl AsyncFnOnce(&World, &Node, Store)) {
@@ -118,6 +123,27 @@ fn corruption_between_two_checkpoints_does_not_truncate_the_log() {
         assert_eq!(store.appended().reached(), last.end);
         assert_eq!(store.queue("Orders", 0).max_offset().0, 65);
         assert!(store.has_corrupt_tail());
+    });
+}
+
+#[test]
+fn a_busy_single_store_keeps_the_offset_of_a_recent_record_with_a_corrupt_header() {
+    let world = World::new(1);
+    let node = world.node("broker");
+    let config =
+        StoreConfig { segment_size: 1 << 20, flush: FlushMode::Sync, ..StoreConfig::default() };
+    world.block_on(async {
+        let store = open(&world, &node, config.clone()).await.unwrap();
+        trickle(&world, &store, 50).await;
+        let corrupt = append_plain(&store, &store.queue("Bills", 0), b"old").await.unwrap();
+        trickle(&world, &store, 20).await;
+        world.power_fail(&node);
+        let path = format!("store/commitlog/{:020}", 0);
+        assert!(fault::bit_rot::flip(&world, &node, &path, (corrupt.physical.0 + 4, 0)));
+        world.restart(&node);
+        let store = open(&world, &node, config).await.unwrap();
+        let next = append_plain(&store, &store.queue("Bills", 0), b"new").await.unwrap();
+        assert_eq!(next.queue_offset.0, corrupt.queue_offset.0 + 1);
     });
 }
 
