@@ -81,6 +81,7 @@ impl Service for Checks {
         {
             tracing::debug!("failed to deliver a transaction check to a gRPC producer");
         }
+        // A leader also needs this response to its probe, before it completes a waiting pop.
         let response = (!request.is_oneway()).then(|| {
             let code = protocol::ResponseCode::REQUEST_CODE_NOT_SUPPORTED;
             let remark = "gRPC clients do not support this request";

@@ -43,6 +43,8 @@ pub(crate) struct PopCall<'a> {
     pub(crate) quota_wait: Option<Duration>,
     /// See [`Quota::DELAYED_FIELD`].
     pub(crate) was_delayed: bool,
+    /// True if the pop has a [`PopMessageRequestHeader::POLL_ID`], so its sender responds to probes.
+    pub(crate) is_extended: bool,
     /// Ends the pop, which then returns any leased messages to its group.
     pub(crate) cancelled: Option<&'a Stop>,
 }
@@ -63,6 +65,7 @@ impl<'a> PopCall<'a> {
             group_age_ms: field(PopMessageRequestHeader::GROUP_AGE).and_then(|ms| ms.parse().ok()),
             quota_wait: quota_wait(request),
             was_delayed: field(Quota::DELAYED_FIELD).is_some(),
+            is_extended: field(PopMessageRequestHeader::POLL_ID).is_some(),
             cancelled: None,
         }
     }
@@ -78,7 +81,7 @@ pub(crate) async fn serve(
 ) -> HandlerResult {
     let header: PopMessageRequestHeader = request.header()?;
     let registered = poll_id(request, PopMessageRequestHeader::POLL_ID)
-        .map(|id| leader.pops.cancellations.register(connection.id(), id));
+        .map(|id| leader.pops.cancellations.register(connection, id));
     let cancelled = registered.as_ref().map(|registered| &registered.cancelled);
     let call = PopCall { cancelled, ..PopCall::of(request, &header) };
     let found = pop(cx, leader, connection, call, grant).await?;
@@ -140,7 +143,8 @@ async fn admit_and_receive(
     }
     let deadline = deadline.max(cx.clock.monotonic());
     let queue_id = header.queue_id;
-    let poll = LongPoll { connection, client, permit, queue_id, deadline, cancelled };
+    let remote_since = (call.is_extended && header.poll_time > 0).then_some(begun);
+    let poll = LongPoll { connection, client, permit, queue_id, deadline, cancelled, remote_since };
     let registered = || leader.pops.clients.consumers().client_on(pop.group, connection.id());
     let consumer = client.map(str::to_owned).or_else(registered).map_or_else(
         || connection.client_addr().to_string(),
@@ -206,6 +210,7 @@ pub(crate) async fn notify(
         queue_id: header.queue_id,
         deadline,
         cancelled: None,
+        remote_since: None,
     };
     let kind = request.ext_fields.get("expType");
     let filter = request

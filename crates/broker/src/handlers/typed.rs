@@ -122,6 +122,7 @@ impl HostConnection for TypedCalls {
                 group_age_ms: typed.group_age_ms,
                 quota_wait: typed.is_repeatable.then_some(Duration::ZERO),
                 was_delayed: typed.was_delayed,
+                is_extended: false,
                 cancelled: Some(&typed.cancelled),
             };
             let popped = pop::pop(&admitted.cx, &admitted.leader, &connection, call, None).await;

@@ -127,6 +127,28 @@ fn cancelled_receive_ends_its_waiting_pop() {
 }
 
 #[test]
+fn waiting_pops_of_a_follower_without_power_use_no_attempt() {
+    run(8, async |cluster| {
+        let [at_leader, _] = start_group(&cluster).await;
+        let address = cluster.address(2, 8081);
+        for _ in 0..8 {
+            let client = Sdk::connect(&cluster.control, &address, None).await.client;
+            cluster.control.spawn_on(&cluster.control.node("client"), async move {
+                let _ = client.receive(&receive_request(TOPIC, 20), 30 * SECOND).await;
+            });
+        }
+        cluster.sleep(1).await;
+        cluster.control.power_fail(&cluster.node(2));
+        cluster.sleep(1).await;
+        assert_eq!(waiting_pops(&cluster).await, 8);
+        at_leader.send(message("later", |_| ())).await;
+        cluster.sleep(1).await;
+        assert_eq!(waiting_pops(&cluster).await, 0);
+        assert_eq!(attempts(&at_leader.receive(1).await), [("later", 1)]);
+    });
+}
+
+#[test]
 fn follower_forwards_only_plain_pops() {
     run(4, async |cluster| {
         start_group(&cluster).await;

@@ -163,6 +163,7 @@ impl PopMessageRequestHeader {
     /// A field that is specific to hotfire: the maximum total length of the records, in bytes.
     pub const BYTES_MAX: &'static str = "hotfireBytesMax";
     /// A field that is specific to hotfire: a number that identifies the pop on its connection.
+    /// If such a pop waits, its sender must respond to the broker's HEART_BEAT requests, with any code.
     pub const POLL_ID: &'static str = "hotfirePollId";
     /// A field of a notification that is specific to hotfire: the [`Self::POLL_ID`] of a pop to end.
     /// That pop still gets a response, which can contain messages.

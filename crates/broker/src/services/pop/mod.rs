@@ -15,6 +15,7 @@ pub(crate) mod expiring;
 pub(crate) mod foreign;
 pub(crate) mod history;
 pub(crate) mod leases;
+mod liveness;
 pub(crate) mod polling;
 pub(crate) mod priority;
 pub(crate) mod renewal;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join;
 use protocol::body::SubscriptionGroupConfig;
 use protocol::header::NotificationRequestHeader;
 use remoting::Connection;
@@ -22,7 +23,7 @@ use crate::services::pop::service::Pops;
 use crate::services::pop::views::Queues;
 use crate::services::pop::waiters::{Interest, POP_GRACE, Waiter};
 use crate::services::pop::wakeups::Wakeups;
-use crate::services::pop::{retry_relay, retry_topic};
+use crate::services::pop::{liveness, retry_relay, retry_topic};
 use crate::services::quotas::read_tokens::ReadTokens;
 use crate::services::subscription::{Filter, TagFilter};
 
@@ -49,6 +50,8 @@ pub(crate) struct LongPoll<'a> {
     pub(crate) deadline: Monotonic,
     /// Signalled when the client cancels the request or loses its permission.
     pub(crate) cancelled: Option<&'a Stop>,
+    /// The arrival time of a waiting pop from another node's gRPC endpoint. See [`liveness`].
+    pub(crate) remote_since: Option<Monotonic>,
 }
 
 impl LongPoll<'_> {
@@ -205,25 +208,29 @@ async fn commit_leases(
     abandoned_at: Monotonic,
 ) -> Result<(), Refusal> {
     let len: usize = found.records.iter().map(|record| record.len()).sum();
-    let (refusal, delay) =
-        match pops.log.wait_until(ticket, abandoned_at.min(pops.log.deadline())).await {
-            Err(refusal) => (refusal, Duration::ZERO),
-            Ok(()) if poll.is_cancelled() => (
-                Refusal::system("the pop was cancelled, or its permission was revoked"),
-                Duration::ZERO,
-            ),
-            Ok(()) if poll.connection.is_closed() => {
-                (Refusal::system("the connection is closed"), Duration::ZERO)
-            }
-            // Only RocketMQ and older versions store such a message. It must not block the others.
-            Ok(()) if len + HEADER_LEN_MAX > Limits::current().pop_frame_len_max => {
-                let remark =
-                    format!("failed to deliver a message of {len} bytes: it exceeds a frame");
-                tracing::error!(pop.topic, pop.group, offsets = ?found.offsets, "{remark}");
-                (Refusal::system(remark), pop.invisible_time)
-            }
-            Ok(()) => return Ok(()),
-        };
+    let until = abandoned_at.min(pops.log.deadline());
+    let probe = async {
+        let Some(received) = poll.remote_since else { return Ok(()) };
+        liveness::confirm(pops, poll.connection, received, until).await
+    };
+    let (committed, confirmed) = join(pops.log.wait_until(ticket, until), probe).await;
+    let (refusal, delay) = match committed.and(confirmed) {
+        Err(refusal) => (refusal, Duration::ZERO),
+        Ok(()) if poll.is_cancelled() => (
+            Refusal::system("the pop was cancelled, or its permission was revoked"),
+            Duration::ZERO,
+        ),
+        Ok(()) if poll.connection.is_closed() => {
+            (Refusal::system("the connection is closed"), Duration::ZERO)
+        }
+        // Only RocketMQ and older versions store such a message. It must not block the others.
+        Ok(()) if len + HEADER_LEN_MAX > Limits::current().pop_frame_len_max => {
+            let remark = format!("failed to deliver a message of {len} bytes: it exceeds a frame");
+            tracing::error!(pop.topic, pop.group, offsets = ?found.offsets, "{remark}");
+            (Refusal::system(remark), pop.invisible_time)
+        }
+        Ok(()) => return Ok(()),
+    };
     let retry = found.is_retry.then(|| message::topic::pop_retry(pop.group, pop.topic));
     return_undelivered(pops, retry.as_deref().unwrap_or(pop.topic), pop.group, found, delay).await;
     pops.table.wake(pop.topic, pop.group);
