@@ -16,10 +16,10 @@ use message::{QueueOffset, message_id};
 use runtime::sometimes;
 use runtime::sync::race;
 
-use super::Shared;
 use super::connection::{BACKOFF, Connection, TIMEOUT};
 use super::message::from_grpc;
 use super::plan::MemberPlan;
+use super::shared::Shared;
 use crate::stage::Stage;
 
 /// The invisible time that the endpoint gives a push consumer's messages, in ms.

@@ -6,11 +6,11 @@ mod consumer;
 mod message;
 mod plan;
 mod producer;
+mod shared;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use invariants::history::What;
 use runtime::Boxed;
 
 use crate::smaller::{
@@ -19,28 +19,10 @@ use crate::smaller::{
 use crate::stage::{Stage, Workload};
 pub use connection::PORT;
 pub use plan::{Knobs, MemberPlan, Op, OpKind, Plan, ProducerPlan, plan};
+use shared::Shared;
 
 /// A workload that runs the clients of a [`Plan`].
 pub struct Grpc(Arc<Shared>);
-
-/// The state that survives the restart of a client.
-struct Shared {
-    plan: Plan,
-    /// The index of each producer's next send.
-    next: Vec<AtomicUsize>,
-    /// Whether the group's subscription to each topic has been recorded.
-    subscribed: Vec<AtomicBool>,
-}
-
-impl Shared {
-    /// Records the group's subscription to the topic with this index, unless it is recorded.
-    fn record_subscription(&self, stage: &Stage, topic: usize) {
-        if !self.subscribed[topic].swap(true, Ordering::Relaxed) {
-            let (group, topic) = (self.plan.group.clone(), self.plan.topics[topic].clone());
-            stage.recorder.record(What::Subscribed { group, topic, tags: None });
-        }
-    }
-}
 
 impl Operation for Op {
     fn pause_ms(&mut self) -> &mut u64 {
