@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use sim::{Node, World, fault};
-use store::{FlushMode, ReplicateError, Retention, Store, StoreConfig};
+use store::{FlushMode, ReplicateError, Retention, Store, StoreConfig, StoreHandles};
 
 use crate::harness::{append, open, read_all, small};
 use crate::replication::{catch_up, replica_config};
@@ -112,7 +112,14 @@ fn queue_loss_after_retention_on_a_full_disk_is_detected() {
         world.runtime(&single).disk.remove_file("store/checkpoint").await.unwrap();
         assert_eq!(send(&open(&world, &single, config()).await.unwrap()).await, 30);
 
-        lose_after_full_disk(&world, &replica, "/Quiet/").await;
+        // Kill the replica after it has begun a rebuild, but before a task can save the offsets.
+        lose_after_full_disk(&world, &replica, "/consumequeue/").await;
+        let runtime::Runtime { disk, clock, tasks, .. } = world.runtime(&replica);
+        let handles = StoreHandles { disk, clock, tasks };
+        let recovery = Store::recover(handles, replica_config(&config()));
+        let _recovered = world.on(&replica, recovery).await.unwrap().unwrap();
+        world.kill(&replica);
+        world.restart(&replica);
         for _ in 0..2 {
             let store = open(&world, &replica, replica_config(&config())).await.unwrap();
             assert!(store.has_rebuilt_expired_offsets().await);
