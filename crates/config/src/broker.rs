@@ -28,8 +28,8 @@ const QUEUE_ENTRY_LEN: u64 = 20;
 /// seconds.
 pub const ELECTION_TICK_MS: u64 = 100;
 /// The default of `flushIntervalConsumeQueue` in a replica group. After a crash, a member repairs a
-/// corrupt record from its peers. Any other broker needs the record's durable queue entry, or it
-/// could assign that queue offset again.
+/// corrupt record from its peers. Any other broker may have the only copy, and cannot start if a
+/// sector after its checkpoint is unreadable.
 const GROUP_QUEUE_FLUSH_INTERVAL_MS: u64 = 30_000;
 
 /// Builds the broker configuration from `settings`. The store is placed at the root of the

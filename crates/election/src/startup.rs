@@ -75,8 +75,6 @@ pub struct Evidence {
     pub last_run: FileState<RunRecord>,
     /// True if recovery has found the end of the log corrupt or missing.
     pub has_lost_tail: bool,
-    /// True if recovery has skipped corrupt records whose queue offsets it may not know.
-    pub has_corrupt_tail: bool,
     /// True if the snapshot includes records after the end of the log.
     pub is_snapshot_ahead: bool,
     /// True if the replica has run without its replication settings, and has not rejoined its peers.
@@ -103,8 +101,6 @@ pub enum Cause {
     Detached,
     /// An earlier run has recorded a doubt, and has not resolved it.
     Unresolved,
-    /// See [`Evidence::has_corrupt_tail`].
-    CorruptTail,
 }
 
 /// The doubts about a starting store, each with its first cause.
@@ -128,9 +124,8 @@ pub fn assess(evidence: &Evidence, mode: StoreMode) -> Verdict {
         // A single broker can be a detached slave, which returns to its pair later.
         StoreMode::Pair | StoreMode::Single => assess_paired_epochs(evidence),
     };
-    let may_lack_visible = assess_last_run(evidence)
-        .or(evidence.is_snapshot_ahead.then_some(Cause::SnapshotAhead))
-        .or(evidence.has_corrupt_tail.then_some(Cause::CorruptTail));
+    let may_lack_visible =
+        assess_last_run(evidence).or(evidence.is_snapshot_ahead.then_some(Cause::SnapshotAhead));
     Verdict { may_lack_acknowledged, may_lack_visible }
 }
 
@@ -213,12 +208,6 @@ mod tests {
             assert_eq!(causes(&Evidence::default(), mode), [None, None]);
             assert_eq!(causes(&evidence, mode), [None, Some(Cause::SnapshotAhead)]);
         }
-    }
-
-    #[test]
-    fn a_corrupt_tail_affects_consumers() {
-        let evidence = Evidence { has_corrupt_tail: true, ..Evidence::default() };
-        assert_eq!(causes(&evidence, StoreMode::Single), [None, Some(Cause::CorruptTail)]);
     }
 
     #[test]

@@ -2,8 +2,8 @@
 //! finally write the checkpoint file.
 //!
 //! An fsync writes at least one page for each active queue, so checkpoints are rare while messages
-//! keep arriving. In between, the file records only the committed offset of the log. Recovery needs a
-//! recent offset to distinguish corruption from a torn tail.
+//! keep arriving. In between, the file records only the committed offset of the log and the queues'
+//! newest messages. Recovery needs a recent offset to distinguish corruption from a torn tail.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -18,6 +18,7 @@ use crate::consume_queue::Queues;
 use crate::dispatch::Progress;
 use crate::index::Index;
 use crate::layout::Layout;
+use crate::newest_messages::{self, NewestMessage};
 use crate::segment_set::FileError;
 
 /// Makes dispatched data durable and then records it in the checkpoint file.
@@ -37,6 +38,8 @@ pub(crate) struct Checkpointer {
     pub(crate) committed_to: Watermark,
     /// The contents of the file, once this process has written a checkpoint.
     pub(crate) saved: Mutex<Option<Checkpoint>>,
+    /// The messages that the file listed at startup, until their queues have passed them.
+    pub(crate) recovered: Mutex<Vec<NewestMessage>>,
     /// Set once an fsync has failed. No further checkpoint may be written, because a retry would
     /// find no dirty pages and falsely succeed.
     pub(crate) failed: OnceLock<Closed>,
@@ -121,15 +124,18 @@ impl Checkpointer {
         self.progress.published.reached().min(self.log.flushed.reached())
     }
 
-    /// Writes `page` with the current committed offset.
+    /// Writes `page` with the current committed offset and the queues' newest messages.
     async fn save(&self, page: Checkpoint) -> Result<(), CheckpointError> {
         self.committed_to.raise_to(self.committed_offset());
         let page =
             Checkpoint { committed_to: self.committed_to.reached().max(page.durable_to), ..page };
+        let newest =
+            newest_messages::collect(&mut self.recovered.lock(), &self.queues, page.durable_to);
+        let file = newest_messages::encode(&page, &newest);
         // Persist the quarantined ranges and clock steps before the checkpoint that covers them.
         self.log.quarantine.write(&self.disk).await.map_err(CheckpointError::Checkpoint)?;
         self.log.clock_steps.write(&self.disk).await.map_err(CheckpointError::Checkpoint)?;
-        let written = self.disk.replace(&self.layout.checkpoint(), &page.encode()).await;
+        let written = self.disk.replace(&self.layout.checkpoint(), &file).await;
         written.map_err(CheckpointError::Checkpoint)?;
         *self.saved.lock() = Some(page);
         Ok(())

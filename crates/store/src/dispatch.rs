@@ -427,6 +427,9 @@ impl Dispatcher {
 
     /// Makes the buffered entries visible and wakes waiting consumers.
     fn publish(&mut self) {
+        for queue in &self.unpublished {
+            self.queues.note_active(queue);
+        }
         self.unpublished.drain(..).for_each(|queue| queue.publish());
         // Publish keys after the queue entries, so that a key is never found before its message is
         // visible.

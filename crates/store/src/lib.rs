@@ -48,6 +48,7 @@ pub mod inspect;
 mod layout;
 mod log_start;
 mod log_volume;
+mod newest_messages;
 mod quarantine;
 mod queue_boundary;
 mod rebuild_entry;

@@ -88,8 +88,6 @@ struct Shared {
     /// Set once [`Store::truncate_at_next_open`] has been called.
     truncation_pending: AtomicBool,
     has_lost_tail: AtomicBool,
-    /// See [`Store::has_corrupt_tail`].
-    has_corrupt_tail: bool,
     scrubbed: ScrubCounters,
     checkpointer: Arc<Checkpointer>,
     cleaner: Arc<Cleaner>,

@@ -6,7 +6,7 @@ use std::io;
 use ha::LocalFiles;
 use ha::startup::{Evidence, FileState, RunRecord, StoreMode, assess};
 use runtime::Disk;
-use store::{FlushMode, Store};
+use store::FlushMode;
 
 use crate::base::BrokerConfig;
 
@@ -18,18 +18,12 @@ pub(crate) struct LastRun {
 
 impl LastRun {
     /// Reads the file, and changes nothing. `is_truncated` is true if the snapshot is ahead of the log.
-    pub(crate) async fn load(
-        disk: &Disk,
-        config: &BrokerConfig,
-        store: &Store,
-        is_truncated: bool,
-    ) -> Self {
+    pub(crate) async fn load(disk: &Disk, config: &BrokerConfig, is_truncated: bool) -> Self {
         let files = config.local_files(disk);
         let mut evidence = Evidence::default();
         evidence.last_run = files.load_last_run().await;
         evidence.boot_id = disk.boot_id();
         evidence.is_snapshot_ahead = is_truncated;
-        evidence.has_corrupt_tail = store.has_corrupt_tail();
         let verdict = assess(&evidence, mode_of(config));
         let is_async = config.store.flush == FlushMode::Async;
         let mut contents = RunRecord::default();

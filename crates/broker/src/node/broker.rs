@@ -554,7 +554,7 @@ async fn open_shared(
     machine.compat_files.log_unused_filters();
     let position = machine.lineage().position;
     let is_ahead = position > store.appended().reached() && position != state::UNKNOWN;
-    let last_run = LastRun::load(disk, config, store, is_ahead).await;
+    let last_run = LastRun::load(disk, config, is_ahead).await;
     let machine = Arc::new(machine);
     let routing = machine.clone();
     store.set_delay_router(Arc::new(move |topic, id, at| {

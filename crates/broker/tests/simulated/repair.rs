@@ -73,6 +73,41 @@ fn corruption_neither_spreads_nor_truncates_while_the_valid_copy_is_down() {
 }
 
 #[test]
+fn group_keeps_the_offset_of_a_recent_record_that_every_voter_has_lost() {
+    run(1, async |cluster| {
+        let start = |at: usize| {
+            let mut config = cluster.member(at);
+            config.store.queue_flush_interval_ms = 30_000;
+            cluster.start(at, config);
+        };
+        (0..3).for_each(start);
+        cluster.lead(0).await;
+        // A pause in the sends would cause a checkpoint.
+        for step in 0..60 {
+            cluster.try_send(0, 1, "steady").await;
+            if step == 30 {
+                cluster.send(0, "<lost>").await;
+            }
+            cluster.control.sleep(SECOND / 10).await;
+        }
+        let body = cluster.files(0)[LOG].windows(6).position(|it| it == b"<lost>").unwrap();
+        // The magic number is 84 bytes before the body.
+        let magic = body as u64 - 84;
+        for at in 0..3 {
+            let node = cluster.node(at);
+            cluster.control.kill(&node);
+            assert!(bit_rot::flip(&cluster.control, &node, LOG, (magic, 0)));
+            cluster.control.restart(&node);
+        }
+        (0..3).for_each(start);
+        cluster.control.sleep(70 * SECOND).await;
+        cluster.lead(0).await;
+        assert_eq!(cluster.try_send(0, 0, "<new>").await.queue_offset(), 1);
+        assert_eq!(cluster.read(0, 1).await, ["<new>"]);
+    });
+}
+
+#[test]
 fn missing_segment_is_restored() {
     assert_segment_is_restored(None);
 }

@@ -10,6 +10,7 @@
 //! | a file's start and length, 16 bytes | `queue` | one per file |
 //! | open files | `open_files` | `queue_files_open_max` across all queues |
 //! | the list of queues to fsync | `table` | one per queue |
+//! | the list of queues with messages after the checkpoint | `table` | one per queue |
 //! | the list of queues that retention visits | `table` | one per queue |
 //! | the list of queues with a stale file | `stale` | one per queue |
 //! | buffered entries that are not written yet | `writer` | `ENTRIES_BUFFERED_MAX` across all queues |

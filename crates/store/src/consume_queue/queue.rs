@@ -92,6 +92,8 @@ pub(crate) struct Queue {
     unwritten: AtomicBool,
     /// Whether the queue is in the list of queues to fsync.
     listed: AtomicBool,
+    /// Whether the queue is in the list of queues with messages after the checkpoint.
+    active: AtomicBool,
     common: Arc<Common>,
     /// The offset of the first message that is still stored.
     min: AtomicU64,
@@ -117,6 +119,7 @@ impl Queue {
             unpublished: AtomicBool::new(false),
             unwritten: AtomicBool::new(false),
             listed: AtomicBool::new(false),
+            active: AtomicBool::new(false),
             next: AtomicU64::new(0),
             appended_bytes: AtomicU64::new(0),
             min: AtomicU64::new(0),
@@ -587,6 +590,16 @@ impl Queue {
     /// Sets whether the queue is in the list of queues to fsync. Returns the previous value.
     pub(super) fn set_listed(&self, listed: bool) -> bool {
         self.listed.swap(listed, Ordering::AcqRel)
+    }
+
+    /// Sets whether the queue is in the list of active queues. Returns the previous value.
+    pub(super) fn set_active(&self, active: bool) -> bool {
+        self.active.swap(active, Ordering::AcqRel)
+    }
+
+    /// Returns the last message that this process has dispatched, unless the queue was deleted since.
+    pub(super) fn newest(&self) -> Option<MessageTime> {
+        self.writer.lock().summary.as_ref()?.newest
     }
 
     /// Makes all written entries and the names of their files durable.

@@ -17,7 +17,7 @@ pub(crate) struct MessageTime {
 /// The cached values of one queue.
 #[derive(Default)]
 pub(crate) struct Summary {
-    newest: Option<MessageTime>,
+    pub(super) newest: Option<MessageTime>,
     /// The least recently used time comes first.
     recent: Vec<MessageTime>,
     /// The queue offset and the log offset of the message that was last found to be the first.

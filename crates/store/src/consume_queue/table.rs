@@ -14,6 +14,7 @@ use super::clean::ExpiredTo;
 use super::open_files::OpenFiles;
 use super::queue::{Common, Queue};
 use super::stale::StaleQueues;
+use super::summary::MessageTime;
 use crate::config::StoreConfig;
 use crate::layout::Layout;
 use crate::segment_set::FileError;
@@ -39,6 +40,8 @@ pub(crate) struct Queues {
     /// The queues whose entries, file names or zeroed ranges may not be durable. Each appears at
     /// most once.
     dirty: Mutex<Vec<Arc<Queue>>>,
+    /// The queues that may have messages after the checkpoint. Each appears at most once.
+    active: Mutex<Vec<Arc<Queue>>>,
     /// If more queues than this are dirty, the whole file system is synced instead.
     syncs_max: u64,
     /// Retention repeats that search several times for each segment.
@@ -62,6 +65,7 @@ impl Queues {
             }),
             topics: RwLock::default(),
             dirty: Mutex::default(),
+            active: Mutex::default(),
             used: Mutex::default(),
             syncs_max: config.queue_syncs_max,
         }
@@ -150,6 +154,29 @@ impl Queues {
         if !queue.set_listed(true) {
             self.dirty.lock().push(queue.clone());
         }
+    }
+
+    /// Marks a queue as having a message after the checkpoint. Call this after [`Queue::put`].
+    pub(crate) fn note_active(&self, queue: &Arc<Queue>) {
+        if !queue.set_active(true) {
+            self.active.lock().push(queue.clone());
+        }
+    }
+
+    /// Returns each queue's newest message, if that is at or after the log offset `position`. Visits
+    /// no idle queue, so `position` must not decrease between calls.
+    pub(crate) fn newest_from(&self, position: u64) -> Vec<(Arc<Queue>, MessageTime)> {
+        let active = std::mem::take(&mut *self.active.lock());
+        let mut newest = Vec::new();
+        for queue in active {
+            // Clear the flag first, so that a concurrent dispatch lists the queue again.
+            queue.set_active(false);
+            if let Some(message) = queue.newest().filter(|message| message.physical >= position) {
+                self.note_active(&queue);
+                newest.push((queue, message));
+            }
+        }
+        newest
     }
 
     /// Calls [`Queue::clean`] on every queue that may have deleted messages. Call it only after the

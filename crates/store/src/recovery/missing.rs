@@ -24,7 +24,7 @@ pub(crate) async fn refuse_missing_log(disk: &Disk, layout: &Layout) -> Result<(
         return Ok(());
     }
     let mut left = Vec::new();
-    let (path, checkpoint, times) = read_checkpoint(disk, layout).await?;
+    let (path, checkpoint, times, _) = read_checkpoint(disk, layout).await?;
     if checkpoint.is_some_and(|page| page.committed_to > 0) || times.physic > 0 {
         left.push(path);
     }
@@ -70,17 +70,18 @@ pub(super) async fn refuse_empty_log(
 }
 
 /// Reads the checkpoint from its configured path, or else from the default path, which RocketMQ 4.9
-/// always uses. Returns the path, hotfire's section if it is valid, and RocketMQ's timestamps.
+/// always uses. Returns the path, hotfire's section if it is valid, RocketMQ's timestamps, and the
+/// file's contents.
 pub(super) async fn read_checkpoint(
     disk: &Disk,
     layout: &Layout,
-) -> Result<(String, Option<Checkpoint>, Times), OpenError> {
+) -> Result<(String, Option<Checkpoint>, Times, bytes::Bytes), OpenError> {
     for path in [layout.checkpoint(), layout.default_checkpoint()] {
         if let Some(page) = read(disk, &path).await? {
-            return Ok((path, Checkpoint::decode(&page), Times::decode(&page)));
+            return Ok((path, Checkpoint::decode(&page), Times::decode(&page), page));
         }
     }
-    Ok((layout.checkpoint(), None, Times::default()))
+    Ok((layout.checkpoint(), None, Times::default(), bytes::Bytes::new()))
 }
 
 /// Reads a small file. Returns `None` if it does not exist.

@@ -35,6 +35,7 @@ use crate::expired::{ExpiredOffsets, ExpiredTable};
 use crate::guard;
 use crate::index::{self, Index};
 use crate::layout::{Layout, parent};
+use crate::newest_messages::{self, NewestMessage};
 use crate::quarantine::Quarantine;
 use crate::removal::Removal;
 use crate::restore;
@@ -73,8 +74,8 @@ pub(crate) struct Recovered {
     pub(crate) checkpointed: u64,
     /// See [`Checkpoint::committed_to`].
     pub(crate) committed_to: u64,
-    /// See [`crate::Store::has_corrupt_tail`].
-    pub(crate) has_corrupt_tail: bool,
+    /// The messages that the checkpoint lists.
+    pub(crate) newest: Vec<NewestMessage>,
 }
 
 /// Recovers the store so that it can accept messages. The caller must hold the store's lock.
@@ -99,12 +100,12 @@ pub(crate) struct Recovered {
 pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, OpenError> {
     let RecoveryContext { disk, clock, layout, config } = context;
     let shutdown = detect_shutdown(disk, layout).await?;
-    let (start, files, (expired, is_rebuilt)) = loop {
-        let (start, files) = open_log(context, shutdown).await?;
+    let (start, files, newest, (expired, is_rebuilt)) = loop {
+        let (start, files, newest) = open_log(context, shutdown).await?;
         let expired = ExpiredTable::read(disk, &layout.expired(), start.first).await;
         let expired = expired.map_err(|error| OpenError::disk(&layout.expired(), error))?;
         if !Box::pin(reappeared::resolve(disk, clock, layout, &files, &expired)).await? {
-            break (start, files, expired);
+            break (start, files, newest, expired);
         }
     };
     let Start { checkpoint, times, is_truncated, first, checkpointed, committed_to, .. } = start;
@@ -130,12 +131,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     let (mut opened, has_plan) = truncate_log(context, shutdown, files, &end).await?;
     let end = end.offset;
     opened.shown = committed_to.min(end);
-    let has_corrupt_tail = !config.is_in_group()
-        && opened
-            .quarantine
-            .all()
-            .iter()
-            .any(|range| range.from.max(checkpointed) < range.to.min(committed_to));
+    newest_messages::reserve_offsets(&newest, &restored.queues, &opened.quarantine, first);
     let Indexes { index, indexed, delays, from } =
         open_indexes(context, &start, &opened, &restored, end).await?;
     let unclean = shutdown.unclean;
@@ -146,7 +142,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
     log.note_scanned_from(restored.filled_to);
     check_recovered(&log, &restored.queues, &start, from..end);
     let store_timestamp = times.physic.min(times.logics);
-    update_checkpoint(context, &start, &restored, store_timestamp).await?;
+    update_checkpoint(context, &start, &restored, store_timestamp, &newest).await?;
     let RestoredQueues { queues, deleted, queue_entries, filled_to, .. } = restored;
     let queues = Arc::new(queues);
     let index = Arc::new(index);
@@ -184,7 +180,7 @@ pub(crate) async fn recover(context: &RecoveryContext) -> Result<Recovered, Open
         dispatcher,
         checkpointed,
         committed_to,
-        has_corrupt_tail,
+        newest,
     })
 }
 
@@ -259,10 +255,10 @@ async fn detect_shutdown(disk: &Disk, layout: &Layout) -> Result<Shutdown, OpenE
 async fn open_log(
     context: &RecoveryContext,
     shutdown: Shutdown,
-) -> Result<(Start, LogFiles), OpenError> {
+) -> Result<(Start, LogFiles, Vec<NewestMessage>), OpenError> {
     let RecoveryContext { disk, clock, layout, config } = context;
     let Shutdown { plan, unclean, .. } = shutdown;
-    let (_, mut checkpoint, mut times) = read_checkpoint(disk, layout).await?;
+    let (_, mut checkpoint, mut times, file) = read_checkpoint(disk, layout).await?;
     let saved = checkpoint;
     let mut is_truncated = false;
     if let (Some(Plan::TruncateTo(to)), Some(page)) = (plan, &mut checkpoint)
@@ -277,6 +273,7 @@ async fn open_log(
         page.committed_to = page.committed_to.min(shutdown.limit());
     }
     let durable_to = checkpoint.map_or(0, |checkpoint| checkpoint.committed_to);
+    let newest = newest_messages::decode(&file, durable_to).unwrap_or_default();
     let mut segments = log::open(disk, &layout.commit_log()).await?;
     if let Some(Plan::BeginAt(at)) = plan {
         plan::begin_at(
@@ -313,7 +310,7 @@ async fn open_log(
         checkpointed,
         committed_to,
     };
-    Ok((start, LogFiles { segments, durability, quarantine }))
+    Ok((start, LogFiles { segments, durability, quarantine }, newest))
 }
 
 /// Performs step 3 of [`recover`].
@@ -501,13 +498,14 @@ async fn update_checkpoint(
     start: &Start,
     restored: &RestoredQueues,
     store_timestamp: u64,
+    newest: &[NewestMessage],
 ) -> Result<(), OpenError> {
     let Start { checkpoint, is_truncated, times, checkpointed, .. } = *start;
     let RestoredQueues { queue_entries, filled_to, was_rebuilding, .. } = *restored;
     create_parent(disk, layout, &layout.checkpoint()).await?;
     if let Some(page) = checkpoint.filter(|_| !is_truncated && checkpoint != start.saved) {
         // The truncation has lowered only the committed offset.
-        write_initial_checkpoint(disk, layout, &page).await?;
+        write_initial_checkpoint(disk, layout, &page, newest).await?;
     }
     if checkpoint.is_none() || is_truncated {
         let mark = Checkpoint {
@@ -517,9 +515,9 @@ async fn update_checkpoint(
             index: IndexMark { timestamp: times.index, ..IndexMark::default() },
             store_timestamp,
         };
-        write_initial_checkpoint(disk, layout, &mark).await?;
+        write_initial_checkpoint(disk, layout, &mark, newest).await?;
     } else if let Some(page) = checkpoint.filter(|_| filled_to < checkpointed && !was_rebuilding) {
-        mark_rebuild(disk, layout, page).await?;
+        mark_rebuild(disk, layout, page, newest).await?;
     }
     Ok(())
 }
@@ -593,16 +591,22 @@ async fn write_initial_checkpoint(
     disk: &Disk,
     layout: &Layout,
     mark: &Checkpoint,
+    newest: &[NewestMessage],
 ) -> Result<(), OpenError> {
     let path = layout.checkpoint();
-    let left = disk.replace(&path, &mark.encode()).await;
+    let left = disk.replace(&path, &newest_messages::encode(mark, newest)).await;
     left.map_err(|error| OpenError::disk(&path, error))
 }
 
 /// Records that dispatch is about to write entries below the checkpoint, which a power loss can tear.
-async fn mark_rebuild(disk: &Disk, layout: &Layout, page: Checkpoint) -> Result<(), OpenError> {
+async fn mark_rebuild(
+    disk: &Disk,
+    layout: &Layout,
+    page: Checkpoint,
+    newest: &[NewestMessage],
+) -> Result<(), OpenError> {
     let (path, page) = (layout.checkpoint(), Checkpoint { queue_entries: REBUILDING, ..page });
-    match disk.replace(&path, &page.encode()).await {
+    match disk.replace(&path, &newest_messages::encode(&page, newest)).await {
         // A full disk must not keep consumers from reading.
         Err(error) if error.kind() == io::ErrorKind::StorageFull => {
             tracing::error!(%error, "failed to record the rebuild of the queues; after a power loss, run `store check`");

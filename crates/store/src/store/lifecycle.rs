@@ -124,6 +124,7 @@ impl Store {
             checkpointed: Watermark::new(recovered.checkpointed),
             committed_to: Watermark::new(recovered.committed_to),
             saved: Mutex::default(),
+            recovered: Mutex::new(recovered.newest),
             failed: OnceLock::new(),
         });
         let cleaner = Arc::new(Cleaner {
@@ -174,7 +175,6 @@ impl Store {
             Arc::new(Shared {
                 truncation_pending: AtomicBool::new(false),
                 has_lost_tail: AtomicBool::new(has_lost_tail),
-                has_corrupt_tail: recovered.has_corrupt_tail,
                 scrubbed: Default::default(),
                 disk,
                 clock,

@@ -285,12 +285,6 @@ impl Store {
         self.0.has_lost_tail.load(Ordering::Acquire)
     }
 
-    /// Returns true if recovery outside a replica group has skipped corrupt records whose queue entries
-    /// were not durable. New messages may then get the queue offsets of those records.
-    pub fn has_corrupt_tail(&self) -> bool {
-        self.0.has_corrupt_tail
-    }
-
     /// Durably resets [`Store::has_lost_tail`].
     ///
     /// # Errors

@@ -122,7 +122,6 @@ fn corruption_between_two_checkpoints_does_not_truncate_the_log() {
         let store = open(world, node, config(1 << 20)).await.unwrap();
         assert_eq!(store.appended().reached(), last.end);
         assert_eq!(store.queue("Orders", 0).max_offset().0, 65);
-        assert!(store.has_corrupt_tail());
     });
 }
 
@@ -142,9 +141,35 @@ fn a_busy_single_store_keeps_the_offset_of_a_recent_record_with_a_corrupt_header
         assert!(fault::bit_rot::flip(&world, &node, &path, (corrupt.physical.0 + 4, 0)));
         world.restart(&node);
         let store = open(&world, &node, config).await.unwrap();
+        assert_eq!(store.queue("Bills", 0).max_offset().0, 1, "the entry was checkpointed");
         let next = append_plain(&store, &store.queue("Bills", 0), b"new").await.unwrap();
         assert_eq!(next.queue_offset.0, corrupt.queue_offset.0 + 1);
     });
+}
+
+#[test]
+fn the_offset_of_a_corrupt_record_after_the_checkpoint_is_never_reused() {
+    for crashes in [1, 3] {
+        run(1 << 20, async |world, node, mut store| {
+            trickle(world, &store, 50).await;
+            let corrupt = append_plain(&store, &store.queue("Bills", 0), b"old").await.unwrap();
+            trickle(world, &store, 40).await;
+            assert!(checkpointed(world, node).await < corrupt.physical.0);
+            for crash in 0..crashes {
+                world.power_fail(node);
+                if crash == 0 {
+                    let path = format!("store/commitlog/{:020}", 0);
+                    assert!(fault::bit_rot::flip(world, node, &path, (corrupt.physical.0 + 4, 0)));
+                }
+                world.restart(node);
+                store = open(world, node, config(1 << 20)).await.unwrap();
+                trickle(world, &store, 20).await;
+                assert!(checkpointed(world, node).await > corrupt.end);
+            }
+            let next = append_plain(&store, &store.queue("Bills", 0), b"new").await.unwrap();
+            assert_eq!(next.queue_offset.0, corrupt.queue_offset.0 + 1, "{crashes} crashes");
+        });
+    }
 }
 
 #[test]
