@@ -139,6 +139,25 @@ fn nearly_full_leader_hands_over_to_the_voter_with_space() {
 }
 
 #[test]
+fn follower_retries_a_send_until_its_full_leader_has_handed_over() {
+    // The leader checks its space once per second, so at least one send precedes the handover.
+    for delay in [SECOND / 4, 3 * SECOND / 4] {
+        run(3, async |cluster| {
+            start_with_backlog(&cluster).await;
+            cluster.control.sleep(delay).await;
+            fill_disk(&cluster, 0, 93);
+            // This request makes the cleaner measure the disk.
+            let code = RequestCode::DELETE_EXPIRED_COMMITLOG;
+            cluster.request(0, RemotingCommand::request_without_header(code)).await;
+            cluster.control.sleep(SECOND / 10).await;
+            cluster.send(1, "retried").await;
+            assert!(!cluster.status(0).await.leads);
+            assert_eq!(cluster.read(1, 1).await, ["retried"]);
+        });
+    }
+}
+
+#[test]
 fn leader_releases_what_a_quorum_has_deleted() {
     run(4, async |cluster| {
         start_with_backlog(&cluster).await;

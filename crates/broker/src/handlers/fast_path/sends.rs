@@ -30,6 +30,7 @@ use crate::handlers::transactions::decision_of;
 use crate::log::{ack, append};
 use crate::services::delay::recall::recall_handle;
 use crate::services::quotas::meters::{Excess, Meters, Usage};
+use crate::services::retention::lacks_space_to_lead;
 use crate::services::send::ordinary::Sends;
 use crate::services::send::prepare::{Hosts, PreparedSend, SendBuffer, SendRequest};
 use crate::services::transactions::service::QUEUE;
@@ -272,7 +273,11 @@ impl FastSendPath {
         }
         let read = self.service.clock.monotonic();
         let skips_sends = runtime::buggify!("broker: forwarded sends take the ordinary path");
-        self.serve(frames, read, skips_sends, out);
+        // A follower retries only the rejections of the ordinary path. Without a successor, those
+        // retries would use up the client's timeout.
+        let is_handing_over =
+            self.service.store.disk_full().is_some() && lacks_space_to_lead(&self.service);
+        self.serve(frames, read, skips_sends || is_handing_over, out);
         self.hosts.born = own_address;
         std::mem::replace(&mut self.pending, own_pending)
     }
