@@ -152,7 +152,8 @@ fn follower_retries_a_send_until_its_full_leader_has_handed_over() {
             cluster.control.sleep(SECOND / 10).await;
             cluster.send(1, "retried").await;
             assert!(!cluster.status(0).await.leads);
-            assert_eq!(cluster.read(1, 1).await, ["retried"]);
+            let leader = if cluster.status(1).await.leads { 1 } else { 2 };
+            assert_eq!(cluster.read(leader, 1).await, ["retried"]);
         });
     }
 }
