@@ -73,12 +73,15 @@ impl<'a> Log<'a> {
             queues.entry((it.record.topic.clone(), it.record.queue_id)).or_default().push(it);
         }
         let (mut lost, mut by_id) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut truncations = truncation::without_records(&kept, broker, ledger);
         for it in &tree.records {
             if kept.binary_search_by_key(&it.index, |kept| kept.index).is_err() {
                 let causes = [
                     detachment::truncation_of(it, broker, ledger),
                     truncation::of_record(it, broker, ledger),
                 ];
+                // The causes have different periods, so a later detachment must not hide a failover.
+                truncations.extend(causes.into_iter().flatten());
                 lost.insert(
                     it.index,
                     causes.into_iter().flatten().max_by_key(|cause| cause.permits),
@@ -88,8 +91,6 @@ impl<'a> Log<'a> {
                 by_id.entry(id).or_default().push(it);
             }
         }
-        let mut truncations = truncation::without_records(&kept, broker, ledger);
-        truncations.extend(lost.values().flatten());
         truncations.extend(detachment::split_brains(&kept, broker, ledger));
         for fork in lost.keys().filter(|_| broker.replication != Replication::Raft) {
             truncations.extend(truncation::before_fork(
