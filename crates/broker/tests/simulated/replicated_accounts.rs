@@ -495,6 +495,22 @@ fn a_member_restores_its_lost_settings_from_the_state() {
 }
 
 #[test]
+fn a_startup_restores_both_copies_of_the_saved_settings() {
+    run(3323, async |on| {
+        let pair = Secured::start(on, 2).await;
+        pair.ok(0, update("transactionCheckMax=7")).await;
+        for suffix in [".bak", "", ".bak"] {
+            pair.on.sleep(1).await;
+            pair.kill(0);
+            let path = format!("config/changedSettings.json{suffix}");
+            pair.on.control.lay_file(&pair.on.node(0), &path, &[0; 9]).expect("the path is valid");
+            pair.restart(0, pair.config(0)).await;
+            assert_eq!(pair.setting(0, "transactionCheckMax").await, "7");
+        }
+    });
+}
+
+#[test]
 fn a_slave_that_starts_first_finds_its_master_before_the_regular_registration() {
     run(3320, async |on| {
         on.start_namesrv("namesrv", NamesrvConfig::default()).await;

@@ -9,20 +9,19 @@ pub(super) const SETTING: &str = "namesrvAddr";
 /// The key of the overridden list in the saved settings.
 pub(crate) const OVERRIDDEN: &str = "overriddenNamesrvAddr";
 
-/// Adds the overridden list if an older version has saved the name servers without it, and returns
-/// true in that case. The `configured` list of a store that `has_moved` is not the overridden list.
+/// Adds the overridden list if an older version has saved the name servers without it.
+/// The `configured` list of a store that `has_moved` is not the overridden list.
 pub(super) async fn upgrade(
     saved: &mut KvTable,
     configured: &[String],
     has_moved: impl Future<Output = bool>,
-) -> bool {
-    let Some(list) = saved.table.get(SETTING) else { return false };
+) {
+    let Some(list) = saved.table.get(SETTING) else { return };
     if saved.table.contains_key(OVERRIDDEN) {
-        return false;
+        return;
     }
     let overridden = if has_moved.await { list.clone() } else { configured.join(";") };
     saved.table.insert(OVERRIDDEN.to_owned(), overridden);
-    true
 }
 
 /// Removes the saved name servers if they are those of another cluster.

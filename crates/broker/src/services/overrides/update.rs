@@ -88,6 +88,19 @@ fn encode(mut changed: KvTable) -> Vec<u8> {
     store::checked_file::encode(&changed).expect("the keys are strings")
 }
 
+/// Rewrites the file at `path` and its backup unless they contain `saved`. After an interrupted
+/// update or a damaged file, the settings would otherwise have only one copy until the next update.
+async fn repair_copies(disk: &Disk, path: &str, saved: &KvTable) {
+    for copy in [path, &table_file::backup(path)] {
+        let text = disk.read(copy).await.unwrap_or_default();
+        let is_current =
+            store::checked_file::decode::<KvTable>(&text).is_ok_and(|table| table == *saved);
+        if !is_current && let Err(error) = disk.replace(copy, &encode(saved.clone())).await {
+            tracing::warn!(%error, "failed to write {copy}; retrying at the next startup");
+        }
+    }
+}
+
 /// Applies the saved runtime changes to `config`. Returns the result and the changes that are still
 /// valid. Call this before opening the store, so that the cleaner never uses an outdated retention
 /// time. `has_moved` is awaited only for the file of an older version.
@@ -97,14 +110,12 @@ pub(crate) async fn restore(
     has_moved: impl Future<Output = bool>,
 ) -> Result<(BrokerConfig, KvTable), StartError> {
     let path = config.table_path(CHANGES_FILE);
-    let mut changed = table_file::load(disk, &path, store::checked_file::decode::<KvTable>)
-        .await?
-        .unwrap_or_default();
-    if name_servers::upgrade(&mut changed, &config.namesrv, has_moved).await
-        && let Err(error) = disk.replace(&path, &encode(changed.clone())).await
-    {
-        tracing::warn!(%error, "failed to write {CHANGES_FILE}; retrying at the next startup");
+    let mut saved = table_file::load(disk, &path, store::checked_file::decode::<KvTable>).await?;
+    if let Some(saved) = &mut saved {
+        name_servers::upgrade(saved, &config.namesrv, has_moved).await;
+        repair_copies(disk, &path, saved).await;
     }
+    let mut changed = saved.unwrap_or_default();
     name_servers::remove_foreign(&mut changed, &config.namesrv);
     let overridden = config.namesrv.join(";");
     changed.table.retain(|name, value| match settings::change(&config, name, value) {
