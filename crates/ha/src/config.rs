@@ -42,6 +42,8 @@ pub struct HaConfig {
     pub heartbeat: Duration,
     /// A connection is closed after this long without a frame.
     pub silence_max: Duration,
+    /// The time for which a send waits for its replication.
+    pub ack_timeout: Duration,
 }
 
 impl HaConfig {

@@ -43,6 +43,7 @@ mod record_versions;
 mod repair;
 mod replica_state;
 mod replicas;
+mod replication_delay;
 mod rocketmq;
 mod snapshot;
 mod snapshot_reader;

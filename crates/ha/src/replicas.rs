@@ -13,6 +13,7 @@ use store::Store;
 use crate::config::HaConfig;
 use crate::consensus::Election;
 use crate::mode::Mode;
+use crate::replication_delay::ReplicationDelay;
 
 /// A slave can be in sync only after its lag has once dropped to this many bytes.
 const CAUGHT_UP_LAG_MAX: u64 = 1 << 20;
@@ -30,6 +31,7 @@ struct Follower {
     lagging_since: Option<Monotonic>,
     /// The time since which the follower has lagged without storing anything.
     stalled_since: Option<Monotonic>,
+    delay: ReplicationDelay,
     has_caught_up: bool,
     /// True if the follower's disk is too full for sends.
     is_full: bool,
@@ -143,6 +145,7 @@ impl Replicas {
             acked_at,
             lagging_since: Some(acked_at),
             stalled_since: None,
+            delay: ReplicationDelay::default(),
             has_caught_up: false,
             is_full: false,
         };
@@ -190,6 +193,7 @@ impl Replicas {
             follower.stalled_since = follower.stalled_since.or(Some(now)).filter(|_| is_stalled);
             (follower.appended, follower.held, follower.acked_at) = (appended, held, now);
             follower.is_full = is_full;
+            follower.delay.record(appended, end, now, self.config.ack_timeout);
             follower.has_caught_up |= end - appended <= CAUGHT_UP_LAG_MAX;
             follower.lagging_since =
                 follower.lagging_since.or(Some(now)).filter(|_| appended < end);
@@ -286,6 +290,12 @@ impl Replicas {
         let (now, end) = (self.clock.monotonic(), self.store.appended().reached());
         let ms = |since: Monotonic| now.since(since).as_millis() as u64;
         let followers = self.followers.lock();
+        // A pair shows a slow slave in the responses to its sends, but a quorum hides a slow member.
+        let is_slow_member = |follower: &Follower| {
+            self.mode.election().is_some()
+                && follower.appended < end
+                && follower.delay.exceeds_timeout()
+        };
         let replica = |it: &Follower| Replica {
             id: it.id,
             address: it.address.clone(),
@@ -294,7 +304,7 @@ impl Replicas {
             behind_bytes: end.saturating_sub(it.appended),
             behind_ms: it.lagging_since.map_or(0, ms),
             silent_ms: ms(it.acked_at),
-            in_sync: self.is_in_sync(it, now),
+            in_sync: self.is_in_sync(it, now) && !is_slow_member(it),
         };
         followers.values().map(replica).collect()
     }
@@ -331,6 +341,7 @@ mod tests {
                     held,
                     acked_at: Monotonic(Duration::ZERO),
                     lagging_since: None,
+                    delay: ReplicationDelay::default(),
                     has_caught_up: true,
                     is_full: false,
                 }

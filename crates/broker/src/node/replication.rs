@@ -375,6 +375,7 @@ pub(crate) async fn start(
         catch_up_rate: config.slave_catch_up_rate.filter(|_| replica.is_leader()),
         heartbeat,
         silence_max,
+        ack_timeout: replica.ack_timeout(),
     };
     let ha =
         Ha::with_secret(handles(runtime), config, store, tables, (replica_state, election), secret);
