@@ -473,7 +473,7 @@ fn leadership_returns_to_the_preferred_member_unless_its_disk_stalled() {
             member.keep_up(&world, node);
             member
         };
-        let (_, other, _) =
+        let (_, other, third) =
             (start(&nodes[0], 10).await, start(&nodes[1], 30).await, start(&nodes[2], 30).await);
         let leader = || other.election.leader().1.map(|(id, _)| id);
         let stays = async |why: &str| {
@@ -485,12 +485,17 @@ fn leadership_returns_to_the_preferred_member_unless_its_disk_stalled() {
         until(&world, "a leader is elected", || leader().is_some()).await;
         stays("the preferred member lags").await;
 
-        other.election.set_preferred_blocked(true);
+        // Either member may coordinate, and would learn of the other's flag only from its next report.
+        let set_blocked = |is_blocked| {
+            other.election.set_preferred_blocked(is_blocked);
+            third.election.set_preferred_blocked(is_blocked);
+        };
+        set_blocked(true);
         world.restart(&nodes[0]);
         let preferred = start(&nodes[0], 30).await;
         stays("the preferred member's client port is blocked").await;
 
-        other.election.set_preferred_blocked(false);
+        set_blocked(false);
         until(&world, "the surviving member leads", || leader() == Some(1)).await;
         other.election.transfer_to(2);
         stays("an operator chose another leader").await;

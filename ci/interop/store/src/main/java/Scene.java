@@ -2,6 +2,7 @@ import com.alibaba.fastjson.JSON;
 import com.alibaba.fastjson.JSONObject;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
+import java.nio.file.NoSuchFileException;
 import java.nio.file.Path;
 import java.nio.file.StandardOpenOption;
 import java.util.ArrayList;
@@ -22,6 +23,7 @@ import org.apache.rocketmq.client.exception.MQClientException;
 import org.apache.rocketmq.common.TopicConfig;
 import org.apache.rocketmq.common.message.MessageExt;
 import org.apache.rocketmq.common.message.MessageQueue;
+import org.apache.rocketmq.common.protocol.body.ConsumerOffsetSerializeWrapper;
 import org.apache.rocketmq.remoting.netty.NettyClientConfig;
 import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
 
@@ -146,7 +148,11 @@ final class Scene {
      * RocketMQ must also have persisted the delay offsets, or delayed messages would be redelivered.
      */
     void kill() throws Exception {
-        mustBeWritten("consumerOffset.json");
+        // A file that is newer than the commits can still be a snapshot from before them.
+        for (int tries = 0; !hasSavedOffsets(); tries++) {
+            Image.must(tries < 300, broker.name + " does not write the committed offsets");
+            Thread.sleep(100);
+        }
         if (broker.name.equals("rocketmq")) {
             mustBeWritten("delayOffset.json");
         }
@@ -157,6 +163,22 @@ final class Scene {
     void killNow() throws Exception {
         broker.kill();
         Image.must(Files.exists(store.resolve("abort")), broker.name + " had no abort file");
+    }
+
+    private boolean hasSavedOffsets() throws Exception {
+        byte[] file;
+        try {
+            file = Files.readAllBytes(store.resolve("config/consumerOffset.json"));
+        } catch (NoSuchFileException beingReplaced) {
+            return false;
+        }
+        Map<String, ? extends Map<Integer, Long>> saved =
+            ConsumerOffsetSerializeWrapper.decode(file, ConsumerOffsetSerializeWrapper.class).getOffsetTable();
+        return committed.entrySet().stream().allMatch(commit -> {
+            String[] groupAndQueue = commit.getKey().split("/");
+            Map<Integer, Long> offsets = saved.get(traffic.normal + "@" + name + "-group-" + groupAndQueue[0]);
+            return offsets != null && commit.getValue().equals(offsets.get(Integer.valueOf(groupAndQueue[1])));
+        });
     }
 
     private void mustBeWritten(String table) throws Exception {
