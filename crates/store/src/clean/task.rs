@@ -428,8 +428,10 @@ impl Cleaner {
     pub(crate) async fn clean_derived(&self) -> Result<(), Closed> {
         let mut followed = self.state.followed.lock().await;
         let (min, durable_to) = (self.log.min_offset(), self.log.flushed.reached());
-        if let Err(error) = self.expired.save(&self.log, &self.queues).await {
-            // Each queue keeps its last file, which has the offset too.
+        let saved = self.expired.save(&self.log, &self.queues).await;
+        self.queues.set_unsaved_starts(saved.is_err());
+        if let Err(error) = saved {
+            // Each queue keeps the file of its last expired entry, which has the offset too.
             tracing::error!(%error, "failed to save expired.json; retrying in the next pass");
         }
         // An idle pass must not copy the offsets of all queues.

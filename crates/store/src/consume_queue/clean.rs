@@ -45,7 +45,9 @@ impl Queue {
                 break;
             }
             let is_needed = self.is_only_record_of_end(first.end_offset(), durable_to).await;
-            if is_needed.map_err(FileError::Change)? {
+            if is_needed.map_err(FileError::Change)?
+                || self.is_only_record_of_start(first.end_offset())
+            {
                 self.clean_again();
                 break;
             }

@@ -44,6 +44,8 @@ pub(super) struct Common {
     pub(super) wants_checkpoint: AtomicBool,
     /// The number of changes that may have lowered a queue's [`Queue::unused_to`].
     pub(super) start_changes: AtomicU64,
+    /// Whether the last attempt to save the expired offsets has failed.
+    pub(super) has_unsaved_starts: AtomicBool,
 }
 
 /// The byte range of one queue file. Byte offsets continue from one file to the next.
@@ -241,6 +243,12 @@ impl Queue {
             return Some(u64::MAX);
         }
         writer.summary.as_ref()?.first_physical(0)
+    }
+
+    /// Returns true if the entry before `end` is the only evidence that all earlier messages have expired.
+    /// Without it, every startup would take the removed file for a lost one.
+    pub(super) fn is_only_record_of_start(&self, end: u64) -> bool {
+        self.min_offset() == end && self.common.has_unsaved_starts.load(Ordering::Relaxed)
     }
 
     /// Call this after each change that can lower [`Queue::unused_to`].

@@ -62,6 +62,7 @@ impl Queues {
                 stale: StaleQueues::default(),
                 wants_checkpoint: false.into(),
                 start_changes: AtomicU64::new(0),
+                has_unsaved_starts: false.into(),
             }),
             topics: RwLock::default(),
             dirty: Mutex::default(),
@@ -142,6 +143,11 @@ impl Queues {
     /// Returns true if a queue has requested a checkpoint since the last call.
     pub(crate) fn take_checkpoint_request(&self) -> bool {
         self.common.wants_checkpoint.swap(false, Ordering::Relaxed)
+    }
+
+    /// Records whether the last attempt to save the expired offsets has failed.
+    pub(crate) fn set_unsaved_starts(&self, are_unsaved: bool) {
+        self.common.has_unsaved_starts.store(are_unsaved, Ordering::Relaxed);
     }
 
     /// Returns the number of open queue files.
