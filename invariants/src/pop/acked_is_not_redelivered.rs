@@ -75,7 +75,7 @@ mod tests {
     use super::*;
     use crate::ledger::Fault;
     use crate::promise::Flush;
-    use crate::testing::{Run, queue};
+    use crate::testing::{Run, disk, queue};
 
     fn pop(run: &mut Run) -> usize {
         let (group, consumer) = ("g".into(), "c".into());
@@ -100,6 +100,24 @@ mod tests {
         run.fault(Fault::DiskLost);
         run.fault(Fault::Started);
         pop(&mut run);
+        run.assert_green();
+    }
+
+    #[test]
+    fn a_later_detachment_does_not_hide_the_promotion_that_lost_an_acknowledgement() {
+        let mut run = Run::pair(AckedIsNotRedelivered::default());
+        run.send(0, 0);
+        pop(&mut run);
+        acknowledge(&mut run);
+        run.fault(Fault::ProcessKill);
+        run.fault_on("slave", Fault::Leads { held_to: 0 });
+        run.pass(9_000);
+        run.fault(Fault::Started);
+        let kept = run.send(1, 0);
+        pop(&mut run);
+        run.pass(9_000);
+        run.detach("n");
+        run.quiet(&[disk(&[kept])]);
         run.assert_green();
     }
 
