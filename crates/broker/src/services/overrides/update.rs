@@ -88,8 +88,8 @@ fn encode(mut changed: KvTable) -> Vec<u8> {
     store::checked_file::encode(&changed).expect("the keys are strings")
 }
 
-/// Rewrites the file at `path` and its backup unless they contain `saved`. After an interrupted
-/// update or a damaged file, the settings would otherwise have only one copy until the next update.
+/// Rewrites the file at `path` and its backup unless they contain `saved`. Otherwise an
+/// interrupted update or a corrupt file would leave the settings without a backup.
 async fn repair_copies(disk: &Disk, path: &str, saved: &KvTable) {
     for copy in [path, &table_file::backup(path)] {
         let text = disk.read(copy).await.unwrap_or_default();
