@@ -383,7 +383,8 @@ impl Dispatcher {
         let write_wanted = self.progress.write_wanted.clone();
         let mut request = write_wanted.wait(write_wanted.reached() + 1);
         let mut pause = clock.sleep_until(self.written_at.unwrap_or_default() + WRITE_INTERVAL_MIN);
-        while !self.is_write_due() {
+        let was_spread = self.unwritten.len() > QUEUES_AT_ONCE;
+        while !self.is_write_due(was_spread) {
             tokio::select! {
                 biased;
                 () = stop.stopped() => break,
@@ -404,12 +405,13 @@ impl Dispatcher {
     }
 
     /// Returns true if the buffered entries must be written before their interval has passed.
-    fn is_write_due(&self) -> bool {
+    /// Entries that were spread over many queues when the interval began may cover more log bytes.
+    fn is_write_due(&self, was_spread: bool) -> bool {
         let written = self.progress.position.reached();
         let is_awaited =
             (written + 1..=self.at.position).contains(&self.progress.write_wanted.reached());
         let is_long = self.at.position - written >= UNWRITTEN_LEN_MAX;
-        is_awaited || is_long && self.unwritten.len() <= QUEUES_AT_ONCE || self.is_buffer_full()
+        is_awaited || is_long && !was_spread || self.is_buffer_full()
     }
 
     /// Returns true if more queues have unwritten entries than are written in one batch.

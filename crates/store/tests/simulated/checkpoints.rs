@@ -78,6 +78,27 @@ fn a_flood_is_checkpointed_by_its_size() {
 }
 
 #[test]
+fn a_flood_that_gradually_reaches_many_queues_is_written_by_its_size() {
+    run(128 << 20, async |world, _, store| {
+        let queues: Vec<_> = (0..300).map(|queue_id| store.queue("Orders", queue_id)).collect();
+        for queue in &queues {
+            append_plain(&store, queue, b"creates the file").await.unwrap();
+        }
+        world.sleep(30 * STEP).await;
+        let start = trickle(world, &store, 1).await.end;
+        let body = vec![1; 30 << 10];
+        for batch in queues.chunks(100) {
+            for queue in batch {
+                append_plain(&store, queue, &body).await.unwrap();
+            }
+            store.published().wait(store.appended().reached()).await.unwrap();
+        }
+        world.sleep(2 * STEP).await;
+        assert!(store.dispatched().reached() >= start + (8 << 20));
+    });
+}
+
+#[test]
 fn a_closed_segment_and_a_deleted_topic_are_checkpointed_early() {
     run(64 << 10, async |world, node, store| {
         trickle(world, &store, 17).await;
