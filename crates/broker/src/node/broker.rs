@@ -116,6 +116,7 @@ impl Broker {
         loop {
             let mut role = RoleConfig::resolve(runtime, &config, election.as_ref()).await?;
             let recovered = Store::recover(store_handles.clone(), role.store()).await?;
+            role.repair_settings(runtime).await;
             if election.is_none() {
                 let replica = (role.role.kind, role.replica_state.as_mut());
                 let log = recovered.log_bounds();
@@ -203,8 +204,9 @@ impl Broker {
     async fn start_next_role(&self, store: &Store) -> Result<Option<RunningRole>, StartError> {
         let (runtime, mut store) = (&self.runtime, store.clone());
         loop {
-            let role =
+            let mut role =
                 RoleConfig::resolve(runtime, &self.configured, self.election.as_ref()).await?;
+            role.repair_settings(runtime).await;
             let changed = store.change_role(role.store().copies).await;
             let failed = StartError::disk("commitlog");
             let Some(changed) = changed.map_err(failed)? else { return Ok(None) };

@@ -56,6 +56,7 @@ pub(crate) struct RoleConfig {
     pub(crate) config: BrokerConfig,
     pub(crate) role: ResolvedRole,
     pub(crate) changed_settings: KvTable,
+    settings_repair: Option<update::Repair>,
     /// `None` if replication is disabled.
     pub(crate) replica_state: Option<ReplicaState>,
 }
@@ -76,11 +77,18 @@ impl RoleConfig {
             log_id: None,
         };
         let has_moved = Box::pin(replication::has_moved(runtime, configured));
-        let (config, changed_settings) =
+        let (config, changed_settings, settings_repair) =
             update::restore(&runtime.disk, configured.clone(), has_moved).await?;
         let replica_state =
             replication::resolve_role(runtime, &config, &mut role, election).await?;
-        Ok(Self { config, role, changed_settings, replica_state })
+        Ok(Self { config, role, changed_settings, settings_repair, replica_state })
+    }
+
+    /// Rewrites any outdated file of the saved settings. The store must be locked.
+    pub(crate) async fn repair_settings(&mut self, runtime: &Runtime) {
+        if let Some(repair) = self.settings_repair.take() {
+            repair.write(&runtime.disk).await;
+        }
     }
 
     /// Returns the options with which this role opens the store.

@@ -511,6 +511,27 @@ fn a_startup_restores_both_copies_of_the_saved_settings() {
 }
 
 #[test]
+fn a_second_process_on_the_same_store_does_not_write_the_saved_settings() {
+    run(3324, async |on| {
+        let pair = Secured::start(on, 2).await;
+        pair.ok(0, update("transactionCheckMax=7")).await;
+        let node = pair.on.node(0);
+        let runtime = pair.on.control.runtime(&node);
+        let config = pair.config(0);
+        let second_process = async move {
+            // The first process is between the two writes of an update.
+            let backup = "config/changedSettings.json.bak";
+            runtime.disk.replace(backup, b"outdated").await.expect("the disk has space");
+            let error = broker::Broker::start(&runtime, config).await.err();
+            assert!(error.is_some(), "the store is locked");
+            runtime.disk.read(backup).await.expect("the file exists")
+        };
+        let backup = pair.on.control.on(&node, second_process).await.expect("the node is running");
+        assert_eq!(&backup[..], b"outdated");
+    });
+}
+
+#[test]
 fn a_slave_that_starts_first_finds_its_master_before_the_regular_registration() {
     run(3320, async |on| {
         on.start_namesrv("namesrv", NamesrvConfig::default()).await;

@@ -88,32 +88,61 @@ fn encode(mut changed: KvTable) -> Vec<u8> {
     store::checked_file::encode(&changed).expect("the keys are strings")
 }
 
-/// Rewrites the file at `path` and its backup unless they contain `saved`. Otherwise an
-/// interrupted update or a corrupt file would leave the settings without a backup.
-async fn repair_copies(disk: &Disk, path: &str, saved: &KvTable) {
-    for copy in [path, &table_file::backup(path)] {
-        let text = disk.read(copy).await.unwrap_or_default();
-        let is_current =
-            store::checked_file::decode::<KvTable>(&text).is_ok_and(|table| table == *saved);
-        if !is_current && let Err(error) = disk.replace(copy, &encode(saved.clone())).await {
-            tracing::warn!(%error, "failed to write {copy}; retrying at the next startup");
+/// The pending rewrite of the saved settings, whose file or backup is outdated. An interrupted
+/// update or a corrupt file would otherwise leave the settings without a backup.
+pub(crate) struct Repair {
+    path: String,
+    /// The settings as they were loaded.
+    loaded: KvTable,
+    text: Vec<u8>,
+    outdated: Vec<String>,
+}
+
+impl Repair {
+    /// Returns `None` if the file at `path` and its backup both contain `saved`.
+    async fn plan(disk: &Disk, path: &str, loaded: KvTable, saved: &KvTable) -> Option<Self> {
+        let mut outdated = Vec::new();
+        for copy in [path, &table_file::backup(path)] {
+            let text = disk.read(copy).await.unwrap_or_default();
+            if !store::checked_file::decode::<KvTable>(&text).is_ok_and(|table| table == *saved) {
+                outdated.push(copy.to_owned());
+            }
+        }
+        let text = encode(saved.clone());
+        (!outdated.is_empty()).then(|| Self { path: path.to_owned(), loaded, text, outdated })
+    }
+
+    /// Writes the outdated files. The caller must have locked the store, because another process
+    /// on the same directory could be saving an update.
+    pub(crate) async fn write(self, disk: &Disk) {
+        let current = table_file::load(disk, &self.path, store::checked_file::decode::<KvTable>);
+        // The previous owner of the lock may have saved an update since the settings were loaded.
+        if !current.await.is_ok_and(|table| table == Some(self.loaded)) {
+            return;
+        }
+        for copy in self.outdated {
+            if let Err(error) = disk.replace(&copy, &self.text).await {
+                tracing::warn!(%error, "failed to write {copy}; retrying at the next startup");
+            }
         }
     }
 }
 
-/// Applies the saved runtime changes to `config`. Returns the result and the changes that are still
-/// valid. Call this before opening the store, so that the cleaner never uses an outdated retention
-/// time. `has_moved` is awaited only for the file of an older version.
+/// Applies the saved runtime changes to `config`. Returns the result, the changes that are still
+/// valid, and any repair of their files. Call this before opening the store, so that the cleaner
+/// never uses an outdated retention time. `has_moved` is awaited only for the file of an older version.
 pub(crate) async fn restore(
     disk: &Disk,
     mut config: BrokerConfig,
     has_moved: impl Future<Output = bool>,
-) -> Result<(BrokerConfig, KvTable), StartError> {
+) -> Result<(BrokerConfig, KvTable, Option<Repair>), StartError> {
     let path = config.table_path(CHANGES_FILE);
     let mut saved = table_file::load(disk, &path, store::checked_file::decode::<KvTable>).await?;
+    let mut repair = None;
     if let Some(saved) = &mut saved {
+        let loaded = saved.clone();
         name_servers::upgrade(saved, &config.namesrv, has_moved).await;
-        repair_copies(disk, &path, saved).await;
+        repair = Repair::plan(disk, &path, loaded, saved).await;
     }
     let mut changed = saved.unwrap_or_default();
     name_servers::remove_foreign(&mut changed, &config.namesrv);
@@ -136,5 +165,5 @@ pub(crate) async fn restore(
         }
     });
     changed.table.insert(name_servers::OVERRIDDEN.to_owned(), overridden);
-    Ok((config, changed))
+    Ok((config, changed, repair))
 }
