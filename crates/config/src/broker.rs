@@ -27,9 +27,9 @@ const QUEUE_ENTRY_LEN: u64 = 20;
 /// The election tick. With this value, followers detect an unresponsive leader after one to two
 /// seconds.
 pub const ELECTION_TICK_MS: u64 = 100;
-/// The default of `flushIntervalConsumeQueue` in a replica group. After a crash, a member repairs a
-/// corrupt record from its peers. Any other broker may have the only copy, and cannot start if a
-/// sector after its checkpoint is unreadable.
+/// The default of `flushIntervalConsumeQueue` in a replica group. After a crash, a broker cannot
+/// start if a sector after its checkpoint is unreadable. A member can then replicate the log again,
+/// whereas any other broker may have the only copy.
 const GROUP_QUEUE_FLUSH_INTERVAL_MS: u64 = 30_000;
 
 /// Builds the broker configuration from `settings`. The store is placed at the root of the
