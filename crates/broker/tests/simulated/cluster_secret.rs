@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use broker::AuthMode::{Enforcing, Permissive};
 use broker::{AuthMode, BrokerConfig, ClusterSecret};
 use namesrv::NamesrvConfig;
-use protocol::ResponseCode;
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use remoting::{Connection, Reply, Service};
+use runtime::Boxed;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::deployment::{Deployment, run};
@@ -70,6 +72,54 @@ fn a_slave_does_not_follow_a_master_without_the_secret() {
         cluster.assert_not_ready(1, "clusterSecret").await;
         assert_eq!(cluster.registered("namesrv").await.len(), 2);
     });
+}
+
+/// A name server that reports `settings`, and never responds to the handshake, like RocketMQ 4.
+struct SilentNamesrv {
+    settings: &'static str,
+    registrations: AtomicUsize,
+}
+
+impl Service for SilentNamesrv {
+    fn serve(&self, _: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
+        let success = RemotingCommand::response_to(&request, ResponseCode::SUCCESS);
+        let response = match request.request_code() {
+            RequestCode::CLUSTER_AUTH_CHALLENGE => None,
+            RequestCode::GET_NAMESRV_CONFIG => Some(success.with_body(self.settings)),
+            RequestCode::REGISTER_BROKER => {
+                self.registrations.fetch_add(1, Ordering::Relaxed);
+                Some(success)
+            }
+            _ => Some(success),
+        };
+        Box::pin(std::future::ready(response.map(Reply::from)))
+    }
+}
+
+#[test]
+fn only_the_name_server_of_rocketmq_may_ignore_the_handshake() {
+    let rocketmq = "kvConfigPath=/home/rocketmq/namesrv/kvConfig.json\nlistenPort=9876\n";
+    let hotfire = "kvConfigPath=\nclusterAuthMode=permissive\n";
+    for (settings, is_expected) in [(rocketmq, true), (hotfire, false), ("", false)] {
+        for mode in [Enforcing, Permissive] {
+            run(6, async |cluster| {
+                let namesrv = Arc::new(SilentNamesrv { settings, registrations: 0.into() });
+                let node = cluster.control.node("namesrv");
+                let handles = remoting::Handles::from(&cluster.control.runtime(&node));
+                let service = namesrv.clone();
+                cluster.control.spawn_on(&node, async move {
+                    let config = remoting::ServerConfig::default();
+                    let server = remoting::Server::start(handles, "namesrv:9876", service, config);
+                    let _server = server.await.expect("the port is free");
+                    std::future::pending::<()>().await;
+                });
+                cluster.start(0, with(right(mode), cluster.replica(0)));
+                cluster.sleep(if is_expected { 3 } else { 60 }).await;
+                let has_registered = namesrv.registrations.load(Ordering::Relaxed) > 0;
+                assert_eq!(has_registered, is_expected, "{settings:?}, {mode:?}");
+            });
+        }
+    }
 }
 
 #[test]

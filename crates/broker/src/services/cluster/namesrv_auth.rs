@@ -6,7 +6,10 @@ use bytes::Bytes;
 use cluster_auth::{AuthFailure, Challenge, ClusterSecret, Nonce, Service, Side, new_nonce};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, RemotingError};
-use runtime::Rng;
+use runtime::{Clock, Rng};
+
+/// How long a handshake runs before the broker checks whether the name server is RocketMQ's.
+const IDENTIFY_AFTER: Duration = Duration::from_millis(500);
 
 /// Authenticates the client's connection to the name server at `address`, and returns the result
 /// of the handshake. `rng` must be the root stream, and `timeout` applies to each of two requests.
@@ -32,6 +35,32 @@ pub async fn authenticate(
         Some(proof) if challenge.verify(secret, Side::Server, &proof) => Ok(()),
         _ => Err(AuthFailure::Mismatch),
     })
+}
+
+/// Completes only if the server at `address` identifies itself as RocketMQ's name server, because
+/// version 4 never responds to an unknown request. Run it concurrently with [`authenticate`].
+///
+/// Silence alone is no evidence, so a slow name server that has a secret still gets the handshake.
+pub(super) async fn detect_rocketmq(
+    client: &Client,
+    address: &str,
+    clock: &Clock,
+    timeout: Duration,
+) {
+    clock.sleep(IDENTIFY_AFTER).await;
+    let query = (RequestCode::GET_NAMESRV_CONFIG, Vec::new());
+    match exchange(client, address, query, timeout).await {
+        Ok(Some(settings)) if is_rocketmq(&settings) => {}
+        _ => std::future::pending().await,
+    }
+}
+
+/// Returns true if `settings`, the response to GET_NAMESRV_CONFIG, are those of RocketMQ's name
+/// server. Every version of hotfire that supports a secret reports `clusterAuthMode`.
+pub fn is_rocketmq(settings: &[u8]) -> bool {
+    let settings = String::from_utf8_lossy(settings);
+    let has = |prefix: &str| settings.lines().any(|line| line.starts_with(prefix));
+    has("kvConfigPath=") && !has("clusterAuthMode=")
 }
 
 /// Sends one request, and returns the body of the response if the request succeeded.

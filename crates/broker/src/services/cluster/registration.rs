@@ -480,7 +480,12 @@ async fn connect(
         return Ok(connection);
     }
     let (rng, timeout) = (&service.servers.nonces, timeout(&service.config()));
-    let result = namesrv_auth::authenticate(client, &server.address, secret, rng, timeout).await?;
+    let handshake = namesrv_auth::authenticate(client, &server.address, secret, rng, timeout);
+    let rocketmq = namesrv_auth::detect_rocketmq(client, &server.address, &service.clock, timeout);
+    let result = match race(handshake, Box::pin(rocketmq)).await {
+        Either::Left(result) => result?,
+        Either::Right(()) => Err(AuthFailure::Missing),
+    };
     if let Err(cause) = result {
         server.auth_failures.report(service.clock.monotonic(), &server.address, cause, false);
     }
