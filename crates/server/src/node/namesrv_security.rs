@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{AuthFailure, ClusterSecret, authenticate_to_namesrv};
+use broker::{AuthFailure, ClusterSecret, authenticate_to_namesrv, is_rocketmq_namesrv};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig, RemotingError};
 use runtime::Runtime;
@@ -31,6 +31,11 @@ pub(crate) async fn query(
         let request = RemotingCommand::request_without_header(RequestCode::GET_NAMESRV_CONFIG);
         let config = client.request(address, request, TIMEOUT).await?.body;
         let has_acl = String::from_utf8_lossy(&config).lines().any(|line| line == "aclEnable=true");
+        // RocketMQ has no secret, and version 4 would never respond to the handshake.
+        if is_rocketmq_namesrv(&config) {
+            let authentication = Err(AuthFailure::Missing);
+            return Ok(NamesrvSecurity { authentication, enforces_secret: false, has_acl });
+        }
         // This handshake is abandoned, so its nonce need not be random.
         let request = RemotingCommand::request_without_header(RequestCode::CLUSTER_AUTH_CHALLENGE);
         let challenge = client.request(address, request.with_body(vec![0; 32]), TIMEOUT).await?;
