@@ -237,11 +237,18 @@ fn pool_config(settings: &Settings) -> PoolConfig {
     }
 }
 
-/// Parses a ratio such as `0.85` and returns it as a percentage.
+/// Parses a ratio such as `0.85`, or RocketMQ 5's form `85`, and returns it as a percentage.
 fn percent(settings: &Settings, name: &str) -> Result<u64, ConfigError> {
-    match settings.text(name).parse::<f64>() {
-        Ok(ratio) if ratio > 0.0 && ratio <= 1.0 => Ok((ratio * 100.0).round() as u64),
-        _ => Err(settings.refuse(name, "expected a ratio above 0, at most 1, such as 0.85")),
+    let text = settings.text(name);
+    match (text.parse::<u64>(), text.parse::<f64>()) {
+        // RocketMQ ignores a lower percentage, at which hotfire would delete unexpired messages.
+        (Ok(percentage @ 30..=100), _) => Ok(percentage),
+        (_, Ok(ratio)) if ratio > 0.0 && ratio <= 1.0 => Ok((ratio * 100.0).round() as u64),
+        _ => {
+            let expected = "expected a ratio above 0, at most 1, such as 0.85, or a percentage \
+                            from 30 to 100";
+            Err(settings.refuse(name, expected))
+        }
     }
 }
 
@@ -508,6 +515,34 @@ mod tests {
         let memory = TestMachine.memory_bytes().unwrap();
         assert_eq!(young(&[]), memory / 100 * 40);
         assert_eq!(young(&["accessMessageInMemoryMaxRatio=10"]), memory / 100 * 10);
+    }
+
+    #[test]
+    fn disk_limits_are_ratios_or_percentages() {
+        let limit = |value: &str| {
+            let config = config(None, &[&format!("diskSpaceCleanForciblyRatio={value}")]);
+            config.ok().map(|config| config.store.retention.disk_forcible_percent)
+        };
+        assert_eq!(["0.85", "85", "30", "1", "0.01"].map(limit), [85, 85, 30, 100, 1].map(Some));
+        assert_eq!(["0", "2", "29", "85.5", "101", "-85", "85%"].map(limit), [None; 7]);
+    }
+
+    /// RocketMQ writes all its settings into the file at every `mqadmin updateBrokerConfig`.
+    #[test]
+    fn values_that_rocketmq_writes_are_accepted() {
+        let written = [
+            "diskSpaceCleanForciblyRatio=85",
+            "diskSpaceWarningLevelRatio=90",
+            "accessMessageInMemoryMaxRatio=-10",
+            "batchWriteKvCqSize=16",
+            "enableTransparentRetry=true",
+            "memTableFlushInterval=3600000",
+            "transferMetadataJsonToRocksdb=false",
+            "transferOffsetJsonToRocksdb=false",
+        ];
+        let config = config(None, &written).unwrap();
+        assert_eq!(config.store.retention.disk_warning_percent, 90);
+        assert_eq!(config.young_queue_bytes_max, 0);
     }
 
     #[test]

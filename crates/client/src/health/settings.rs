@@ -163,7 +163,9 @@ pub(super) fn normalize(key: &str, value: &str) -> String {
     } else if key.ends_with("Ratio")
         && let Ok(ratio) = value.parse::<f64>()
     {
-        ratio.to_string()
+        // RocketMQ 5 reports its disk limits as percentages.
+        let is_percentage = key.starts_with("diskSpace") && ratio > 1.0;
+        if is_percentage { ratio / 100.0 } else { ratio }.to_string()
     } else {
         Vec::from_iter(value.split_whitespace()).join(" ")
     }
@@ -214,6 +216,7 @@ mod tests {
     fn the_spelling_of_a_value_is_no_difference() {
         assert_eq!(normalize("proxyProtocolTrustedAddresses", "::2, ::1,"), "::1,::2");
         assert_eq!(normalize("diskSpaceWarningLevelRatio", "0.90"), "0.9");
+        assert_eq!(normalize("diskSpaceCleanForciblyRatio", "85"), "0.85");
         assert_eq!(normalize("messageDelayLevel", "5s  1s"), "5s 1s");
     }
 }

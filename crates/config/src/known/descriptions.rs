@@ -464,11 +464,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "diskSpaceCleanForciblyRatio",
-        "Disk usage ratio, such as 0.85, above which unexpired messages are deleted.",
+        "Disk usage, such as 0.85 or 85, above which unexpired messages are deleted.",
     ),
     (
         "diskSpaceWarningLevelRatio",
-        "Disk usage ratio, such as 0.90, above which sends are rejected.",
+        "Disk usage, such as 0.90 or 90, above which sends are rejected.",
     ),
     ("putMsgIndexHightWater", "Unused, also in RocketMQ."),
     ("maxMessageSize", "Maximum size of a message body or of a whole batch, in bytes."),
@@ -506,7 +506,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ),
     (
         "accessMessageInMemoryMaxRatio",
-        "Percentage of memory that is assumed to cache the newest messages.",
+        "Percentage of memory that is assumed to cache the newest messages. A negative value \
+         means 0.",
     ),
     ("messageIndexEnable", "Whether to index messages so that they can be queried by key."),
     ("messageIndexSafe", "Whether the index is rebuilt from its last flushed file after a crash."),

@@ -69,7 +69,8 @@ const GROUPS: &[Group] = &[
             memTableFlushIntervalMs popConsumerKVServiceEnable popConsumerKVServiceInit \
             popConsumerKVServiceLog realTimePersistRocksDBConfig rocksdbCompressionType \
             rocksdbCQDoubleWriteEnable rocksdbFlushWalFrequency rocksdbWalFileRollingThreshold \
-            statRocksDBCQIntervalSec",
+            statRocksDBCQIntervalSec batchWriteKvCqSize memTableFlushInterval \
+            transferMetadataJsonToRocksdb transferOffsetJsonToRocksdb",
     },
     Group {
         roles: BROKER,
@@ -197,7 +198,8 @@ const GROUPS: &[Group] = &[
         names: "\
             disableCallbackExecutor disableNettyWorkerGroup enableReconnectForGoAway \
             enableShutdownGracefully isScanAvailableNameSrv maxReconnectIntervalTimeSeconds \
-            scanAvailableNameSrv serverNettyWorkerGroupEnable shutdownWaitTimeSeconds",
+            scanAvailableNameSrv serverNettyWorkerGroupEnable shutdownWaitTimeSeconds \
+            enableTransparentRetry",
     },
     Group {
         roles: NAMESRV,

@@ -42,7 +42,8 @@ pub(crate) const KEYS: &[Key] = &[
     Key::number("fileReservedTime", "72").within(1, 1_000_000).supported(),
     Key::number("diskMaxUsedSpaceRatio", "75").within(1, 100).supported(),
     Key::flag("cleanFileForciblyEnable", "true").supported(),
-    // In RocketMQ, these two are system properties with the prefix `rocketmq.broker.`.
+    // In RocketMQ, these two are ratios in system properties with the prefix `rocketmq.broker.`.
+    // RocketMQ 5 also has them as keys, whose values are percentages.
     Key::text("diskSpaceCleanForciblyRatio", "0.85").supported(),
     Key::text("diskSpaceWarningLevelRatio", "0.90").supported(),
     Key::number("putMsgIndexHightWater", "600000").not_applicable(),
@@ -56,7 +57,8 @@ pub(crate) const KEYS: &[Key] = &[
     Key::number("maxTransferCountOnMessageInMemory", "32").supported(),
     Key::number("maxTransferBytesOnMessageInDisk", "65536").supported(),
     Key::number("maxTransferCountOnMessageInDisk", "8").supported(),
-    Key::number("accessMessageInMemoryMaxRatio", "40").within(0, 100).supported(),
+    // A RocketMQ slave subtracts 10 at every startup, and saves the result with its next update.
+    Key::number("accessMessageInMemoryMaxRatio", "40").within(-1_000, 100).supported(),
     Key::flag("messageIndexEnable", "true").supported(),
     Key::flag("messageIndexSafe", "false"),
     Key::number("maxHashSlotNum", "5000000").within(1, 500_000_000).supported(),
