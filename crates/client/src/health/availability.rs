@@ -94,6 +94,11 @@ fn out_of_sync(
     if let Err(error) = &replica.stats {
         return (replica.is_down() && !replica.is_leader()).then(|| finding(&error.to_string()));
     }
+    if leader.is_some_and(|leader| replica.is_stranded_under(leader)) {
+        let fix = "stop RocketMQ on that host, and start a hotfire slave with an empty store";
+        let detail = "the slave is RocketMQ, which cannot replicate from hotfire";
+        return Some(Finding { fix: fix.to_owned(), ..finding(detail) });
+    }
     let status = replica.status.as_ref()?;
     // A replica outside the group blames the members, which ignore its connections.
     let group = leader.and_then(|it| it.status.as_ref()).filter(|it| it.leads);

@@ -94,7 +94,9 @@ pub(super) fn guarantee(broker: &str, members: &[Member<'_>]) -> Guarantee {
 fn replication(voters: &[&Member<'_>]) -> Option<(&'static str, bool)> {
     let leader =
         voters.iter().find(|member| member.replica.is_leader() && member.settings.is_some())?;
-    let has_followers = voters.len() > 1;
+    let replicating =
+        voters.iter().filter(|voter| !voter.replica.is_stranded_under(leader.replica));
+    let has_followers = replicating.count() > 1;
     if leader.replica.member.is_some() || leader.setting("enableDLegerCommitLog") == Some("true") {
         return Some(("replica-group", has_followers));
     }

@@ -94,6 +94,13 @@ impl Replica {
         self.stat("brokerVersionDesc")
     }
 
+    /// Returns true if this replica is known to be RocketMQ, and `leader` to be hotfire. Such a slave
+    /// receives nothing.
+    pub(super) fn is_stranded_under(&self, leader: &Self) -> bool {
+        let is_hotfire = |replica: &Self| Some(replica.version()?.starts_with("hotfire"));
+        is_hotfire(self) == Some(false) && is_hotfire(leader) == Some(true)
+    }
+
     /// Returns the commit from which the broker was built.
     pub fn commit(&self) -> Option<&str> {
         self.stat("buildCommit")
