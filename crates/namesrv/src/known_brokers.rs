@@ -26,6 +26,9 @@ const LOGS_MAX: usize = 4;
 /// a log has nothing that a later log could replace.
 const UNUSED_LOGS: &str = "HOTFIRE_UNUSED_LOGS";
 
+/// The namespace with the address of the last RocketMQ master of each broker name.
+pub(crate) const ROCKETMQ_MASTERS: &str = "HOTFIRE_ROCKETMQ_MASTERS";
+
 /// The entries that the key-value file does not contain yet.
 #[derive(Default)]
 pub(crate) struct KnownBrokers {
@@ -78,7 +81,8 @@ impl KnownBrokers {
         self.get(kv, namespace, key).or_else(unused)
     }
 
-    fn put(&self, kv: &KvStore, namespace: &str, key: &str, value: &str) {
+    /// Sets a key immediately, and saves it in the background.
+    pub(crate) fn put(&self, kv: &KvStore, namespace: &str, key: &str, value: &str) {
         if !self.is_enabled || self.get(kv, namespace, key).as_deref() == Some(value) {
             return;
         }
@@ -111,7 +115,12 @@ impl KnownBrokers {
     pub(crate) async fn delete(&self, kv: &KvStore, namespace: &str, key: &str) -> io::Result<()> {
         if namespace == LOGS {
             self.unsaved.lock().delete(UNUSED_LOGS, key);
+            self.delete_entry(kv, ROCKETMQ_MASTERS, key).await?;
         }
+        self.delete_entry(kv, namespace, key).await
+    }
+
+    async fn delete_entry(&self, kv: &KvStore, namespace: &str, key: &str) -> io::Result<()> {
         let delete = |next: &mut KvConfig| {
             self.unsaved.lock().delete(namespace, key);
             next.delete(namespace, key);
@@ -166,5 +175,5 @@ fn entries(config: &KvConfig) -> BTreeMap<(&'static str, String), String> {
         let table = config.namespace(namespace).unwrap_or_default().table;
         table.into_iter().map(move |(key, value)| ((namespace, key), value))
     };
-    of(NAMES).chain(of(PAIRS)).chain(of(LOGS)).collect()
+    of(NAMES).chain(of(PAIRS)).chain(of(LOGS)).chain(of(ROCKETMQ_MASTERS)).collect()
 }

@@ -25,6 +25,7 @@ mod namesrv;
 mod query;
 mod register;
 mod request_error;
+mod rocketmq_masters;
 mod service;
 mod state;
 mod table;

@@ -15,6 +15,7 @@ use remoting::Connection;
 use crate::config::ORDER_TOPIC_CONFIG;
 use crate::register::Registration;
 use crate::request_error::RequestError;
+use crate::rocketmq_masters;
 use crate::state::State;
 use crate::table::MASTER_ID;
 
@@ -60,6 +61,7 @@ pub(crate) fn register(
     {
         return Ok(rejection);
     }
+    rocketmq_masters::admit(state, request, &registration)?;
     let slave_topics = request
         .ext_fields
         .get(known_brokers::SERVES_ALONE_FIELD)
