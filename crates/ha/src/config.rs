@@ -116,6 +116,10 @@ pub trait Tables: Send + Sync {
     fn unsupported_master(&self) -> Boxed<'_, Result<Option<String>, String>> {
         Box::pin(std::future::ready(Ok(None)))
     }
+    /// On a slave of a RocketMQ master, returns the end of that master's log, if the master reports it.
+    fn master_log_end(&self) -> Boxed<'_, Option<u64>> {
+        Box::pin(std::future::ready(None))
+    }
     /// On a follower, returns an opaque description of its replicated state for the handshake. With
     /// `None`, the leader sends the tables instead of a snapshot.
     fn state_summary(&self) -> Option<String> {

@@ -76,6 +76,9 @@ impl Ha {
         }
         let (end, target) = (self.0.store.replicated_to(), self.state().catch_up_to);
         if let Some(target) = target.filter(|target| *target > end && self.election().is_none()) {
+            if self.state().epochs.is_empty() {
+                return Some(self.describe_rocketmq_gap(end, target));
+            }
             let progress = match target {
                 UNKNOWN_END => "has not reached its master".to_owned(),
                 _ => format!("has reached offset {end} of {target}"),
@@ -90,6 +93,26 @@ impl Ha {
              the other members running until it has caught up"
                 .to_owned()
         })
+    }
+
+    /// Describes the gap of a slave of RocketMQ, whose log ends at `end` instead of `target`.
+    fn describe_rocketmq_gap(&self, end: u64, target: u64) -> String {
+        let reported = self.link().rocketmq_end;
+        let gap = match target {
+            UNKNOWN_END if reported > end => {
+                format!(
+                    "stopped replicating at offset {end}, and its master has reached {reported}"
+                )
+            }
+            UNKNOWN_END => {
+                format!("stopped replicating at offset {end} while its master was running")
+            }
+            _ => format!("has reached offset {end}, and its master has reached {target}"),
+        };
+        format!(
+            "this slave {gap}, so it may lack acknowledged messages; run the master until the slave \
+             has caught up"
+        )
     }
 
     /// Returns the addresses of the members, or of the earlier slaves, that `status` does not list as

@@ -174,6 +174,12 @@ impl Ha {
             return Some((self.find_elected(election)?, None));
         }
         let foreign = self.0.tables.foreign_master().await;
+        let is_running =
+            matches!(foreign, Foreign::Yes(_)) || self.0.tables.master_denial().is_some();
+        if is_running && let Err(cause) = self.record_unknown_gap().await {
+            self.record_failure(Stage::Replication, None, cause);
+            return None;
+        }
         let known = self.link().address.clone();
         match (foreign, known) {
             (Foreign::Yes(range), Some(master)) => Some((master, Some(range))),

@@ -78,6 +78,8 @@ pub(crate) struct LeaderLink {
     pub(crate) record_version: Option<u32>,
     /// The highest log offset that the leader has reported on the current connection.
     pub(crate) progress: u64,
+    /// The highest log offset that a RocketMQ master has reported or sent since it was last identified.
+    pub(crate) rocketmq_end: u64,
     /// The reason why this slave is not replicating.
     pub(crate) last_error: Option<String>,
     pub(crate) outage_log: OutageLog,

@@ -51,6 +51,9 @@ impl Ha {
                 self.update_state(|state| state.handover_epoch = epoch).await?;
             }
             self.update_state(|state| state.attach(false)).await?;
+        } else if self.state().catch_up_to.is_some() {
+            // The configuration has made a slave of RocketMQ the master.
+            self.update_state(|state| state.catch_up_to = None).await?;
         }
         self.establish_identity().await;
         Ok(true)

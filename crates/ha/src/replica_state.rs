@@ -52,6 +52,7 @@ pub struct ReplicaState {
     pub address: Option<String>,
     /// The master's log end when this slave began with an empty or restored log, or `u64::MAX` until
     /// the master has reported it. Messages before it may have been acknowledged without this store.
+    /// A slave of RocketMQ, which has no epochs, saves every known gap here.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub catch_up_to: Option<u64>,
     /// The log position at which this replica started without its replication settings.

@@ -10,6 +10,9 @@
 //! tables, so they are polled, as RocketMQ's own slaves do. Replication stops if the master uses a
 //! feature whose data a promoted slave could not serve.
 //!
+//! The protocol does not report the master's log end, so that is polled too. A known gap is saved as
+//! the slave's catch-up target, and prevents a promotion even after a restart.
+//!
 //! *Invariant:* this module is used only after the master has been identified as RocketMQ. A
 //! RocketMQ master interprets any bytes that it receives as a slave's replicated offset.
 
@@ -26,10 +29,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, split};
 use crate::auth::HANDSHAKE_TIMEOUT;
 use crate::frame::{Reader, Writer};
 use crate::node::Ha;
+use crate::replica_state::UNKNOWN_END;
 
 /// The reason why a slave that enforces the cluster secret does not follow a RocketMQ master.
 const ROCKETMQ_CANNOT_AUTHENTICATE: &str = "a RocketMQ master cannot authenticate with \
     clusterSecret; set clusterAuthMode=permissive until the migration is complete";
+/// The reason why a former replica of hotfire does not follow a RocketMQ master.
+const FOLLOWED_HOTFIRE: &str = "this slave has replicated from hotfire, but the registered master \
+    is RocketMQ or lacks its replication settings; stop or correct that master. After a rollback \
+    to RocketMQ, move the slave's store aside and restart it with an empty store";
 /// The maximum interval between two offset reports to the master.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 /// The interval at which the master's metadata tables are polled.
@@ -50,6 +58,7 @@ impl Ha {
         master: &str,
         range: Range<u64>,
     ) -> Result<(), String> {
+        self.link().rocketmq_end = range.end;
         if self.0.auth.is_enforced() {
             return Err(ROCKETMQ_CANNOT_AUTHENTICATE.to_owned());
         }
@@ -64,7 +73,10 @@ impl Ha {
             self.0.changed.stop();
             return Ok(());
         }
-        if end > range.end || !self.state().epochs.is_empty() {
+        if !self.state().epochs.is_empty() {
+            return Err(FOLLOWED_HOTFIRE.to_owned());
+        }
+        if end > range.end {
             return Err(format!(
                 "the slave's log is not a replica of the master's: it ends at {end} and the \
                  master's at {}; move the slave's store aside and restart it with an empty store",
@@ -85,28 +97,67 @@ impl Ha {
         let stream = self.0.handles.net.connect(master, HANDSHAKE_TIMEOUT).await;
         let (mut from, mut to) = split(stream.map_err(|error| error.to_string())?);
         self.0.store.set_awaits_releases(false);
+        self.save_catch_up_target(range.end).await?;
         self.record_connected(master);
         tracing::info!(master, from = end, "following a master of RocketMQ");
-        let fetching = async {
-            loop {
-                self.0.handles.clock.sleep(TABLES_INTERVAL).await;
-                // The master can start to use an unsupported feature at any time.
-                let fetched = match self.0.tables.unsupported_master().await {
-                    Ok(Some(reason)) => return Err(reason),
-                    Ok(None) => self.0.tables.fetch().await,
-                    Err(cause) => Err(cause),
-                };
-                if let Err(cause) = fetched {
-                    tracing::warn!(cause, "failed to fetch the master's metadata tables");
-                }
-            }
-        };
-        tokio::select! {
+        let ended = tokio::select! {
             biased;
             ended = self.receive_from_rocketmq(&mut from, end) => ended,
             ended = self.report_to_rocketmq(&mut to, end) => ended.map_err(|it| it.to_string()),
-            refused = fetching => refused,
+            refused = self.poll_rocketmq() => refused,
+        };
+        let reported = self.link().rocketmq_end;
+        let saved = self.state().catch_up_to;
+        self.save_catch_up_target(saved.unwrap_or(0).max(reported)).await?;
+        ended
+    }
+
+    /// Fetches the master's tables and log end periodically. Returns only with the reason why
+    /// replication must stop.
+    async fn poll_rocketmq(&self) -> Result<(), String> {
+        let tables = &self.0.tables;
+        let mut previous_end = 0;
+        loop {
+            self.0.handles.clock.sleep(TABLES_INTERVAL).await;
+            if let Some(end) = tables.master_log_end().await {
+                self.raise_rocketmq_end(end);
+                // A busy master is always slightly ahead, so only a lag of a whole interval is saved.
+                if previous_end > self.0.store.replicated_to() {
+                    self.save_catch_up_target(end).await?;
+                }
+                previous_end = end;
+            }
+            // The master can start to use an unsupported feature at any time.
+            let fetched = match tables.unsupported_master().await {
+                Ok(Some(reason)) => return self.record_unknown_gap().await.and(Err(reason)),
+                Ok(None) => tables.fetch().await,
+                Err(cause) => Err(cause),
+            };
+            if let Err(cause) = fetched {
+                tracing::warn!(cause, "failed to fetch the master's metadata tables");
+            }
         }
+    }
+
+    /// Durably records that the RocketMQ master is running while this slave does not replicate. The
+    /// gap remains until the slave has connected and caught up.
+    pub(crate) async fn record_unknown_gap(&self) -> Result<(), String> {
+        if !self.state().epochs.is_empty() {
+            return Ok(());
+        }
+        self.save_catch_up_target(UNKNOWN_END).await
+    }
+
+    /// Saves the offset that this slave must reach, or clears it if the slave has reached `target`.
+    async fn save_catch_up_target(&self, target: u64) -> Result<(), String> {
+        let pending = (target > self.0.store.replicated_to()).then_some(target);
+        let saved = self.update_state(|state| state.catch_up_to = pending).await;
+        saved.map_err(|error| format!("failed to save the replication state: {error}"))
+    }
+
+    fn raise_rocketmq_end(&self, end: u64) {
+        let mut link = self.link();
+        link.rocketmq_end = link.rocketmq_end.max(end);
     }
 
     /// Reports the replicated offset to the master whenever it advances.
@@ -151,6 +202,7 @@ impl Ha {
                     "the master sent offset {offset}, but offset {expected} was expected"
                 ));
             }
+            self.raise_rocketmq_end(offset + u64::from(len));
             let before = buffered.len();
             buffered.resize(before + len as usize, 0);
             from.read_exact(&mut buffered[before..]).await.map_err(failed)?;

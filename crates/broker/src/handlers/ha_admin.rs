@@ -13,6 +13,7 @@ use crate::handlers::clean::accept_missing_segments;
 use crate::handlers::context::Context;
 use crate::services::cluster::registered_logs;
 use crate::services::consume::lost_tail_lifetime;
+use crate::services::takeover::master;
 
 /// Returns the replication status in RocketMQ 5's format, with the full status under the key
 /// `hotfire`.
@@ -72,6 +73,7 @@ pub(crate) async fn promote(cx: &Context, request: &RemotingCommand) -> HandlerR
     let accepts_loss = is_pair && request.ext_fields.get(ACCEPT_LOSS_FIELD) == Some("true");
     let foreign = if is_pair { foreign_log(cx, ha).await } else { None };
     let defect = foreign.or_else(|| defect(cx, ha)).or_else(|| lost_history(cx, ha));
+    let defect = defect.or_else(|| popped_messages(cx, ha));
     if let Some(defect) = defect.filter(|_| !accepts_loss) {
         let remedy = match is_pair {
             true => ". If no better replica is left, repeat `hotfire promote` with `--accept-loss`",
@@ -131,6 +133,17 @@ fn lost_history(cx: &Context, ha: &Ha) -> Option<String> {
     (had_epochs && ha.has_unknown_history()).then(|| {
         "replication.json is lost, so the log's history and the replication mode are unknown; stop \
          this broker, and promote another slave once `hotfire replica status` lists that slave"
+            .to_owned()
+    })
+}
+
+/// Returns the cause and the remedy if this slave of RocketMQ has replicated POP state. Its periodic
+/// check of the master misses a POP consumer that appears just before the master stops.
+fn popped_messages(cx: &Context, ha: &Ha) -> Option<String> {
+    let follows_rocketmq = ha.election().is_none() && ha.epoch() == 0;
+    (follows_rocketmq && master::has_pop_state(&cx.store)).then(|| {
+        "its RocketMQ master has POP consumers, whose unacknowledged messages would never be \
+         redelivered; reuse the master's store, or run side by side"
             .to_owned()
     })
 }

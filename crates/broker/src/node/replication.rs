@@ -467,15 +467,7 @@ async fn identify_master(
         return Foreign::No;
     }
     let stats = request(client, master, RequestCode::GET_BROKER_RUNTIME_INFO).await;
-    if let Ok(reply) = &stats
-        && reply.response_code() == ResponseCode::NO_PERMISSION
-    {
-        *denial.lock() = Some(format!(
-            "the master {master} denies this slave's unsigned requests ({}); add this host to the \
-             master's white list, or disable the master's authentication during the migration",
-            reply.remark.as_deref().unwrap_or("NO_PERMISSION")
-        ));
-    }
+    *denial.lock() = stats.as_ref().ok().and_then(|reply| master::describe_denial(master, reply));
     let Some(Ok(stats)) = stats.ok().map(|reply| KvTable::decode(&reply.body)) else {
         return Foreign::Unknown;
     };
@@ -658,6 +650,13 @@ impl ha::Tables for ReplicatedTables {
         Box::pin(async move {
             let (cx, client, master) = self.master().await?;
             master::unsupported(&client, &master, &cx.store).await
+        })
+    }
+
+    fn master_log_end(&self) -> Boxed<'_, Option<u64>> {
+        Box::pin(async move {
+            let (_, client, master) = self.master().await.ok()?;
+            master::log_end(&client, &master).await
         })
     }
 

@@ -28,7 +28,7 @@ pub(crate) struct PromoteArgs {
     /// may be missing from the new master
     #[arg(long)]
     pub(crate) force: bool,
-    /// Promote a slave even if it lacks metadata or older messages. The missing data is lost
+    /// Promote a slave even if it lacks metadata or messages. The missing data is lost
     #[arg(long)]
     pub(crate) accept_loss: bool,
     /// Wait at most this long for the new master to accept sends
@@ -51,8 +51,7 @@ async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Fail
     let found = fetch_statuses(tool, Some(&args.name)).await?;
     let (chosen, status) = choose(&found, args.force)?;
     for (member, _) in found.iter().filter(|(it, status)| it.id == MASTER_ID && status.is_err()) {
-        // A RocketMQ master reports no replication status, but responds to other requests.
-        if !args.force && tool.client.admin().figures_at(&member.address).await.is_ok() {
+        if !args.force && is_reachable(tool, &member.address).await {
             return Err(still_reachable(member));
         }
     }
@@ -74,7 +73,13 @@ async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Fail
                 .because(format!("the promotion of {address} has started and may still complete"))
                 .remedy(format!("follow its progress with `hotfire replica status {name}`"))
         })?;
-    if !is_election {
+    // Only a slave that has never replicated from hotfire has no epoch.
+    if !is_election && status.epoch == 0 && status.end > 0 {
+        output::warn(
+            "a RocketMQ master cannot become a slave, so disable its service. If it restarts, \
+             hotfire's name servers reject it, but RocketMQ's name servers route clients to it",
+        );
+    } else if !is_election {
         output::warn(
             "if the old master is still running but unreachable, it keeps accepting messages until \
              it reconnects. It then becomes a slave and sets its unreplicated messages aside; \
@@ -92,6 +97,13 @@ async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Fail
         "master": master,
     });
     Ok(output::result_line(args.json, &object, &text))
+}
+
+/// Returns true if a master that reports no replication status, such as RocketMQ, responds.
+async fn is_reachable(tool: &Tool, address: &str) -> bool {
+    // The runtime statistics of a busy RocketMQ 5 can time out, but its own HA status does not.
+    tool.client.copies(address).await.is_ok()
+        || tool.client.admin().figures_at(address).await.is_ok()
 }
 
 fn still_reachable(master: &Member) -> Failure {

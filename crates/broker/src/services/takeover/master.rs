@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::body::{ConsumerOffsetSerializeWrapper, TopicConfigSerializeWrapper};
+use protocol::body::{ConsumerOffsetSerializeWrapper, KvTable, TopicConfigSerializeWrapper};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::Client;
 use store::Store;
@@ -31,16 +31,48 @@ pub(crate) async fn unsupported(
     let settings = fetch(client, master, RequestCode::GET_BROKER_CONFIG).await?;
     let topics = fetch(client, master, RequestCode::GET_ALL_TOPIC_CONFIG).await?;
     let offsets = fetch(client, master, RequestCode::GET_ALL_CONSUMER_OFFSET).await?;
-    let has_revive_queue = store
-        .queues()
-        .iter()
-        .any(|queue| queue.topic().starts_with(REVIVE_PREFIX) && queue.known_end().0 > 0);
-    let found = examine(&settings, &topics, &offsets, has_revive_queue)?;
+    let found = examine(&settings, &topics, &offsets, has_pop_state(store))?;
     Ok(found.map(|Unsupported { feature, evidence, remedy }| {
         format!(
             "cannot replicate from a RocketMQ master that uses {feature} ({evidence}); {remedy}"
         )
     }))
+}
+
+/// Returns true if `store` contains RocketMQ's records of popped messages.
+pub(crate) fn has_pop_state(store: &Store) -> bool {
+    let queues = store.queues();
+    queues.iter().any(|queue| queue.topic().starts_with(REVIVE_PREFIX) && queue.known_end().0 > 0)
+}
+
+/// Returns the log end of the RocketMQ broker at `master`, or `None` if the broker does not report it.
+pub(crate) async fn log_end(client: &Client, master: &str) -> Option<u64> {
+    // RocketMQ 5 scans its timer wheel for the runtime information, and RocketMQ 4 has no HA status.
+    if let Ok(status) = fetch(client, master, RequestCode::GET_BROKER_HA_STATUS).await {
+        let status: serde_json::Value = serde_json::from_slice(&status).ok()?;
+        return status["masterCommitLogMaxOffset"].as_u64();
+    }
+    let stats = fetch(client, master, RequestCode::GET_BROKER_RUNTIME_INFO).await.ok()?;
+    KvTable::decode(&stats).ok()?.table.get("commitLogMaxOffset")?.parse().ok()
+}
+
+/// Returns the cause and the remedy if `response` is an access denial of the RocketMQ `master`.
+pub(crate) fn describe_denial(master: &str, response: &RemotingCommand) -> Option<String> {
+    let remark = response.remark.as_deref().unwrap_or("NO_PERMISSION");
+    // ACL 1.0 responds with a system error that contains the exception and its first stack frame.
+    let (cause, remedy) = match remark.split_once("AclException: ") {
+        Some((_, exception)) => (
+            exception.split_once(", org.").map_or(exception, |(message, _)| message),
+            "add this host to the white list globalWhiteRemoteAddresses in the master's plain_acl.yml",
+        ),
+        None if response.response_code() == ResponseCode::NO_PERMISSION => (
+            remark,
+            "ACL 2.0 has no white list, so disable the master's authentication during the \
+             migration, or run side by side",
+        ),
+        None => return None,
+    };
+    Some(format!("the master {master} denies this slave's unsigned requests ({cause}); {remedy}"))
 }
 
 /// Returns the first unsupported feature in the master's responses.
@@ -80,7 +112,9 @@ async fn fetch(client: &Client, master: &str, code: RequestCode) -> Result<Bytes
     if response.response_code() == ResponseCode::SUCCESS {
         return Ok(response.body);
     }
-    Err(failed(format!("code {}: {}", response.code, response.remark.unwrap_or_default())))
+    let denial = describe_denial(master, &response);
+    let remark = response.remark.unwrap_or_default();
+    Err(denial.unwrap_or_else(|| failed(format!("code {}: {remark}", response.code))))
 }
 
 #[cfg(test)]
