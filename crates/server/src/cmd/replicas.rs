@@ -19,6 +19,9 @@ use crate::term::table::table;
 /// The remark with which a single broker rejects a status request.
 const NO_REPLICATION: &str = "replication is disabled";
 
+/// The errors from a status request to RocketMQ 4 and to RocketMQ 5.
+const ROCKETMQ_CAUSES: [&str; 2] = ["request type 907 not supported", "not from a hotfire broker"];
+
 /// A broker with its replication status, or the error from requesting the status.
 pub(crate) type ReplicaStatus = (Member, Result<FullStatus, String>);
 
@@ -38,14 +41,44 @@ pub(crate) struct ReplicasArgs {
 /// Prints the replicas of each broker name.
 pub(crate) async fn run(args: ReplicasArgs) -> Result<(), Failure> {
     let tool = Tool::start(args.servers.namesrv.clone())?;
-    let found = fetch_statuses(&tool, args.name.as_deref()).await;
+    let text = list(&tool, &args).await;
     tool.client.shutdown().await;
-    let found = found?;
-    let text = match args.json {
-        true => found.iter().map(|member| format!("{}\n", as_json(member))).collect(),
-        false => as_table(&describe_all(&found)),
-    };
-    output::write(text.as_bytes()).map(drop)
+    output::write(text?.as_bytes()).map(drop)
+}
+
+/// Formats the registered replicas for the older command `replicas`.
+async fn list(tool: &Tool, args: &ReplicasArgs) -> Result<String, Failure> {
+    let found = fetch_statuses(tool, args.name.as_deref()).await?;
+    if args.json {
+        return Ok(found.iter().map(|member| format!("{}\n", as_json(member))).collect());
+    }
+    Ok(as_table(&describe_all(&found, &rocketmq_log_ends(tool, &found).await)))
+}
+
+/// Returns the log end of each RocketMQ broker in `found` that reports it, by address.
+async fn rocketmq_log_ends(tool: &Tool, found: &[ReplicaStatus]) -> BTreeMap<String, u64> {
+    let mut ends = BTreeMap::new();
+    for (member, status) in found {
+        let is_rocketmq = |cause: &String| ROCKETMQ_CAUSES.iter().any(|text| cause.contains(text));
+        if status.as_ref().is_err_and(is_rocketmq)
+            && let Some(end) = rocketmq_log_end(tool, member).await
+        {
+            ends.insert(member.address.clone(), end);
+        }
+    }
+    ends
+}
+
+async fn rocketmq_log_end(tool: &Tool, member: &Member) -> Option<u64> {
+    // The runtime statistics of RocketMQ 5 are slow, and only its masters have the end in their status.
+    if let Ok(body) = tool.client.copies(&member.address).await
+        && let Ok(status) = serde_json::from_slice::<Value>(&body)
+        && status["master"] == true
+    {
+        return status["masterCommitLogMaxOffset"].as_u64();
+    }
+    let stats = tool.client.admin().figures_at(&member.address).await.ok()?;
+    stats.get("commitLogMaxOffset")?.parse().ok()
 }
 
 /// Fetches the replication status of every registered broker, or only of the brokers called `name`.
@@ -152,7 +185,8 @@ pub(super) fn rows(found: &[ReplicaStatus]) -> BTreeMap<u64, Row> {
 
 /// Formats the status of every replica of the selected broker names.
 pub(super) async fn status(tool: &Tool, args: &ReplicasArgs) -> Result<String, Failure> {
-    let mut replicas = describe_all(&fetch_statuses(tool, args.name.as_deref()).await?);
+    let found = fetch_statuses(tool, args.name.as_deref()).await?;
+    let mut replicas = describe_all(&found, &rocketmq_log_ends(tool, &found).await);
     let known = tool.client.admin().known_brokers().await;
     let known = known.map_err(|error| tool.failed("failed to list the brokers", &error))?;
     for broker in
@@ -173,7 +207,7 @@ pub(super) async fn status(tool: &Tool, args: &ReplicasArgs) -> Result<String, F
 }
 
 /// Returns one object for each member of a replica group, and for each other registered broker.
-fn describe_all(found: &[ReplicaStatus]) -> Vec<Value> {
+fn describe_all(found: &[ReplicaStatus], rocketmq_ends: &BTreeMap<String, u64>) -> Vec<Value> {
     let mut all = Vec::new();
     for own in found.chunk_by(|(left, _), (right, _)| left.name == right.name) {
         let (broker, members) = (&own[0].0.name, rows(own));
@@ -187,6 +221,7 @@ fn describe_all(found: &[ReplicaStatus]) -> Vec<Value> {
                 }
                 Ok(_) => {}
             }
+            add_rocketmq(&mut object, registered, own, rocketmq_ends);
             all.push(object);
         }
         for (number, row) in members {
@@ -200,6 +235,34 @@ fn describe_all(found: &[ReplicaStatus]) -> Vec<Value> {
         }
     }
     all
+}
+
+/// Completes the `object` of the replica `registered` if that replica or its master is RocketMQ.
+fn add_rocketmq(
+    object: &mut Value,
+    registered: &Member,
+    own: &[ReplicaStatus],
+    rocketmq_ends: &BTreeMap<String, u64>,
+) {
+    let is_master = registered.id == MASTER_ID;
+    let master = own.iter().find(|(member, _)| member.id == MASTER_ID).filter(|_| !is_master);
+    if let Some(end) = rocketmq_ends.get(&registered.address) {
+        let is_stranded = master.is_some_and(|(_, status)| match status {
+            Ok(_) => true,
+            Err(cause) => cause.contains(NO_REPLICATION),
+        });
+        object["role"] = json!(if is_master { "master" } else { "slave" });
+        object["leads"] = json!(is_master);
+        object["end"] = json!(end);
+        object["software"] = json!("RocketMQ");
+        object["problem"] = json!(is_stranded.then_some("RocketMQ cannot replicate from hotfire"));
+    }
+    let master_end = master.and_then(|(member, _)| rocketmq_ends.get(&member.address));
+    // A log with epochs is not a replica of RocketMQ's log.
+    let is_replica = object["epoch"].as_u64().is_none_or(|epoch| epoch == 0);
+    if let (Some(master_end), Some(end), true) = (master_end, object["end"].as_u64(), is_replica) {
+        object["lagBytes"] = json!(master_end.saturating_sub(end));
+    }
 }
 
 /// Describes a replica of `broker`, whose registered replicas are `own`. `behindBytes`, `silentMs`,
@@ -223,6 +286,7 @@ fn describe(broker: &str, own: &[ReplicaStatus], status: Option<&FullStatus>) ->
         "address": null,
         "clientAddress": status.map(|it| &it.address),
         "zone": status.and_then(|it| it.zone.as_ref()),
+        "software": null,
         "role": role,
         "hasQuorum": status.and_then(|status| status.has_quorum()),
         "leads": status.map(|it| it.leads),
@@ -249,6 +313,7 @@ const COLUMNS: &[(&str, &str)] = &[
     ("ADDRESS", "clientAddress"),
     ("PEER ADDRESS", "address"),
     ("ZONE", "zone"),
+    ("SOFTWARE", "software"),
     ("ROLE", "role"),
     ("MEMBERSHIP", "membership"),
     ("REPLICATION", "replication"),
