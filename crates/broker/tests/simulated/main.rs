@@ -75,6 +75,7 @@ mod replicated_state;
 mod reset;
 mod retention_mistakes;
 mod retry;
+mod rocketmq_peers;
 mod scaling;
 mod scene;
 mod sdk;
