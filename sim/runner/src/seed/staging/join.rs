@@ -12,8 +12,8 @@ use crate::seed::operator::{Operator, Step};
 
 pub(crate) const CLAIM: (&str, &str) = (
     "JOIN",
-    "A new slave replicates a RocketMQ master's log and topics exactly, and a misconfigured broker \
-     receives no records.",
+    "A new slave replicates a RocketMQ master's log and topics exactly and is not promoted with a \
+     gap, and a misconfigured broker receives no records.",
 );
 
 /// An id that no replica of a run has.

@@ -8,5 +8,6 @@ pub(super) mod copy;
 pub(super) mod join;
 pub(super) mod restore;
 pub(super) mod rocketmq;
+mod rocketmq_outage;
 pub(super) mod source;
 pub(super) mod tools;

@@ -12,13 +12,14 @@ use message::MessageQueue;
 use protocol::body::{TopicConfigSerializeWrapper, TopicOffset, TopicStatsTable};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply, Service};
-use runtime::sync::{Either, race};
+use runtime::sync::{Either, Mutex, race};
 use runtime::{Boxed, Rng, Runtime, Stream};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::cluster::Staging;
 use super::join::slave_config;
+use super::rocketmq_outage::{self, Outage};
 use crate::seed::config::{BROKER_PORT, SLAVES_PORT};
 use crate::seed::operator::{Operator, Step};
 
@@ -55,6 +56,7 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
         start: log.start,
         log: bytes,
         files,
+        outage: Mutex::default(),
     });
     control.spawn_on(master_node, master.clone().run(control.runtime(master_node)));
     let config = BrokerConfig {
@@ -62,7 +64,7 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
         ha_master: Some(master.ha_address.clone()),
         ..slave_config(node, source)
     };
-    let replicated = control.on(node, replicate(control.runtime(node), config, end));
+    let replicated = control.on(node, replicate(control.runtime(node), config.clone(), end));
     match race(replicated, control.sleep(MIGRATION_MAX)).await {
         Either::Left(result) => result.unwrap_or(Ok(()))?,
         Either::Right(()) => return Err(format!("the slave did not reach offset {end}")),
@@ -79,10 +81,13 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
         table.unwrap_or_default().topic_config_table
     };
     let copied = topics(&copy);
-    match topics(&master.files).into_iter().find(|(name, topic)| copied.get(name) != Some(topic)) {
-        Some((name, _)) => Err(format!("the slave lacks the RocketMQ master's topic {name}")),
-        None => Ok(()),
+    let mut expected = topics(&master.files).into_iter();
+    if let Some((name, _)) = expected.find(|(name, topic)| copied.get(name) != Some(topic)) {
+        return Err(format!("the slave lacks the RocketMQ master's topic {name}"));
     }
+    let outage = Outage::draw(&operator.rng.stream("rocketmq/outage"));
+    let begin = || *master.outage.lock() = outage;
+    Box::pin(rocketmq_outage::run(operator, &staging, config, outage, begin)).await
 }
 
 /// Runs a slave until its log reaches `end`, and then shuts it down.
@@ -123,6 +128,7 @@ struct RocketMqMaster {
     start: u64,
     log: Vec<u8>,
     files: Files,
+    outage: Mutex<Outage>,
 }
 
 impl RocketMqMaster {
@@ -168,7 +174,8 @@ impl RocketMqMaster {
             Some(self.files.get(&format!("store/config/{name}.json")).cloned().unwrap_or_default())
         };
         let or_empty = |table: Bytes| if table.is_empty() { "{}".into() } else { table };
-        let end = self.start + self.log.len() as u64;
+        let outage = *self.outage.lock();
+        let end = self.start + self.log.len() as u64 + u64::from(outage == Outage::UnsentLog);
         let body = match request.request_code() {
             RequestCode::GET_BROKER_CLUSTER_INFO => {
                 let broker =
@@ -185,6 +192,9 @@ impl RocketMqMaster {
                     TopicOffset { min_offset: next, max_offset: next, ..Default::default() };
                 return Some(TopicStatsTable { offset_table: [(queue, range)].into() }.encode());
             }
+            RequestCode::GET_BROKER_CONFIG if outage == Outage::UnsupportedFeature => {
+                return Some("enableLmq=true\n".into());
+            }
             RequestCode::GET_BROKER_CONFIG => return Some("brokerRole=ASYNC_MASTER\n".into()),
             // RocketMQ responds with these two tables even if they are empty.
             RequestCode::GET_ALL_TOPIC_CONFIG => return table("topics").map(or_empty),
@@ -199,7 +209,12 @@ impl RocketMqMaster {
 
 impl Service for RocketMqMaster {
     fn serve(&self, _: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
+        // The name server, which shares this port, has no ACL.
+        let is_denied = *self.outage.lock() == Outage::Denial
+            && request.request_code() != RequestCode::GET_BROKER_CLUSTER_INFO;
         let response = match self.body(&request) {
+            _ if is_denied => RemotingCommand::response_to(&request, ResponseCode::SYSTEM_ERROR)
+                .with_remark("org.apache.rocketmq.acl.common.AclException: No accessKey"),
             Some(body) => {
                 RemotingCommand::response_to(&request, ResponseCode::SUCCESS).with_body(body)
             }
