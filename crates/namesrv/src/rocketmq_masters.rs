@@ -1,7 +1,7 @@
 //! Keeps a RocketMQ master out of the routes after its hotfire slave has been promoted.
 //!
 //! RocketMQ knows no epochs, so a restarted master would take the route back and acknowledge
-//! messages that no consumer receives. Only the replaced address is rejected for good, so RocketMQ
+//! messages that no consumer receives. Only the replaced address stays rejected, so RocketMQ
 //! can still start on the promoted broker's host and store. `hotfire broker forget` lifts the rejection.
 
 use std::ops::Range;
