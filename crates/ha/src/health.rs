@@ -95,6 +95,15 @@ impl Ha {
         })
     }
 
+    /// Describes the log that a RocketMQ master has reported but not sent. A busy master is always
+    /// slightly ahead, so this gap prevents only a promotion.
+    pub fn reported_gap(&self) -> Option<String> {
+        let end = self.0.store.replicated_to();
+        let reported = self.link().rocketmq_end;
+        let has_gap = reported > end && self.state().epochs.is_empty();
+        has_gap.then(|| self.describe_rocketmq_gap(end, reported))
+    }
+
     /// Describes the gap of a slave of RocketMQ, whose log ends at `end` instead of `target`.
     fn describe_rocketmq_gap(&self, end: u64, target: u64) -> String {
         let reported = self.link().rocketmq_end;

@@ -135,6 +135,14 @@ impl Ha {
             };
             if let Err(cause) = fetched {
                 tracing::warn!(cause, "failed to fetch the master's metadata tables");
+                // After a denial, the log continues to arrive, but the tables become outdated.
+                tables.foreign_master().await;
+                if tables.master_denial().is_some() {
+                    self.record_unknown_gap().await?;
+                }
+            } else if self.state().catch_up_to == Some(UNKNOWN_END) {
+                let reported = self.link().rocketmq_end;
+                self.save_catch_up_target(reported).await?;
             }
         }
     }

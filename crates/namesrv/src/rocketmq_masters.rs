@@ -38,8 +38,8 @@ pub(crate) fn admit(
     let saved_address = saved.trim_end_matches(REPLACED);
     let is_master = from.broker_id == MASTER_ID;
     if from.epoch.is_some() || request.ext_fields.get(LOG_FIELD).is_some() {
-        if saved_address == address {
-            // hotfire has taken over the address, so a later RocketMQ there is a rollback.
+        if saved_address == address && is_master {
+            // A hotfire master has taken over the address, so a later RocketMQ there is a rollback.
             save("");
         } else if !saved_address.is_empty() && is_master && is_promoted(from.epoch) {
             save(&format!("{saved_address}{REPLACED}"));

@@ -73,7 +73,7 @@ pub(crate) async fn promote(cx: &Context, request: &RemotingCommand) -> HandlerR
     let accepts_loss = is_pair && request.ext_fields.get(ACCEPT_LOSS_FIELD) == Some("true");
     let foreign = if is_pair { foreign_log(cx, ha).await } else { None };
     let defect = foreign.or_else(|| defect(cx, ha)).or_else(|| lost_history(cx, ha));
-    let defect = defect.or_else(|| popped_messages(cx, ha));
+    let defect = defect.or_else(|| ha.reported_gap()).or_else(|| popped_messages(cx, ha));
     if let Some(defect) = defect.filter(|_| !accepts_loss) {
         let remedy = match is_pair {
             true => ". If no better replica is left, repeat `hotfire promote` with `--accept-loss`",

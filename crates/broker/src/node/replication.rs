@@ -467,7 +467,12 @@ async fn identify_master(
         return Foreign::No;
     }
     let stats = request(client, master, RequestCode::GET_BROKER_RUNTIME_INFO).await;
-    *denial.lock() = stats.as_ref().ok().and_then(|reply| master::describe_denial(master, reply));
+    *denial.lock() = match &stats {
+        Ok(reply) => master::describe_denial(master, reply),
+        Err(cause) => {
+            Some(format!("failed to query the log of the running master {master}: {cause}"))
+        }
+    };
     let Some(Ok(stats)) = stats.ok().map(|reply| KvTable::decode(&reply.body)) else {
         return Foreign::Unknown;
     };
@@ -482,7 +487,7 @@ async fn identify_master(
 #[derive(Default)]
 pub(crate) struct ReplicatedTables {
     context: OnceLock<Weak<Context>>,
-    /// The cause if the master denied the last attempt to identify it.
+    /// The cause if the master was running, but denied or failed the last attempt to identify it.
     denial: Mutex<Option<String>>,
 }
 

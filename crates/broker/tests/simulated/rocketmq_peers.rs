@@ -281,6 +281,30 @@ fn a_slave_names_the_denial_of_rocketmq_4_and_needs_accept_loss() {
 }
 
 #[test]
+fn a_slave_that_is_still_connected_to_rocketmq_needs_accept_loss_for_a_reported_gap() {
+    run(11, async |cluster| {
+        let master = start_migration(&cluster).await;
+        let len = master.append("Second");
+        master.change(|state| state.withheld = len);
+        cluster.sleep(11).await;
+        let refusal = promote(&cluster, false).await.expect_err("the slave has a gap");
+        assert!(refusal.contains("its master has reached"), "{refusal}");
+    });
+}
+
+#[test]
+fn a_denial_of_a_connected_slave_is_a_gap_until_it_ends() {
+    run(12, async |cluster| {
+        let master = start_migration(&cluster).await;
+        for denies_requests in [true, false] {
+            master.change(|state| state.denies_requests = denies_requests);
+            cluster.sleep(12).await;
+            assert_eq!(defect(&cluster).await.is_some(), denies_requests);
+        }
+    });
+}
+
+#[test]
 fn a_slave_with_the_pop_state_of_rocketmq_needs_accept_loss() {
     run(6, async |cluster| {
         let master = start_migration(&cluster).await;
@@ -298,6 +322,15 @@ fn a_replaced_rocketmq_master_is_rejected_until_its_broker_is_forgotten() {
         stop_master(&cluster).await;
         assert_eq!(promote(&cluster, false).await, Ok(()));
         assert_eq!(cluster.registered("namesrv").await, [cluster.address(1, 10911)]);
+
+        // A hotfire slave at the old master's address does not lift the rejection.
+        let mut slave = cluster.replica(0);
+        slave.role = cluster.replica(1).role;
+        slave.id = 2;
+        slave.configured_id = 2;
+        cluster.start(0, slave);
+        cluster.sleep(5).await;
+        cluster.control.kill(&cluster.node(0));
 
         cluster.control.kill(&cluster.node(1));
         cluster.start_namesrv("namesrv", NamesrvConfig::default()).await;

@@ -87,6 +87,11 @@ pub(super) fn guarantee(broker: &str, members: &[Member<'_>]) -> Guarantee {
         (!flushes.is_empty() && !flushes.contains(&None)).then_some(true)
     };
     let (mode, survives_disk_loss) = replication(&voters).unzip();
+    // A slave that denies the query may be RocketMQ, which receives nothing from hotfire.
+    let has_denial =
+        voters.iter().any(|voter| voter.replica.stats.is_err() && !voter.replica.is_down());
+    let is_unknown = mode == Some("sync-pair") && has_denial;
+    let survives_disk_loss = survives_disk_loss.filter(|survives| !survives || !is_unknown);
     Guarantee { broker: broker.to_owned(), mode, survives_power_loss, survives_disk_loss }
 }
 

@@ -11,7 +11,7 @@ use text::duration;
 
 use super::common::args::NameServers;
 use super::common::tool::Tool;
-use super::replicas::{ReplicaStatus, fetch_statuses, is_serving};
+use super::replicas::{ReplicaStatus, fetch_statuses, is_from_rocketmq, is_serving};
 use super::tier::warn_of_longer_backup;
 use crate::failure::Failure;
 use crate::term::output;
@@ -50,8 +50,13 @@ pub(crate) async fn run(args: PromoteArgs) -> Result<(), Failure> {
 async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Failure> {
     let found = fetch_statuses(tool, Some(&args.name)).await?;
     let (chosen, status) = choose(&found, args.force)?;
-    for (member, _) in found.iter().filter(|(it, status)| it.id == MASTER_ID && status.is_err()) {
-        if !args.force && is_reachable(tool, &member.address).await {
+    for (member, status) in found.iter().filter(|(member, _)| member.id == MASTER_ID && !args.force)
+    {
+        // A RocketMQ master reports no replication status, but responds.
+        if let Err(cause) = status
+            && (is_from_rocketmq(cause)
+                || tool.client.admin().figures_at(&member.address).await.is_ok())
+        {
             return Err(still_reachable(member));
         }
     }
@@ -77,7 +82,8 @@ async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Fail
     if !is_election && status.epoch == 0 && status.end > 0 {
         output::warn(
             "a RocketMQ master cannot become a slave, so disable its service. If it restarts, \
-             hotfire's name servers reject it, but RocketMQ's name servers route clients to it",
+             name servers of this version reject it, but those of RocketMQ and of hotfire 0.3.0 \
+             route clients to it",
         );
     } else if !is_election {
         output::warn(
@@ -97,13 +103,6 @@ async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Fail
         "master": master,
     });
     Ok(output::result_line(args.json, &object, &text))
-}
-
-/// Returns true if a master that reports no replication status, such as RocketMQ, responds.
-async fn is_reachable(tool: &Tool, address: &str) -> bool {
-    // The runtime statistics of a busy RocketMQ 5 can time out, but its own HA status does not.
-    tool.client.copies(address).await.is_ok()
-        || tool.client.admin().figures_at(address).await.is_ok()
 }
 
 fn still_reachable(master: &Member) -> Failure {

@@ -55,12 +55,16 @@ async fn list(tool: &Tool, args: &ReplicasArgs) -> Result<String, Failure> {
     Ok(as_table(&describe_all(&found, &rocketmq_log_ends(tool, &found).await)))
 }
 
+/// Returns true if `cause`, the error of a status request, is the response of a RocketMQ broker.
+pub(super) fn is_from_rocketmq(cause: &str) -> bool {
+    ROCKETMQ_CAUSES.iter().any(|text| cause.contains(text))
+}
+
 /// Returns the log end of each RocketMQ broker in `found` that reports it, by address.
 async fn rocketmq_log_ends(tool: &Tool, found: &[ReplicaStatus]) -> BTreeMap<String, u64> {
     let mut ends = BTreeMap::new();
     for (member, status) in found {
-        let is_rocketmq = |cause: &String| ROCKETMQ_CAUSES.iter().any(|text| cause.contains(text));
-        if status.as_ref().is_err_and(is_rocketmq)
+        if status.as_ref().is_err_and(|cause| is_from_rocketmq(cause))
             && let Some(end) = rocketmq_log_end(tool, member).await
         {
             ends.insert(member.address.clone(), end);
