@@ -99,12 +99,32 @@ pub struct DecommissionStatus {
     /// The topics whose own retention still covers messages that are not moved. `None` if the broker
     /// does not report them.
     pub retained_topics: Option<BTreeSet<String>>,
+    /// The version of RocketMQ that the broker runs. Only such a broker has the remaining fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rocketmq_version: Option<String>,
+    /// The reasons why a count is only a lower bound, by the name of that count.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unknown: BTreeMap<String, BTreeSet<String>>,
+    /// The lagging groups that have no connected consumer.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub idle_groups: BTreeSet<String>,
+    /// The due time of the last delayed message, in milliseconds since the Unix epoch, if it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_due_ms: Option<u64>,
 }
 
 impl DecommissionStatus {
+    /// The name of `lag` in `unknown`.
+    pub const LAG: &str = "lag";
+    /// The name of `transactions` in `unknown`.
+    pub const TRANSACTIONS: &str = "transactions";
+    /// The name of `delayed` in `unknown`.
+    pub const DELAYED: &str = "delayed";
+
     /// Returns true if no message remains to be consumed, resolved or moved.
     pub fn is_drained(&self) -> bool {
         [self.lag, self.transactions, self.delayed, self.dead_letters] == [0; 4]
+            && self.unknown.is_empty()
     }
 }
 
