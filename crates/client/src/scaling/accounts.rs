@@ -11,6 +11,7 @@ use protocol::{RemotingCommand, RequestCode};
 
 use super::error::ScalingError;
 use super::inventory::Inventory;
+use super::rocketmq;
 use super::steps::{JoinAction, JoinStep, common_entries};
 use crate::accounts::{Account, AccountChange, to_accounts, to_acl, to_user};
 use crate::admin::Admin;
@@ -28,6 +29,13 @@ struct FullAccount {
 }
 
 impl FullAccount {
+    /// Converts an entry of RocketMQ's `plain_acl.yml`.
+    fn from_entry(entry: PlainAccessConfig) -> Self {
+        let name = entry.access_key.clone();
+        let summary = Account { name, admin: entry.admin, disabled: false, rules: Vec::new() };
+        Self { summary, entry, is_strict: false }
+    }
+
     fn user(&self) -> AccountChange {
         let Self { summary, entry, .. } = self;
         AccountChange {
@@ -87,6 +95,8 @@ struct Access {
 pub(super) struct AccessPlan {
     current: Access,
     copied: Access,
+    /// See [`JoinPlan::lacks_accounts`](super::JoinPlan::lacks_accounts).
+    pub(super) lacks_accounts: bool,
 }
 
 impl AccessPlan {
@@ -98,10 +108,12 @@ impl AccessPlan {
     ) -> Result<Self, ScalingError> {
         let mut others = Vec::new();
         for source in sources {
-            others.extend(read(admin, source).await?);
+            if !source.is_rocketmq() {
+                others.extend(read(admin, source).await?);
+            }
         }
         if others.is_empty() {
-            return Ok(Self::default());
+            return Self::from_rocketmq(admin, target, sources, steps).await;
         }
         let current = read(admin, target).await?.ok_or(ScalingError::AclDisabled)?;
         let all: Vec<_> = others.iter().map(|it| &it.accounts).collect();
@@ -123,7 +135,66 @@ impl AccessPlan {
             |_| true,
             |()| String::new(),
         );
-        Ok(Self { current, copied: Access { accounts, white_list } })
+        Ok(Self { current, copied: Access { accounts, white_list }, lacks_accounts: false })
+    }
+
+    /// Adds the readable accounts of the RocketMQ brokers, and changes no existing account.
+    async fn from_rocketmq(
+        admin: &Admin,
+        target: &Inventory,
+        sources: &[&Inventory],
+        steps: &mut Vec<JoinStep>,
+    ) -> Result<Self, ScalingError> {
+        let mut others = Vec::new();
+        for source in sources {
+            if source.is_rocketmq() {
+                let address = &source.master.address;
+                others.extend(rocketmq::read_accounts(admin, address, &source.settings).await?);
+            }
+        }
+        if others.is_empty() {
+            return Ok(Self::default());
+        }
+        let current = read(admin, target).await?.ok_or(ScalingError::AclDisabled)?;
+        let is_new = |name: &str| !current.accounts.contains_key(name);
+        let mut skipped = BTreeMap::new();
+        for other in &others {
+            let Some(names) = &other.unreadable else {
+                skipped.insert("*", "RocketMQ does not list its accounts");
+                continue;
+            };
+            for name in names.iter().filter(|name| is_new(name)) {
+                skipped.insert(name, "cannot be read from RocketMQ");
+            }
+        }
+        let lacks_accounts =
+            !skipped.is_empty() && current.accounts.values().all(|account| account.summary.admin);
+        for (name, entry) in others.iter().flat_map(|other| &other.readable) {
+            if current
+                .accounts
+                .get(name)
+                .is_some_and(|own| own.entry.secret_key != entry.secret_key)
+            {
+                skipped.insert(name, "already exists with another secret key");
+            }
+        }
+        for (name, reason) in skipped {
+            steps.push(JoinStep::new(JoinAction::Skip, "account", name, reason));
+        }
+        let all = Vec::from_iter(others.iter().map(|other| &other.readable));
+        let entries =
+            common_entries(steps, "account", &BTreeMap::new(), &all, is_new, |_| String::new());
+        let accounts =
+            entries.into_iter().map(|(name, entry)| (name, FullAccount::from_entry(entry)));
+        let lists = Vec::from_iter(others.iter().map(|other| {
+            BTreeMap::from_iter(other.white_list.iter().map(|address| (address.clone(), ())))
+        }));
+        let all = Vec::from_iter(&lists);
+        let own = &current.white_list;
+        let white_list =
+            common_entries(steps, "white-list", own, &all, |_| true, |()| String::new());
+        let copied = Access { accounts: accounts.collect(), white_list };
+        Ok(Self { current, copied, lacks_accounts })
     }
 
     /// Creates the new accounts in batches, because each request rewrites the broker's account file.

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use protocol::body::DecommissionState::{self, Closed, Done, Draining, Off};
 use protocol::body::{DecommissionRequestBody, DecommissionStatus};
-use protocol::{RemotingCommand, RequestCode};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use runtime::Monotonic;
 
 use super::added_queues::Preparation;
 use super::error::ScalingError;
-use super::inventory::{Cluster, is_fifo};
+use super::inventory::{Cluster, is_fifo, is_writable};
+use super::rocketmq::{self, Backlog, Drain};
 use super::transfer::{Transfer, check_destination};
 use crate::admin::Admin;
 use crate::error::ClientError;
@@ -36,6 +37,8 @@ pub struct DecommissionOptions {
     pub timeout: Duration,
     /// Whether consumed messages may be dropped although their topic's own retention has not ended.
     pub drop_history: bool,
+    /// Whether a RocketMQ broker may be retired although some of its counts are unknown.
+    pub accept_unknown: bool,
 }
 
 impl Default for DecommissionOptions {
@@ -45,6 +48,7 @@ impl Default for DecommissionOptions {
             route_wait: Duration::from_secs(35),
             timeout: Duration::from_secs(600),
             drop_history: false,
+            accept_unknown: false,
         }
     }
 }
@@ -58,7 +62,7 @@ impl Admin {
         &self,
         name: &str,
     ) -> Result<DecommissionStatus, ScalingError> {
-        Ok(self.status_in(&self.cluster_of(name).await?).await?)
+        self.status_in(&self.cluster_of(name).await?).await
     }
 
     /// Checks that the other brokers can take over the topics and messages of the broker called `name`.
@@ -72,11 +76,13 @@ impl Admin {
         options: &DecommissionOptions,
     ) -> Result<(), ScalingError> {
         let cluster = self.cluster_of(name).await?;
+        check_order(self, &cluster, options).await?;
         check_topics(&cluster, options)?;
         let status = self.status_in(&cluster).await?;
         check_retention(&cluster, &status, options)?;
+        check_counts(&status, options)?;
         for target in &cluster.others {
-            if target.is_in_service() && status.delayed + status.dead_letters > 0 {
+            if cluster.is_destination(target) && status.delayed + status.dead_letters > 0 {
                 check_destination(self, &target.master.address).await?;
             }
         }
@@ -86,6 +92,9 @@ impl Admin {
     /// Starts or resumes the decommission of the broker called `name`, and calls `report` with each
     /// status. Returns the last status, whose state is [`DecommissionState::Done`] unless messages
     /// remain at the timeout.
+    ///
+    /// A RocketMQ broker delivers its delayed messages itself, keeps its copied dead letters, and stays
+    /// registered until it stops. It cannot exclude a second call, which may duplicate dead letters.
     ///
     /// # Errors
     /// Returns an error if the broker cannot be retired, if another decommission of the broker is
@@ -110,6 +119,7 @@ impl Admin {
             is_permitted: false,
             transfer: Transfer::default(),
             finishing_replicas: Vec::new(),
+            drain: Drain::default(),
         };
         while run.status.state != Done {
             let result = run.step(&mut report).await;
@@ -134,6 +144,9 @@ impl Admin {
             clock.sleep(POLL_INTERVAL).await;
         }
         report(&run.status);
+        if run.status.rocketmq_version.is_some() {
+            return Ok(run.status);
+        }
         let deadline = clock.monotonic() + UNREGISTER_TIME;
         loop {
             match self.forget_broker(name).await.map_err(ScalingError::StillKnown) {
@@ -155,14 +168,24 @@ impl Admin {
             return Err(ScalingError::UnknownBroker(name.to_owned()));
         }
         let master = known.masters().into_iter().find(|it| it.name == name);
-        let address = master.ok_or_else(|| ClientError::no_master(name))?.address;
-        self.post(&address, RequestCode::SET_DECOMMISSION_STATE, request(name, Off).encode())
-            .await?;
-        Ok(())
+        let master = master.ok_or_else(|| ClientError::no_master(name))?;
+        let body = request(name, Off).encode();
+        match self.post(&master.address, RequestCode::SET_DECOMMISSION_STATE, body).await {
+            Err(ClientError::Refused {
+                code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, ..
+            }) => {
+                let subject = self.inventory(&master).await?;
+                Box::pin(rocketmq::restore_sends(self, &subject, &known)).await
+            }
+            result => Ok(result.map(drop)?),
+        }
     }
 
-    async fn status_in(&self, cluster: &Cluster) -> Result<DecommissionStatus, ClientError> {
-        self.backlog_at(&cluster.subject.master.address, &request_in(cluster, Off)).await
+    async fn status_in(&self, cluster: &Cluster) -> Result<DecommissionStatus, ScalingError> {
+        if cluster.subject.is_rocketmq() {
+            return Ok(Box::pin(Backlog::read(self, cluster)).await?.status);
+        }
+        Ok(self.backlog_at(&cluster.subject.master.address, &request_in(cluster, Off)).await?)
     }
 
     async fn backlog_at(
@@ -185,7 +208,8 @@ async fn check_permissions(admin: &Admin, cluster: &Cluster) -> Result<(), Clien
     ]
     .map(RemotingCommand::request_without_header);
     let mut brokers = vec![&cluster.subject];
-    brokers.extend(cluster.in_service());
+    brokers.retain(|subject| !subject.is_rocketmq());
+    brokers.extend(cluster.destinations());
     for broker in brokers {
         let address = &broker.master.address;
         // An empty import needs the same permission on an older broker, and stores nothing.
@@ -216,6 +240,8 @@ struct Run<'a> {
     transfer: Transfer,
     /// The broker's addresses once `done` has been requested, which removes them from the routes.
     finishing_replicas: Vec<String>,
+    /// The state of a RocketMQ broker, which stores none itself.
+    drain: Drain,
 }
 
 enum Progress {
@@ -237,16 +263,25 @@ impl Run<'_> {
             }
             cluster => cluster,
         }?;
+        let is_rocketmq = cluster.subject.is_rocketmq();
         if !self.is_permitted {
+            check_order(self.admin, &cluster, self.options).await?;
             // A broker without a backlog has no messages to move, so it needs no administrator.
             if let Err(error) = check_permissions(self.admin, &cluster).await
                 && !(error.is_denied() && self.admin.status_in(&cluster).await?.is_drained())
             {
                 return Err(error.into());
             }
+            if is_rocketmq {
+                Box::pin(Drain::check_permissions(self.admin, &cluster)).await?;
+            }
             self.is_permitted = true;
         }
-        let status = self.renew(&cluster).await?;
+        let status = if is_rocketmq {
+            Box::pin(self.drain.status(self.admin, &cluster, self.status.state)).await?
+        } else {
+            self.renew(&cluster).await?
+        };
         if status.state == Off && self.status.state != Off {
             return Err(ScalingError::Cancelled);
         }
@@ -257,6 +292,13 @@ impl Run<'_> {
         report(&self.status);
         check_topics(&cluster, self.options)?;
         check_retention(&cluster, &self.status, self.options)?;
+        check_counts(&self.status, self.options)?;
+        // Every step repeats this, because a topic can be created at any time.
+        if is_rocketmq && self.drain.stop_sends(self.admin, &cluster).await? {
+            self.status.state = Draining;
+            self.has_waited_for_routes = false;
+            return Ok(Progress::NextState);
+        }
         let next = match self.status.state {
             Off => Draining,
             Draining if !self.has_waited_for_routes => {
@@ -268,16 +310,23 @@ impl Run<'_> {
             Draining => Closed,
             _ => {
                 self.hand_over_groups(&cluster).await?;
-                if !self.status.is_drained() {
+                let is_finished = if is_rocketmq {
+                    Box::pin(self.drain.is_finished(self.admin, &cluster)).await?
+                } else {
+                    self.status.is_drained()
+                };
+                if !is_finished {
                     return self.move_messages(&cluster).await;
                 }
                 self.finishing_replicas.clone_from(&cluster.replicas);
                 Done
             }
         };
-        let (address, body) =
-            (&cluster.subject.master.address, request_in(&cluster, next).encode());
-        self.admin.post(address, RequestCode::SET_DECOMMISSION_STATE, body).await?;
+        if !is_rocketmq {
+            let (address, body) =
+                (&cluster.subject.master.address, request_in(&cluster, next).encode());
+            self.admin.post(address, RequestCode::SET_DECOMMISSION_STATE, body).await?;
+        }
         self.status.state = next;
         Ok(Progress::NextState)
     }
@@ -304,7 +353,7 @@ impl Run<'_> {
     async fn wait_for_routes(&mut self, cluster: &Cluster) {
         let clock = &self.admin.0.0.clock;
         let until = clock.monotonic() + self.options.route_wait;
-        while clock.monotonic() + RENEWAL_INTERVAL < until {
+        while !cluster.subject.is_rocketmq() && clock.monotonic() + RENEWAL_INTERVAL < until {
             clock.sleep(RENEWAL_INTERVAL).await;
             // The next step repeats the request, and reports its error.
             let _ = clock.timeout_at(until, self.renew(cluster)).await;
@@ -316,7 +365,7 @@ impl Run<'_> {
     async fn hand_over_groups(&self, cluster: &Cluster) -> Result<(), ClientError> {
         for target in &cluster.others {
             let mut preparation = Preparation::default();
-            for topic in target.user_topics().filter(|_| target.is_in_service()) {
+            for topic in target.user_topics().filter(|_| cluster.is_destination(target)) {
                 preparation.add(target, &[&cluster.subject], topic);
             }
             preparation.apply(self.admin, &target.master).await?;
@@ -327,14 +376,20 @@ impl Run<'_> {
     async fn move_messages(&mut self, cluster: &Cluster) -> Result<Progress, ScalingError> {
         let clock = &self.admin.0.0.clock;
         let (until, mut progress) = (clock.monotonic() + MOVE_TIME, Progress::Waiting);
-        let mut export = request(self.name, Off);
-        export.run = Some(self.id);
-        while clock.monotonic() < until
-            && self.transfer.move_batch(self.admin, cluster, export.encode()).await?
-        {
+        while clock.monotonic() < until && self.move_batch(cluster).await? {
             progress = Progress::Moved;
         }
         Ok(progress)
+    }
+
+    /// Returns false if no message can be moved now.
+    async fn move_batch(&mut self, cluster: &Cluster) -> Result<bool, ScalingError> {
+        if cluster.subject.is_rocketmq() {
+            return Box::pin(self.drain.copy_batch(self.admin, cluster)).await;
+        }
+        let mut export = request(self.name, Off);
+        export.run = Some(self.id);
+        self.transfer.move_batch(self.admin, cluster, export.encode()).await
     }
 
     /// Returns true if a request for `done` has taken effect although it failed.
@@ -351,9 +406,38 @@ impl Run<'_> {
     }
 }
 
+/// Checks that the consumers of a RocketMQ broker do not depend on the order of a key's messages.
+async fn check_order(
+    admin: &Admin,
+    cluster: &Cluster,
+    options: &DecommissionOptions,
+) -> Result<(), ScalingError> {
+    let subject = &cluster.subject;
+    if options.include_fifo || !subject.is_rocketmq() || !subject.is_in_service() {
+        return Ok(());
+    }
+    let mut ordered = Box::pin(rocketmq::ordered_topics(admin, subject)).await?;
+    // The keys of a read-only topic have already moved.
+    ordered.retain(|name| subject.topics.get(name).is_some_and(is_writable));
+    if ordered.is_empty() { Ok(()) } else { Err(ScalingError::FifoTopics(Vec::from_iter(ordered))) }
+}
+
+fn check_counts(
+    status: &DecommissionStatus,
+    options: &DecommissionOptions,
+) -> Result<(), ScalingError> {
+    if status.unknown.is_empty() || options.accept_unknown {
+        return Ok(());
+    }
+    Err(ScalingError::UnknownCounts(status.unknown.values().flatten().cloned().collect()))
+}
+
 fn check_topics(cluster: &Cluster, options: &DecommissionOptions) -> Result<(), ScalingError> {
     if cluster.in_service().next().is_none() {
         return Err(ScalingError::NoOtherBroker);
+    }
+    if cluster.destinations().next().is_none() {
+        return Err(ScalingError::NoHotfireBroker);
     }
     let sole =
         cluster.subject.user_topics().filter(|it| cluster.successors(&it.topic_name).is_empty());
@@ -364,7 +448,7 @@ fn check_topics(cluster: &Cluster, options: &DecommissionOptions) -> Result<(), 
     let fifo: Vec<_> = cluster
         .subject
         .user_topics()
-        .filter(|it| is_fifo(it))
+        .filter(|it| is_fifo(it) && (!cluster.subject.is_rocketmq() || is_writable(it)))
         .map(|it| it.topic_name.clone())
         .collect();
     // The keys have already moved in any later state.

@@ -41,6 +41,21 @@ pub enum ScalingError {
     /// The broker has unexpired messages of these topics, and the options do not allow dropping them.
     #[error("these topics would lose messages before their own retention ends: {}", .0.join(", "))]
     RetainedTopics(Vec<String>),
+    /// A RocketMQ broker cannot report some messages for these reasons, and the options do not
+    /// accept that.
+    #[error("some pending messages cannot be counted: {}", .0.join("; "))]
+    UnknownCounts(Vec<String>),
+    /// Only RocketMQ brokers would remain, which cannot import dead letters.
+    #[error("the cluster has no hotfire broker in service")]
+    NoHotfireBroker,
+    /// A name server has missed the change that made a topic read-only on a RocketMQ broker.
+    #[error("the name server {namesrv} still routes the sends of {topic} to the broker")]
+    StillRouted {
+        /// The address of the name server.
+        namesrv: String,
+        /// The topic name.
+        topic: String,
+    },
 }
 
 impl ScalingError {
@@ -62,6 +77,7 @@ impl ScalingError {
                 matches!(error, ClientError::Remoting(_) | ClientError::BrokerUnknown { .. })
             }
             Self::StillKnown(error) => !error.is_denied(),
+            Self::StillRouted { .. } => true,
             _ => false,
         }
     }

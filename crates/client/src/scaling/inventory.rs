@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use message::permission;
+use message::{permission, topic};
 use protocol::body::{
     DecommissionState, SetMessageRequestModeRequestBody, SubscriptionGroupConfig, TopicConfig,
 };
@@ -42,8 +42,18 @@ pub(super) struct Cluster {
 }
 
 impl Inventory {
+    /// Returns true unless the broker has the requests for a decommission. This includes hotfire 0.1,
+    /// which only its statistics distinguish from RocketMQ.
+    pub(super) fn is_rocketmq(&self) -> bool {
+        !self.settings.contains_key(DecommissionState::SETTING)
+    }
+
     /// Returns true unless the broker is being decommissioned.
     pub(super) fn is_in_service(&self) -> bool {
+        if self.is_rocketmq() {
+            let mut topics = self.adjustable_topics().peekable();
+            return topics.peek().is_none() || topics.any(is_writable);
+        }
         self.settings
             .get(DecommissionState::SETTING)
             .is_none_or(|it| it == DecommissionState::Off.name())
@@ -53,6 +63,25 @@ impl Inventory {
         self.topics
             .values()
             .filter(|it| is_user_topic(&it.topic_name, std::slice::from_ref(&self.master)))
+    }
+
+    pub(super) fn is_enabled(&self, setting: &str) -> bool {
+        is_enabled(&self.settings, setting)
+    }
+
+    pub(super) fn is_trace_topic(&self, name: &str) -> bool {
+        let configured = self.settings.get("msgTraceTopicName");
+        name == topic::TRACE
+            || self.is_enabled("traceTopicEnable") && configured.is_some_and(|trace| trace == name)
+    }
+
+    /// Returns true for a user topic whose permissions RocketMQ lets an administrator change.
+    pub(super) fn is_adjustable(&self, name: &str) -> bool {
+        is_user_topic(name, std::slice::from_ref(&self.master)) && !self.is_trace_topic(name)
+    }
+
+    pub(super) fn adjustable_topics(&self) -> impl Iterator<Item = &TopicConfig> {
+        self.topics.values().filter(|topic| self.is_adjustable(&topic.topic_name))
     }
 
     /// Returns the permissions that clients have on the topic, or `None` if the broker lacks it.
@@ -71,6 +100,16 @@ impl Cluster {
         self.others.iter().filter(|it| it.is_in_service())
     }
 
+    /// Returns true if `other` takes over the groups and the stored messages of the subject. The other
+    /// RocketMQ brokers of a migration do not.
+    pub(super) fn is_destination(&self, other: &Inventory) -> bool {
+        other.is_in_service() && !(self.subject.is_rocketmq() && other.is_rocketmq())
+    }
+
+    pub(super) fn destinations(&self) -> impl Iterator<Item = &Inventory> {
+        self.others.iter().filter(|other| self.is_destination(other))
+    }
+
     /// Returns the brokers in service that grant at least the subject's permissions on the topic.
     pub(super) fn successors(&self, topic: &str) -> Vec<&Inventory> {
         let needed = self.subject.permission(topic).unwrap_or(0);
@@ -83,6 +122,15 @@ impl Cluster {
 /// Returns true if the order of a topic's messages depends on its list of queues.
 pub(super) fn is_fifo(topic: &TopicConfig) -> bool {
     topic.order || topic.attributes.get("message.type").is_some_and(|kind| kind == "FIFO")
+}
+
+pub(super) fn is_writable(topic: &TopicConfig) -> bool {
+    topic.perm & permission::WRITE != 0
+}
+
+/// Returns true if a Boolean setting is on. RocketMQ reports the spelling of its configuration file.
+pub(super) fn is_enabled(settings: &BTreeMap<String, String>, name: &str) -> bool {
+    settings.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 /// Returns the most frequent value, or the first of several such values.

@@ -10,6 +10,7 @@ use super::accounts::AccessPlan;
 use super::added_queues::Preparation;
 use super::error::ScalingError;
 use super::inventory::{Inventory, is_fifo, most_common};
+use super::rocketmq::ordered_topics;
 use super::steps::JoinAction::{Create, Skip};
 use super::steps::{JoinStep, PARTIAL, common_entries};
 use crate::admin::{Admin, Master};
@@ -26,6 +27,9 @@ pub struct JoinPlan {
     pub topics: Vec<TopicConfig>,
     /// The groups and topics whose missing offsets become 0.
     pub offsets: Vec<(String, String)>,
+    /// Whether the accounts of a RocketMQ broker cannot be copied, and the joining broker has only
+    /// administrators. It would then deny the requests of every application.
+    pub lacks_accounts: bool,
     target: Master,
     settings: Vec<(String, String)>,
     access: AccessPlan,
@@ -76,6 +80,11 @@ impl Admin {
         if sources.iter().any(has_joined) {
             sources.retain(has_joined);
         }
+        // The topics of a retiring RocketMQ broker are read-only.
+        let is_model = |source: &&Inventory| !source.is_rocketmq() || source.is_in_service();
+        if sources.iter().any(is_model) {
+            sources.retain(is_model);
+        }
         if sources.is_empty() {
             return Err(ScalingError::NoOtherBroker);
         }
@@ -84,11 +93,18 @@ impl Admin {
         let is_copied = |name: &str| REPLICATED.contains(&name) && name != "brokerPermission";
         let settings =
             common_entries(&mut steps, "setting", &target.settings, &all, is_copied, String::clone);
+        compare_delay_levels(target, &sources, &mut steps);
         let access = AccessPlan::new(self, target, &sources, &mut steps).await?;
         let quotas = self.missing_quotas(target, &sources, &mut steps).await?;
 
+        let mut ordered = BTreeSet::new();
+        for source in &sources {
+            if source.is_rocketmq() && !include_fifo {
+                ordered.extend(ordered_topics(self, source).await?);
+            }
+        }
         let (mut preparation, mut topic_steps) = (Preparation::default(), Vec::new());
-        let mut topics = shared_topics(target, &sources, include_fifo, &mut topic_steps);
+        let mut topics = shared_topics(target, &sources, include_fifo, &ordered, &mut topic_steps);
         topics.iter().for_each(|topic| preparation.add(target, &sources, topic));
         topics.retain(|it| !target.topics.contains_key(&it.topic_name));
         add_groups(&mut preparation, target, &sources, &mut steps);
@@ -97,6 +113,7 @@ impl Admin {
             steps,
             topics,
             offsets: preparation.offsets.keys().cloned().collect(),
+            lacks_accounts: access.lacks_accounts,
             target: target.master.clone(),
             settings: settings.into_iter().collect(),
             access,
@@ -152,11 +169,24 @@ impl Admin {
     }
 }
 
+/// Reports delay levels that differ from RocketMQ's, because a running broker cannot change them.
+fn compare_delay_levels(target: &Inventory, sources: &[&Inventory], steps: &mut Vec<JoinStep>) {
+    const SETTING: &str = "messageDelayLevel";
+    let Some(own) = target.settings.get(SETTING) else { return };
+    let rocketmq = sources.iter().filter(|source| source.is_rocketmq());
+    let mut all = rocketmq.filter_map(|source| source.settings.get(SETTING));
+    if let Some(levels) = all.find(|levels| !levels.split_whitespace().eq(own.split_whitespace())) {
+        let detail = format!("is {levels} on RocketMQ; set it in broker.conf, and restart");
+        steps.push(JoinStep::new(Skip, "setting", SETTING, &detail));
+    }
+}
+
 /// Returns the user topics that `target` shares with any of `sources` after the join.
 fn shared_topics(
     target: &Inventory,
     sources: &[&Inventory],
     include_fifo: bool,
+    ordered: &BTreeSet<String>,
     steps: &mut Vec<JoinStep>,
 ) -> Vec<TopicConfig> {
     let names: BTreeSet<_> =
@@ -176,6 +206,8 @@ fn shared_topics(
             add_step(Skip, PARTIAL);
         } else if !include_fifo && configs().any(is_fifo) {
             add_step(Skip, "is a FIFO topic, whose keys would move");
+        } else if ordered.contains(name) {
+            add_step(Skip, "is consumed in order, and its keys would move");
         } else {
             add_step(Create, &format!("queues: {}", common.write_queue_nums));
             topics.push(common.clone());

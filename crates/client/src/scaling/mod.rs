@@ -6,6 +6,7 @@ mod decommission;
 mod error;
 mod inventory;
 mod join;
+mod rocketmq;
 mod steps;
 mod transfer;
 

@@ -38,15 +38,39 @@ impl Transfer {
             if batch.is_empty() {
                 return Ok(false);
             }
-            let unsent = assign(cluster, batch)?;
-            // Otherwise each run of the command would duplicate the part of the healthy brokers.
-            for target in &cluster.others {
-                if unsent.len() > 1 && unsent.contains_key(&target.master.name) {
-                    check_destination(admin, &target.master.address).await?;
-                }
-            }
-            *self = Self { exported: body, unsent };
+            self.load(admin, cluster, batch).await?;
+            self.exported = body;
         }
+        self.import(admin, cluster).await?;
+        admin.post(source, RequestCode::CONFIRM_EXPORT, self.exported.clone()).await?;
+        *self = Self::default();
+        Ok(true)
+    }
+
+    /// Chooses the destinations of a new batch.
+    pub(super) async fn load(
+        &mut self,
+        admin: &Admin,
+        cluster: &Cluster,
+        batch: Vec<MovedMessage>,
+    ) -> Result<(), ScalingError> {
+        let unsent = assign(cluster, batch)?;
+        // Otherwise each run of the command would duplicate the part of the healthy brokers.
+        for target in &cluster.others {
+            if unsent.len() > 1 && unsent.contains_key(&target.master.name) {
+                check_destination(admin, &target.master.address).await?;
+            }
+        }
+        self.unsent = unsent;
+        Ok(())
+    }
+
+    /// Stores the rest of the batch on its destinations.
+    pub(super) async fn import(
+        &mut self,
+        admin: &Admin,
+        cluster: &Cluster,
+    ) -> Result<(), ClientError> {
         for (name, messages) in &mut self.unsent {
             while !messages.is_empty() {
                 let target = cluster.in_service().find(|it| it.master.name == *name);
@@ -66,9 +90,7 @@ impl Transfer {
                 );
             }
         }
-        admin.post(source, RequestCode::CONFIRM_EXPORT, self.exported.clone()).await?;
-        *self = Self::default();
-        Ok(true)
+        Ok(())
     }
 }
 
@@ -88,6 +110,7 @@ fn assign(
         let (origin, is_delayed) =
             (message.origin().unwrap_or_default(), message.due_ms().is_some());
         let mut brokers = cluster.successors(origin);
+        brokers.retain(|broker| cluster.is_destination(broker));
         let destination = message.view().property(property::REAL_TOPIC).unwrap_or_default();
         if brokers.is_empty()
             && (!is_delayed
@@ -95,7 +118,7 @@ fn assign(
                 || topic::is_dead_letter(origin))
         {
             // Retries and dead letters outlive their original topic.
-            brokers.extend(cluster.in_service());
+            brokers.extend(cluster.destinations());
         }
         let position = if is_delayed { number % brokers.len().max(1) } else { 0 };
         let broker = brokers

@@ -1,11 +1,12 @@
 //! `hotfire broker decommission`: retires a broker without losing a message.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
 use hotfire_client::{DecommissionOptions, DecommissionState, DecommissionStatus};
-use serde_json::json;
-use text::{duration, grouped};
+use serde_json::{Value, json};
+use text::{duration, grouped, utc};
 
 use super::scaling_failure::explain;
 use crate::cmd::common::admin::AdminSession;
@@ -31,6 +32,10 @@ pub(crate) struct DecommissionArgs {
     /// Also drop the consumed messages that their topic's own retention still covers
     #[arg(long)]
     drop_history: bool,
+    /// Retire a RocketMQ broker although it cannot report some pending messages, such as those of
+    /// broadcast consumers
+    #[arg(long)]
+    accept_unknown: bool,
     /// Accept sends for this long after the broker has left the producers' routes
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "35s")]
     route_wait: Duration,
@@ -77,6 +82,7 @@ async fn decommission(session: &AdminSession, args: &DecommissionArgs) -> Result
     (options.include_fifo, options.route_wait, options.timeout) =
         (args.include_fifo, args.route_wait, args.timeout);
     options.drop_history = args.drop_history;
+    options.accept_unknown = args.accept_unknown;
 
     let status = admin.decommission_status(name).await.map_err(failed)?;
     let mut last_line = format_status(&status, args);
@@ -85,6 +91,20 @@ async fn decommission(session: &AdminSession, args: &DecommissionArgs) -> Result
         output::warn(&format!(
             "no group consumes {topic}, so its messages on {name} will not be delivered"
         ));
+    }
+    for group in &status.idle_groups {
+        let lag = grouped(status.lagging.get(group).into_iter().flat_map(BTreeMap::values).sum());
+        output::warn(&format!("group {group} has a lag of {lag} but no connected consumer"));
+    }
+    if args.accept_unknown {
+        for (count, causes) in &status.unknown {
+            for cause in causes {
+                output::warn(&format!("the count of {count} is incomplete, because {cause}"));
+            }
+        }
+    }
+    if let Some(due_ms) = status.last_due_ms {
+        output::status(&format!("the last delayed message is due at {}", utc(due_ms)));
     }
     admin.check_decommission(name, &options).await.map_err(failed)?;
     if args.dry_run {
@@ -115,15 +135,32 @@ async fn decommission(session: &AdminSession, args: &DecommissionArgs) -> Result
 fn format_status(status: &DecommissionStatus, args: &DecommissionArgs) -> String {
     let mut object = json!(status);
     object["broker"] = json!(args.broker);
-    let [lag, transactions, delayed, dead] =
-        [status.lag, status.transactions, status.delayed, status.dead_letters].map(grouped);
+    for name in status.unknown.keys() {
+        object[name] = Value::Null;
+    }
+    let [lag, transactions, delayed] = [
+        (DecommissionStatus::LAG, status.lag),
+        (DecommissionStatus::TRANSACTIONS, status.transactions),
+        (DecommissionStatus::DELAYED, status.delayed),
+    ]
+    .map(|(name, count)| match count {
+        _ if !status.unknown.contains_key(name) => grouped(count),
+        0 => "unknown".to_owned(),
+        _ => format!("at least {}", grouped(count)),
+    });
+    let dead = grouped(status.dead_letters);
     let counts =
         format!("lag {lag}, transactions {transactions}, delayed {delayed}, dead letters {dead}");
-    output::result_line(
-        args.json,
-        &object,
-        &format!("{}: state {}, {counts}", args.broker, status.state.name()),
-    )
+    let name = &args.broker;
+    let state = status.state.name();
+    let text = match &status.rocketmq_version {
+        None => format!("{name}: state {state}, {counts}"),
+        Some(version) if status.state == DecommissionState::Off => {
+            format!("{name} (RocketMQ {version}): {counts}")
+        }
+        Some(version) => format!("{name} (RocketMQ {version}): state {state}, {counts}"),
+    };
+    output::result_line(args.json, &object, &text)
 }
 
 /// Names the groups and transactions that keep the broker from being retired.
@@ -132,7 +169,16 @@ async fn timed_out(session: &AdminSession, name: &str, status: &DecommissionStat
     for (group, topics) in status.lagging.iter().take(LISTED_MAX) {
         let lags: Vec<_> =
             topics.iter().map(|(topic, lag)| format!("{} in {topic}", grouped(*lag))).collect();
-        causes.push(format!("group {group} has a lag of {}", lags.join(", ")));
+        let idle = if status.idle_groups.contains(group) { ", and no consumer" } else { "" };
+        causes.push(format!("group {group} has a lag of {}{idle}", lags.join(", ")));
+    }
+    if status.rocketmq_version.is_some() {
+        causes.extend(pending_on_rocketmq(status));
+        let failure =
+            Failure::new(format!("timed out decommissioning {name}, whose topics stay read-only"));
+        return causes.into_iter().fold(failure, Failure::because).remedy(
+            "run the command again to resume, or pass --cancel. `hotfire group reset` skips a backlog",
+        );
     }
     // The status line has the number of transactions even if they cannot be listed.
     for master in session.masters(Some(name)).await.unwrap_or_default() {
@@ -151,4 +197,26 @@ async fn timed_out(session: &AdminSession, name: &str, status: &DecommissionStat
         "run the command again to resume, or pass --cancel. `hotfire group reset` skips a \
          backlog, and `hotfire tx` resolves transactions",
     )
+}
+
+/// Describes what a RocketMQ broker must still do, apart from the lag of its groups.
+fn pending_on_rocketmq(status: &DecommissionStatus) -> Vec<String> {
+    let mut causes = Vec::new();
+    if status.transactions > 0 {
+        let count = grouped(status.transactions);
+        causes.push(format!("up to {count} transactions await RocketMQ's next check"));
+    }
+    if status.delayed > 0 {
+        let count = grouped(status.delayed);
+        let due = status.last_due_ms.map(|due_ms| format!("; the last is due at {}", utc(due_ms)));
+        let due = due.unwrap_or_default();
+        causes.push(format!("{count} delayed, retried or popped messages are pending{due}"));
+    }
+    if status.dead_letters > 0 {
+        causes.push(format!("{} dead letters remain to be copied", grouped(status.dead_letters)));
+    }
+    if causes.is_empty() && status.lag == 0 {
+        causes.push("the broker still stores new messages".to_owned());
+    }
+    causes
 }

@@ -23,6 +23,10 @@ pub(crate) struct JoinArgs {
     /// Also add queues to FIFO topics, which can reorder the unconsumed messages of a key
     #[arg(long)]
     include_fifo: bool,
+    /// Confirm that the broker has every account that it needs, although RocketMQ's accounts cannot be
+    /// copied
+    #[arg(long)]
+    accounts_copied: bool,
     /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
@@ -48,6 +52,16 @@ async fn join(session: &AdminSession, args: &JoinArgs) -> Result<(), Failure> {
     output::write(format_steps(&plan.steps, args).as_bytes())?;
     let [created, updated, skipped] = [JoinAction::Create, JoinAction::Update, JoinAction::Skip]
         .map(|action| plan.steps.iter().filter(|it| it.action == action).count());
+    if plan.lacks_accounts && !args.accounts_copied {
+        return Err(Failure::new(format!("failed to join {name}; nothing was changed"))
+            .because(format!(
+                "RocketMQ's accounts cannot be copied, and {name} has only administrators"
+            ))
+            .remedy(format!(
+                "create the applications' accounts on {name} with `hotfire account create`, or \
+                 pass --accounts-copied if it needs no others"
+            )));
+    }
     if args.dry_run {
         output::status(&format!(
             "dry run: {created} to create, {updated} to update, {skipped} skipped"

@@ -49,6 +49,17 @@ pub(super) fn explain(tool: &Tool, verb: &str, name: &str, error: &ScalingError)
             "run `hotfire topic update TOPIC --broker {name} --permission r` for each topic and \
              wait until its messages have expired, or pass --drop-history to lose them"
         ),
+        ScalingError::UnknownCounts(_) => {
+            "pass --accept-unknown, and verify that those consumers have finished before you stop \
+             the broker"
+                .into()
+        }
+        ScalingError::NoHotfireBroker => {
+            "start a hotfire broker in this cluster, and run `hotfire broker join` for it".into()
+        }
+        ScalingError::StillRouted { .. } => {
+            "restart that name server, and run the command again to resume".into()
+        }
         ScalingError::StillKnown(_) => {
             format!("stop its replicas, then run `hotfire broker forget {name}`")
         }

@@ -1,0 +1,121 @@
+//! Finds the consumers that are connected to a RocketMQ broker, and the topics that need order.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::join_all;
+use protocol::body::{ConsumeType, ConsumerConnection, ConsumerRunningInfo};
+use protocol::header::{
+    GetConsumerConnectionListRequestHeader, GetConsumerRunningInfoRequestHeader,
+};
+use protocol::{RemotingCommand, RequestCode, ResponseCode};
+
+use super::broker::Broker;
+use crate::admin::Admin;
+use crate::error::ClientError;
+use crate::health::is_user_group;
+use crate::scaling::inventory::{Inventory, is_fifo};
+
+/// The number of groups that are queried at a time. Each query blocks one of RocketMQ's 16 threads
+/// for administration.
+const CONCURRENT_GROUPS: usize = 8;
+/// The maximum number of consumers that are queried in one group.
+const CONSUMERS_MAX: usize = 2;
+
+/// The connections and subscriptions of each connected group.
+pub(super) type Connections = BTreeMap<String, ConsumerConnection>;
+
+pub(super) async fn connections(
+    broker: Broker<'_>,
+    inventory: &Inventory,
+) -> Result<Connections, ClientError> {
+    let mut connections = Connections::new();
+    for group in inventory.groups.keys().filter(|name| is_user_group(name)) {
+        let header = GetConsumerConnectionListRequestHeader { consumer_group: group.clone() };
+        let request = RemotingCommand::request(RequestCode::GET_CONSUMER_CONNECTION_LIST, &header);
+        match broker.query(request, ConsumerConnection::decode).await {
+            Ok(listed) if listed.connection_set.is_empty() => {}
+            Ok(listed) => _ = connections.insert(group.clone(), listed),
+            Err(ClientError::Refused { code: ResponseCode::CONSUMER_NOT_ONLINE, .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(connections)
+}
+
+/// Returns the user topics that are marked as FIFO, or that a group consumes in order. Applications
+/// of RocketMQ 4 rarely mark a topic, so the connected consumers are queried too.
+pub(in crate::scaling) async fn ordered_topics(
+    admin: &Admin,
+    inventory: &Inventory,
+) -> Result<BTreeSet<String>, ClientError> {
+    let broker = Broker { admin, address: &inventory.master.address };
+    let connections = connections(broker, inventory).await?;
+    let mut ordered_groups = BTreeSet::new();
+    for (name, config) in &inventory.groups {
+        if config.consume_message_orderly {
+            ordered_groups.insert(name);
+        }
+    }
+    let mut queried = Vec::new();
+    for (group, connection) in &connections {
+        let mut topics = inventory.user_topics();
+        if connection.consume_type != ConsumeType::Actively
+            && topics.any(|topic| connection.subscription_table.contains_key(&topic.topic_name))
+        {
+            queried.push((group, connection));
+        }
+    }
+    for batch in queried.chunks(CONCURRENT_GROUPS) {
+        let mut queries = Vec::new();
+        for (group, connection) in batch {
+            queries.push(consumes_in_order(broker, group, connection));
+        }
+        for ((group, _), result) in batch.iter().zip(join_all(queries).await) {
+            match result? {
+                Some(true) => _ = ordered_groups.insert(*group),
+                Some(false) => {}
+                None => tracing::warn!(
+                    "failed to determine whether group {group} consumes in order: its consumers \
+                     do not report it; if it does, pause its producers before keys move"
+                ),
+            }
+        }
+    }
+    let is_consumed = |topic: &String, group: &String| {
+        inventory.consumers.get(topic).is_some_and(|groups| groups.contains(group))
+            || connections
+                .get(group)
+                .is_some_and(|found| found.subscription_table.contains_key(topic))
+    };
+    let ordered = inventory.user_topics().filter(|topic| {
+        is_fifo(topic) || ordered_groups.iter().any(|group| is_consumed(&topic.topic_name, group))
+    });
+    Ok(ordered.map(|topic| topic.topic_name.clone()).collect())
+}
+
+/// Returns the report of the first consumer that has one.
+async fn consumes_in_order(
+    broker: Broker<'_>,
+    group: &str,
+    connection: &ConsumerConnection,
+) -> Result<Option<bool>, ClientError> {
+    for consumer in connection.connection_set.iter().take(CONSUMERS_MAX) {
+        let header = GetConsumerRunningInfoRequestHeader {
+            consumer_group: group.to_owned(),
+            client_id: consumer.client_id.clone(),
+            jstack_enable: false,
+        };
+        let request = RemotingCommand::request(RequestCode::GET_CONSUMER_RUNNING_INFO, &header);
+        let properties = match broker.query(request, ConsumerRunningInfo::decode).await {
+            Ok(info) => info.properties,
+            Err(error) if error.is_denied() || matches!(error, ClientError::Remoting(_)) => {
+                return Err(error);
+            }
+            Err(_) => continue,
+        };
+        if let Some(value) = properties.get(ConsumerRunningInfo::PROP_CONSUME_ORDERLY) {
+            return Ok(Some(value == "true"));
+        }
+    }
+    Ok(None)
+}
