@@ -83,7 +83,7 @@ pub(crate) async fn run(args: ClusterArgs) -> Result<(), Failure> {
         None => None,
         Some(ClusterCommand::Check(args)) => Some(args),
         Some(ClusterCommand::ForgetGateway(args)) => return cluster_gateways::forget(args).await,
-        Some(ClusterCommand::Init(args)) => return init::run(&args),
+        Some(ClusterCommand::Init(args)) => return init::run(&args).await,
         Some(ClusterCommand::AddHost(args)) => return hosts::add(args).await,
         Some(ClusterCommand::ReplaceHost(args)) => return hosts::replace(args).await,
         Some(ClusterCommand::Renew(args)) => return renew::run(&args).await,
