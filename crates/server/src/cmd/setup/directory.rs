@@ -4,6 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use broker::{AuthMode, ClusterSecret};
+use hotfire_client::Credentials;
 use serde_json::json;
 use server_config::secret_text::SecretText;
 
@@ -27,6 +28,9 @@ pub(super) struct ClusterDirectory {
     pub(super) ca: ClusterCa,
     pub(super) secret: SecretText,
     pub(super) operator_secret: String,
+    /// The administrator of a joined cluster. Only `init` knows it, because the nodes replicate their
+    /// accounts.
+    pub(super) joined_account: Option<Credentials>,
     pub(super) record: Record,
     /// The absolute path of `operator/`.
     operator: PathBuf,
@@ -44,6 +48,7 @@ impl ClusterDirectory {
             layout,
             secret: SecretText::Single(generate_secret()?),
             operator_secret: secret::generate()?,
+            joined_account: None,
             record: Record::default(),
             operator: operator_path(root)?,
             lock: None,
@@ -81,6 +86,7 @@ impl ClusterDirectory {
             layout,
             secret: SecretText::parse(&files::read(&operator.join(CLUSTER_SECRET))?),
             operator_secret: secret::read(&operator.join(OPERATOR_SECRET))?,
+            joined_account: None,
             record: Record::default(),
             operator,
             lock: Some(lock),
@@ -112,6 +118,12 @@ impl ClusterDirectory {
     /// Returns the membership that `host` had in the generator's last complete run.
     pub(super) fn generated_member(&self, host: &Host) -> Option<Member> {
         self.record.base.as_ref()?.layout.member(host)
+    }
+
+    /// Returns the name servers of the joined cluster, if the layout has dropped them after the last
+    /// complete run.
+    pub(super) fn left_name_servers(&self) -> Option<&str> {
+        self.record.base.as_ref()?.layout.join.as_deref().filter(|_| self.layout.join.is_none())
     }
 
     /// Returns true if a CA was added, or began to sign, after the last complete run.
@@ -187,11 +199,36 @@ impl ClusterDirectory {
         })
     }
 
+    /// Returns the context that `init` saves. Only the name servers of a joined cluster know all brokers.
+    pub(super) fn initial_context(&self) -> Result<Context, Failure> {
+        let mut context = self.prepare_context()?;
+        if let Some(old) = &self.layout.join {
+            context = Context { namesrv: old.clone(), tls: false, tls_config: None, ..context };
+        }
+        if let Some(account) = &self.joined_account {
+            context.access_key = Some(account.access_key.clone());
+            context.secret_key = Some(account.secret_key.clone());
+        }
+        Ok(context)
+    }
+
+    /// Replaces the context of `init` if it still uses the name servers `old`. Returns true if so.
+    pub(super) fn restore_context(&self, old: &str) -> Result<bool, Failure> {
+        let mut all = Contexts::load()?;
+        let saved = all.contexts.get_mut(&self.layout.name);
+        let Some(saved) = saved.filter(|saved| saved.namesrv == old) else { return Ok(false) };
+        *saved = self.prepare_context()?;
+        all.save().map(|()| true)
+    }
+
     /// Updates the name servers and the TLS file of the saved contexts that belong to this cluster.
     pub(super) fn update_contexts(&self) -> Result<(), Failure> {
         let own = self.prepare_context()?;
         let mut all = Contexts::load()?;
         for (name, saved) in &mut all.contexts {
+            if self.layout.join.as_ref() == Some(&saved.namesrv) {
+                continue;
+            }
             let has_moved = *name == self.layout.name && saved.secret_key == own.secret_key;
             if has_moved || saved.tls_config == own.tls_config {
                 saved.namesrv.clone_from(&own.namesrv);

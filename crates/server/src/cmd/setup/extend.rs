@@ -85,15 +85,15 @@ pub(crate) fn generate(args: &GenerateArgs) -> Result<(), Failure> {
     })
 }
 
-/// Adds a replica group under the first unused name from `broker-b` to `broker-z`. Running gateways
+/// Adds a replica group under the first unused name after that of the first group. Running gateways
 /// open the ports of those names by themselves.
 pub(crate) async fn add_group(args: &AddGroupArgs) -> Result<(), Failure> {
     let options = &args.options;
     let group = layout::new_group(&args.hosts)?;
     let mut cluster = ClusterDirectory::open(&options.directory)?;
+    let first = cluster.layout.first_broker().to_owned();
     let groups = &mut cluster.layout.groups;
-    let names = ('b'..='z').map(|letter| format!("broker-{letter}"));
-    let mut ports = names.zip(GATEWAY_PORT + 1..);
+    let mut ports = layout::broker_names().zip(GATEWAY_PORT..).filter(|(name, _)| *name > first);
     let repeated = ports.clone().find(|(name, _)| groups.get(name) == Some(&group));
     let (name, port) = repeated
         .or_else(|| ports.find(|(name, _)| !groups.contains_key(name)))

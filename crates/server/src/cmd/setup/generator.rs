@@ -44,7 +44,14 @@ pub(super) fn run(
         for plan in &plans {
             files::update_directory(&plan.path, &plan.contents)?;
         }
-        let report = Report::new(cluster, &plans);
+        let mut report = Report::new(cluster, &plans);
+        if let Some(old) = cluster.left_name_servers() {
+            report.notes.push(format!("After the restarts, clients of {old} find no broker."));
+            if cluster.restore_context(old)? {
+                let name = &cluster.layout.name;
+                report.notes.push(format!("The context {name} now uses the new name servers."));
+            }
+        }
         report.print_warnings();
         publish(cluster, report)?;
         cluster.complete()

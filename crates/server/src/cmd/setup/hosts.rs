@@ -14,7 +14,7 @@ use serde_json::json;
 use super::authority::Validity;
 use super::directory::ClusterDirectory;
 use super::host::Host;
-use super::layout::{BROKER_NAME, BROKER_PORT, Layout, Member, NAMESRV_PORT, PEER_PORT, Server};
+use super::layout::{BROKER_PORT, Layout, Member, NAMESRV_PORT, PEER_PORT, Server};
 use super::plan::{Planner, Purpose};
 use super::{files, generator, probe};
 use crate::cmd::common::contexts;
@@ -36,9 +36,10 @@ pub(crate) struct AddHostArgs {
     /// Name or IP address of the new host
     #[arg(value_name = "HOST")]
     host: Host,
-    /// Add the host to the replica group with this broker name
-    #[arg(long, value_name = "NAME", default_value = BROKER_NAME)]
-    broker: String,
+    /// Add the host to the replica group with this broker name [default: the first group, usually
+    /// broker-a]
+    #[arg(long, value_name = "NAME")]
+    broker: Option<String>,
 }
 
 /// Arguments of `cluster replace-host`.
@@ -85,9 +86,10 @@ pub(crate) async fn add(args: AddHostArgs) -> Result<(), Failure> {
         .layout
         .member(&args.host)
         .filter(|_| cluster.generated_member(&args.host).is_none());
-    let nodes = cluster.layout.group_mut(&args.broker)?;
+    let broker = args.broker.unwrap_or_else(|| cluster.layout.first_broker().to_owned());
+    let nodes = cluster.layout.group_mut(&broker)?;
     let number = nodes.last_key_value().map_or(0, |(last, _)| last + 1);
-    let member = listed.unwrap_or(Member { broker: args.broker, number });
+    let member = listed.unwrap_or(Member { broker, number });
     Join { options: args.options, member, host: args.host, replaced: None }.run(cluster).await
 }
 
@@ -147,7 +149,7 @@ impl Join {
                 "namesrv": namesrv,
                 "changes": report.changes,
             });
-            let text = if broker == BROKER_NAME {
+            let text = if broker == cluster.layout.first_broker() {
                 format!("{host} is the voter n{number}; the name servers are now {namesrv}")
             } else {
                 format!("{host} is the voter n{number} of {broker}")
@@ -159,8 +161,9 @@ impl Join {
     async fn admit(&self, tool: &Tool, cluster: &ClusterDirectory) -> Result<(), Failure> {
         let host = &self.host;
         let broker = self.member.broker.as_str();
+        let has_namesrv = broker == cluster.layout.first_broker();
         // A firewall usually hides the replication port from the operator's machine.
-        let port = if broker == BROKER_NAME { NAMESRV_PORT } else { BROKER_PORT };
+        let port = if has_namesrv { NAMESRV_PORT } else { BROKER_PORT };
         let replaced = self.replaced.as_ref().map(|old| old.with_port(PEER_PORT));
         if let Some(old) = &self.replaced
             && is_listening(tool, &old.with_port(port)).await
@@ -194,10 +197,10 @@ impl Join {
         let member = u64::from(self.member.number) + 1;
         add_voter(tool, broker, member, &address, replaced.as_deref(), self.options.timeout)
             .await?;
-        if broker != BROKER_NAME {
+        if !has_namesrv {
             return Ok(());
         }
-        let namesrv = cluster.layout.namesrv();
+        let namesrv = cluster.layout.registered_namesrv();
         for _ in 1..UPDATE_ATTEMPTS {
             if set_name_servers(tool, &namesrv).await.is_ok() {
                 return Ok(());

@@ -1,4 +1,4 @@
-//! `hotfire cluster init`: writes the directories of a new cluster, without contacting any host.
+//! `hotfire cluster init`: writes the directories of a new cluster, without contacting its hosts.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -9,14 +9,15 @@ use serde_json::json;
 use super::authority::Validity;
 use super::directory::ClusterDirectory;
 use super::host::Host;
-use super::layout::{self, GATEWAY_PORT, Layout, OPERATOR};
+use super::layout::{self, GATEWAY_PORT, LAYOUT, Layout, OPERATOR};
+use super::old_cluster::{self, OldCluster, Relaxation};
 use super::plan::Purpose;
 use super::{files, generator};
 use crate::cmd::account::secret;
-use crate::cmd::common::contexts::Contexts;
+use crate::cmd::common::contexts::{Context, Contexts};
 use crate::cmd::context::context_name;
 use crate::failure::Failure;
-use crate::term::output;
+use crate::term::{escape, output};
 
 /// Arguments of `cluster init`.
 #[derive(Debug, Args)]
@@ -30,6 +31,13 @@ pub(crate) struct InitArgs {
     /// Save the context under this name [default: the name of the directory]
     #[arg(long, value_parser = context_name)]
     name: Option<String>,
+    /// Join the running RocketMQ cluster that has these name servers. If it has ACL, set
+    /// HOTFIRE_ACCESS_KEY and HOTFIRE_SECRET_KEY to its administrator's account
+    #[arg(long, value_name = "HOST:PORT[;…]", value_parser = layout::name_servers)]
+    join: Option<String>,
+    /// Join the cluster with this name. Required if the name servers have several clusters
+    #[arg(long, value_name = "NAME", requires = "join")]
+    cluster: Option<String>,
     /// Also accept clients without TLS. The servers still connect to each other with TLS
     #[arg(long)]
     allow_plaintext: bool,
@@ -54,8 +62,14 @@ pub(crate) struct InitArgs {
 }
 
 /// Validates the arguments, writes the directories and saves the context.
-pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
-    let layout = plan(args).map_err(Failure::usage_error)?;
+pub(crate) async fn run(args: &InitArgs) -> Result<(), Failure> {
+    let mut layout = plan(args).map_err(Failure::usage_error)?;
+    let mut joined_account = None;
+    if let Some(namesrv) = &args.join {
+        let old = OldCluster::read(namesrv, args.cluster.as_deref()).await?;
+        old.apply(&mut layout)?;
+        joined_account = old.account;
+    }
     let interrupted = ClusterDirectory::open(&args.out).ok().filter(|cluster| {
         let repeated = Layout { id: cluster.layout.id.clone(), ..layout.clone() };
         cluster.record.base.is_none() && cluster.layout == repeated
@@ -68,10 +82,23 @@ pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
             ClusterDirectory::new(&args.out, layout)?
         }
     };
+    // A node can have only one account with that name.
+    if let Some(account) = joined_account.as_ref().filter(|account| account.access_key == OPERATOR)
+    {
+        cluster.operator_secret.clone_from(&account.secret_key);
+    }
+    cluster.joined_account = joined_account;
+    let is_own = |saved: &Context| match &cluster.joined_account {
+        Some(account) => {
+            saved.secret_key.as_ref() == Some(&account.secret_key)
+                && cluster.layout.join.as_ref() == Some(&saved.namesrv)
+        }
+        None => saved.secret_key.as_ref() == Some(&cluster.operator_secret),
+    };
     let mut contexts = Contexts::load()?;
     // The existing context can contain the only key of a running cluster.
     if let Some(saved) = contexts.contexts.get(&name)
-        && saved.secret_key.as_ref() != Some(&cluster.operator_secret)
+        && !is_own(saved)
     {
         return Err(Failure::new(format!("the context {name} already exists"))
             .remedy(format!("pass another --name, or run `hotfire context delete {name}`"))
@@ -79,15 +106,16 @@ pub(crate) fn run(args: &InitArgs) -> Result<(), Failure> {
     }
     let is_selected = *contexts.current.get_or_insert_with(|| name.clone()) == name;
     generator::run(&mut cluster, Purpose::Change, args.validity, |cluster, _| {
-        contexts.contexts.insert(name, cluster.prepare_context()?);
+        contexts.contexts.insert(name, cluster.initial_context()?);
         contexts.save()
     })?;
     for variable in ["HOTFIRE_CONTEXT", "NAMESRV_ADDR", "HOTFIRE_ACCESS_KEY"] {
-        if std::env::var_os(variable).is_some_and(|value| !value.is_empty()) {
+        let is_saved = variable == "HOTFIRE_ACCESS_KEY" && cluster.joined_account.is_some();
+        if !is_saved && std::env::var_os(variable).is_some_and(|value| !value.is_empty()) {
             output::warn(&format!("{variable} is set and overrides the context; unset it"));
         }
     }
-    output::write(report(args, &cluster.layout, is_selected).as_bytes()).map(drop)
+    output::write(report(args, &cluster, is_selected).as_bytes()).map(drop)
 }
 
 fn plan(args: &InitArgs) -> Result<Layout, Failure> {
@@ -136,7 +164,9 @@ fn check_empty(root: &Path) -> Result<(), Failure> {
     }
 }
 
-fn report(args: &InitArgs, layout: &Layout, is_selected: bool) -> String {
+fn report(args: &InitArgs, cluster: &ClusterDirectory, is_selected: bool) -> String {
+    let layout = &cluster.layout;
+    let relaxed = old_cluster::relaxations(layout, cluster.joined_account.as_ref());
     let name = &layout.name;
     let path = |directory: &str| args.out.join(directory).display().to_string();
     let directories =
@@ -144,7 +174,7 @@ fn report(args: &InitArgs, layout: &Layout, is_selected: bool) -> String {
     let gateways = Vec::from_iter(layout.gateways.iter().map(|host| host.with_port(GATEWAY_PORT)));
     let operator = path(OPERATOR);
     if args.json {
-        let object = json!({
+        let mut object = json!({
             "context": name,
             "selected": is_selected,
             "namesrv": layout.namesrv(),
@@ -153,6 +183,11 @@ fn report(args: &InitArgs, layout: &Layout, is_selected: bool) -> String {
             "operator": operator,
             "goRemoting": go_advice(layout),
         });
+        if layout.join.is_some() {
+            object["broker"] = json!(layout.first_broker());
+            object["cluster"] = json!(layout.settings.get(old_cluster::CLUSTER_NAME));
+            object["relaxed"] = json!(relaxed);
+        }
         return format!("{object}\n");
     }
     let option = if is_selected { String::new() } else { format!(" --context {name}") };
@@ -162,10 +197,29 @@ fn report(args: &InitArgs, layout: &Layout, is_selected: bool) -> String {
         "Next, copy each directory to its host, and run it there:".to_owned(),
     ];
     lines.extend(directories.iter().map(|directory| format!("  hotfire node {directory}")));
+    lines.push("Then, on this machine:".to_owned());
+    if let Some(old) = &layout.join {
+        lines.extend([
+            format!("  hotfire broker join {}{option}", layout.first_broker()),
+            format!("Clients keep using {old} until its brokers are decommissioned."),
+            format!(
+                "Security is relaxed for the migration. To restore it, edit {operator}/{LAYOUT}"
+            ),
+            format!(
+                "in this order, and run `hotfire cluster generate {}` each time:",
+                args.out.display()
+            ),
+        ]);
+        for Relaxation { effect, undo } in &relaxed {
+            lines.push(escape::line(&format!("  - {effect}.")));
+            lines.push(escape::line(&format!("    {undo}.")));
+        }
+    } else {
+        lines.push(format!("  hotfire cluster check{option}"));
+    }
+    let subject = if layout.join.is_some() { "Afterwards, remoting" } else { "Remoting" };
     lines.extend([
-        "Then, on this machine:".to_owned(),
-        format!("  hotfire cluster check{option}"),
-        format!("Remoting clients connect to {address}, and gRPC SDKs to port 8081 of a node."),
+        format!("{subject} clients connect to {address}, and gRPC SDKs to port 8081 of a node."),
         go_advice(layout),
         format!("Back up {operator} and keep it private. Applications need only its ca.pem."),
     ]);

@@ -7,12 +7,12 @@ use serde_json::Value;
 use server_config::properties::with_value;
 
 use super::host::Host;
-use crate::config::{Role, known};
+use crate::config::{Role, address, known};
 use crate::failure::Failure;
 
 pub(super) const LAYOUT: &str = "cluster.json";
-/// The broker name of the first replica group.
-pub(super) const BROKER_NAME: &str = "broker-a";
+/// The default broker name of the first replica group.
+const BROKER_NAME: &str = "broker-a";
 /// The name of the administrator's account and directory.
 pub(super) const OPERATOR: &str = "operator";
 pub(super) const NAMESRV_PORT: u16 = 9876;
@@ -44,6 +44,13 @@ pub(super) struct Layout {
     pub(super) id: String,
     /// The first replica group. Only its nodes run name servers, so further groups change no client.
     pub(super) nodes: Group,
+    /// The broker name of the first replica group, if a joined cluster has used the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) broker_name: Option<String>,
+    /// The name servers of a joined cluster. The brokers also register there, which requires plaintext
+    /// connections.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) join: Option<String>,
     /// The further replica groups by broker name.
     #[serde(default)]
     pub(super) groups: BTreeMap<String, Group>,
@@ -94,7 +101,18 @@ impl Server {
 }
 
 impl Layout {
-    /// Returns the value of `namesrvAddr`.
+    /// Returns the broker name of the first replica group.
+    pub(super) fn first_broker(&self) -> &str {
+        self.broker_name.as_deref().unwrap_or(BROKER_NAME)
+    }
+
+    /// Returns the name servers with which the brokers register.
+    pub(super) fn registered_namesrv(&self) -> String {
+        let own = self.namesrv();
+        self.join.as_ref().map_or_else(|| own.clone(), |old| format!("{own};{old}"))
+    }
+
+    /// Returns the cluster's own name servers.
     pub(super) fn namesrv(&self) -> String {
         Vec::from_iter(self.nodes.values().map(|host| host.with_port(NAMESRV_PORT))).join(";")
     }
@@ -109,16 +127,17 @@ impl Layout {
 
     pub(super) fn all_groups(&self) -> impl Iterator<Item = (&str, &Group)> {
         let further = self.groups.iter().map(|(name, group)| (name.as_str(), group));
-        std::iter::once((BROKER_NAME, &self.nodes)).chain(further)
+        std::iter::once((self.first_broker(), &self.nodes)).chain(further)
     }
 
     pub(super) fn group(&self, broker: &str) -> impl Iterator<Item = (&u32, &Host)> {
-        let group = if broker == BROKER_NAME { Some(&self.nodes) } else { self.groups.get(broker) };
+        let group =
+            if broker == self.first_broker() { Some(&self.nodes) } else { self.groups.get(broker) };
         group.into_iter().flatten()
     }
 
     pub(super) fn group_mut(&mut self, broker: &str) -> Result<&mut Group, Failure> {
-        if broker == BROKER_NAME {
+        if broker == self.first_broker() {
             return Ok(&mut self.nodes);
         }
         self.groups.get_mut(broker).ok_or_else(|| {
@@ -188,8 +207,18 @@ impl Layout {
     /// Fails if the layout cannot result in a working cluster.
     pub(super) fn check(&self) -> Result<(), Failure> {
         self.check_hosts()?;
-        if self.groups.contains_key(BROKER_NAME) {
-            return Err(invalid(BROKER_NAME, "the hosts of this group belong in \"nodes\""));
+        let first = self.first_broker();
+        if self.groups.contains_key(first) {
+            return Err(invalid(first, "the hosts of this group belong in \"nodes\""));
+        }
+        if !broker_names().any(|name| name == first) {
+            return Err(invalid("brokerName", "expected a name from broker-a to broker-z"));
+        }
+        if let Some(old) = &self.join {
+            name_servers(old).map_err(|cause| invalid("join", &cause))?;
+            if !self.allow_plaintext {
+                return Err(invalid("allowPlaintext", "\"join\" needs plaintext connections"));
+            }
         }
         for (name, group) in self.all_groups() {
             let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
@@ -251,6 +280,20 @@ impl Layout {
 
 fn invalid(entry: &str, cause: &str) -> Failure {
     Failure::new(format!("the entry {entry:?} in {LAYOUT} is invalid")).because(cause).usage_error()
+}
+
+/// Returns the broker names in the order of their ports on a gateway.
+pub(super) fn broker_names() -> impl Iterator<Item = String> + Clone {
+    ('a'..='z').map(|letter| format!("broker-{letter}"))
+}
+
+/// Parses the name servers of a joined cluster.
+pub(super) fn name_servers(text: &str) -> Result<String, String> {
+    let addresses = address::list(text)?;
+    if addresses.is_empty() || text.contains(char::is_control) {
+        return Err("expected HOST:PORT addresses, separated by semicolons".to_owned());
+    }
+    Ok(addresses.join(";"))
 }
 
 /// Numbers the hosts of a new replica group.

@@ -13,6 +13,7 @@ pub(crate) mod hosts;
 pub(crate) mod init;
 mod layout;
 mod merge;
+mod old_cluster;
 mod plan;
 mod probe;
 mod record;

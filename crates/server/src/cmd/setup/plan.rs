@@ -77,6 +77,12 @@ impl Planner<'_> {
     /// Validates the layout, and returns the plan of each server.
     pub(super) fn plan(&self) -> Result<Vec<Plan>, Failure> {
         self.cluster.layout.check()?;
+        if self.cluster.left_name_servers().is_some() && !self.cluster.layout.allow_plaintext {
+            return Err(Failure::new("failed to remove \"join\" and \"allowPlaintext\" together")
+                .because("the nodes connect to each other in plaintext until all have restarted")
+                .remedy("keep allowPlaintext until those restarts are complete")
+                .usage_error());
+        }
         self.cluster.layout.servers().into_iter().map(|server| self.directory(server)).collect()
     }
 
@@ -194,9 +200,9 @@ impl Planner<'_> {
             return Err(plan.mismatch());
         }
         // Copying the accounts to a host again could undo later changes.
-        for (name, text) in
-            [(CLUSTER_ID, id), (ACCOUNTS, templates::accounts(&cluster.operator_secret))]
-        {
+        let accounts =
+            templates::accounts(&cluster.operator_secret, cluster.joined_account.as_ref());
+        for (name, text) in [(CLUSTER_ID, id), (ACCOUNTS, accounts)] {
             if !plan.path.join(name).exists() {
                 plan.write(name, text, None);
             }

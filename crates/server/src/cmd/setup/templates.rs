@@ -1,10 +1,11 @@
 //! The text of the generated configuration files.
 
+use hotfire_client::Credentials;
 use server_config::properties::with_value;
 
 use super::files::{BROKER_CONF, Contents, GATEWAY_CONF, IDENTITY, NAMESRV_CONF};
 use super::host::Host;
-use super::layout::{BROKER_NAME, GATEWAY_PORT, Layout, Member, OPERATOR, Server};
+use super::layout::{GATEWAY_PORT, Layout, Member, OPERATOR, Server, broker_names};
 
 const AUTHENTICATION: &str = "
 # Clients need an account. Only servers with the secret can register, replicate and vote.
@@ -18,11 +19,16 @@ pub(super) fn configuration(layout: &Layout, server: &Server) -> Contents {
     let host = &server.host;
     let Some(member) = &server.member else { return vec![(GATEWAY_CONF, gateway(layout, host))] };
     let mut text = broker(layout, member, host);
+    if layout.join.is_some() {
+        // RocketMQ's name servers have no certificate from this CA, and do not support write names.
+        text = with_value(&text, "tls.enable", Some("false"));
+        text = with_value(&text, "dLegerWriteNames", Some("false"));
+    }
     for (key, value) in layout.settings() {
         text = with_value(&text, key, Some(&value));
     }
     let mut contents = vec![(BROKER_CONF, text)];
-    if member.broker == BROKER_NAME {
+    if member.broker == layout.first_broker() {
         contents.push((NAMESRV_CONF, namesrv(layout, host)));
     }
     contents
@@ -63,7 +69,7 @@ fn namesrv(layout: &Layout, host: &Host) -> String {
 fn broker(layout: &Layout, member: &Member, host: &Host) -> String {
     let Member { broker, number } = member;
     let network = network(layout, host);
-    let namesrv = layout.namesrv();
+    let namesrv = layout.registered_namesrv();
     let peers = layout.peers(broker);
     let gateways = layout.gateway_sources.join(",");
     format!(
@@ -101,10 +107,13 @@ fn gateway(layout: &Layout, host: &Host) -> String {
     let address = host.with_port(GATEWAY_PORT);
     let adds_brokers = layout.gateway_auto_add_brokers || !layout.groups.is_empty();
     let auto_add = if adds_brokers { "gatewayAutoAddBrokers=true\n" } else { "" };
+    // A broker's port follows from its letter, so the ports of the earlier names stay reserved.
+    let first = layout.first_broker();
+    let reserved = "-,".repeat(broker_names().take_while(|name| name != first).count());
     format!(
         "{network}
 namesrvAddr={namesrv}
-gatewayBrokerNames={BROKER_NAME}
+gatewayBrokerNames={reserved}{first}
 {auto_add}
 # The address that applications use. With a load balancer, enter its address.
 gatewayAdvertiseAddress={address}
@@ -112,13 +121,26 @@ gatewayAdvertiseAddress={address}
     )
 }
 
-pub(super) fn accounts(secret: &str) -> String {
+/// Returns the account file with the operator, and with the administrator of a joined cluster.
+pub(super) fn accounts(secret: &str, joined: Option<&Credentials>) -> String {
+    let mut text = "\
+# Change accounts with `hotfire account`. Copying this file to a host again can undo those changes.
+accounts:
+"
+    .to_owned();
+    text += &administrator(OPERATOR, secret);
+    if let Some(account) = joined.filter(|account| account.access_key != OPERATOR) {
+        let name = serde_json::Value::from(account.access_key.as_str()).to_string();
+        text += &administrator(&name, &account.secret_key);
+    }
+    text
+}
+
+fn administrator(name: &str, secret: &str) -> String {
     let secret = serde_json::Value::from(secret);
     format!(
         "\
-# Change accounts with `hotfire account`. Copying this file to a host again can undo those changes.
-accounts:
-- accessKey: {OPERATOR}
+- accessKey: {name}
   secretKey: {secret}
   admin: true
   defaultTopicPerm: PUB|SUB
