@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use hotfire_client::{Client, ClientConfig, Credentials};
+use hotfire_client::{Client, ClientConfig, ClientError, Credentials};
 use runtime_tokio::TokioRuntime;
 use serde::Serialize;
 
@@ -16,6 +16,8 @@ use crate::failure::Failure;
 
 pub(super) const CLUSTER_NAME: &str = "brokerClusterName";
 const ACL: &str = "aclEnable";
+const SET_ACCOUNT: &str =
+    "set HOTFIRE_ACCESS_KEY and HOTFIRE_SECRET_KEY to an administrator of that cluster";
 
 /// The settings that must apply before `broker join`, or that only a restart can change.
 const COPIED: [&str; 4] = [
@@ -73,7 +75,10 @@ impl OldCluster {
         account: Option<Credentials>,
     ) -> Result<Self, Failure> {
         let what = format!("failed to read the cluster at {}", tool.namesrv);
-        let failed = |error| tool.failed(&what, &error);
+        let failed = |error: ClientError| {
+            let failure = tool.failed(&what, &error);
+            if error.is_denied() { failure.remedy(SET_ACCOUNT) } else { failure }
+        };
         let admin = tool.client.admin();
         let known = admin.known_brokers().await.map_err(|error| {
             failed(error).remedy("pass the name servers of the running cluster to --join")
@@ -103,9 +108,7 @@ impl OldCluster {
         }
         if has_acl && account.is_none() {
             return Err(Failure::new(format!("the cluster {name} has ACL, but no account is set"))
-                .remedy(
-                    "set HOTFIRE_ACCESS_KEY and HOTFIRE_SECRET_KEY to its administrator's account",
-                )
+                .remedy(SET_ACCOUNT)
                 .usage_error());
         }
         Ok(Self {
