@@ -177,6 +177,8 @@ pub enum NemesisKind {
     ShortenedRetention,
     /// A disk, link, port, clock or bucket permission of a broker fails without stopping the broker.
     FailingDevice,
+    /// A new broker joins a simulated RocketMQ broker, which is then decommissioned.
+    DrainRocketmq,
 }
 
 impl NemesisKind {

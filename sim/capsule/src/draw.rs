@@ -27,6 +27,7 @@ const STEPS: &[Step] = &[
     (Feature::Tools, "tools", crate::staging::add_tools),
     (Feature::Chaos, "chaos", crate::chaos::add),
     (Feature::Gateway, "gateways", crate::gateways::add),
+    (Feature::Joins, "drains", crate::staging::add_drain),
 ];
 
 /// Generates the plan for `scenario` and `seed`. `rng` is the seed's random stream for plans; each

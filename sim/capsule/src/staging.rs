@@ -50,6 +50,13 @@ pub(crate) fn add_joins(plan: &mut Plan, rng: &Rng) {
     }
 }
 
+/// Adds the decommission of a RocketMQ broker to half of the plans.
+pub(crate) fn add_drain(plan: &mut Plan, rng: &Rng) {
+    if rng.chance(0.5) {
+        add(plan, NemesisKind::DrainRocketmq, 30_000, rng);
+    }
+}
+
 /// Adds a run of the offline tools.
 pub(crate) fn add_tools(plan: &mut Plan, rng: &Rng) {
     add(plan, NemesisKind::InspectStore, 0, rng);

@@ -15,6 +15,7 @@ mod devices;
 mod diagnosis;
 mod director;
 mod divergence;
+mod drain;
 mod expiry;
 mod gateways;
 mod inject;

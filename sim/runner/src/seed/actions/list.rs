@@ -6,7 +6,7 @@ use workloads::scenario::NemesisKind;
 
 use crate::seed::budget::Cost;
 use crate::seed::operator::{Operator, Step};
-use crate::seed::{devices, mistakes, set_aside, staging};
+use crate::seed::{devices, drain, mistakes, set_aside, staging};
 
 /// An action that runs concurrently with the other actions and faults.
 pub(super) struct Action {
@@ -56,6 +56,13 @@ pub(super) const ACTIONS: &[Action] = &[
         precondition: staging::source::has_valid_files,
         claim: staging::join::CLAIM,
         run: |operator| Box::pin(staging::rocketmq::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::DrainRocketmq,
+        cost: Cost::Free,
+        precondition: |_| true,
+        claim: drain::action::CLAIM,
+        run: |operator| Box::pin(drain::action::run(&operator.control, &operator.rng)),
     },
     Action {
         kind: NemesisKind::InspectStore,
