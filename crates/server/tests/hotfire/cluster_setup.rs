@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::{error_of, hotfire, json_lines, text_of};
+use crate::{Standalone, error_of, hotfire, json_lines, text_of};
 
 /// An operator's working directory, which also contains the contexts.
 struct Operator(tempfile::TempDir);
@@ -616,4 +616,66 @@ fn only_a_gateway_of_version_0_3_restarts_for_a_second_group() {
     let expected = [each("gateway-10.0.0.9", "restart gateway.conf"), each("d e f", "start")];
     assert_eq!(operator.changes("add-group prod d e f --offline"), expected.concat());
     assert!(operator.read(file).contains(line));
+}
+
+#[test]
+fn a_joining_cluster_is_relaxed_until_the_operator_restores_it() {
+    let operator = Operator::new();
+    let settings = ["--set=brokerClusterName=Shop", "--set=autoCreateTopicEnable=false"];
+    let old = Standalone::start(&operator.path("old"), &settings);
+    let init = format!("cluster init a b c --gateway 192.0.2.1 --out prod --join {}", old.namesrv);
+    operator.until(&format!("cluster -n {}", old.namesrv), |text| text.contains("Shop"));
+    operator.assert_fails(&format!("{init} --cluster Other"), 2, "these clusters: Shop");
+    let printed = operator.text(&init);
+    assert!(printed.contains("hotfire broker join broker-b"), "{printed}");
+    assert!(printed.contains("ACL is off"), "{printed}");
+    let has = |line: &str| operator.read("prod/a/broker.conf").lines().any(|own| own == line);
+    let own_namesrv = "namesrvAddr=a:9876;b:9876;c:9876";
+    for line in [
+        "brokerName=broker-b",
+        "brokerClusterName=Shop",
+        "autoCreateTopicEnable=false",
+        "aclEnable=false",
+        "tls.enable=false",
+        "tls.server.mode=permissive",
+        "dLegerWriteNames=false",
+        &format!("{own_namesrv};{}", old.namesrv),
+    ] {
+        assert!(has(line), "{line}");
+    }
+    assert!(operator.read("prod/gateway-192.0.2.1/gateway.conf").contains("Names=-,broker-b\n"));
+    assert!(operator.text("cluster").contains("Shop"), "the context uses the old name servers");
+
+    operator.set_field("allowPlaintext", json!(false));
+    operator.assert_fails("cluster generate prod", 2, "needs plaintext");
+    operator.set_field("join", Value::Null);
+    operator.assert_fails("cluster generate prod", 2, "together");
+    operator.set_field("allowPlaintext", json!(true));
+    assert_eq!(operator.changes("generate prod"), each("a b c", "restart broker.conf"));
+    assert!(has(own_namesrv) && has("tls.enable=true") && !has("dLegerWriteNames=false"));
+    assert!(operator.read("hotfire/contexts.json").contains("a:9876;b:9876;c:9876"));
+    operator.set_field("allowPlaintext", json!(false));
+    operator.set_field("settings", json!({ "brokerClusterName": "Shop" }));
+    operator.text("cluster generate prod");
+    assert!(has("tls.server.mode=enforcing") && has("aclEnable=true"));
+    assert!(operator.text("cluster add-group prod d e f --offline").contains("join broker-c"));
+}
+
+#[test]
+fn a_joining_cluster_accepts_the_old_administrator() {
+    let operator = Operator::new();
+    let accounts = "accounts: [{accessKey: the-root, secretKey: '1234: #5678', admin: true}]";
+    operator.write("old.yml", accounts);
+    let file = format!("--set=aclFile={}", operator.path("old.yml").display());
+    let old = Standalone::start(&operator.path("old"), &["--set=aclEnable=true", &file]);
+    let init = format!("cluster init a b c --out prod --json --join {}", old.namesrv);
+    operator.assert_fails(&init, 1, "HOTFIRE_ACCESS_KEY");
+    assert!(!operator.path("prod").exists());
+    let mut command = operator.command(&init);
+    command.env("HOTFIRE_ACCESS_KEY", "the-root").env("HOTFIRE_SECRET_KEY", "1234: #5678");
+    let report = json_lines(&command.output().unwrap()).remove(0);
+    assert!(report["relaxed"][2]["effect"].as_str().unwrap().contains("the-root"), "{report}");
+    assert!(operator.read("prod/a/broker.conf").contains("aclEnable=true"));
+    assert!(operator.read("prod/a/plain_acl.yml").contains("secretKey: \"1234: #5678\""));
+    assert!(operator.text("account list").contains("the-root"), "the context has the account");
 }
