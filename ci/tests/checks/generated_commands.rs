@@ -14,7 +14,7 @@ const NOT_GENERATED: &[(&str, &str)] = &[
     (
         "accounts accounts_at all_masters backup_end broker_addresses check check_cluster \
          check_decommission clusters compare consume_mode_at decommission_status explain_access_at \
-         check_status diagnose_group gateways group_findings has_access_control_at \
+         check_status diagnose_group gateways group_findings has_access_control_at is_unprivileged_at \
          figures_at group_at group_exists groups_at groups_of groups_of_at known_brokers masters \
          members members_at plan_join plan_reset pop_subscriptions_at preview_default_retention_at \
          preview_topic_retention_at producers_at progress progress_at progress_of_at quotas_at \
