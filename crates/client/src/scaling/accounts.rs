@@ -19,6 +19,8 @@ use crate::error::ClientError;
 
 /// The maximum number of accounts in one request.
 const BATCH_MAX: usize = 2_000;
+/// The name in the step for accounts whose names are unknown.
+const UNLISTED: &str = "*";
 
 /// An account in the formats of RocketMQ 5 and 4.9, because each format lacks some fields.
 #[derive(Clone)]
@@ -107,13 +109,16 @@ impl AccessPlan {
         steps: &mut Vec<JoinStep>,
     ) -> Result<Self, ScalingError> {
         let mut others = Vec::new();
+        let mut foreign = Vec::new();
         for source in sources {
-            if !source.is_rocketmq() {
+            if source.is_rocketmq() && !rocketmq::runs_hotfire(admin, source).await? {
+                foreign.push(*source);
+            } else {
                 others.extend(read(admin, source).await?);
             }
         }
         if others.is_empty() {
-            return Self::from_rocketmq(admin, target, sources, steps).await;
+            return Self::from_rocketmq(admin, target, &foreign, steps).await;
         }
         let current = read(admin, target).await?.ok_or(ScalingError::AclDisabled)?;
         let all: Vec<_> = others.iter().map(|it| &it.accounts).collect();
@@ -147,10 +152,8 @@ impl AccessPlan {
     ) -> Result<Self, ScalingError> {
         let mut others = Vec::new();
         for source in sources {
-            if source.is_rocketmq() {
-                let address = &source.master.address;
-                others.extend(rocketmq::read_accounts(admin, address, &source.settings).await?);
-            }
+            let address = &source.master.address;
+            others.extend(rocketmq::read_accounts(admin, address, &source.settings).await?);
         }
         if others.is_empty() {
             return Ok(Self::default());
@@ -160,15 +163,13 @@ impl AccessPlan {
         let mut skipped = BTreeMap::new();
         for other in &others {
             let Some(names) = &other.unreadable else {
-                skipped.insert("*", "RocketMQ does not list its accounts");
+                skipped.insert(UNLISTED, "RocketMQ does not list its accounts");
                 continue;
             };
             for name in names.iter().filter(|name| is_new(name)) {
                 skipped.insert(name, "cannot be read from RocketMQ");
             }
         }
-        let lacks_accounts =
-            !skipped.is_empty() && current.accounts.values().all(|account| account.summary.admin);
         for (name, entry) in others.iter().flat_map(|other| &other.readable) {
             if current
                 .accounts
@@ -186,6 +187,11 @@ impl AccessPlan {
             common_entries(steps, "account", &BTreeMap::new(), &all, is_new, |_| String::new());
         let accounts =
             entries.into_iter().map(|(name, entry)| (name, FullAccount::from_entry(entry)));
+        let has_only_admins = current.accounts.values().all(|account| account.summary.admin);
+        let lacks_accounts = steps.iter().any(|step| {
+            let is_skipped = step.kind == "account" && step.action == JoinAction::Skip;
+            is_skipped && (step.name != UNLISTED || has_only_admins)
+        });
         let lists = Vec::from_iter(others.iter().map(|other| {
             BTreeMap::from_iter(other.white_list.iter().map(|address| (address.clone(), ())))
         }));

@@ -302,6 +302,9 @@ impl Run<'_> {
         let next = match self.status.state {
             Off => Draining,
             Draining if !self.has_waited_for_routes => {
+                if is_rocketmq {
+                    Box::pin(rocketmq::check_routes(self.admin, &cluster.subject)).await?;
+                }
                 self.wait_for_routes(&cluster).await;
                 self.deadline = self.deadline + self.options.route_wait;
                 self.has_waited_for_routes = true;
@@ -311,7 +314,12 @@ impl Run<'_> {
             _ => {
                 self.hand_over_groups(&cluster).await?;
                 let is_finished = if is_rocketmq {
-                    Box::pin(self.drain.is_finished(self.admin, &cluster)).await?
+                    let result = Box::pin(self.drain.is_finished(self.admin, &cluster)).await;
+                    if matches!(result, Err(ScalingError::StillRouted { .. })) {
+                        self.status.state = Draining;
+                        self.has_waited_for_routes = false;
+                    }
+                    result?
                 } else {
                     self.status.is_drained()
                 };

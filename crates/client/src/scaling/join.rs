@@ -27,8 +27,8 @@ pub struct JoinPlan {
     pub topics: Vec<TopicConfig>,
     /// The groups and topics whose missing offsets become 0.
     pub offsets: Vec<(String, String)>,
-    /// Whether the accounts of a RocketMQ broker cannot be copied, and the joining broker has only
-    /// administrators. It would then deny the requests of every application.
+    /// Whether the joining broker would deny applications that a RocketMQ broker accepts: an account
+    /// cannot be copied, or the accounts are unknown and the joining broker has only administrators.
     pub lacks_accounts: bool,
     target: Master,
     settings: Vec<(String, String)>,

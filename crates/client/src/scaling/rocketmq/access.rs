@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::body::{AclConfig, PlainAccessConfig, UserInfo, decode_list};
 use protocol::{RemotingCommand, RequestCode};
+use serde_json::Value;
 
 use super::broker::Broker;
 use crate::admin::Admin;
@@ -44,8 +45,7 @@ async fn mode(
         return Ok(Mode::Off);
     }
     let statistics = broker.statistics().await?;
-    let is_applied =
-        statistics.is_before(WITHOUT_PLAIN_ACL) || statistics.version().starts_with("hotfire");
+    let is_applied = statistics.is_before(WITHOUT_PLAIN_ACL) || statistics.is_hotfire();
     Ok(if is_applied { Mode::Plain } else { Mode::Off })
 }
 
@@ -60,7 +60,7 @@ pub(in crate::scaling) async fn read_accounts(
     let result = match mode(broker, settings).await? {
         Mode::Off => return Ok(None),
         Mode::Plain => read_file(broker).await,
-        Mode::Users => read_users(broker).await,
+        Mode::Users => read_users(broker, settings).await,
     };
     match result {
         // Later releases have removed the request for the file, and a policy can deny the list.
@@ -86,15 +86,31 @@ async fn read_file(broker: Broker<'_>) -> Result<Accounts, ClientError> {
 }
 
 /// Reads only the names, because hotfire does not import the users of ACL 2.0.
-async fn read_users(broker: Broker<'_>) -> Result<Accounts, ClientError> {
+async fn read_users(
+    broker: Broker<'_>,
+    settings: &BTreeMap<String, String>,
+) -> Result<Accounts, ClientError> {
     let request = RemotingCommand::request_without_header(RequestCode::AUTH_LIST_USER);
     let decode = |body: &[u8]| if body.is_empty() { Ok(Vec::new()) } else { decode_list(body) };
     let users: Vec<UserInfo> = broker.query(request, decode).await?;
-    let names = users.into_iter().map(|user| user.username).collect();
+    let mut names = BTreeSet::from_iter(users.into_iter().map(|user| user.username));
+    // Only RocketMQ's own servers use this account.
+    let internal = settings.get("innerClientAuthenticationCredentials");
+    let internal = internal.and_then(|text| serde_json::from_str::<Value>(text).ok());
+    names.remove(internal.unwrap_or_default()["accessKey"].as_str().unwrap_or_default());
     Ok(Accounts { unreadable: Some(names), ..Accounts::default() })
 }
 
 impl Admin {
+    /// Returns true if the broker at `address` reveals that the account `name` is not an administrator.
+    ///
+    /// # Errors
+    /// See [`Admin::topics_at`].
+    pub async fn is_unprivileged_at(&self, address: &str, name: &str) -> Result<bool, ClientError> {
+        let accounts = read_accounts(self, address, &self.settings_at(address).await?).await?;
+        Ok(accounts.is_some_and(|all| all.readable.get(name).is_some_and(|entry| !entry.admin)))
+    }
+
     /// Returns true if the broker at `address` requires an account from its clients.
     ///
     /// # Errors

@@ -30,11 +30,13 @@ const ACK_TAGS: [&str; 2] = ["ack", "bAck"];
 const ENTRIES_MAX: i32 = 1_000;
 
 /// The settings with which RocketMQ keeps state that no request reports, and the affected counts.
-const HIDDEN_STATE: [(&str, &str); 6] = [
+const HIDDEN_STATE: [(&str, &str); 7] = [
     ("enableLmq", DecommissionStatus::LAG),
     ("enablePopBufferMerge", DecommissionStatus::DELAYED),
     ("popConsumerKVServiceEnable", DecommissionStatus::DELAYED),
     ("popConsumerKVServiceInit", DecommissionStatus::DELAYED),
+    // Each recall lowers the number of timers, even if it repeats an earlier recall.
+    ("recallMessageEnable", DecommissionStatus::DELAYED),
     ("timerRocksDBEnable", DecommissionStatus::DELAYED),
     ("transRocksDBEnable", DecommissionStatus::TRANSACTIONS),
 ];
@@ -79,7 +81,7 @@ impl Backlog {
         counter.add_checkpoints().await?;
         counter.backlog.queue_ends += broker.queue(topic::TIMER, 0).await?.offsets.end;
         let statistics = broker.statistics().await?;
-        if statistics.version().starts_with("hotfire") {
+        if statistics.is_hotfire() {
             return Err(ScalingError::Outdated);
         }
         counter.add_timers(&statistics);
@@ -325,7 +327,7 @@ impl Counter<'_> {
         let subject = &self.cluster.subject;
         for (setting, count) in HIDDEN_STATE {
             if subject.is_enabled(setting) {
-                self.add_unknown(count, format!("{setting}=true keeps state that is not reported"));
+                self.add_unknown(count, format!("{setting}=true hides some pending messages"));
             }
         }
         let mut causes = Vec::new();

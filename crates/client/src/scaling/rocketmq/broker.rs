@@ -13,6 +13,7 @@ use protocol::{CommandHeader, RemotingCommand, RequestCode};
 
 use crate::admin::{Admin, topic_request};
 use crate::error::ClientError;
+use crate::scaling::inventory::Inventory;
 use crate::transport::{check_success, invalid_response};
 
 /// The timeout of each request. An overloaded RocketMQ 5 needs several seconds for its statistics,
@@ -63,6 +64,10 @@ impl Statistics {
     pub(super) fn version(&self) -> String {
         let description = self.0.get("brokerVersionDesc").map_or("unknown", String::as_str);
         description.trim_start_matches('V').replace('_', ".")
+    }
+
+    pub(super) fn is_hotfire(&self) -> bool {
+        self.version().starts_with("hotfire")
     }
 
     /// Returns true if the broker runs a version of RocketMQ before `release`.
@@ -160,6 +165,14 @@ impl Broker<'_> {
         let end: GetMaxOffsetResponseHeader = self.query_header(request).await?;
         Ok(Queue { id, offsets: range(start.offset, end.offset), last_stored_ms: None })
     }
+}
+
+/// Returns true for every version of hotfire, including those whose settings resemble RocketMQ's.
+pub(in crate::scaling) async fn runs_hotfire(
+    admin: &Admin,
+    inventory: &Inventory,
+) -> Result<bool, ClientError> {
+    Ok(Broker { admin, address: &inventory.master.address }.statistics().await?.is_hotfire())
 }
 
 /// Converts the offsets of a queue. RocketMQ reports -1 for a queue without a file.

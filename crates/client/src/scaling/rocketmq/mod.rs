@@ -14,6 +14,7 @@ mod sends;
 
 pub(super) use access::read_accounts;
 pub(super) use backlog::Backlog;
+pub(super) use broker::runs_hotfire;
 pub(super) use consumers::ordered_topics;
 pub(super) use drain::Drain;
-pub(super) use sends::restore_sends;
+pub(super) use sends::{check_routes, restore_sends};

@@ -31,7 +31,10 @@ pub(super) async fn stop_sends(admin: &Admin, subject: &Inventory) -> Result<boo
 }
 
 /// Fails if a name server has missed a change, so that producers still select the broker.
-pub(super) async fn check_routes(admin: &Admin, subject: &Inventory) -> Result<(), ScalingError> {
+pub(in crate::scaling) async fn check_routes(
+    admin: &Admin,
+    subject: &Inventory,
+) -> Result<(), ScalingError> {
     let transport = &admin.0.0.transport;
     for namesrv in transport.all_namesrvs().await {
         for topic in subject.adjustable_topics() {
@@ -48,9 +51,7 @@ pub(super) async fn check_routes(admin: &Admin, subject: &Inventory) -> Result<(
             };
             let route = TopicRouteData::decode(&response.body)
                 .map_err(|error| invalid_response(&namesrv, error))?;
-            if route.queue_datas.iter().any(|queues| {
-                queues.broker_name == subject.master.name && queues.perm & permission::WRITE != 0
-            }) {
+            if routes_sends(&route, &subject.master.name) {
                 // RocketMQ 4.9 registers the topic again, even if it is unchanged.
                 let broker = Broker { admin, address: &subject.master.address };
                 broker.set_permissions(topic, topic.perm).await?;
@@ -59,6 +60,16 @@ pub(super) async fn check_routes(admin: &Admin, subject: &Inventory) -> Result<(
         }
     }
     Ok(())
+}
+
+fn routes_sends(route: &TopicRouteData, broker: &str) -> bool {
+    // Producers ignore the permissions if the name server has a fixed list of queues.
+    let fixed = route.order_topic_conf.as_deref().unwrap_or_default();
+    fixed.split(';').any(|entry| entry.split(':').next() == Some(broker))
+        || route
+            .queue_datas
+            .iter()
+            .any(|queues| queues.broker_name == broker && queues.perm & permission::WRITE != 0)
 }
 
 /// Makes each topic writable that is writable on another broker.
@@ -71,7 +82,7 @@ pub(in crate::scaling) async fn restore_sends(
     known: &KnownBrokers,
 ) -> Result<(), ScalingError> {
     let broker = Broker { admin, address: &subject.master.address };
-    if broker.statistics().await?.version().starts_with("hotfire") {
+    if broker.statistics().await?.is_hotfire() {
         return Err(ScalingError::Outdated);
     }
     let mut others = Vec::new();
@@ -87,12 +98,16 @@ pub(in crate::scaling) async fn restore_sends(
         is_complete &= inventory.is_some();
         others.extend(inventory.filter(Inventory::is_in_service));
     }
-    is_complete &= !others.is_empty();
+    is_complete &= others.iter().any(|other| !other.is_rocketmq());
     for topic in subject.adjustable_topics().filter(|topic| !is_writable(topic)) {
         let name = &topic.topic_name;
-        let copies = Vec::from_iter(others.iter().filter_map(|other| other.topics.get(name)));
-        let is_unknown = copies.is_empty() && !is_complete;
-        if is_unknown || copies.into_iter().any(is_writable) {
+        let is_writable_elsewhere =
+            others.iter().any(|other| other.topics.get(name).is_some_and(is_writable));
+        // Another RocketMQ broker may have the topic read-only for the same migration.
+        let is_on_hotfire =
+            others.iter().any(|other| !other.is_rocketmq() && other.topics.contains_key(name));
+        let is_unknown = !is_writable_elsewhere && !is_on_hotfire && !is_complete;
+        if is_unknown || is_writable_elsewhere {
             broker.set_permissions(topic, topic.perm | permission::WRITE).await?;
         }
         if is_unknown {
@@ -102,4 +117,23 @@ pub(in crate::scaling) async fn restore_sends(
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fixed_list_of_queues_overrides_the_permissions() {
+        for (perm, fixed, expected) in
+            [(6, "", true), (4, "", false), (4, "b:4;a:4", true), (4, "ab:4", false)]
+        {
+            let body = serde_json::json!({
+                "orderTopicConf": fixed,
+                "queueDatas": [{ "brokerName": "a", "perm": perm }, { "brokerName": "b", "perm": 6 }],
+            });
+            let route = TopicRouteData::decode(body.to_string().as_bytes()).unwrap();
+            assert_eq!(routes_sends(&route, "a"), expected, "{perm} {fixed}");
+        }
+    }
 }

@@ -54,9 +54,7 @@ async fn join(session: &AdminSession, args: &JoinArgs) -> Result<(), Failure> {
         .map(|action| plan.steps.iter().filter(|it| it.action == action).count());
     if plan.lacks_accounts && !args.accounts_copied {
         return Err(Failure::new(format!("failed to join {name}; nothing was changed"))
-            .because(format!(
-                "RocketMQ's accounts cannot be copied, and {name} has only administrators"
-            ))
+            .because(format!("{name} lacks accounts that cannot be copied from RocketMQ"))
             .remedy(format!(
                 "create the applications' accounts on {name} with `hotfire account create`, or \
                  pass --accounts-copied if it needs no others"

@@ -57,9 +57,10 @@ pub(super) fn explain(tool: &Tool, verb: &str, name: &str, error: &ScalingError)
         ScalingError::NoHotfireBroker => {
             "start a hotfire broker in this cluster, and run `hotfire broker join` for it".into()
         }
-        ScalingError::StillRouted { .. } => {
-            "restart that name server, and run the command again to resume".into()
-        }
+        ScalingError::StillRouted { .. } => format!(
+            "remove {name} from the topic's order configuration with `mqadmin updateOrderConf`, or \
+             restart that name server if the topic has none; then run the command again"
+        ),
         ScalingError::StillKnown(_) => {
             format!("stop its replicas, then run `hotfire broker forget {name}`")
         }

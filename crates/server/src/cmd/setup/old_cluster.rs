@@ -111,6 +111,15 @@ impl OldCluster {
                 .remedy(SET_ACCOUNT)
                 .usage_error());
         }
+        // RocketMQ 4.9 shows its configuration to every account.
+        if let Some(Credentials { access_key, .. }) = &account
+            && admin.is_unprivileged_at(&first.address, access_key).await.map_err(failed)?
+        {
+            return Err(Failure::new(format!("{access_key} is not an administrator of {name}"))
+                .because("the account would become an administrator of the new brokers")
+                .remedy(SET_ACCOUNT)
+                .usage_error());
+        }
         Ok(Self {
             namesrv: tool.namesrv.clone(),
             name: name.to_owned(),
