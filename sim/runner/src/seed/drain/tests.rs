@@ -79,7 +79,7 @@ fn dead_letters_are_copied_last_and_once() {
 
         cluster.model.lock().run(Service::Schedule, &cluster.control.stream("schedule"));
         let status = decommission(cluster, options()).await.unwrap();
-        assert_eq!(status.lag, 1, "a retry topic without an offset counts from its start");
+        assert_eq!(status.lag, 1, "the lag must include a retry topic without an offset");
         assert_eq!(Vec::from_iter(status.idle_groups), [GROUP]);
 
         cluster.model.lock().offsets.insert(format!("%RETRY%{GROUP}@{GROUP}"), 1);
