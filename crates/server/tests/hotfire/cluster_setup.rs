@@ -653,6 +653,7 @@ fn a_joining_cluster_is_relaxed_until_the_operator_restores_it() {
     operator.set_field("allowPlaintext", json!(true));
     assert_eq!(operator.changes("generate prod"), each("a b c", "restart broker.conf"));
     assert!(has(own_namesrv) && has("tls.enable=true") && !has("dLegerWriteNames=false"));
+    assert!(has("tls.client.authServer=true") && has("tls.client.trustCertPath=ca.pem"));
     assert!(operator.read("hotfire/contexts.json").contains("a:9876;b:9876;c:9876"));
     operator.set_field("allowPlaintext", json!(false));
     operator.set_field("settings", json!({ "brokerClusterName": "Shop" }));
