@@ -27,6 +27,28 @@ pub struct BatchItem<'a> {
     pub properties: &'a [u8],
 }
 
+impl BatchItem<'_> {
+    /// Returns the size of the encoded item, in bytes.
+    pub fn encoded_len(&self) -> usize {
+        FIXED_LEN + self.body.len() + self.properties.len()
+    }
+
+    /// Appends the item to the batch body `to`.
+    ///
+    /// # Panics
+    /// Panics if the properties exceed [`property::LEN_MAX`] bytes.
+    pub fn encode(&self, to: &mut BytesMut) {
+        assert!(self.properties.len() <= property::LEN_MAX, "properties' length was checked");
+        to.put_u32(self.encoded_len() as u32);
+        to.put_u64(0);
+        to.put_i32(self.flag);
+        to.put_u32(self.body.len() as u32);
+        to.put_slice(self.body);
+        to.put_u16(self.properties.len() as u16);
+        to.put_slice(self.properties);
+    }
+}
+
 /// An error from decoding a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
@@ -59,14 +81,8 @@ pub fn encode(messages: &[Message]) -> Bytes {
     let mut to = BytesMut::with_capacity(messages.iter().map(len).sum());
     for message in messages {
         let properties = message.properties.encode();
-        assert!(properties.len() <= property::LEN_MAX, "properties' length was checked");
-        to.put_u32(len(message) as u32);
-        to.put_u64(0);
-        to.put_i32(message.flag);
-        to.put_u32(message.body.len() as u32);
-        to.put_slice(&message.body);
-        to.put_u16(properties.len() as u16);
-        to.put_slice(properties.as_bytes());
+        BatchItem { flag: message.flag, body: &message.body, properties: properties.as_bytes() }
+            .encode(&mut to);
     }
     to.freeze()
 }

@@ -31,4 +31,5 @@ pub use observer::GroupObserver;
 pub use pop::{PopConsumer, PopOptions, Popped};
 pub use pull::{PullConsumer, PullOptions, PullResult, PullStatus};
 pub use push::PushConsumer;
+pub(crate) use requests::{PullRequest, PullResponse};
 pub use stream::{MessageStream, Received};

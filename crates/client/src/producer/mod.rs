@@ -24,6 +24,7 @@ use crate::route::Route;
 use payload::Payload;
 pub use result::{SendResult, SendStatus};
 use runtime::sync::Mutex;
+pub(crate) use select::by_hash;
 pub use send_all::SendAllError;
 use sender::{AttemptResult, AttemptTarget, Sender};
 

@@ -97,7 +97,7 @@ impl Producer {
 }
 
 /// Maps a key to a queue index below `count`, like RocketMQ's `SelectMessageQueueByHash`.
-fn by_hash(count: usize, key: &str) -> usize {
+pub(crate) fn by_hash(count: usize, key: &str) -> usize {
     let hash = i64::from(java_hash(key)) % (count.max(1) as i64);
     hash.unsigned_abs() as usize
 }

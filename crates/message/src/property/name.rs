@@ -104,3 +104,47 @@ pub const DLQ_ORIGIN_TOPIC: &str = "DLQ_ORIGIN_TOPIC";
 pub const DLQ_ORIGIN_MESSAGE_ID: &str = "DLQ_ORIGIN_MESSAGE_ID";
 /// The [record checksum](crate::record::Checksum), which only the store writes.
 pub const CRC32: &str = "__CRC32#";
+/// The origin of a message that `hotfire topic copy` has sent, as `TOPIC/BROKER:QUEUE/OFFSET`.
+pub const COPIED_FROM: &str = "__COPIED_FROM";
+
+/// The properties that describe how a message was sent, stored or delivered. With them, a broker
+/// could delay, deduplicate or reroute a copy, or wait for a transaction outcome.
+pub const STALE: &[&str] = &[
+    UNIQ_KEY,
+    WAIT,
+    CLUSTER,
+    MSG_REGION,
+    TRACE_ON,
+    MIN_OFFSET,
+    MAX_OFFSET,
+    CONSUME_START_TIME,
+    DELAY,
+    START_DELIVER_TIME,
+    TIMER_DELAY_SEC,
+    TIMER_DELAY_MS,
+    TIMER_DELIVER_MS,
+    TIMER_OUT_MS,
+    TIMER_ENQUEUE_MS,
+    TIMER_DEQUEUE_MS,
+    TIMER_ROLL_TIMES,
+    TIMER_DEL_UNIQKEY,
+    REAL_TOPIC,
+    REAL_QID,
+    TRAN_MSG,
+    PGROUP,
+    PRODUCER_CLIENT_ID,
+    TRANSACTION_ID,
+    TRAN_PREPARED_QUEUE_OFFSET,
+    TRANSACTION_CHECK_TIMES,
+    RETRY_TOPIC,
+    RECONSUME_TIME,
+    MAX_RECONSUME_TIMES,
+    ORIGIN_MESSAGE_ID,
+    DLQ_ORIGIN_TOPIC,
+    DLQ_ORIGIN_MESSAGE_ID,
+    "DLQ_POPPED",
+    "POP_CK",
+    "1ST_POP_TIME",
+    CRC32,
+    COPIED_FROM,
+];

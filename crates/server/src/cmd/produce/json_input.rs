@@ -7,47 +7,6 @@ use message::{Message, property};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-/// The properties that describe how the original was sent, stored or delivered. With them, a broker
-/// could delay, deduplicate or reroute the copy, or wait for a transaction outcome.
-pub(crate) const STALE_PROPERTIES: &[&str] = &[
-    property::UNIQ_KEY,
-    property::WAIT,
-    property::CLUSTER,
-    property::MSG_REGION,
-    property::TRACE_ON,
-    property::MIN_OFFSET,
-    property::MAX_OFFSET,
-    property::CONSUME_START_TIME,
-    property::DELAY,
-    property::START_DELIVER_TIME,
-    property::TIMER_DELAY_SEC,
-    property::TIMER_DELAY_MS,
-    property::TIMER_DELIVER_MS,
-    property::TIMER_OUT_MS,
-    property::TIMER_ENQUEUE_MS,
-    property::TIMER_DEQUEUE_MS,
-    property::TIMER_ROLL_TIMES,
-    property::TIMER_DEL_UNIQKEY,
-    property::REAL_TOPIC,
-    property::REAL_QID,
-    property::TRAN_MSG,
-    property::PGROUP,
-    property::PRODUCER_CLIENT_ID,
-    property::TRANSACTION_ID,
-    property::TRAN_PREPARED_QUEUE_OFFSET,
-    property::TRANSACTION_CHECK_TIMES,
-    property::RETRY_TOPIC,
-    property::RECONSUME_TIME,
-    property::MAX_RECONSUME_TIMES,
-    property::ORIGIN_MESSAGE_ID,
-    property::DLQ_ORIGIN_TOPIC,
-    property::DLQ_ORIGIN_MESSAGE_ID,
-    "DLQ_POPPED",
-    "POP_CK",
-    "1ST_POP_TIME",
-    "__CRC32#",
-];
-
 /// The names of [`Fields`] in JSON.
 pub(super) const INPUT_FIELDS: &[&str] =
     &["body", "bodyBase64", "compressed", "tag", "keys", "flag", "properties"];
@@ -103,7 +62,7 @@ pub(super) fn parse(topic: &str, line: &[u8]) -> Result<Message, String> {
     properties.extend(fields.keys.map(|keys| (property::KEYS.to_owned(), keys)));
     let mut message = Message { flag: fields.flag, ..Message::new(topic, body) };
     for (name, value) in properties {
-        if !value.is_empty() && !STALE_PROPERTIES.contains(&name.as_str()) {
+        if !value.is_empty() && !property::STALE.contains(&name.as_str()) {
             message.properties.set(name, value);
         }
     }

@@ -24,7 +24,6 @@ use args::{InputFormat, OrderedBy};
 use compose::compose;
 
 pub(crate) use args::ProduceArgs;
-pub(super) use json_input::STALE_PROPERTIES;
 
 /// A message with the number of the line or argument that it was composed from.
 type Numbered = (u64, Message);

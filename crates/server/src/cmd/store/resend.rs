@@ -19,7 +19,7 @@ use super::directory::{failed, open_with, survey};
 use super::progress::Progress;
 use crate::cmd::common::args::NameServers;
 use crate::cmd::common::tool::Tool;
-use crate::cmd::produce::{BODY_SIZE_MAX, STALE_PROPERTIES};
+use crate::cmd::produce::BODY_SIZE_MAX;
 use crate::config::{self, Role};
 use crate::failure::Failure;
 use crate::term::output;
@@ -231,7 +231,7 @@ fn to_message(view: &View<'_>) -> Option<Message> {
     let mut message = Message { flag: view.flag, ..Message::new(view.topic, body) };
     for (name, value) in property::iter(view.properties) {
         let name = String::from_utf8_lossy(name).into_owned();
-        let is_kept = name == property::UNIQ_KEY || !STALE_PROPERTIES.contains(&name.as_str());
+        let is_kept = name == property::UNIQ_KEY || !property::STALE.contains(&name.as_str());
         if is_kept && !value.is_empty() {
             message.properties.set(name, String::from_utf8_lossy(value).into_owned());
         }
