@@ -15,6 +15,7 @@
 //! | [`PullConsumer`] | Reads any queue from any offset |
 //! | [`Admin`] | Manages topics, consumer groups, offsets and accounts |
 //! | [`lookup::Lookup`] | Finds a message by ID or key, with its status in each group |
+//! | [`copy::TopicCopy`] | Copies a group's backlog to another topic |
 //!
 //! # Delivery semantics
 //!
@@ -37,6 +38,7 @@ mod client;
 mod compress;
 mod config;
 pub mod consumer;
+pub mod copy;
 mod create;
 mod dead_letter_marks;
 mod dead_letters;
