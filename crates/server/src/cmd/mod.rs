@@ -46,5 +46,6 @@ pub(crate) mod tier;
 mod tier_check;
 pub(crate) mod top;
 pub(crate) mod topic;
+mod topic_copy;
 pub(crate) mod tx;
 pub(crate) mod version;

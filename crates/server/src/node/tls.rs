@@ -161,17 +161,32 @@ static TOOLS: OnceLock<(ClientTls, TlsOptions)> = OnceLock::new();
 
 /// Enables TLS for all client commands in this process, with the certificates or settings in `file`.
 pub(crate) fn use_for_tools(file: Option<&Path>) -> Result<(), Failure> {
+    let _ = TOOLS.set(read_tool_settings(file)?);
+    Ok(())
+}
+
+fn read_tool_settings(file: Option<&Path>) -> Result<(ClientTls, TlsOptions), Failure> {
     let settings = file.map(ToolTls::read).transpose()?.unwrap_or_else(ToolTls::unverified);
     if let Some(warning) = settings.warning {
         output::warn(warning);
     }
-    let _ = TOOLS.set((settings.client, settings.options));
-    Ok(())
+    Ok((settings.client, settings.options))
 }
 
 /// Layers TLS over a client command's network, if TLS is enabled.
 pub(crate) fn connect(runtime: &mut Runtime) -> Result<(), Failure> {
-    let Some((client, options)) = TOOLS.get() else { return Ok(()) };
+    TOOLS.get().map_or(Ok(()), |settings| layer(runtime, settings))
+}
+
+/// Layers TLS over the network of one client, with the certificates or settings in `file`.
+pub(crate) fn connect_with(runtime: &mut Runtime, file: Option<&Path>) -> Result<(), Failure> {
+    layer(runtime, &read_tool_settings(file)?)
+}
+
+fn layer(
+    runtime: &mut Runtime,
+    (client, options): &(ClientTls, TlsOptions),
+) -> Result<(), Failure> {
     let tls = Tls::for_client(client, *options).map_err(refused)?;
     runtime.net = tls.over(runtime.net.clone(), Vec::new());
     Ok(())

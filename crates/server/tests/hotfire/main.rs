@@ -24,6 +24,7 @@ mod set_aside;
 mod store_commands;
 mod stuck_groups;
 mod tier_check;
+mod topic_copy;
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;

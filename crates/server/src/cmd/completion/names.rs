@@ -25,10 +25,10 @@ pub(super) async fn print(mut root: Command, words: &[String]) -> Result<(), Fai
     let value_name = argument.get_value_names().and_then(<[_]>::first);
     let names = match value_name.map(|name| name.as_str()) {
         Some("CONTEXT") => Contexts::load()?.contexts.into_keys().collect(),
-        Some(kind @ ("TOPIC" | "GROUP")) if has_namesrv_option(command) => {
+        Some(kind @ ("TOPIC" | "SOURCE" | "TARGET" | "GROUP")) if has_namesrv_option(command) => {
             options.apply()?;
             let tool = Tool::start(options.namesrv)?;
-            let fetching = fetch_names(tool.client.admin(), kind == "TOPIC");
+            let fetching = fetch_names(tool.client.admin(), kind != "GROUP");
             let names = tool.runtime.clock.timeout(TIMEOUT, fetching).await;
             names.ok().and_then(Result::ok).unwrap_or_default()
         }
