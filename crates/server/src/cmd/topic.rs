@@ -1,4 +1,4 @@
-//! `hotfire topic`: lists, inspects, creates, updates, purges and deletes topics.
+//! `hotfire topic`: lists, inspects, creates, updates, copies, purges and deletes topics.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +19,7 @@ use super::common::diagnosis::topic_not_found;
 use super::common::planning::{self, Review};
 use super::common::retention::NewRetention;
 use super::common::system_names::is_user_topic;
+use super::topic_copy::{self, TopicCopyArgs};
 use crate::failure::Failure;
 use crate::term::table::table;
 use crate::term::{escape, output};
@@ -36,6 +37,8 @@ pub(crate) enum TopicCommand {
     Create(TopicPutArgs),
     /// Update an existing topic
     Update(TopicPutArgs),
+    /// Copy a consumer group's backlog to another topic, and commit the copied messages
+    Copy(TopicCopyArgs),
     /// Delete a topic's stored and delayed messages and its pending transactions. The topic and its
     /// groups' retries and dead letters remain
     Purge(TopicDeleteArgs),
@@ -140,6 +143,7 @@ pub(crate) async fn run(command: TopicCommand) -> Result<(), Failure> {
         TopicCommand::List(args) => &args.servers,
         TopicCommand::Show(args) => &args.servers,
         TopicCommand::Create(args) | TopicCommand::Update(args) => &args.servers,
+        TopicCommand::Copy(args) => &args.servers,
         TopicCommand::Purge(args) | TopicCommand::Delete(args) => &args.name.servers,
     };
     let session = AdminSession::start(servers)?;
@@ -148,6 +152,9 @@ pub(crate) async fn run(command: TopicCommand) -> Result<(), Failure> {
         TopicCommand::Show(args) => show(&session, args).await,
         TopicCommand::Create(args) => put(&session, args, false).await,
         TopicCommand::Update(args) => put(&session, args, true).await,
+        TopicCommand::Copy(args) => {
+            topic_copy::run(&session.tool, args).await.map(|()| String::new())
+        }
         TopicCommand::Purge(args) => purge(&session, args).await,
         TopicCommand::Delete(args) => delete(&session, args).await,
     };

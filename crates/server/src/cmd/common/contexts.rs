@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
+use hotfire_client::Credentials;
 use serde::{Deserialize, Serialize};
 
 use super::text_file;
@@ -31,6 +32,14 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    /// Returns the account, if the context has one.
+    pub(crate) fn credentials(&self) -> Option<Credentials> {
+        Some(Credentials {
+            access_key: self.access_key.clone()?,
+            secret_key: self.secret_key.clone()?,
+        })
+    }
+
     /// Returns the hosts of the name servers.
     pub(crate) fn hosts(&self) -> impl Iterator<Item = String> {
         self.namesrv.split(';').filter_map(host_of)

@@ -25,8 +25,8 @@ pub(crate) const NO_MASTER: &str = "start the master, or run `hotfire cluster ch
 pub(crate) const INCOMPLETE: &str =
     "follow the advice of `hotfire cluster check`, then repeat the command";
 /// The suggested fix when permissions forbid reading or writing a topic.
-const FORBIDDEN: &str = "check the topic's permission with `hotfire topic list --all`, and \
-                         brokerPermission with `hotfire broker config`";
+pub(crate) const FORBIDDEN: &str = "check the topic's permission with `hotfire topic list --all`, \
+                                    and brokerPermission with `hotfire broker config`";
 
 /// Explains why a topic has no writable queue. Returns `None` if the topic does not exist and
 /// nothing else prevents the send.

@@ -14,7 +14,7 @@ use remoting::RemotingError;
 use runtime::Runtime;
 use runtime_tokio::TokioRuntime;
 
-use super::contexts;
+use super::contexts::{self, Context, Contexts};
 use super::diagnosis::{self, CLOSED, DENIED, INCOMPLETE, NO_GROUP, NO_MASTER, UNTRUSTED};
 use crate::config::address::namesrv_addresses;
 use crate::failure::Failure;
@@ -49,9 +49,7 @@ pub(crate) struct Tool {
 pub(crate) fn credentials() -> Result<Option<Credentials>, Failure> {
     let of = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
     match (of(ACCESS_KEY), of(SECRET_KEY)) {
-        (None, None) => Ok(contexts::selected().cloned().and_then(|context| {
-            Some(Credentials { access_key: context.access_key?, secret_key: context.secret_key? })
-        })),
+        (None, None) => Ok(contexts::selected().and_then(Context::credentials)),
         (Some(access_key), Some(secret_key)) => Ok(Some(Credentials { access_key, secret_key })),
         _ => Err(Failure::new(format!("only one of {ACCESS_KEY} and {SECRET_KEY} is set"))
             .remedy("set both variables, or neither")),
@@ -65,18 +63,38 @@ pub(crate) fn name_servers(flag: Option<String>) -> Result<Vec<String>, Failure>
     Ok(if addresses.is_empty() { vec![NAMESRV_DEFAULT.to_owned()] } else { addresses })
 }
 
+fn open_runtime() -> Result<Runtime, Failure> {
+    // Client commands store no files, so the root directory is irrelevant.
+    TokioRuntime::open(Path::new("."))
+        .map_err(|error| Failure::from_error("failed to start the client", &error))
+}
+
 impl Tool {
     /// Creates the client. Connections are opened by the first request.
     pub(crate) fn start(namesrv: Option<String>) -> Result<Self, Failure> {
-        // Client commands store no files, so the root directory is irrelevant.
-        let mut runtime = TokioRuntime::open(Path::new("."))
-            .map_err(|error| Failure::from_error("failed to start the client", &error))?;
+        let mut runtime = open_runtime()?;
         tls::connect(&mut runtime)?;
-        let addresses = name_servers(namesrv)?;
+        Ok(Self::new(runtime, name_servers(namesrv)?, credentials()?))
+    }
+
+    /// Creates a client for a second cluster. It uses only the settings of the context `name`, so that
+    /// the account of the first cluster signs no request to the second.
+    pub(crate) fn for_context(name: &str) -> Result<Self, Failure> {
+        let contexts = Contexts::load()?;
+        let context = contexts.get(name)?;
+        let mut runtime = open_runtime()?;
+        if context.tls || context.tls_config.is_some() {
+            tls::connect_with(&mut runtime, context.tls_config.as_deref())?;
+        }
+        let addresses = name_servers(Some(context.namesrv.clone()))?;
+        Ok(Self::new(runtime, addresses, context.credentials()))
+    }
+
+    fn new(runtime: Runtime, addresses: Vec<String>, credentials: Option<Credentials>) -> Self {
         let namesrv = addresses.join(";");
-        let config = ClientConfig { credentials: credentials()?, ..ClientConfig::new(addresses) };
+        let config = ClientConfig { credentials, ..ClientConfig::new(addresses) };
         let client = Client::start(&runtime, config);
-        Ok(Self { runtime, client, namesrv })
+        Self { runtime, client, namesrv }
     }
 
     /// Converts a failed request into a failure with a suggested fix.
