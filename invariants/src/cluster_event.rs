@@ -4,6 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::health_event::HealthReport;
 
+/// The arguments of `topic copy`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CopyNames {
+    /// The source topic, in which each message has a unique body.
+    pub source: String,
+    /// The target topic.
+    pub target: String,
+    /// The consumer group, which only the copies use.
+    pub group: String,
+}
+
 /// The result of an operation on the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -37,6 +48,8 @@ pub enum ClusterOp {
     /// `cluster check` reported these broker names as missing or out of sync.
     #[deprecated(note = "the checks use `Reported`, which has all findings")]
     Checked(BTreeSet<String>),
+    /// An operator is about to run `topic copy`, any number of times.
+    Copying(CopyNames),
     /// `cluster check` ended.
     Reported(HealthReport),
     /// An operator is about to change this setting on one replica. A slave keeps the change local.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use message::{Message, MessageExt, MessageQueue, PhysicalOffset, QueueOffset, property};
 
 pub use crate::administered::{Administered, Basis, Mismatch};
-pub use crate::cluster_event::ClusterOp;
+pub use crate::cluster_event::{ClusterOp, CopyNames};
 use crate::digest::Digest;
 pub use crate::due::Delay;
 pub use crate::gateway_event::{GatewayOp, ListedMaster, RESUME_MS_MAX, RequestKind, SessionOp};

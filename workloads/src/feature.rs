@@ -129,6 +129,8 @@ pub enum Feature {
     SlowFailures,
     /// The `rebalance` fault of `hotfire chaos`. Only scenario files select this feature.
     Rebalances,
+    /// An operator who copies a backlog with `topic copy`.
+    TopicCopy,
     /// A fault that can hit a broker. A plan lists it among its faults instead of its features.
     #[serde(skip)]
     Fault(NemesisKind),

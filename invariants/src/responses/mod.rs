@@ -13,6 +13,7 @@ mod scaling;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod topic_copy;
 
 use crate::invariant::{Invariant, Rule};
 
@@ -29,6 +30,7 @@ fn rules() -> Vec<Rule> {
         operations::RULES,
         scaling::RULES,
         rollouts::RULES,
+        topic_copy::RULES,
     ]
     .concat()
 }

@@ -3,15 +3,18 @@
 use message::QueueOffset;
 
 use crate::delayed_log::{DelayedLog, Put};
-use crate::disk::{NodeDisk, Room};
+use crate::disk::{DiskImage, NodeDisk, Room};
 use crate::half_log::HalfLog;
-use crate::history::{Asked, Boundary, ClusterOp, Outcome, Pull, PullStatus, Question, What};
+use crate::history::{
+    Asked, Boundary, ClusterOp, CopyNames, Outcome, Pull, PullStatus, Question, What,
+};
 use crate::identity::Identity;
 use crate::invariant::Rule;
 use crate::ledger::{Deletion, Fault};
 use crate::promise::Flush;
 use crate::testing::{
-    Run, changed, deletion, disk, lost_tail_disk, placed, pull, queue, seen, state_disk,
+    LOG, Run, append_record, changed, deletion, disk, lost_tail_disk, placed, pull, queue, seen,
+    state_disk,
 };
 
 const COMMIT: &str = r#"{"commit":{"topic":"t","group":"g","queue":0,"offset":5}}"#;
@@ -420,6 +423,39 @@ fn a_successful_apply_has_stored_every_change() {
             run.quiet(&[disk]);
         });
     }
+}
+
+/// Writes and fsyncs a log with these topics and bodies, in which `t` is copied to `wide`.
+fn copy_topic(run: &mut Run, records: &[(&str, &str)]) {
+    let mut log = Vec::new();
+    for (topic, body) in records {
+        append_record(&mut log, topic, body, "KEYS\x01k");
+    }
+    log.extend([0; 8]);
+    let disk = NodeDisk::new("n", DiskImage::from([(LOG.to_owned(), log.into())]));
+    let names = CopyNames { source: "t".into(), target: "wide".into(), group: "g".into() };
+    run.event(What::Cluster { started_ms: 0, op: ClusterOp::Copying(names) });
+    run.write("n", &disk.image);
+    run.quiet(&[disk]);
+}
+
+#[test]
+fn a_topic_copy_commits_after_it_has_stored() {
+    let body = format!(r#"{{"version":1,"changes":[{COMMIT}]}}"#);
+    let commit = (message::topic::STATE, body.as_str());
+    detects("TC1", unsynced, |run, has_bug| {
+        let mut records = [("t", "a"), ("wide", "a"), commit];
+        records[1..].rotate_left(usize::from(has_bug));
+        copy_topic(run, &records);
+    });
+}
+
+#[test]
+fn a_topic_copy_may_repeat_but_not_reorder_a_key() {
+    detects("TC2", unsynced, |run, has_bug| {
+        let first = if has_bug { "b" } else { "a" };
+        copy_topic(run, &[("t", "a"), ("t", "b"), ("wide", first), ("wide", "b"), ("wide", "a")]);
+    });
 }
 
 #[test]

@@ -52,6 +52,21 @@ pub(crate) fn adapt(plan: &mut Plan, rng: &Rng) {
             stops.map(|it| plan.phases.calm_ms + it.at.as_millis() as u64).collect();
     }
     aim_pipelines(plan);
+    aim_topic_copies(plan);
+}
+
+/// Gives each copying operator the target of the leader faults, and the times of those faults.
+fn aim_topic_copies(plan: &mut Plan) {
+    for traffic in &mut plan.traffic {
+        let Traffic::Cluster(operator) = traffic else { continue };
+        if operator.task == Some(Task::TopicCopy) {
+            operator.brokers =
+                Vec::from_iter(plan.brokers.last().map(|broker| broker.name().to_owned()));
+            let strikes = plan.strikes.iter().filter(|strike| strike.at_leader);
+            operator.restarts_ms =
+                strikes.map(|strike| plan.phases.calm_ms + strike.at.as_millis() as u64).collect();
+        }
+    }
 }
 
 /// Gives each pipelining client the name of a replica group and the times of its handovers.

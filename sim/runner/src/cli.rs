@@ -145,7 +145,7 @@ impl Range {
 /// Parses the name of a feature, ignoring case, hyphens and underscores.
 fn feature(text: &str) -> Result<Feature, String> {
     let letters = |name: &str| name.trim().replace(['-', '_'], "").to_lowercase();
-    let all = generator::features();
+    let all = [generator::features(), generator::unpaired_features()].concat();
     let names = Vec::from_iter(all.iter().map(Feature::to_string));
     let index = names.iter().position(|name| letters(name) == letters(text));
     index.map(|index| all[index]).ok_or_else(|| format!("expected one of {}", names.join(", ")))

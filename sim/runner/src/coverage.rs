@@ -39,6 +39,8 @@ pub(crate) struct Floors {
     /// The maximum of each kind of tolerated degradation, such as duplicate deliveries, per 1,000
     /// seeds.
     harm: BTreeMap<String, u64>,
+    /// The minimum number of times that some `sometimes!` probes hold per 1,000 seeds.
+    goals: BTreeMap<String, u64>,
     /// The `sometimes!` probes that the simulator cannot reach, each with the reason.
     goals_elsewhere: BTreeMap<String, String>,
     /// The minimum percentage of each crate's lines that `coverage --lines` must execute.
@@ -119,6 +121,12 @@ impl Floors {
         for goal in goals.iter().filter(|goal| !self.goals_elsewhere.contains_key(*goal)) {
             if totals.goals.get(goal).copied().unwrap_or(0) == 0 {
                 missed.push(format!("probe never reached: {goal}"));
+            }
+        }
+        for (goal, floor) in &self.goals {
+            let per_mille = totals.goals.get(goal).copied().unwrap_or(0) * 1_000 / seeds;
+            if per_mille < *floor {
+                missed.push(format!("{goal}: {per_mille} per 1,000 seeds; the minimum is {floor}"));
             }
         }
         if totals.productive * 100 < self.productive_percent * seeds {
@@ -246,6 +254,7 @@ mod tests {
             budget_cpu: 2.0,
             faults: [("kill".to_owned(), 20)].into(),
             harm: [("delivered_again".to_owned(), 5_000)].into(),
+            goals: BTreeMap::new(),
             goals_elsewhere: [("a far goal".to_owned(), "needs a real disk".to_owned())].into(),
             lines: BTreeMap::new(),
             density: BTreeMap::new(),
@@ -290,6 +299,14 @@ mod tests {
         assert!(with("delivered_again", 5).is_empty());
         assert_eq!(with("delivered_again", 6).len(), 1);
         assert_eq!(with("another", 0).len(), 1);
+    }
+
+    #[test]
+    fn a_probe_below_its_floor_is_reported() {
+        for (floor, misses) in [(1_000, 0), (1_001, 1)] {
+            let floors = Floors { goals: [("a goal".to_owned(), floor)].into(), ..floors() };
+            assert_eq!(floors.missed(&totals(1), &["D1"], &BTreeSet::new()).len(), misses);
+        }
     }
 
     #[test]

@@ -6,10 +6,11 @@ mod pipeline;
 mod restarts;
 mod routes;
 mod scaling;
+mod topic_copy;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use hotfire_client::{AccountChange, Client};
@@ -52,6 +53,8 @@ pub enum Task {
     Apply,
     /// Pipelines sends to every member of a replica group while its leader hands over.
     Pipeline,
+    /// Copies a backlog to a wider topic, and interrupts and repeats the copies.
+    TopicCopy,
 }
 
 /// The plan of one operator. The caller of [`plan`] fills in the fields from `brokers` on.
@@ -66,11 +69,12 @@ pub struct Plan {
     pub seed: u32,
     /// The topics of the other workloads.
     pub topics: Vec<String>,
-    /// All broker names, or only that of the replica group for [`Task::Pipeline`].
+    /// All broker names, or only the target of the faults for [`Task::Pipeline`] and [`Task::TopicCopy`].
     pub brokers: Vec<String>,
     /// The consumer groups of the other workloads.
     pub groups: Vec<String>,
     /// The times of the graceful shutdowns and leadership transfers, in ms since the clients started.
+    /// For [`Task::TopicCopy`], the times of all faults of the leader.
     pub restarts_ms: Vec<u64>,
     /// The body size in bytes of the dead letter that a decommission must move.
     pub dead_letter_len: usize,
@@ -94,6 +98,7 @@ impl Plan {
             Task::Routes => "watcher",
             Task::Restart => "producer",
             Task::Scale => SCALER,
+            Task::TopicCopy => "copier",
             Task::Change | Task::Apply | Task::Pipeline => "admin",
         };
         Some(format!("{role}-{}", self.number))
@@ -135,6 +140,8 @@ struct Progress {
     step: AtomicU32,
     /// The addresses of the broker that is being decommissioned.
     retiring: Mutex<BTreeSet<String>>,
+    /// The true time at which the operator first started, in ms.
+    origin_ms: OnceLock<u64>,
 }
 
 /// A workload that runs the operator of a [`Plan`].
@@ -161,6 +168,7 @@ impl Workload for Cluster {
                 Some(Task::Change) => (leave, Box::pin(operator.change_brokers())),
                 Some(Task::Apply) => (leave, Box::pin(operator.apply_revisions())),
                 Some(Task::Pipeline) => (quiet, Box::pin(operator.pipeline_sends())),
+                Some(Task::TopicCopy) => (leave, Box::pin(operator.copy_backlogs())),
                 None => return,
             };
             race(end.stopped(), task).await;

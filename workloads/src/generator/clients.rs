@@ -67,6 +67,7 @@ fn run(feature: Feature, selection: &Selection) -> Option<Run> {
         RollingRestart => Run::Cluster { task: Task::Restart },
         Scale => Run::Cluster { task: Task::Scale },
         Change => Run::Cluster { task: Task::Change },
+        TopicCopy => Run::Cluster { task: Task::TopicCopy },
         _ => return None,
     })
 }

@@ -43,7 +43,7 @@ fn select_features(preset: &Preset, seed: u64, rng: &Rng) -> Selection {
     }
     // A covering set already has more features than most other seeds.
     let scale = if matches!(preset.forced, Forced::CoveringSet) { 300 } else { 100 };
-    for row in FEATURES {
+    for row in FEATURES.iter().chain(tables::UNPAIRED) {
         let percent = row.percent[usize::from(selection.has(Feature::MixedFaults))];
         let applies = row.given.is_none_or(|given| selection.has(given));
         if applies && rng.stream(&row.feature.to_string()).below(scale) < percent {

@@ -93,6 +93,7 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
         &[&[Scale], &[Admin, State, Quota, Rollout, Pipeline, Create, Delete, Change, Mistakes]],
         "the simulator's operators and auditors assume a fixed set of broker names",
     ),
+    exclude(&[&[Scale], &[TopicCopy]], "the checks of a topic copy assume one broker name"),
 ];
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use runtime::Rng;
 pub use self::pairs::{PAIR_SEEDS, permitted_pairs, position};
 pub use self::presets::{PRESETS, Preset};
 pub use self::selection::conflict;
-pub use self::tables::{ACTIONS, features};
+pub use self::tables::{ACTIONS, features, unpaired_features};
 pub use crate::feature::Feature;
 use crate::scenario::{self, Scenario};
 

@@ -75,6 +75,7 @@ fn of_run(run: &Run) -> Feature {
         Run::Cluster { task: Task::Routes } => Routes,
         Run::Cluster { task: Task::Restart } => RollingRestart,
         Run::Cluster { task: Task::Scale } => Scale,
+        Run::Cluster { task: Task::TopicCopy } => TopicCopy,
         Run::Cluster { .. } => Change,
         Run::Retention { .. } => TopicRetention,
         Run::Watch { .. } => Watch,

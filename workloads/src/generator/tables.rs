@@ -114,7 +114,16 @@ pub(super) const FEATURES: &[FeatureRow] = &[
     row(Chaos, 10, 10),
 ];
 
-/// Returns the features that the generator draws, in ascending order.
+/// The optional features that use only their own topics. They are in no covering set, so a new row
+/// changes only the seeds that draw it.
+pub(super) const UNPAIRED: &[FeatureRow] = &[row(TopicCopy, 8, 0).given(LeaderFaults)];
+
+/// Returns the features that the generator draws in addition to [`features`].
+pub fn unpaired_features() -> Vec<Feature> {
+    UNPAIRED.iter().map(|row| row.feature).collect()
+}
+
+/// Returns the features of the covering sets, in ascending order.
 pub fn features() -> Vec<Feature> {
     let options = CHOICES.into_iter().flatten().map(|(option, _)| *option);
     let mut all = Vec::from_iter(options.chain(FEATURES.iter().map(|row| row.feature)));
