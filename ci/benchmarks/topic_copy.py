@@ -47,7 +47,8 @@ def copy(server: Server, count: int) -> Copy:
             time.sleep(SAMPLE_SECONDS)
         seconds = time.monotonic() - began
         output, _ = process.communicate()
-    if process.returncode != 0 or json.loads(output)["copied"] != count:
+    # `bench produce` sends one more message before it starts to measure.
+    if process.returncode != 0 or json.loads(output)["copied"] != count + 1:
         raise Failed(f"the copy of {count:,} messages exited with {process.returncode}: {output}")
     return Copy(count / seconds, peak)
 
@@ -76,5 +77,5 @@ def compare(run: Run) -> None:
                     sends = send_rate(server, size, count)
                     large = copy(server, count)
                 row = f"topic copy, {size} B"
-                run.add(f"{row}: messages/s, copy / 4×64 pipelined sends (target 0.5)", large.messages_per_second, sends)
-                run.add(f"{row}: peak MB, {count:,} / {count // 10:,} messages (target 1)", large.peak_mb, small.peak_mb)
+                run.add(f"{row}: messages/s, copy / pipelined sends (target 0.5)", large.messages_per_second, sends)
+                run.add(f"{row}: peak MB, {count:,} messages / a tenth (target 1)", large.peak_mb, small.peak_mb)
