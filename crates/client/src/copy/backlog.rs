@@ -10,7 +10,7 @@ use std::collections::BinaryHeap;
 use message::record::View;
 
 use super::error::{CopyError, SourceMessage};
-use super::outgoing::Outgoing;
+use super::outgoing::{Outgoing, is_same_copy};
 use super::queue_reader::{Amount, QueueReader};
 use super::requests::concurrently;
 use super::source::Source;
@@ -40,11 +40,14 @@ pub(super) struct Backlog {
     /// The number of messages in the next window. It starts at 1 and doubles, so a copy that fails
     /// immediately, or that meets another copy, causes few duplicates.
     window_len: usize,
+    /// The properties of the first copy. If the source returns it, the source is also the target,
+    /// which the checks cannot detect without the permission to read both.
+    first_copy: Option<Vec<u8>>,
 }
 
 impl Backlog {
     pub(super) fn new(destinations: usize) -> Self {
-        Self { readers: Vec::new(), destinations, window_len: 1 }
+        Self { readers: Vec::new(), destinations, window_len: 1, first_copy: None }
     }
 
     pub(super) fn start_pass(&mut self) {
@@ -110,6 +113,7 @@ impl Backlog {
                 // The earlier messages are copied first.
                 Err(_) => return Ok(true),
             };
+            self.first_copy.get_or_insert_with(|| message.properties.clone());
             *bytes += message.size();
             window.messages.push(message);
             let reader = &mut self.readers[index];
@@ -131,6 +135,9 @@ impl Backlog {
         let record = &reader.peek().expect("the merge selects only buffered messages").record;
         let view = View::parse(record)
             .map_err(|error| CopyError::Source(invalid_response(&queue.broker_name, error)))?;
+        if self.first_copy.as_ref().is_some_and(|first| is_same_copy(first, view.properties)) {
+            return Err(CopyError::SameTopic);
+        }
         Outgoing::new(&view, record, (index, queue), self.destinations).map_err(|defect| {
             let id = view.to_ext(record).message_id();
             let message = SourceMessage { queue: queue.clone(), offset: view.queue_offset.0, id };

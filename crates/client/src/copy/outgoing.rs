@@ -15,6 +15,10 @@ const INNER_BATCH: u32 = 0x80;
 /// is for that property and for those that the target adds.
 const MARKED_LEN_MAX: usize = property::LEN_MAX - 1_024;
 
+/// The properties with which RocketMQ would dispatch a copy to its light message queues again.
+const LIGHT_QUEUES: [&str; 2] =
+    [property::INNER_MULTI_DISPATCH, property::INNER_MULTI_QUEUE_OFFSET];
+
 /// A message for the target.
 pub(super) struct Outgoing {
     /// The index of the source queue.
@@ -85,6 +89,13 @@ impl Outgoing {
     }
 }
 
+/// Returns true if the properties `stored` belong to the copy that was sent with the properties `sent`.
+pub(super) fn is_same_copy(sent: &[u8], stored: &[u8]) -> bool {
+    let names = [property::UNIQ_KEY, property::COPIED_FROM];
+    let identity = property::find_all(stored, names);
+    identity.iter().all(Option::is_some) && identity == property::find_all(sent, names)
+}
+
 /// Returns the encoded properties of the copy of `view`, whose unique ID is `id`.
 fn copy_properties(view: &View<'_>, id: Option<&[u8]>, queue: &MessageQueue) -> Vec<u8> {
     let mut encoded = Vec::with_capacity(view.properties.len() + 64);
@@ -105,7 +116,7 @@ fn copy_properties(view: &View<'_>, id: Option<&[u8]>, queue: &MessageQueue) -> 
         }
     }
     for (name, value) in property::iter(view.properties) {
-        if !property::STALE.iter().any(|stale| stale.as_bytes() == name) {
+        if !property::STALE.iter().chain(&LIGHT_QUEUES).any(|stale| stale.as_bytes() == name) {
             append(name, value);
         }
     }
@@ -162,6 +173,16 @@ mod tests {
         let properties = properties.replace('\x01', "=").replace('\x02', ",");
         assert_eq!(properties, "UNIQ_KEY=id,TAGS=t,region=eu,__COPIED_FROM=A/b:1/5");
         assert_eq!((copy.flag, copy.compression, &copy.body[..]), (7, 0x101, &b"body"[..]));
+    }
+
+    #[test]
+    fn copy_is_recognised_by_its_id_and_origin_and_joins_no_light_queue() {
+        let copy = convert("UNIQ_KEY=id,INNER_MULTI_DISPATCH=%LMQ%a", 0, b"body").unwrap();
+        let sent = &copy.properties;
+        assert_eq!(property::find(sent, property::INNER_MULTI_DISPATCH), None);
+        assert!(is_same_copy(sent, &[sent, &b"\x02CLUSTER\x01c"[..]].concat()));
+        assert!(!is_same_copy(sent, b"UNIQ_KEY\x01id"));
+        assert!(!is_same_copy(sent, b"UNIQ_KEY\x01id\x02__COPIED_FROM\x01A/b:1/4"));
     }
 
     #[test]

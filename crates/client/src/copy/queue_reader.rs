@@ -45,6 +45,8 @@ pub(super) struct QueueReader {
     pub(super) queue: MessageQueue,
     /// The highest end that the broker has reported.
     pub(super) end: u64,
+    /// The offset to which the broker has redirected the group, which ends the copy.
+    pub(super) moved_to: Option<u64>,
     /// The offset that the current pass must reach.
     goal: u64,
     /// False until a pull of the current pass has updated `end`.
@@ -80,6 +82,7 @@ impl QueueReader {
             let reader = Self {
                 queue,
                 end,
+                moved_to: None,
                 goal: end,
                 is_end_current: false,
                 next_pull: start,
@@ -165,6 +168,7 @@ impl QueueReader {
             match response {
                 // The broker reports a reset only once, so a discarded response can also contain it.
                 Ok(response) if is_redirected(&response, from) => {
+                    self.moved_to = Some(response.next_begin.0);
                     return Err(CopyError::OffsetMoved { queue: self.queue.clone() });
                 }
                 Ok(response) if from == self.next_pull => {

@@ -157,7 +157,9 @@ impl TopicCopy {
             if run.progress.copied() == 0 && !backlog.is_empty() {
                 checks::require_distinct(&self.source, &self.target).await?;
             }
-            self.copy_pass(&mut backlog, &mut run, stop).await?;
+            let copied = self.copy_pass(&mut backlog, &mut run, stop).await;
+            self.commit_rewinds(&backlog, &run.progress).await?;
+            copied?;
             if self.follow && backlog.is_empty() {
                 race(stop.stopped(), clock.sleep(POLL_INTERVAL)).await;
             }
@@ -165,6 +167,22 @@ impl TopicCopy {
                 return Ok(run.progress);
             }
         }
+    }
+
+    /// Commits each offset to which a broker has moved the group back, after a reset or a lost tail.
+    /// The broker may report it only once, and the window in flight has committed a higher offset.
+    async fn commit_rewinds(
+        &self,
+        backlog: &Backlog,
+        progress: &CopyProgress,
+    ) -> Result<(), CopyError> {
+        for (reader, known) in backlog.readers.iter().zip(&progress.queues) {
+            if let Some(offset) = reader.moved_to.filter(|offset| *offset < known.next) {
+                let commit = || self.source.commit(&known.queue, offset);
+                with_retries(&self.source.client, commit).await.map_err(CopyError::Source)?;
+            }
+        }
+        Ok(())
     }
 
     /// Adds a reader for each queue of the source's route that has none.

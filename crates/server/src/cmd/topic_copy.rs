@@ -136,6 +136,7 @@ impl Command<'_> {
             });
             signals.repeated().await;
         };
+        let target_queues = copy.target_queues().len();
         let ended = race(interrupted, copy.run(stop, &mut on_progress)).await;
         bar.finish_and_clear();
         let failure = match ended {
@@ -145,6 +146,12 @@ impl Command<'_> {
         };
         self.warn_of_missing(&latest);
         output::status(&format!("copied {} before the copy stopped", messages(latest.copied())));
+        if latest.copied() > 0 && target_queues > 1 {
+            // Only hotfire's name servers report a stopped broker, whose keys would move.
+            output::status(&format!(
+                "to keep the order of keys, resume only when --dry-run reports {target_queues} target queues"
+            ));
+        }
         Err(failure)
     }
 
