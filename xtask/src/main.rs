@@ -83,6 +83,7 @@ Building blocks for scripts (see ci/harness.sh):
   await-port PORT PID   Wait until a loopback port accepts connections; fail if process PID exits
   await-broker NAMESRV PID
                         Wait until a broker has registered; fail if process PID exits
+  sections FILE DIR     Write the `sh` code blocks of each section of a Markdown page to DIR/TITLE
 
 Environment:
   HOTFIRE               Path of the binary to test [build the debug binary]
@@ -130,6 +131,9 @@ fn run(arguments: &[&str]) -> Result<()> {
         ["free-ports", count] => script::print_free_ports(positive(count)?),
         ["await-port", port, pid] => script::await_port(positive(port)?, positive(pid)?),
         ["await-broker", namesrv, pid] => script::await_broker(namesrv, positive(pid)?),
+        ["sections", page, directory] => {
+            tutorial::write_sections(Path::new(page), Path::new(directory))
+        }
         [harness::reaper::TASK] => harness::reaper::run(),
         [] | ["help" | "-h" | "--help"] => {
             println!("{USAGE}");

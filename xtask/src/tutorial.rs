@@ -1,15 +1,16 @@
-//! `cargo xtask tutorial` and `guide`: run the commands of Markdown pages, to prove that they work.
+//! `cargo xtask tutorial`, `guide` and `sections`: test the commands of Markdown pages.
 //!
 //! The fenced blocks of a page whose info string is exactly `sh` form one Bash script. The script
 //! runs in an empty directory, which is also its `HOME`, with `hotfire` on its `PATH`. Servers that
 //! it starts in the background are killed when it ends.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::harness::process::Process;
 use crate::harness::{Harness, hotfire, ports, wait};
@@ -76,6 +77,19 @@ pub(crate) fn run_guide(page: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Writes the commands of each section to a script in `directory` that is named after the section's
+/// title. A test can then act between the steps of a guide.
+pub(crate) fn write_sections(page: &Path, directory: &Path) -> Result<()> {
+    let markdown = fs::read_to_string(page)?;
+    fs::create_dir_all(directory)?;
+    for (title, script) in extract_sections(&markdown)? {
+        let path = directory.join(title);
+        fs::write(&path, format!("set -euo pipefail; {ERROR_TRAP}{script}"))
+            .with_context(|| format!("failed to write {}", path.display()))?;
+    }
+    Ok(())
+}
+
 fn bash_command(script: &str, page: &Path) -> Command {
     let mut bash = Command::new("bash");
     // Line 1 of a page is never inside a block, so the trap can take that line.
@@ -109,24 +123,76 @@ impl<'a> Fence<'a> {
     }
 }
 
-/// Returns `markdown` with every line outside the `sh` blocks replaced by an empty line.
-fn extract_script(markdown: &str) -> Result<String> {
-    let (mut script, mut open) = (String::new(), None);
+/// A line of a page.
+enum Line<'a> {
+    /// The title of a section.
+    Heading(&'a str),
+    /// A line of an `sh` block, without the block's indentation.
+    Command(&'a str),
+    Other,
+}
+
+/// Classifies every line of `markdown`. Fails if the page has no commands.
+fn parse_lines(markdown: &str) -> Result<Vec<Line<'_>>> {
+    let mut lines = Vec::new();
+    let mut open = None;
     for line in markdown.lines() {
+        let mut parsed = Line::Other;
         match (&open, Fence::parse(line)) {
+            (None, None) if line.starts_with('#') => {
+                parsed = Line::Heading(line.trim_start_matches('#').trim());
+            }
             (None, fence) => open = fence,
             (Some(opening), Some(fence)) if fence.closes(opening) => open = None,
             (Some(Fence { info: "sh", indent, .. }), _) => {
                 let spaces = line.len() - line.trim_start_matches(' ').len();
-                script.push_str(&line[spaces.min(*indent)..]);
+                parsed = Line::Command(&line[spaces.min(*indent)..]);
             }
             (Some(_), _) => {}
         }
-        script.push('\n');
+        lines.push(parsed);
     }
     ensure!(open.is_none(), "a code block is not closed");
-    ensure!(!script.trim().is_empty(), "the page has no commands in `sh` blocks");
-    Ok(script)
+    ensure!(has_commands(&lines), "the page has no commands in `sh` blocks");
+    Ok(lines)
+}
+
+fn has_commands(lines: &[Line<'_>]) -> bool {
+    lines.iter().any(|line| matches!(line, Line::Command(text) if !text.trim().is_empty()))
+}
+
+/// Returns the commands, with an empty line in place of every other line.
+fn to_script(lines: &[Line<'_>]) -> String {
+    let mut script = String::new();
+    for line in lines {
+        if let Line::Command(text) = line {
+            script.push_str(text);
+        }
+        script.push('\n');
+    }
+    script
+}
+
+/// Returns `markdown` with every line outside the `sh` blocks replaced by an empty line.
+fn extract_script(markdown: &str) -> Result<String> {
+    Ok(to_script(&parse_lines(markdown)?))
+}
+
+/// Returns the script of each section that has commands, by title. Line numbers are preserved.
+fn extract_sections(markdown: &str) -> Result<BTreeMap<&str, String>> {
+    let mut sections = BTreeMap::new();
+    let mut skipped_lines = 0;
+    for section in parse_lines(markdown)?.chunk_by(|_, next| !matches!(next, Line::Heading(_))) {
+        if has_commands(section) {
+            let Line::Heading(title) = section[0] else {
+                bail!("a command precedes the first heading");
+            };
+            let script = "\n".repeat(skipped_lines) + &to_script(section);
+            ensure!(sections.insert(title, script).is_none(), "two sections are called {title:?}");
+        }
+        skipped_lines += section.len();
+    }
+    Ok(sections)
 }
 
 #[cfg(test)]
@@ -146,6 +212,22 @@ mod tests {
     fn a_block_in_a_list_is_unindented() {
         let page = "1. Step\n   ```sh\n   cat <<END\n     text\n   END\n   ```";
         assert_eq!(extract_script(page).unwrap().trim(), "cat <<END\n  text\nEND");
+    }
+
+    #[test]
+    fn a_section_has_only_its_own_commands_at_their_line_numbers() {
+        let page = "# A\n```sh\none\n```\n## Text\n## B\n```bash\n# no\n```\n```sh\n# two\n```";
+        let sections = extract_sections(page).unwrap();
+        assert_eq!(Vec::from_iter(sections.keys().copied()), ["A", "B"]);
+        assert_eq!(sections["A"], "\n\none\n\n");
+        assert_eq!(sections["B"], "\n".repeat(10) + "# two\n\n");
+    }
+
+    #[test]
+    fn commands_without_a_unique_title_are_rejected() {
+        for page in ["```sh\none\n```", "# A\n```sh\none\n```\n# A\n```sh\ntwo\n```"] {
+            assert!(extract_sections(page).is_err(), "{page}");
+        }
     }
 
     #[test]
