@@ -128,6 +128,9 @@ func main() {
 	if len(os.Args) == 4 && os.Args[2] == "failover" {
 		failover(os.Args[3])
 	}
+	if len(os.Args) == 5 && os.Args[2] == "migration" {
+		migration(os.Args[3], os.Args[4])
+	}
 	if len(os.Args) == 3 {
 		withAccounts()
 	}
