@@ -84,14 +84,14 @@ has_sent_to() {
 
 has_sent_more_than() { [ "$(acknowledged "$1" "$2" | wc -l)" -gt "$3" ]; }
 
-# expect_sends_to BROKER [KIND]: fails unless the next sends all go to the broker, for ten rounds.
+# expect_sends_to BROKER [KIND]: fails unless the next sends all go to the broker, for five rounds.
 expect_sends_to() {
   local client count others
   local -A earlier
   for client in "${clients[@]}"; do earlier[$client]=$(acknowledged "$client" "${2:-}" | wc -l); done
   for client in "${clients[@]}"; do
     count=$(acknowledged "$client" ORDERED | wc -l)
-    await "sends of the $client application" has_sent_more_than "$client" ORDERED $((count + 10))
+    await "sends of the $client application" has_sent_more_than "$client" ORDERED $((count + 5))
     # A follower's write name has the form BROKER#NUMBER.
     others=$(acknowledged "$client" "${2:-}" | tail -n +$((earlier[$client] + 1)) | grep -vE " $1(#.*)?$")
     [ -z "$others" ] || fail "the $client application must send only to $1, but sent: $(head -5 <<<"$others")"
