@@ -483,7 +483,7 @@ fn a_member_restores_its_lost_settings_from_the_state() {
         group.ok(0, update("transactionCheckMax=7")).await;
         group.on.sleep(1).await;
         group.kill(1);
-        let path = "config/changedSettings.json";
+        let path = "store/config/changedSettings.json";
         group
             .on
             .control
@@ -502,7 +502,7 @@ fn a_startup_restores_both_copies_of_the_saved_settings() {
         for suffix in [".bak", "", ".bak"] {
             pair.on.sleep(1).await;
             pair.kill(0);
-            let path = format!("config/changedSettings.json{suffix}");
+            let path = format!("store/config/changedSettings.json{suffix}");
             pair.on.control.lay_file(&pair.on.node(0), &path, &[0; 9]).expect("the path is valid");
             pair.restart(0, pair.config(0)).await;
             assert_eq!(pair.setting(0, "transactionCheckMax").await, "7");
@@ -520,7 +520,7 @@ fn a_second_process_on_the_same_store_does_not_write_the_saved_settings() {
         let config = pair.config(0);
         let second_process = async move {
             // The first process is between the two writes of an update.
-            let backup = "config/changedSettings.json.bak";
+            let backup = "store/config/changedSettings.json.bak";
             runtime.disk.replace(backup, b"outdated").await.expect("the disk has space");
             let error = broker::Broker::start(&runtime, config).await.err();
             assert!(error.is_some(), "the store is locked");
