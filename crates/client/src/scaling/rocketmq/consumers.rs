@@ -1,6 +1,7 @@
 //! Finds the consumers that are connected to a RocketMQ broker, and the topics that need order.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use protocol::body::{ConsumeType, ConsumerConnection, ConsumerRunningInfo};
@@ -14,12 +15,17 @@ use crate::admin::Admin;
 use crate::error::ClientError;
 use crate::health::is_user_group;
 use crate::scaling::inventory::{Inventory, is_fifo};
+use crate::transport::invalid_response;
 
 /// The number of groups that are queried at a time. Each query blocks one of RocketMQ's 16 threads
 /// for administration.
 const CONCURRENT_GROUPS: usize = 8;
 /// The maximum number of consumers that are queried in one group.
 const CONSUMERS_MAX: usize = 2;
+/// The interval at which the Go client samples its rates.
+const GO_SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+/// The maximum number of times that a consumer is queried again after an empty response.
+const EMPTY_RETRIES_MAX: usize = 3;
 
 /// The connections and subscriptions of each connected group.
 pub(super) type Connections = BTreeMap<String, ConsumerConnection>;
@@ -105,8 +111,7 @@ async fn consumes_in_order(
             client_id: consumer.client_id.clone(),
             jstack_enable: false,
         };
-        let request = RemotingCommand::request(RequestCode::GET_CONSUMER_RUNNING_INFO, &header);
-        let properties = match broker.query(request, ConsumerRunningInfo::decode).await {
+        let properties = match running_info(broker, &header).await {
             Ok(info) => info.properties,
             Err(error) if error.is_denied() || matches!(error, ClientError::Remoting(_)) => {
                 return Err(error);
@@ -118,4 +123,22 @@ async fn consumes_in_order(
         }
     }
     Ok(None)
+}
+
+/// Requests a consumer's running information. The Go client fails to encode a rate that has only one
+/// sample, and responds with an empty body until its next sample.
+async fn running_info(
+    broker: Broker<'_>,
+    header: &GetConsumerRunningInfoRequestHeader,
+) -> Result<ConsumerRunningInfo, ClientError> {
+    let request = || RemotingCommand::request(RequestCode::GET_CONSUMER_RUNNING_INFO, header);
+    let mut body = broker.request(request()).await?.body;
+    for _ in 0..EMPTY_RETRIES_MAX {
+        if !body.is_empty() {
+            break;
+        }
+        broker.admin.0.0.clock.sleep(GO_SAMPLE_INTERVAL).await;
+        body = broker.request(request()).await?.body;
+    }
+    ConsumerRunningInfo::decode(&body).map_err(|error| invalid_response(broker.address, error))
 }

@@ -15,7 +15,10 @@ pub(super) fn explain(tool: &Tool, verb: &str, name: &str, error: &ScalingError)
             address,
             ..
         }) => {
-            format!("upgrade {address} to this version of hotfire")
+            format!(
+                "upgrade {address} to this version of hotfire. If it runs RocketMQ, it cannot \
+                 import messages, so wait until they are delivered"
+            )
         }
         ScalingError::Request(ClientError::BrokerUnknown { broker_name, .. }) => format!(
             "start {broker_name}, or run `hotfire broker forget {broker_name}` if it is retired"
