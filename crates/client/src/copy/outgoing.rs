@@ -9,6 +9,8 @@ use message::{MessageQueue, message_id};
 
 use crate::producer::by_hash;
 
+/// The `sysFlag` bits that mark a compressed body and name its algorithm.
+const COMPRESSION: u32 = 0x701;
 /// The `sysFlag` bit of a record that contains a whole batch, in RocketMQ 5's batch queues.
 const INNER_BATCH: u32 = 0x80;
 /// The length of the properties from which [`property::COPIED_FROM`] is omitted. The rest of the limit
@@ -72,7 +74,7 @@ impl Outgoing {
             offset,
             destination,
             flag: view.flag,
-            compression: view.sys_flag.0 ^ view.sys_flag.without_compression().0,
+            compression: view.sys_flag.0 & COMPRESSION,
             has_priority: priority.is_some(),
             properties,
             body: record.slice_ref(view.body),
