@@ -164,6 +164,8 @@ impl Applier {
                         end,
                         record,
                         end < cursor.replay_end
+                            || cursor.reconcile_at.is_some()
+                            || self.machine.must_reopen.is_stopped()
                     ));
                 }
                 // No record applies to tables that have no position.
