@@ -19,6 +19,9 @@ use crate::transport::{check_success, invalid_response};
 /// The timeout of each request. An overloaded RocketMQ 5 needs several seconds for its statistics,
 /// and waits 10 s for a consumer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The backoff and the maximum number of retries while a starting broker has no statistics.
+const STARTUP_BACKOFF: Duration = Duration::from_secs(1);
+const STARTUP_RETRIES_MAX: u32 = 70;
 
 /// A connection to one master.
 #[derive(Clone, Copy)]
@@ -113,7 +116,20 @@ impl Broker<'_> {
 
     pub(super) async fn statistics(self) -> Result<Statistics, ClientError> {
         let request = RemotingCommand::request_without_header(RequestCode::GET_BROKER_RUNTIME_INFO);
-        Ok(Statistics(self.query(request, KvTable::decode).await?.table))
+        let mut retries = 0;
+        loop {
+            match self.query(request.clone(), KvTable::decode).await {
+                // RocketMQ 4.9 throws this exception after its startup, until it has taken a sample.
+                Err(ClientError::Refused { remark, .. })
+                    if remark.contains("NoSuchElementException")
+                        && retries < STARTUP_RETRIES_MAX =>
+                {
+                    retries += 1;
+                    self.admin.0.0.clock.sleep(STARTUP_BACKOFF).await;
+                }
+                result => return Ok(Statistics(result?.table)),
+            }
+        }
     }
 
     /// Changes only the permissions of a topic.
