@@ -118,13 +118,13 @@ async fn append_once(
         let mut candidates = None;
         let attempt = |appender: &mut Appender<'_>| {
             let now = writer.clock.monotonic();
-            candidates =
-                deduplicator.find(keys.iter().copied(), now).filter(|found| *found != mismatched);
+            let found = deduplicator.lock().find(keys.iter().copied(), now);
+            candidates = found.filter(|found| *found != mismatched);
             if candidates.is_some() {
                 return Ok(Some(Vec::new()));
             }
             append_all(appender, messages, &mut |locations| {
-                deduplicator.remember(keys.iter().copied(), locations, now);
+                deduplicator.lock().remember(keys.iter().copied(), locations, now);
                 then(locations);
             })
         };

@@ -13,6 +13,7 @@
 
 use std::io;
 use std::num::NonZeroU64;
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use message::record::View;
@@ -96,32 +97,40 @@ impl Deduplicator {
         keys.for_each(|key| table.prefetch(key));
     }
 
-    /// Returns the log offsets for [`confirm`] if the window contains all of `keys`.
-    pub(crate) fn find(
-        &self,
-        keys: impl Iterator<Item = Fingerprint>,
-        now: Monotonic,
-    ) -> Option<Vec<u64>> {
-        let mut table = self.table.lock();
-        keys.map(|key| table.find(key, now)).collect()
-    }
-
-    /// Adds messages that have just been appended.
-    pub(crate) fn remember(
-        &self,
-        keys: impl Iterator<Item = Fingerprint>,
-        locations: &[Appended],
-        now: Monotonic,
-    ) {
-        let mut table = self.table.lock();
-        for (key, location) in keys.zip(locations) {
-            table.insert(key, location.physical.0, now);
-        }
+    /// Locks the index for a series of appends. Call this under the append lock.
+    pub(crate) fn lock(&self) -> LockedIndex<'_> {
+        LockedIndex(self.table.lock())
     }
 
     /// Frees the index when its role has ended.
     pub(crate) fn clear(&self) {
         self.table.lock().clear();
+    }
+}
+
+/// Exclusive access to the index of a [`Deduplicator`].
+pub(crate) struct LockedIndex<'a>(MutexGuard<'a, FingerprintTable>);
+
+impl LockedIndex<'_> {
+    /// Returns the log offsets for [`confirm`] if the window contains all of `keys`.
+    pub(crate) fn find(
+        &mut self,
+        keys: impl Iterator<Item = Fingerprint>,
+        now: Monotonic,
+    ) -> Option<Vec<u64>> {
+        keys.map(|key| self.0.find(key, now)).collect()
+    }
+
+    /// Adds messages that have just been appended.
+    pub(crate) fn remember(
+        &mut self,
+        keys: impl Iterator<Item = Fingerprint>,
+        locations: &[Appended],
+        now: Monotonic,
+    ) {
+        for (key, location) in keys.zip(locations) {
+            self.0.insert(key, location.physical.0, now);
+        }
     }
 }
 

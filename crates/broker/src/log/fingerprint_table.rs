@@ -15,6 +15,10 @@ const ENTRIES_MAX: usize = 1 << 20;
 const SHARDS: usize = 256;
 /// The window advances in this many steps. An entry expires at most one step late.
 const STEPS: u32 = 1_024;
+/// The number of slots in a cache line of 64 bytes.
+const SLOTS_PER_LINE: usize = 64 / size_of::<Slot>();
+/// The search for a new message visits up to eight slots on average, depending on the shard's load.
+const PREFETCHED_LINES: usize = 3;
 
 /// A hash that is equal for a message and its resends. Different messages can also share it.
 #[derive(Clone, Copy)]
@@ -107,10 +111,14 @@ impl FingerprintTable {
         *self = Self::new(self.window);
     }
 
-    /// Loads the first slot for `key` into the CPU cache.
+    /// Loads the slots that a search for `key` usually visits into the CPU cache.
     pub(super) fn prefetch(&self, key: Fingerprint) {
         let shard = &self.shards[key.shard()];
-        std::hint::black_box(shard.slots[shard.home(key.0.get())].hash);
+        let home = shard.home(key.0.get());
+        for line in 0..PREFETCHED_LINES {
+            let index = (home + line * SLOTS_PER_LINE).min(shard.slots.len() - 1);
+            std::hint::black_box(shard.slots[index].hash);
+        }
     }
 
     /// Returns the log offset of the last message with `key`, unless it has expired.

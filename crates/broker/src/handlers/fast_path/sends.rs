@@ -27,6 +27,7 @@ use crate::handlers::fast_path::pending::{
 };
 use crate::handlers::fast_path::senders::{Charges, LastSender, SenderId, cached_meters};
 use crate::handlers::transactions::decision_of;
+use crate::log::deduplication::Deduplicator;
 use crate::log::{ack, append};
 use crate::services::delay::recall::recall_handle;
 use crate::services::quotas::meters::{Excess, Meters, Usage};
@@ -431,6 +432,7 @@ impl FastSendPath {
             return Ok(());
         }
         let (mut must_wake, mut unwaited, mut rejected) = (false, Vec::new(), Vec::new());
+        let mut locked_index = service.writer.deduplicator.as_ref().map(Deduplicator::lock);
         charges.begin(now);
         for send in &*sends {
             let Some(queue) = send.queue(&self.targets, &self.half_messages) else { continue };
@@ -441,17 +443,16 @@ impl FastSendPath {
                 |properties| buffer.appends(&send.prepared, body, queue, properties, self.hosts);
             let single = if send.is_batch { None } else { appends(&first).next() };
             let keys = || messages.iter().filter_map(|message| message.fingerprint);
-            let deduplicator =
-                service.writer.deduplicator.as_ref().filter(|_| keys().count() == messages.len());
-            let mut remember = |locations: &[Appended]| {
-                if let Some(deduplicator) = deduplicator {
-                    deduplicator.remember(keys(), locations, now);
-                }
-            };
-            if deduplicator.is_some_and(|index| index.find(keys(), now).is_some()) {
+            let mut index = locked_index.as_mut().filter(|_| keys().count() == messages.len());
+            if index.as_mut().is_some_and(|index| index.find(keys(), now).is_some()) {
                 // The ordinary path compares the send with the original, and returns its offsets.
                 continue;
             }
+            let mut remember = |locations: &[Appended]| {
+                if let Some(index) = &mut index {
+                    index.remember(keys(), locations, now);
+                }
+            };
             if let Some(excess) = send.sender.and_then(|it| charges.exhausted(it, now)) {
                 handled.push(send.frame);
                 rejected.push((send.correlation, excess, send.prepared.usage));
@@ -505,6 +506,7 @@ impl FastSendPath {
                 }
             }
         }
+        drop(locked_index);
         charges.settle(now);
         // A `WAIT=false` response needs the record to be written.
         match unwaited.is_empty() {
