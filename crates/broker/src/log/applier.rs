@@ -25,9 +25,12 @@ pub(crate) struct Cursor {
     pub(crate) reader: StateReader,
     /// The effects of applied records that have not been performed yet.
     effects: Cleanup,
-    /// The log offset from which the store's list of deleted queues can be compared with the state.
-    /// `None` once that has been done.
+    /// The log offset from which the store can perform all deletions that the state lists. `None` once
+    /// that has been done.
     reconcile_at: Option<u64>,
+    /// The position from which the state includes every deletion that the store has performed, unless
+    /// its record was truncated. `None` once such deletions have been reverted.
+    revert_at: Option<u64>,
     /// The end of the last record that was applied, or the start of the cursor.
     last_change: u64,
     /// The end of the log when the cursor was created.
@@ -47,6 +50,7 @@ impl Cursor {
             reader: store.state_reader(from),
             effects: Cleanup::default(),
             reconcile_at: Some(end.max(position)),
+            revert_at: Some(end),
             last_change: from,
             replay_end: end,
             digest: None,
@@ -164,8 +168,8 @@ impl Applier {
                         end,
                         record,
                         end < cursor.replay_end
-                            || cursor.reconcile_at.is_some()
                             || self.machine.must_reopen.is_stopped()
+                            || cursor.revert_at.is_some() && self.hides_undeleted_messages()
                     ));
                 }
                 // No record applies to tables that have no position.
@@ -209,10 +213,18 @@ impl Applier {
             self.store.release_to(start);
         }
         let position = cursor.position();
+        // An installed snapshot can contain deletions that this replica has never applied.
         if cursor.reconcile_at.is_some_and(|at| at <= position.min(self.store.visible().reached()))
-            && has_space(self.reconcile_deletions().await)?
         {
-            cursor.reconcile_at = None;
+            let starts = self.state().topics.all_queue_starts();
+            if has_space(self.store.delete_queues(&starts).await)? {
+                cursor.reconcile_at = None;
+            }
+        }
+        self.revert_deletions(cursor).await?;
+        if self.is_leader() && self.machine.must_reopen.is_stopped() {
+            // The leader must not become ready, because its queues have wrong offsets until the reopening.
+            return Ok(());
         }
         runtime::sim_assert!(
             self.machine.applied.reached() <= position,
@@ -234,16 +246,38 @@ impl Applier {
         }
     }
 
-    /// Makes the store's list of deleted queues agree with the state. They differ after a snapshot
-    /// is installed, and after the record of a deletion is truncated on a former master.
-    async fn reconcile_deletions(&self) -> io::Result<()> {
-        let starts = self.state().topics.all_queue_starts();
-        self.store.delete_queues(&starts).await?;
-        // A state with a gap may lack a deletion that the store has performed.
-        if self.machine.lineage().gap.is_none() && self.store.undelete_queues(&starts).await? {
-            tracing::warn!("the master never received a topic deletion; restoring the messages");
-            self.machine.must_reopen.stop();
+    /// Reverts the deletions whose records a former master has truncated, as soon as the state reveals
+    /// them. The store must then be reopened.
+    ///
+    /// # Errors
+    /// Returns an error if an I/O operation fails. A full disk is an error only for a leader, which must
+    /// not serve the affected queues.
+    pub(crate) async fn revert_deletions(&self, cursor: &mut Cursor) -> io::Result<()> {
+        // The log may have been truncated since the cursor was created.
+        cursor.revert_at = cursor.revert_at.map(|at| at.min(self.store.appended().reached()));
+        if cursor.revert_at.is_none_or(|at| at > cursor.position()) {
+            return Ok(());
         }
+        // Any other state may lack a valid deletion.
+        let lineage = self.machine.lineage();
+        if lineage.base.is_none() || lineage.gap.is_some() || lineage.position == UNKNOWN {
+            return Ok(());
+        }
+        let starts = self.state().topics.all_queue_starts();
+        match self.store.undelete_queues(&starts).await {
+            Ok(false) => {}
+            Ok(true) => {
+                tracing::warn!(
+                    "the master never received a topic deletion; restoring the messages"
+                );
+                self.machine.must_reopen.stop();
+            }
+            Err(error) if error.kind() == io::ErrorKind::StorageFull && !self.is_leader() => {
+                return Ok(());
+            }
+            Err(error) => return Err(error),
+        }
+        cursor.revert_at = None;
         Ok(())
     }
 }

@@ -27,8 +27,8 @@ fn hash(value: impl Hash) -> u64 {
 }
 
 /// Reports the state after a sample of the records. `record` is the store time and the body of the
-/// record that ends at `end`. `is_replay` is true if the queues may include later records, or a
-/// truncated deletion that the applier has yet to revert.
+/// record that ends at `end`. `is_replay` is true if the queues may include later records, or if
+/// the replica would rebuild them before it accepted a message.
 pub(super) fn applied(replica: &Replica, end: u64, record: (u64, &[u8]), is_replay: bool) {
     let (Replica { machine, store, .. }, state, config) =
         (replica, &replica.state(), &replica.config());

@@ -96,6 +96,17 @@ impl Replica {
         self.machine.applied.reached() >= self.role_start || !self.is_leader()
     }
 
+    /// Returns true if the store has performed a topic deletion that the state lacks, or has not rebuilt
+    /// its queues after reverting one. The start of a queue may then be too high.
+    pub(crate) fn hides_undeleted_messages(&self) -> bool {
+        let state = self.state();
+        let mut deleted = self.store.deleted_queues().into_iter();
+        self.machine.must_reopen.is_stopped()
+            || deleted.any(|(topic, starts)| {
+                starts.into_iter().any(|(id, start)| start > state.topics.queue_start(&topic, id))
+            })
+    }
+
     /// Returns the reason if this broker is an elected leader that has lost its quorum.
     pub(crate) fn lacks_majority(&self) -> Option<String> {
         self.ha.as_ref()?.lacks_majority()

@@ -136,7 +136,18 @@ impl RunningRole {
             ..Replica::clone(&shared.latest.load())
         };
         let had_gap = replica.machine.lineage().gap.is_some();
-        prepare_state(&snapshots(shared, &replica), runtime).await?;
+        if role.replica_state.is_some() {
+            // An adoption of the state would make a truncated deletion permanent.
+            let applier = snapshots(shared, &replica).applier;
+            let reverted = applier.revert_deletions(&mut *applier.cursor.lock().await).await;
+            reverted.map_err(StartError::disk("commitlog"))?;
+        }
+        if !replica.machine.must_reopen.is_stopped() {
+            prepare_state(&snapshots(shared, &replica), runtime).await?;
+        }
+        if replica.machine.must_reopen.is_stopped() {
+            return Ok(None);
+        }
         let tables = Arc::new(ReplicatedTables::default());
         let accepts_loss = had_gap && role.replica_state.as_ref().is_some_and(|it| it.promoting);
         if let Some(persisted) = role.replica_state {

@@ -717,6 +717,76 @@ fn former_master_truncates_only_its_divergent_messages() {
     });
 }
 
+/// Makes the master delete the topic without its slave, promotes the slave, and restarts the former
+/// master. Returns when the former master knows the topic again.
+async fn return_after_an_unreplicated_deletion(pair: &Pair) {
+    pair.until_in_sync(0, 1).await;
+    pair.send(0, "shared").await.unwrap();
+    pair.control.sleep(SECOND).await;
+    pair.end(1, false);
+    for _ in 0..3 {
+        pair.send(0, "divergent").await.unwrap();
+    }
+    let header = DeleteTopicRequestHeader { topic: TOPIC.to_owned() };
+    let request = RemotingCommand::request(RequestCode::DELETE_TOPIC_IN_BROKER, &header);
+    assert_eq!(pair.ask(0, request).await.unwrap().response_code(), ResponseCode::SUCCESS);
+    pair.control.sleep(SECOND).await;
+    pair.end(0, false);
+    pair.revive(1);
+    pair.control.sleep(SECOND).await;
+    pair.promote(1).await;
+    // The snapshot for the former master is then ahead of its log.
+    let request =
+        RemotingCommand::request(RequestCode::UPDATE_CONSUMER_OFFSET, &commit_header("CG", 0));
+    pair.ask(1, request).await.unwrap();
+    pair.control.sleep(10 * SECOND).await;
+    pair.revive(0);
+    for _ in 0..20_000 {
+        let code = first_pull_code(pair).await;
+        if code.is_some_and(|code| code != ResponseCode::TOPIC_NOT_EXIST) {
+            return assert_ne!(code, Some(ResponseCode::PULL_OFFSET_MOVED));
+        }
+    }
+    panic!("the former master has not installed a snapshot");
+}
+
+/// Pulls the first message from the former master, after a short wait.
+async fn first_pull_code(pair: &Pair) -> Option<ResponseCode> {
+    pair.control.sleep(Duration::from_micros(200)).await;
+    let request = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(0));
+    pair.ask(0, request).await.map(|response| response.response_code())
+}
+
+#[test]
+fn former_master_moves_no_consumer_past_the_messages_of_a_truncated_deletion() {
+    for seed in 0..5 {
+        run(seed, (FlushMode::Sync, Role::AsyncMaster), async |pair| {
+            return_after_an_unreplicated_deletion(&pair).await;
+            for _ in 0..20_000 {
+                match first_pull_code(&pair).await {
+                    Some(ResponseCode::SUCCESS) => return,
+                    code => assert_ne!(code, Some(ResponseCode::PULL_OFFSET_MOVED)),
+                }
+            }
+            panic!("the message was not restored");
+        });
+    }
+}
+
+#[test]
+fn former_master_that_is_promoted_during_its_catch_up_restores_a_truncated_deletion() {
+    for seed in 0..5 {
+        run(seed, (FlushMode::Sync, Role::AsyncMaster), async |pair| {
+            return_after_an_unreplicated_deletion(&pair).await;
+            pair.end(1, true);
+            pair.control.sleep(10 * SECOND).await;
+            pair.promote(0).await;
+            assert_eq!(pair.send(0, "new").await.unwrap().queue_offset(), 1);
+            assert_eq!(Vec::from_iter(pair.everything(0).await.into_values()), ["shared", "new"]);
+        });
+    }
+}
+
 #[test]
 fn half_message_that_was_corrupt_at_startup_is_pending_after_its_repair() {
     run(1, (FlushMode::Sync, Role::SyncMaster), async |pair| {

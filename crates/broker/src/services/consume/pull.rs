@@ -11,6 +11,7 @@ use protocol::header::PullMessageRequestHeader;
 use remoting::Connection;
 use runtime::Monotonic;
 use runtime::sync::Mutex;
+use state::UNKNOWN;
 use store::{GetRequest, GetResult, GetStatus, OnLoss, QueueHandle};
 
 use crate::base::counters::statistics::Statistics;
@@ -192,6 +193,16 @@ pub(crate) async fn read_or_wait(
             result.max_offset = result.max_offset.max(end);
         }
         if result.status == GetStatus::MessageWasRemoving && result.next_begin == from {
+            delay_redirect(pulls, connection, header, permit).await;
+            return defer_to_leader(pulls.ha.as_ref(), result);
+        }
+        if result.status == GetStatus::OffsetTooSmall
+            && !pulls.is_leader()
+            && pulls.machine.lineage().position != UNKNOWN
+            && pulls.hides_undeleted_messages()
+        {
+            // The leader may still have the messages that the consumer would skip.
+            result.next_begin = from;
             delay_redirect(pulls, connection, header, permit).await;
             return defer_to_leader(pulls.ha.as_ref(), result);
         }
