@@ -1,5 +1,6 @@
 //! A simulated cluster with scripted brokers, scripted name servers and one client host.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,8 +74,13 @@ impl TestCluster {
     }
 
     pub(crate) fn client(&self, instance: &str) -> Client {
+        self.client_of(instance, 0..self.namesrvs.len())
+    }
+
+    /// Starts a client that knows only the name servers with these `numbers`.
+    pub(crate) fn client_of(&self, instance: &str, numbers: Range<usize>) -> Client {
         let runtime = self.world.runtime(&self.world.node("clients"));
-        let namesrv = (0..self.namesrvs.len()).map(|number| self.namesrv(number)).collect();
+        let namesrv = numbers.map(|number| self.namesrv(number)).collect();
         let config =
             ClientConfig { instance_name: instance.to_owned(), ..ClientConfig::new(namesrv) };
         Client::start(&runtime, config)

@@ -115,7 +115,8 @@ impl FakeBroker {
                 let members = state.members.get(&header.consumer_group);
                 let Some(members) = members.filter(|members| !members.is_empty()) else {
                     let code = ResponseCode::SYSTEM_ERROR;
-                    return Some(RemotingCommand::response_to(request, code));
+                    let response = RemotingCommand::response_to(request, code);
+                    return Some(response.with_remark("no consumer for this group"));
                 };
                 let consumer_id_list = members.keys().cloned().collect();
                 let body = GetConsumerListByGroupResponseBody { consumer_id_list };

@@ -57,7 +57,11 @@ fn addresses(broker: &FakeBroker) -> BrokerData {
 
 impl Service for FakeNamesrv {
     fn serve(&self, _: Connection, request: RemotingCommand) -> Boxed<'static, Option<Reply>> {
-        assert_eq!(request.request_code(), RequestCode::GET_ROUTEINFO_BY_TOPIC);
+        if request.request_code() != RequestCode::GET_ROUTEINFO_BY_TOPIC {
+            let code = ResponseCode::REQUEST_CODE_NOT_SUPPORTED;
+            let response = RemotingCommand::response_to(&request, code);
+            return Box::pin(async move { Some(response.into()) });
+        }
         self.route_requests.fetch_add(1, Ordering::Relaxed);
         let header: GetRouteInfoRequestHeader = request.header().expect("a route request");
         let response = match self.route(&header.topic) {

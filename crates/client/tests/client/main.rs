@@ -8,3 +8,4 @@ mod fake_namesrv;
 mod moved_api;
 mod pipelining;
 mod sending;
+mod topic_copy;
