@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use message::group;
+use message::{group, permission};
 use protocol::ResponseCode;
 use protocol::body::{DecommissionState, SubscriptionGroupConfig};
 use protocol::settings::REPLICATED;
@@ -17,7 +17,7 @@ use super::members::{self, Member};
 use super::report::Report;
 use super::settings::{Scope, differing_keys, normalize};
 use super::survey::{Replica, Survey};
-use super::user_names::{is_user_group, is_user_topic};
+use super::user_names::{is_trace_topic, is_user_group, is_user_topic};
 use crate::accounts::to_accounts;
 use crate::admin::{Admin, Master};
 use crate::definitions::{Definitions, Status, Table};
@@ -45,6 +45,8 @@ struct Comparable<'a> {
     replica: &'a Replica,
     tables: BTreeMap<Kind, Forms>,
     decommission: Option<DecommissionState>,
+    /// The user topics that accept sends, except the trace topic.
+    writable: BTreeSet<String>,
     /// The replicated and the local settings.
     settings: Option<Forms>,
     /// The secret keys and white lists by account, or `None` if the replica denied the request.
@@ -61,8 +63,13 @@ impl<'a> Comparable<'a> {
             replicated.retain(|name, _| REPLICATED.contains(&name.as_str()));
             tables.insert(Kind::SettingDiffers, replicated);
         }
+        let mut writable = BTreeSet::new();
         if is_read(Table::Topics) {
             let topics = read.topics.iter().filter(|(name, _)| is_user_topic(name, masters));
+            let open = topics.clone().filter(|(name, config)| {
+                config.perm & permission::WRITE != 0 && !is_trace_topic(name, &read.settings)
+            });
+            writable.extend(open.map(|(name, _)| name.clone()));
             let forms = topics.map(|(name, config)| {
                 (name.clone(), format!("{:?}", (&config.attributes, config.order, config.perm)))
             });
@@ -82,6 +89,7 @@ impl<'a> Comparable<'a> {
             replica,
             tables,
             decommission: state.and_then(|name| DecommissionState::from_name(name)),
+            writable,
             settings: is_read(Table::Settings).then(|| read.settings.clone()),
             secrets: Some(Forms::new()),
         }
@@ -109,6 +117,18 @@ impl<'a> Comparable<'a> {
         let forms = accounts.map(|account| (account.name.clone(), format!("{account:?}")));
         self.tables.insert(Kind::AccountDiffers, forms.collect());
         Ok(())
+    }
+
+    /// Returns true if this is a RocketMQ broker whose sends have moved to one of the hotfire `leaders`.
+    /// RocketMQ has no decommission state, so its read-only topics are the only evidence.
+    fn is_retiring_rocketmq(&self, leaders: &[&Self]) -> bool {
+        let is_rocketmq = self.settings.is_some() && self.decommission.is_none();
+        let Some(topics) = self.tables.get(&Kind::TopicDiffers) else { return false };
+        let has_taken_over = |leader: &&Self| {
+            leader.decommission.is_some()
+                && leader.writable.iter().any(|name| topics.contains_key(name))
+        };
+        is_rocketmq && self.writable.is_empty() && leaders.iter().any(has_taken_over)
     }
 
     /// Adds the secrets to the accounts that are compared.
@@ -235,6 +255,15 @@ fn pending_decommission(leader: &Comparable<'_>) -> Option<Finding> {
     Some(Finding::new(Kind::DecommissionPending, name, name, detail))
 }
 
+fn rocketmq_decommission(leader: &Comparable<'_>) -> Finding {
+    let name = &leader.replica.broker;
+    let detail = "the broker has only read-only topics and receives no new messages";
+    let fix = format!(
+        "stop the broker after `hotfire broker decommission {name}` has finished, or add `--cancel`"
+    );
+    Finding { fix, ..Finding::new(Kind::DecommissionPending, name, name, detail) }
+}
+
 /// Compares the leaders of one cluster.
 fn compare_leaders(mut leaders: Vec<&Comparable<'_>>) -> Vec<Finding> {
     let topic_count = |it: &Comparable<'_>| it.tables.get(&Kind::TopicDiffers).map(Forms::len);
@@ -251,10 +280,15 @@ fn compare_leaders(mut leaders: Vec<&Comparable<'_>>) -> Vec<Finding> {
             "the broker has no user topic",
         ));
     }
+    let (retiring, staying): (Vec<_>, Vec<_>) =
+        leaders.iter().copied().partition(|leader| leader.is_retiring_rocketmq(&leaders));
+    findings.extend(retiring.into_iter().map(rocketmq_decommission));
     findings.extend(compare_files(&leaders));
     let have_same_topics = leaders.iter().all(|it| topic_count(it) == Some(total));
     for kind in Kind::ALL.iter().copied() {
-        let tables: Vec<_> = leaders
+        // An update of a retiring broker's permissions would cancel its decommission.
+        let compared = if kind == Kind::TopicDiffers { &staying } else { &leaders };
+        let tables: Vec<_> = compared
             .iter()
             .filter_map(|it| Some((&*it.replica.broker, it.tables.get(&kind)?)))
             .collect();

@@ -1,5 +1,7 @@
 //! Distinguishes the topics and consumer groups that users create from those that brokers create.
 
+use std::collections::BTreeMap;
+
 use message::{group, topic};
 
 use crate::admin::Master;
@@ -18,4 +20,12 @@ pub fn is_user_topic(name: &str, masters: &[Master]) -> bool {
 /// Returns true unless `name` is a system group or a group that every broker predefines.
 pub fn is_user_group(name: &str) -> bool {
     !group::is_system(name) && !group::BUILT_IN.contains(&name)
+}
+
+/// Returns true if a broker with these `settings` stores its clients' traces in the topic `name`.
+pub(crate) fn is_trace_topic(name: &str, settings: &BTreeMap<String, String>) -> bool {
+    let is_enabled =
+        settings.get("traceTopicEnable").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    name == topic::TRACE
+        || is_enabled && settings.get("msgTraceTopicName").is_some_and(|trace| trace == name)
 }

@@ -1,5 +1,6 @@
 //! Retires a broker without losing a message.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use protocol::body::DecommissionState::{self, Closed, Done, Draining, Off};
@@ -424,10 +425,18 @@ async fn check_order(
     if options.include_fifo || !subject.is_rocketmq() || !subject.is_in_service() {
         return Ok(());
     }
-    let mut ordered = Box::pin(rocketmq::ordered_topics(admin, subject)).await?;
+    let ordered = Box::pin(rocketmq::ordered_topics(admin, subject)).await?;
     // The keys of a read-only topic have already moved.
-    ordered.retain(|name| subject.topics.get(name).is_some_and(is_writable));
-    if ordered.is_empty() { Ok(()) } else { Err(ScalingError::FifoTopics(Vec::from_iter(ordered))) }
+    let would_move = |name: &String| subject.topics.get(name).is_some_and(is_writable);
+    let unknown = ordered.unknown.iter().filter(|(topic, _)| would_move(topic));
+    for group in BTreeSet::from_iter(unknown.flat_map(|(_, groups)| groups)) {
+        tracing::warn!(
+            "failed to determine whether group {group} consumes in order: its consumers do not \
+             report it; if it does, pause its producers before keys move"
+        );
+    }
+    let moving = Vec::from_iter(ordered.certain.into_iter().filter(would_move));
+    if moving.is_empty() { Ok(()) } else { Err(ScalingError::FifoTopics(moving)) }
 }
 
 fn check_counts(

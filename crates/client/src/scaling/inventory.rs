@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use message::{permission, topic};
+use message::permission;
 use protocol::body::{
     DecommissionState, SetMessageRequestModeRequestBody, SubscriptionGroupConfig, TopicConfig,
 };
@@ -14,7 +14,7 @@ use super::error::ScalingError;
 use crate::admin::{Admin, Master};
 use crate::definitions::{Definitions, Table};
 use crate::error::ClientError;
-use crate::health::is_user_topic;
+use crate::health::{is_trace_topic, is_user_topic};
 use crate::transport::check_success;
 
 /// The timeout of a request that scans or fsyncs. It exceeds the broker's own timeouts, because an
@@ -70,9 +70,7 @@ impl Inventory {
     }
 
     pub(super) fn is_trace_topic(&self, name: &str) -> bool {
-        let configured = self.settings.get("msgTraceTopicName");
-        name == topic::TRACE
-            || self.is_enabled("traceTopicEnable") && configured.is_some_and(|trace| trace == name)
+        is_trace_topic(name, &self.settings)
     }
 
     /// Returns true for a user topic whose permissions RocketMQ lets an administrator change.

@@ -10,7 +10,7 @@ use super::accounts::AccessPlan;
 use super::added_queues::Preparation;
 use super::error::ScalingError;
 use super::inventory::{Inventory, is_fifo, most_common};
-use super::rocketmq::ordered_topics;
+use super::rocketmq::{OrderedTopics, ordered_topics};
 use super::steps::JoinAction::{Create, Skip};
 use super::steps::{JoinStep, PARTIAL, common_entries};
 use crate::admin::{Admin, Master};
@@ -97,10 +97,14 @@ impl Admin {
         let access = AccessPlan::new(self, target, &sources, &mut steps).await?;
         let quotas = self.missing_quotas(target, &sources, &mut steps).await?;
 
-        let mut ordered = BTreeSet::new();
+        let mut ordered = OrderedTopics::default();
         for source in &sources {
             if source.is_rocketmq() && !include_fifo {
-                ordered.extend(ordered_topics(self, source).await?);
+                let found = ordered_topics(self, source).await?;
+                ordered.certain.extend(found.certain);
+                for (topic, groups) in found.unknown {
+                    ordered.unknown.entry(topic).or_default().extend(groups);
+                }
             }
         }
         let (mut preparation, mut topic_steps) = (Preparation::default(), Vec::new());
@@ -186,7 +190,7 @@ fn shared_topics(
     target: &Inventory,
     sources: &[&Inventory],
     include_fifo: bool,
-    ordered: &BTreeSet<String>,
+    ordered: &OrderedTopics,
     steps: &mut Vec<JoinStep>,
 ) -> Vec<TopicConfig> {
     let names: BTreeSet<_> =
@@ -206,10 +210,14 @@ fn shared_topics(
             add_step(Skip, PARTIAL);
         } else if !include_fifo && configs().any(is_fifo) {
             add_step(Skip, "is a FIFO topic, whose keys would move");
-        } else if ordered.contains(name) {
+        } else if ordered.certain.contains(name) {
             add_step(Skip, "is consumed in order, and its keys would move");
         } else {
-            add_step(Create, &format!("queues: {}", common.write_queue_nums));
+            let mut detail = format!("queues: {}", common.write_queue_nums);
+            for group in ordered.unknown.get(name).into_iter().flatten() {
+                detail += &format!("; unknown whether group {group} consumes it in order");
+            }
+            add_step(Create, &detail);
             topics.push(common.clone());
         }
     }

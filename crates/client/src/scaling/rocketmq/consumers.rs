@@ -30,6 +30,15 @@ const EMPTY_RETRIES_MAX: usize = 3;
 /// The connections and subscriptions of each connected group.
 pub(super) type Connections = BTreeMap<String, ConsumerConnection>;
 
+/// The user topics whose keys may have to stay in their queues.
+#[derive(Default)]
+pub(in crate::scaling) struct OrderedTopics {
+    /// The topics that are marked as FIFO, or that a group consumes in order.
+    pub(in crate::scaling) certain: BTreeSet<String>,
+    /// Each other topic with connected consumers that do not report their mode, and their groups.
+    pub(in crate::scaling) unknown: BTreeMap<String, BTreeSet<String>>,
+}
+
 pub(super) async fn connections(
     broker: Broker<'_>,
     inventory: &Inventory,
@@ -48,12 +57,12 @@ pub(super) async fn connections(
     Ok(connections)
 }
 
-/// Returns the user topics that are marked as FIFO, or that a group consumes in order. Applications
-/// of RocketMQ 4 rarely mark a topic, so the connected consumers are queried too.
+/// Finds the topics that need order. Applications of RocketMQ 4 rarely mark a topic, so the connected
+/// consumers are queried too.
 pub(in crate::scaling) async fn ordered_topics(
     admin: &Admin,
     inventory: &Inventory,
-) -> Result<BTreeSet<String>, ClientError> {
+) -> Result<OrderedTopics, ClientError> {
     let broker = Broker { admin, address: &inventory.master.address };
     let connections = connections(broker, inventory).await?;
     let mut ordered_groups = BTreeSet::new();
@@ -71,6 +80,7 @@ pub(in crate::scaling) async fn ordered_topics(
             queried.push((group, connection));
         }
     }
+    let mut silent_groups = Vec::new();
     for batch in queried.chunks(CONCURRENT_GROUPS) {
         let mut queries = Vec::new();
         for (group, connection) in batch {
@@ -80,10 +90,7 @@ pub(in crate::scaling) async fn ordered_topics(
             match result? {
                 Some(true) => _ = ordered_groups.insert(*group),
                 Some(false) => {}
-                None => tracing::warn!(
-                    "failed to determine whether group {group} consumes in order: its consumers \
-                     do not report it; if it does, pause its producers before keys move"
-                ),
+                None => silent_groups.push(*group),
             }
         }
     }
@@ -93,10 +100,18 @@ pub(in crate::scaling) async fn ordered_topics(
                 .get(group)
                 .is_some_and(|found| found.subscription_table.contains_key(topic))
     };
-    let ordered = inventory.user_topics().filter(|topic| {
-        is_fifo(topic) || ordered_groups.iter().any(|group| is_consumed(&topic.topic_name, group))
-    });
-    Ok(ordered.map(|topic| topic.topic_name.clone()).collect())
+    let mut ordered = OrderedTopics::default();
+    for topic in inventory.user_topics() {
+        let name = &topic.topic_name;
+        if is_fifo(topic) || ordered_groups.iter().any(|group| is_consumed(name, group)) {
+            ordered.certain.insert(name.clone());
+            continue;
+        }
+        for group in silent_groups.iter().filter(|group| is_consumed(name, group)) {
+            ordered.unknown.entry(name.clone()).or_default().insert((*group).clone());
+        }
+    }
+    Ok(ordered)
 }
 
 /// Returns the report of the first consumer that has one.

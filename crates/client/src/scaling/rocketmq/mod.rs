@@ -15,6 +15,6 @@ mod sends;
 pub(super) use access::read_accounts;
 pub(super) use backlog::Backlog;
 pub(super) use broker::runs_hotfire;
-pub(super) use consumers::ordered_topics;
+pub(super) use consumers::{OrderedTopics, ordered_topics};
 pub(super) use drain::Drain;
 pub(super) use sends::{check_routes, restore_sends};

@@ -53,6 +53,10 @@ pub(super) struct Model {
     pub(super) has_system_group: bool,
     /// The connected consumer's model, and whether it consumes in order.
     pub(super) consumer: Option<(MessageModel, bool)>,
+    /// The number of further queries to which the consumer responds with an empty body.
+    pub(super) empty_reports: u32,
+    /// The number of further queries for statistics that fail because the broker has just started.
+    pub(super) startup_failures: u32,
     /// The time until which producers may have a route from before a topic became read-only.
     pub(super) routed_until_ms: u64,
     /// The accepted messages that are neither consumed nor dead. No response depends on this number.

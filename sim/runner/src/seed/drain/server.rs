@@ -137,6 +137,14 @@ impl Server {
             return denial;
         }
         match code {
+            RequestCode::GET_CONSUMER_RUNNING_INFO if model.empty_reports > 0 => {
+                model.empty_reports -= 1;
+            }
+            RequestCode::GET_BROKER_RUNTIME_INFO if model.startup_failures > 0 => {
+                model.startup_failures -= 1;
+                let failure = response(ResponseCode::SYSTEM_ERROR);
+                return failure.with_remark("java.util.NoSuchElementException");
+            }
             RequestCode::GET_MIN_OFFSET => success.ext_fields.insert("offset", "0"),
             RequestCode::GET_MAX_OFFSET => {
                 success.ext_fields.insert("offset", model.end(name).to_string());

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use hotfire_client::health::Kind;
 use hotfire_client::{
     ClientError, DecommissionOptions, DecommissionState, DecommissionStatus, JoinAction, JoinPlan,
     ScalingError,
 };
-use message::{group, topic};
+use message::{group, permission, topic};
 use protocol::RequestCode;
 use protocol::body::MessageModel;
 
@@ -207,6 +208,58 @@ fn an_orderly_consumer_protects_the_topics_of_its_group() {
         let mut including = options();
         including.include_fifo = true;
         assert_eq!(decommission(cluster, including).await.unwrap().state, DecommissionState::Done);
+    });
+}
+
+#[test]
+fn a_join_waits_for_a_consumers_report_or_shows_that_the_order_is_unknown() {
+    for (empty_reports, action, detail) in [
+        (2, JoinAction::Skip, "is consumed in order, and its keys would move"),
+        (
+            u32::MAX,
+            JoinAction::Create,
+            "queues: 1; unknown whether group billing consumes it in order",
+        ),
+    ] {
+        let mut model = Model::new(false, 0);
+        model.consumer = Some((MessageModel::Clustering, true));
+        model.empty_reports = empty_reports;
+        with_cluster(model, false, async |cluster| {
+            let plan = join(cluster, false).await;
+            let step = plan.steps.iter().find(|step| step.name == TOPICS[1]).unwrap();
+            assert_eq!((step.action, step.detail.as_str()), (action, detail));
+        });
+    }
+}
+
+#[test]
+fn a_decommission_waits_for_the_statistics_of_a_starting_broker() {
+    with_cluster(Model::new(false, 0), false, async |cluster| {
+        join(cluster, false).await;
+        cluster.model.lock().startup_failures = 40;
+        assert_eq!(decommission(cluster, options()).await.unwrap().state, DecommissionState::Done);
+        assert_eq!(cluster.model.lock().startup_failures, 0);
+    });
+}
+
+#[test]
+fn the_cluster_check_reports_a_drain_instead_of_differing_topics() {
+    async fn findings(cluster: &MixedCluster) -> Vec<Kind> {
+        let report = cluster
+            .command(LIMIT, async |admin| admin.compare(&admin.survey().await.unwrap()).await);
+        let kinds = report.await.unwrap().findings.into_iter().map(|finding| finding.kind);
+        kinds
+            .filter(|kind| matches!(kind, Kind::TopicDiffers | Kind::DecommissionPending))
+            .collect()
+    }
+    with_cluster(Model::new(false, 0), false, async |cluster| {
+        join(cluster, false).await;
+        assert_eq!(findings(cluster).await, []);
+        decommission(cluster, options()).await.unwrap();
+        assert_eq!(findings(cluster).await, [Kind::DecommissionPending]);
+        // One read-only topic is an ordinary difference.
+        cluster.model.lock().topics.get_mut(TOPICS[0]).unwrap().perm |= permission::WRITE;
+        assert_eq!(findings(cluster).await, [Kind::TopicDiffers; 2]);
     });
 }
 
