@@ -735,10 +735,11 @@ async fn return_after_an_unreplicated_deletion(pair: &Pair) {
     pair.revive(1);
     pair.control.sleep(SECOND).await;
     pair.promote(1).await;
-    // The snapshot for the former master is then ahead of its log.
-    let request =
-        RemotingCommand::request(RequestCode::UPDATE_CONSUMER_OFFSET, &commit_header("CG", 0));
-    pair.ask(1, request).await.unwrap();
+    // The snapshot for the former master is then ahead of its log for four seconds.
+    for _ in 0..20 {
+        pair.send(1, &"x".repeat(20_000)).await.unwrap();
+    }
+    sim::fault::bandwidth::one_way(&pair.control, &pair.nodes[1], &pair.nodes[0], Some(100_000));
     pair.control.sleep(10 * SECOND).await;
     pair.revive(0);
     for _ in 0..20_000 {
@@ -780,9 +781,14 @@ fn former_master_that_is_promoted_during_its_catch_up_restores_a_truncated_delet
             return_after_an_unreplicated_deletion(&pair).await;
             pair.end(1, true);
             pair.control.sleep(10 * SECOND).await;
-            pair.promote(0).await;
-            assert_eq!(pair.send(0, "new").await.unwrap().queue_offset(), 1);
-            assert_eq!(Vec::from_iter(pair.everything(0).await.into_values()), ["shared", "new"]);
+            let mut promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
+            promote.ext_fields.insert(protocol::replication::ACCEPT_LOSS_FIELD, "true");
+            assert_eq!(pair.ask(0, promote).await.unwrap().response_code(), ResponseCode::SUCCESS);
+            pair.until_in_sync(0, 0).await;
+            let stored = pair.everything(0).await;
+            assert_eq!(stored.get(&0).map(String::as_str), Some("shared"));
+            assert!(stored.len() < 21, "the catch-up has ended before the promotion");
+            assert_eq!(pair.send(0, "new").await.unwrap().queue_offset(), stored.len() as i64);
         });
     }
 }
