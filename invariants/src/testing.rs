@@ -403,8 +403,7 @@ impl Run {
     /// Records that a disk of node `n` fails for 135 s.
     pub(crate) fn fail_device(&mut self, device: crate::device::Device) {
         let for_ms = 135_000;
-        // An operation that starts just before the repair is still delayed.
-        self.fault(Fault::Stall { for_ms: for_ms + 8_000 });
+        self.fault(Fault::Stall { for_ms });
         self.watch.get_mut().device_failed("n", device, (self.now_ms, self.now_ms + for_ms));
     }
 

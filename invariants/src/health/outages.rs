@@ -2,6 +2,7 @@
 
 use super::samples::{ABSENT, Sample, samples, server_faults};
 use crate::invariant::Rule;
+use crate::ledger::Entry;
 use crate::prelude::*;
 use crate::promise::Replica;
 
@@ -24,10 +25,10 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
     if samples.is_empty() {
         return;
     }
-    let changes = fault_changes(model);
+    let faults = server_faults(model);
     for sample in &samples {
         check_dead_replicas(model, sample, found);
-        check_outage(&changes, sample, found);
+        check_outage(&faults, sample, found);
     }
 }
 
@@ -52,18 +53,12 @@ fn check_dead_replicas(world: &World<'_>, sample: &Sample<'_>, found: &mut Found
     }
 }
 
-/// Returns the times at which a fault begins or ends. The fault log ends a device's fault with its last
-/// possible effect, which can be seconds after the repair.
-fn fault_changes(world: &World<'_>) -> Vec<u64> {
-    let logged = server_faults(world).into_iter().flat_map(|entry| [entry.at_ms, entry.ends_ms()]);
-    let repairs = world.ledger.device_failures.iter().map(|failure| failure.to_ms);
-    logged.chain(repairs).collect()
-}
-
-fn check_outage(changes: &[u64], sample: &Sample<'_>, found: &mut Found) {
+fn check_outage(faults: &[&Entry], sample: &Sample<'_>, found: &mut Found) {
     let Some(canary) = &sample.report.canary else { return };
     let minute = sample.from_ms.saturating_sub(OUTAGE_MS_MAX)..=sample.to_ms;
-    let is_steady = !changes.iter().any(|at_ms| minute.contains(at_ms));
+    let is_steady = !faults
+        .iter()
+        .any(|entry| minute.contains(&entry.at_ms) || minute.contains(&entry.ends_ms()));
     if is_steady && canary.stored_ms.min(canary.delivered_ms) < *minute.start() {
         found.check(
             sample.reports(&canary.broker, |finding| finding.is_error),

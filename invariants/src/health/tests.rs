@@ -36,14 +36,6 @@ fn a_dead_replica_and_a_minute_without_service_must_be_reported() {
 }
 
 #[test]
-fn the_minute_without_service_begins_again_at_the_repair_of_a_device() {
-    detects(outages::RULE, |run, has_bug| {
-        run.fail_device(Device::ClientPort);
-        check(run, None, if has_bug { 134_000 } else { 136_000 });
-    });
-}
-
-#[test]
 fn a_finding_needs_a_recent_fault_of_its_class() {
     detects(causes::RULE, |run, has_bug| {
         run.fault(Fault::Stall { for_ms: 1_000 });

@@ -128,9 +128,10 @@ impl Failure<'_, '_> {
         (self.operator.strike.lasts + delay).as_millis() as u64
     }
 
-    fn record_network_fault(&self, node: &Node) {
+    /// Records a fault whose packets can still be in transit for `delay` after the repair.
+    fn record_network_fault(&self, node: &Node, delay: Duration) {
         let what = format!("{:?}", self.device);
-        self.record(node, Fault::Network { what, for_ms: self.effect_ms(LATENCY_MAX) });
+        self.record(node, Fault::Network { what, for_ms: self.effect_ms(delay) });
     }
 
     async fn hang_disk(&self) {
@@ -154,13 +155,13 @@ impl Failure<'_, '_> {
     async fn partition_from(&self, others: &[Node]) {
         let control = &self.operator.control;
         let closes_connections = self.operator.rng.chance(0.5);
-        self.record_network_fault(&self.node);
+        self.record_network_fault(&self.node, LATENCY_MAX);
         for other in others {
             if closes_connections {
                 reset::between(control, &self.node, other);
             }
             partition::both_ways(control, &self.node, other);
-            self.record_network_fault(other);
+            self.record_network_fault(other, LATENCY_MAX);
         }
         let names = Vec::from_iter(others.iter().map(Node::name)).join(", ");
         self.wait("failing_link", &format!("to {names}")).await;
@@ -175,7 +176,7 @@ impl Failure<'_, '_> {
         for other in control.nodes() {
             reset::between(control, host, &other);
         }
-        self.record_network_fault(host);
+        self.record_network_fault(host, Duration::ZERO);
         self.wait("blocked_port", &format!("of {host}")).await;
         firewall::block(control, host, port, false);
     }
@@ -187,8 +188,8 @@ impl Failure<'_, '_> {
         } else {
             latency::one_way(control, from, to, Some(Latency::between(LATENCY_MIN, LATENCY_MAX)));
         }
-        self.record_network_fault(from);
-        self.record_network_fault(to);
+        self.record_network_fault(from, LATENCY_MAX);
+        self.record_network_fault(to, LATENCY_MAX);
         self.wait("failing_link", &format!("from {from} to {to}")).await;
         partition::heal(control, from, to);
         latency::one_way(control, from, to, None);
