@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use message::{group, permission};
+use message::group;
 use protocol::ResponseCode;
 use protocol::body::{DecommissionState, SubscriptionGroupConfig};
 use protocol::settings::REPLICATED;
@@ -17,7 +17,7 @@ use super::members::{self, Member};
 use super::report::Report;
 use super::settings::{Scope, differing_keys, normalize};
 use super::survey::{Replica, Survey};
-use super::user_names::{is_trace_topic, is_user_group, is_user_topic};
+use super::user_names::{is_read_only, is_user_group, is_user_topic};
 use crate::accounts::to_accounts;
 use crate::admin::{Admin, Master};
 use crate::definitions::{Definitions, Status, Table};
@@ -45,8 +45,8 @@ struct Comparable<'a> {
     replica: &'a Replica,
     tables: BTreeMap<Kind, Forms>,
     decommission: Option<DecommissionState>,
-    /// The user topics that accept sends, except the trace topic.
-    writable: BTreeSet<String>,
+    /// See [`is_read_only`].
+    is_read_only: bool,
     /// The replicated and the local settings.
     settings: Option<Forms>,
     /// The secret keys and white lists by account, or `None` if the replica denied the request.
@@ -63,13 +63,8 @@ impl<'a> Comparable<'a> {
             replicated.retain(|name, _| REPLICATED.contains(&name.as_str()));
             tables.insert(Kind::SettingDiffers, replicated);
         }
-        let mut writable = BTreeSet::new();
         if is_read(Table::Topics) {
             let topics = read.topics.iter().filter(|(name, _)| is_user_topic(name, masters));
-            let open = topics.clone().filter(|(name, config)| {
-                config.perm & permission::WRITE != 0 && !is_trace_topic(name, &read.settings)
-            });
-            writable.extend(open.map(|(name, _)| name.clone()));
             let forms = topics.map(|(name, config)| {
                 (name.clone(), format!("{:?}", (&config.attributes, config.order, config.perm)))
             });
@@ -89,7 +84,7 @@ impl<'a> Comparable<'a> {
             replica,
             tables,
             decommission: state.and_then(|name| DecommissionState::from_name(name)),
-            writable,
+            is_read_only: is_read_only(&read.topics, &read.settings, masters),
             settings: is_read(Table::Settings).then(|| read.settings.clone()),
             secrets: Some(Forms::new()),
         }
@@ -120,15 +115,17 @@ impl<'a> Comparable<'a> {
     }
 
     /// Returns true if this is a RocketMQ broker whose sends have moved to one of the hotfire `leaders`.
-    /// RocketMQ has no decommission state, so its read-only topics are the only evidence.
     fn is_retiring_rocketmq(&self, leaders: &[&Self]) -> bool {
         let is_rocketmq = self.settings.is_some() && self.decommission.is_none();
         let Some(topics) = self.tables.get(&Kind::TopicDiffers) else { return false };
         let has_taken_over = |leader: &&Self| {
+            let mut names =
+                leader.tables.get(&Kind::TopicDiffers).into_iter().flat_map(Forms::keys);
             leader.decommission.is_some()
-                && leader.writable.iter().any(|name| topics.contains_key(name))
+                && !leader.is_read_only
+                && names.any(|name| topics.contains_key(name))
         };
-        is_rocketmq && self.writable.is_empty() && leaders.iter().any(has_taken_over)
+        is_rocketmq && self.is_read_only && leaders.iter().any(has_taken_over)
     }
 
     /// Adds the secrets to the accounts that are compared.

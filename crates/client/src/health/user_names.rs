@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use message::{group, topic};
+use message::{group, permission, topic};
+use protocol::body::TopicConfig;
 
 use crate::admin::Master;
 
@@ -28,4 +29,25 @@ pub(crate) fn is_trace_topic(name: &str, settings: &BTreeMap<String, String>) ->
         settings.get("traceTopicEnable").is_some_and(|value| value.eq_ignore_ascii_case("true"));
     name == topic::TRACE
         || is_enabled && settings.get("msgTraceTopicName").is_some_and(|trace| trace == name)
+}
+
+/// Returns true for a user topic whose permissions RocketMQ lets an administrator change.
+pub(crate) fn is_adjustable_topic(
+    name: &str,
+    settings: &BTreeMap<String, String>,
+    masters: &[Master],
+) -> bool {
+    is_user_topic(name, masters) && !is_trace_topic(name, settings)
+}
+
+/// Returns true if a broker has adjustable topics, and none of them accepts sends. RocketMQ has no
+/// decommission state, so this is the only evidence that its decommission has begun.
+pub(crate) fn is_read_only(
+    topics: &BTreeMap<String, TopicConfig>,
+    settings: &BTreeMap<String, String>,
+    masters: &[Master],
+) -> bool {
+    let adjustable = topics.iter().filter(|(name, _)| is_adjustable_topic(name, settings, masters));
+    let permissions = adjustable.map(|(_, config)| config.perm).reduce(|all, one| all | one);
+    permissions.is_some_and(|bits| bits & permission::WRITE == 0)
 }

@@ -14,7 +14,7 @@ use super::error::ScalingError;
 use crate::admin::{Admin, Master};
 use crate::definitions::{Definitions, Table};
 use crate::error::ClientError;
-use crate::health::{is_trace_topic, is_user_topic};
+use crate::health::{is_adjustable_topic, is_read_only, is_trace_topic, is_user_topic};
 use crate::transport::check_success;
 
 /// The timeout of a request that scans or fsyncs. It exceeds the broker's own timeouts, because an
@@ -51,8 +51,7 @@ impl Inventory {
     /// Returns true unless the broker is being decommissioned.
     pub(super) fn is_in_service(&self) -> bool {
         if self.is_rocketmq() {
-            let mut topics = self.adjustable_topics().peekable();
-            return topics.peek().is_none() || topics.any(is_writable);
+            return !is_read_only(&self.topics, &self.settings, std::slice::from_ref(&self.master));
         }
         self.settings
             .get(DecommissionState::SETTING)
@@ -75,7 +74,7 @@ impl Inventory {
 
     /// Returns true for a user topic whose permissions RocketMQ lets an administrator change.
     pub(super) fn is_adjustable(&self, name: &str) -> bool {
-        is_user_topic(name, std::slice::from_ref(&self.master)) && !self.is_trace_topic(name)
+        is_adjustable_topic(name, &self.settings, std::slice::from_ref(&self.master))
     }
 
     pub(super) fn adjustable_topics(&self) -> impl Iterator<Item = &TopicConfig> {
