@@ -290,7 +290,7 @@ impl Broker {
     }
 
     /// Waits until the broker's replication role must change: a slave was promoted or must truncate
-    /// its log, or a master was replaced.
+    /// its log, or a master was replaced. Also returns if the store must be reopened.
     ///
     /// [`Broker::run`] performs that change. A caller that restarts the broker instead must keep
     /// the configuration and, with [`Broker::stop`] and [`Broker::start_in`], any running election.
@@ -299,7 +299,7 @@ impl Broker {
             Some(ha) => {
                 race(ha.changed(), self.role.cx.machine.must_reopen.stopped()).await;
             }
-            None => std::future::pending().await,
+            None => self.role.cx.machine.must_reopen.stopped().await,
         }
     }
 

@@ -172,6 +172,13 @@ impl RunningRole {
             }
             (cx, _) => Arc::new(cx?),
         };
+        // Another replica's state, which has just closed a gap, can also revert a deletion.
+        if cx.machine.must_reopen.is_stopped() {
+            if let Some(ha) = &ha {
+                ha.shutdown().await;
+            }
+            return Ok(None);
+        }
         runtime::sim_check!(check_new_role(&cx));
         tables.set(&cx);
         if !cx.is_leader() {

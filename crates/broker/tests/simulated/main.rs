@@ -88,6 +88,7 @@ mod takeover;
 mod tiered;
 mod topic_retention;
 mod transactions;
+mod truncated_deletion;
 mod unset_settings;
 mod whole_replicas;
 mod wrong_stores;
