@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::future::join;
 use hotfire_client::copy::{CopyError, CopyOptions, TopicCopy};
 use hotfire_client::{Producer, ProducerConfig};
+use protocol::ResponseCode;
 use runtime::sync::Stop;
 
 use crate::cluster::{TOPIC, TestCluster, message};
@@ -62,6 +63,20 @@ fn copy_commits_nothing_while_the_target_does_not_respond() {
         assert!(matches!(result, Err(CopyError::NotAcknowledged { .. })), "{result:?}");
         assert_eq!(committed(&cluster), None);
     });
+}
+
+#[test]
+fn copy_commits_nothing_that_the_target_has_not_confirmed() {
+    for code in [ResponseCode::FLUSH_DISK_TIMEOUT, ResponseCode::FLUSH_SLAVE_TIMEOUT] {
+        let cluster = two_clusters();
+        cluster.run(async || {
+            let copy = prepare(&cluster, false).await;
+            cluster.brokers[1].state().script.extend([Script::Refuse(code); 100]);
+            let result = copy.run(&Stop::new(), &mut |_| ()).await;
+            assert!(result.is_err(), "{code}");
+            assert_eq!(committed(&cluster), None);
+        });
+    }
 }
 
 #[test]
