@@ -10,6 +10,7 @@ use std::time::Duration;
 use acl::{AclFiles, Authorizer, Enforcement};
 use bytes::Bytes;
 use cluster_auth::LogThrottle;
+use protocol::permission_check::first_denial;
 use protocol::{RemotingCommand, ResponseCode};
 use remoting::Connection;
 use runtime::{Clock, Disk, EntryKind, Monotonic, Runtime};
@@ -62,20 +63,51 @@ impl Access {
         connection: &Connection,
         request: &RemotingCommand,
     ) -> Result<(), RequestError> {
-        let (acl, peer, code) =
-            (self.current().await, connection.peer_addr(), request.request_code());
-        let truncate = |text: &str| text.chars().take(LOGGED_CHARS_MAX).collect::<String>();
-        let account = truncate(request.ext_fields.get("AccessKey").unwrap_or_default());
+        let acl = self.current().await;
+        let (peer, code) = (connection.peer_addr(), request.request_code());
         let sender = acl.authenticate(request, peer.ip());
-        let Err(denied) = sender.and_then(|it| it.check_administrative(request)) else {
-            tracing::info!(account, %peer, %code, "authorized an administrative request");
-            return Ok(());
+        if let Err(denied) = sender.and_then(|it| it.check_administrative(request)) {
+            let remark = self.record_denial(connection, request, &denied.to_string());
+            return Err(RequestError::new(ResponseCode::NO_PERMISSION, remark));
+        }
+        let account = account_of(request);
+        tracing::info!(account, %peer, %code, "authorized an administrative request");
+        Ok(())
+    }
+
+    /// Returns the first denial of the requests in a CHECK_PERMISSIONS request, and executes none.
+    pub(crate) async fn check_planned(
+        &self,
+        connection: &Connection,
+        request: &RemotingCommand,
+    ) -> Result<Option<String>, RequestError> {
+        let acl = self.current().await;
+        let denial = match acl.authenticate(request, connection.peer_addr().ip()) {
+            Ok(sender) => {
+                let check = |planned: &RemotingCommand| {
+                    sender.check_administrative(planned).map_err(|denied| denied.to_string())
+                };
+                first_denial(request.body.clone(), check)
+                    .map_err(|remark| RequestError::new(ResponseCode::SYSTEM_ERROR, remark))?
+            }
+            Err(denied) => Some(denied.to_string()),
         };
+        Ok(denial.map(|cause| self.record_denial(connection, request, &cause)))
+    }
+
+    /// Logs a denial, and returns its message for the sender.
+    fn record_denial(
+        &self,
+        connection: &Connection,
+        request: &RemotingCommand,
+        cause: &str,
+    ) -> String {
         if let Some(suppressed) = self.denials.admit(self.clock.monotonic()) {
-            let cause = truncate(&denied.to_string());
+            let (peer, code) = (connection.peer_addr(), request.request_code());
+            let (account, cause) = (account_of(request), truncate(cause));
             tracing::warn!(account, %peer, %code, cause, suppressed, "denied a request");
         }
-        Err(RequestError::new(ResponseCode::NO_PERMISSION, format!("[ACL] {denied}")))
+        format!("[ACL] {cause}")
     }
 
     /// Returns the current accounts. Keeps the previous accounts if the files are invalid.
@@ -120,4 +152,13 @@ impl Access {
             .and_then(|files| Authorizer::new(&files, "", self.enforcement.clone()));
         acl.map_err(|error| io::Error::other(error.to_string()))
     }
+}
+
+fn truncate(text: &str) -> String {
+    text.chars().take(LOGGED_CHARS_MAX).collect()
+}
+
+/// Returns the account that a request claims, for the log.
+fn account_of(request: &RemotingCommand) -> String {
+    truncate(request.ext_fields.get("AccessKey").unwrap_or_default())
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use protocol::leader::STALE_FIELD;
+use protocol::permission_check::DENIAL;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Connection, Reply, Service};
 use runtime::Boxed;
@@ -83,6 +84,22 @@ impl Service for NamesrvService {
     }
 }
 
+/// Handles CHECK_PERMISSIONS, which reports a denial in a successful response.
+async fn check_permissions(
+    state: &State,
+    connection: &Connection,
+    request: &RemotingCommand,
+) -> Result<RemotingCommand, RequestError> {
+    let mut response = RemotingCommand::response_to(request, ResponseCode::SUCCESS);
+    if let Some(access) = &state.access
+        && let Some(denial) = access.check_planned(connection, request).await?
+    {
+        state.counters.denials.fetch_add(1, Relaxed);
+        response.ext_fields.insert(DENIAL, denial);
+    }
+    Ok(response)
+}
+
 async fn dispatch(
     state: &State,
     connection: &Connection,
@@ -96,6 +113,9 @@ async fn dispatch(
             code if BROKER_REQUESTS.contains(&code) => auth.check(connection)?,
             _ => {}
         }
+    }
+    if code == RequestCode::CHECK_PERMISSIONS {
+        return check_permissions(state, connection, request).await;
     }
     if let Some(access) = &state.access
         && !BROKER_REQUESTS.contains(&code)

@@ -14,6 +14,9 @@ pub const PREVIEW: &str = "previewRetention";
 /// The number of unconsumed or tiered messages that the proposed value would delete, or `unknown`.
 pub const MESSAGES: &str = "retentionDeletes";
 
+/// The number of consumed messages on the disk that the proposed value would delete, or `unknown`.
+pub const CONSUMED_MESSAGES: &str = "retentionDeletesConsumed";
+
 /// When the postponed retention applies, in ms since the Unix epoch. Absent if none is postponed.
 pub const APPLIES_AT: &str = "retentionAppliesAt";
 

@@ -1,8 +1,7 @@
 //! CHECK_PERMISSIONS (330081), with which a tool checks all steps of a change before the first.
 
 use protocol::RemotingCommand;
-use protocol::frame::split_frame;
-use protocol::permission_check::{DENIAL, REQUESTS_MAX};
+use protocol::permission_check::{DENIAL, first_denial};
 use remoting::Connection;
 
 use crate::base::{HandlerResult, Refusal, success};
@@ -18,18 +17,11 @@ pub(crate) fn serve(
 ) -> HandlerResult {
     let mut response = success(request);
     let Some(grant) = grant else { return Ok(response.into()) };
-    let mut frames = request.body.clone();
-    for _ in 0..REQUESTS_MAX {
-        let Some(frame) = split_frame(&mut frames) else { break };
-        let planned = frame.decode().map_err(Refusal::system)?;
-        if let Err(refusal) = grant.check_planned(cx, connection, &planned) {
-            response.ext_fields.insert(DENIAL, refusal.remark);
-            return Ok(response.into());
-        }
-    }
-    if !frames.is_empty() {
-        let remark = format!("the body must contain at most {REQUESTS_MAX} complete requests");
-        return Err(Refusal::system(remark));
+    let check = |planned: &RemotingCommand| {
+        grant.check_planned(cx, connection, planned).map_err(|refusal| refusal.remark)
+    };
+    if let Some(denial) = first_denial(request.body.clone(), check).map_err(Refusal::system)? {
+        response.ext_fields.insert(DENIAL, denial);
     }
     Ok(response.into())
 }

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use protocol::RemotingCommand;
 use protocol::body::TopicConfig;
-use protocol::retention::{APPLIES_AT, CONFIRMED, MESSAGES, PREVIEW, PREVIOUS, SETTING};
+use protocol::retention::{
+    APPLIES_AT, CONFIRMED, CONSUMED_MESSAGES, MESSAGES, PREVIEW, PREVIOUS, SETTING,
+};
 use state::{Change, HoldEnd};
 
 use crate::base::Refusal;
@@ -96,9 +98,14 @@ pub(crate) async fn add_preview(
             .map(|config| Target::Default(config.store.retention.reserved_ms)),
     };
     let proposal = target.map_err(Refusal::system)?.proposal(replica);
-    let count = proposal.count_deleted(replica).await;
+    let impact = proposal.impact(replica).await;
     let fields = &mut response.ext_fields;
-    fields.insert(MESSAGES, count.map_or("unknown".to_owned(), |count| count.to_string()));
+    for (field, count) in [
+        (MESSAGES, impact.map(|impact| impact.protected)),
+        (CONSUMED_MESSAGES, impact.map(|impact| impact.expired - impact.protected)),
+    ] {
+        fields.insert(field, count.map_or("unknown".to_owned(), |count| count.to_string()));
+    }
     if let Some(hold) = replica.state().retention.holds.get(proposal.key())
         && hold.end != UNEVALUATED
         && let HoldEnd::Time(end_ms) = hold.end

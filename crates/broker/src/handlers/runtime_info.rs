@@ -44,6 +44,7 @@ pub(crate) async fn runtime_stats(cx: &Context) -> BTreeMap<String, String> {
         ("brokerVersionDesc", format!("hotfire {}", env!("CARGO_PKG_VERSION"))),
         ("brokerVersion", protocol::VERSION.to_string()),
         ("buildCommit", protocol::build::commit().unwrap_or_default().to_owned()),
+        ("logId", cx.role.log_id.clone().unwrap_or_default()),
         ("zoneName", settings::zone(&cx.config()).unwrap_or_default()),
         ("commitLogMinOffset", store.min_offset().to_string()),
         ("commitLogMaxOffset", store.appended().reached().to_string()),

@@ -4,7 +4,7 @@ use broker::BrokerConfig;
 use protocol::header::{
     CreateTopicRequestHeader, GetMinOffsetRequestHeader, GetMinOffsetResponseHeader,
 };
-use protocol::retention::{CONFIRMED, MESSAGES, PREVIEW};
+use protocol::retention::{CONFIRMED, CONSUMED_MESSAGES, MESSAGES, PREVIEW};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use sim::Bucket;
 use sim::fault::{clock, lost_files, wiped_disk};
@@ -130,7 +130,8 @@ fn unconfirmed_retention_waits_for_a_day_also_on_a_replaced_disk() {
         let mut preview = RemotingCommand::request_without_header(RequestCode::GET_TOPIC_CONFIG);
         preview.ext_fields.insert("topic", TOPIC);
         preview.ext_fields.insert(PREVIEW, "7s");
-        assert_eq!(succeed(&cluster, preview).await.ext_fields.get(MESSAGES), Some("20"));
+        let fields = succeed(&cluster, preview).await.ext_fields;
+        assert_eq!((fields.get(MESSAGES), fields.get(CONSUMED_MESSAGES)), (Some("20"), Some("10")));
         set_retention(&cluster, "7s", Some(false)).await;
         cluster.control.kill(&cluster.node(0));
         wiped_disk::wipe(&cluster.control, &cluster.node(0));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use state::{Change, Hold, HoldEnd};
 
-use super::impact;
+use super::impact::{self, Impact};
 use crate::log::Replica;
 use crate::log::retention::rules::{FOREVER_MS, HOUR_MS};
 
@@ -72,12 +72,17 @@ impl<'a> Proposal<'a> {
 
     /// Returns the number of unconsumed or tiered messages that a confirmation would delete, or `None`
     /// if the number is unknown.
-    pub(crate) async fn count_deleted(&self, replica: &Replica) -> Option<u64> {
+    async fn count_deleted(&self, replica: &Replica) -> Option<u64> {
+        Some(self.impact(replica).await?.protected)
+    }
+
+    /// Returns the messages that a confirmation would delete, or `None` if their number is unknown.
+    pub(crate) async fn impact(&self, replica: &Replica) -> Option<Impact> {
         let held_ms = replica.state().retention.held_ms(&Hold::BROKER_KEYS);
         if self.next_ms >= self.current_ms && (self.topic.is_some() || self.next_ms >= held_ms) {
-            return Some(0);
+            return Some(Impact::default());
         }
-        Some(impact::count(replica, self.topic, self.next_ms).await?.protected)
+        impact::count(replica, self.topic, self.next_ms).await
     }
 
     /// Returns the changes of the holds. A new hold must precede the new retention in the log, and a

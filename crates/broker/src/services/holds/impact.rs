@@ -16,11 +16,11 @@ const COUNT_TIME_MAX: Duration = Duration::from_millis(1_500);
 
 /// The messages that are older than a retention.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Impact {
-    pub(super) expired: u64,
+pub(crate) struct Impact {
+    pub(crate) expired: u64,
     /// The expired messages that are unconsumed or only in the bucket, or whose topic has a longer
     /// retention of its own.
-    pub(super) protected: u64,
+    pub(crate) protected: u64,
 }
 
 /// Counts the messages of `topic`, or all messages to which `fileReservedTime` applies. Returns
