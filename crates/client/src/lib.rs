@@ -81,6 +81,7 @@ mod scaling;
 #[cfg(feature = "tls")]
 mod secure;
 mod subscription;
+mod suggestions;
 mod tier;
 mod trace;
 mod trace_buffer;
@@ -132,5 +133,6 @@ pub use scaling::{
     ScalingError,
 };
 pub use subscription::{Subscription, TagFilter};
+pub use suggestions::similar_names;
 pub use transaction::{TransactionProducer, TransactionResult};
 pub use transaction_check::{TransactionListener, TransactionState};

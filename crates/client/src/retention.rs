@@ -1,7 +1,7 @@
 //! Previews a change of retention.
 
 use protocol::body::TopicConfig;
-use protocol::retention::{APPLIES_AT, MESSAGES, PREVIEW, PREVIOUS};
+use protocol::retention::{APPLIES_AT, CONSUMED_MESSAGES, MESSAGES, PREVIEW, PREVIOUS};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 
 use crate::admin::Admin;
@@ -14,6 +14,8 @@ pub struct RetentionPreview {
     /// The number of unconsumed or tiered messages that the retention would delete if it applied
     /// now, or `None` if the broker failed to count them.
     pub messages: Option<u64>,
+    /// The number of other messages that it would delete, or `None` if the broker has not counted them.
+    pub consumed_messages: Option<u64>,
     /// The change of this retention that the broker has postponed, if any.
     pub pending: Option<PendingRetention>,
 }
@@ -77,8 +79,11 @@ impl Admin {
         let previous = fields.get(PREVIOUS).unwrap_or_default().to_owned();
         let pending =
             applies_at_ms.map(|applies_at_ms| PendingRetention { applies_at_ms, previous });
-        Ok(fields
-            .get(MESSAGES)
-            .map(|count| RetentionPreview { messages: count.parse().ok(), pending }))
+        let consumed_messages = fields.get(CONSUMED_MESSAGES).and_then(|count| count.parse().ok());
+        Ok(fields.get(MESSAGES).map(|count| RetentionPreview {
+            messages: count.parse().ok(),
+            consumed_messages,
+            pending,
+        }))
     }
 }

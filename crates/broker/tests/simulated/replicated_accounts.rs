@@ -2,8 +2,8 @@
 
 use broker::{AuthMode, BrokerConfig, ClusterSecret};
 use grpc::proto::Code as GrpcCode;
-use hotfire_client::plan::{AccountSettings, Current, Placement, Planner};
-use hotfire_client::{Client, ClientConfig, Credentials};
+use hotfire_client::plan::{AccountSettings, Current, Placement, PlanError, Planner};
+use hotfire_client::{Admin, Client, ClientConfig, Credentials};
 use namesrv::NamesrvConfig;
 use protocol::body::{AclConfig, TopicRouteData};
 use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
@@ -624,6 +624,77 @@ fn a_change_of_the_callers_own_key_succeeds_on_every_replica() {
             }
         });
     }
+}
+
+/// Runs `work` on a new node with the administrator's account.
+async fn as_root<T, F>(on: &Deployment, work: impl FnOnce(Admin) -> F + Send + 'static) -> T
+where
+    T: Send + 'static,
+    F: Future<Output = T> + Send + 'static,
+{
+    let node = on.control.node("operator");
+    let runtime = on.control.runtime(&node);
+    let root = Credentials { access_key: "the-root".into(), secret_key: "12345678".into() };
+    let config = ClientConfig { credentials: Some(root), ..ClientConfig::from("namesrv:9876") };
+    let working = async move { work(Client::start(&runtime, config).admin()).await };
+    on.control.on(&node, working).await.expect("the client is running")
+}
+
+#[test]
+fn a_change_of_an_account_misses_a_stopped_slave_but_no_stopped_follower() {
+    for (size, expected_missed) in [(2, 1), (3, 0)] {
+        run(3343, async |on| {
+            let brokers = Secured::start(on, size).await;
+            brokers.ok(0, create_user("the-shop")).await;
+            brokers.on.sleep(5).await;
+            brokers.kill(size - 1);
+            brokers.on.sleep(20).await;
+            let deleting = as_root(&brokers.on, async |admin| {
+                let mut survey = admin.survey().await.expect("the name server responds");
+                survey.remove_stopped_followers();
+                let mut current = Current::default();
+                current.read_accounts(&admin, &survey).await;
+                let mut planner = Planner::rewriting(&current);
+                planner.delete_account("the-shop");
+                let plan = planner.finish(&admin).await;
+                let authorized = plan.authorize(&admin).await.expect("the change is permitted");
+                (current.missed.len(), authorized.execute(false, |_| {}).await)
+            });
+            let (missed, report) = deleting.await;
+            assert_eq!((missed, report.results.len()), (expected_missed, size - 1));
+            if size == 3 {
+                assert!(report.is_complete(), "{report:?}");
+                brokers.restart(2, brokers.config(2)).await;
+                brokers.assert_stays_revoked(2).await;
+            }
+        });
+    }
+}
+
+#[test]
+fn a_name_server_denies_the_deletion_of_a_topic_before_any_broker_deletes_it() {
+    run(3344, async |on| {
+        // The name server has no accounts, because its file does not exist.
+        let config = NamesrvConfig { acl_file: Some("acl.yml".into()), ..NamesrvConfig::default() };
+        on.start_namesrv("namesrv", config).await;
+        let brokers = Secured { on, size: 2 };
+        brokers.write_file(0, ROOT_ONLY);
+        brokers.on.start(0, brokers.config(0));
+        brokers.on.sleep(20).await;
+        let authorizing = as_root(&brokers.on, async |admin| {
+            let masters = admin.masters().await.expect("the name server responds");
+            let mut current = Current::default();
+            current.read_brokers(&admin, &masters, &[]).await;
+            current.routed_topics.insert("Orders".to_owned());
+            let mut planner = Planner::new(&current);
+            planner.delete_topic("Orders");
+            planner.finish(&admin).await.authorize(&admin).await.err()
+        });
+        let Some(PlanError::Denied { broker, .. }) = authorizing.await else {
+            panic!("the deletion was permitted")
+        };
+        assert!(broker.starts_with("the name server"), "{broker}");
+    });
 }
 
 #[test]

@@ -21,12 +21,7 @@ impl Admin {
         settings: &[(String, String)],
     ) -> Outcome<()> {
         let are_replicated = settings.iter().all(|(name, _)| REPLICATED.contains(&name.as_str()));
-        let uses_log = |broker: &str| {
-            let stats =
-                survey.replicas_of(broker).into_iter().next().and_then(|it| it.stats.as_ref().ok());
-            // RocketMQ and older versions lack this key, and replicate fewer settings.
-            are_replicated && stats.is_some_and(|it| it.contains_key("buildCommit"))
-        };
+        let uses_log = |broker: &str| are_replicated && survey.replicates_changes(broker);
         let changing = survey.known.on_masters(|master| {
             let must_be_logged = !settings.is_empty() && uses_log(&master.name);
             async move {

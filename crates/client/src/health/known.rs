@@ -11,6 +11,7 @@ use protocol::known_brokers::{LOGS, NAMES, PAIRS, missing_replicas};
 use protocol::leader::Listing;
 use protocol::route::GATEWAY_REJECTION;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use remoting::RemotingError;
 use runtime::sync::Stop;
 
 use crate::admin::{Admin, Master};
@@ -72,7 +73,20 @@ pub struct Outcome<T> {
     pub missed: Vec<Missed>,
 }
 
+/// The cause of the error of an expected replica that no name server lists.
+#[derive(Debug, thiserror::Error)]
+#[error("the replica is not registered")]
+pub(super) struct NotRegistered;
+
 impl Missed {
+    /// Returns true if no name server lists the replica, so that no connection was attempted.
+    pub fn is_unregistered(&self) -> bool {
+        let ClientError::Remoting(RemotingError::Connect { source, .. }) = &*self.error else {
+            return false;
+        };
+        source.get_ref().is_some_and(|cause| cause.is::<NotRegistered>())
+    }
+
     pub(crate) fn broker(name: &str, error: ClientError) -> Self {
         Self { broker: name.to_owned(), replica: None, error: Arc::new(error) }
     }
@@ -86,6 +100,12 @@ impl fmt::Display for Missed {
                 write!(to, "{broker}: no master is registered")
             }
             (None, error) => write!(to, "{broker}: {error}"),
+            (Some(replica), _) if self.is_unregistered() => {
+                write!(
+                    to,
+                    "{broker}, replica {replica}: {NotRegistered}, so it is down or draining"
+                )
+            }
             (Some(replica), error) => write!(to, "{broker}, replica {replica}: {error}"),
         }
     }

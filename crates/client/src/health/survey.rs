@@ -9,7 +9,7 @@ use protocol::replication::{FullStatus, Standing};
 use protocol::route::GATEWAY_REJECTION;
 use remoting::RemotingError;
 
-use super::known::{KnownBroker, KnownBrokers, Missed};
+use super::known::{KnownBroker, KnownBrokers, Missed, NotRegistered};
 use crate::admin::Admin;
 use crate::error::ClientError;
 use crate::route::MASTER_ID;
@@ -106,6 +106,11 @@ impl Replica {
         self.stat("buildCommit")
     }
 
+    /// Returns the random id of a leader's log, which distinguishes clusters with the same name.
+    pub fn log_id(&self) -> Option<&str> {
+        self.stat("logId")
+    }
+
     /// Returns the replica's `zoneName`.
     pub fn zone(&self) -> Option<&str> {
         self.stat("zoneName")
@@ -120,7 +125,7 @@ impl Replica {
     }
 
     pub(super) fn unregistered(broker: &KnownBroker, address: &str) -> Self {
-        let source = Arc::new(std::io::Error::other("the replica is not registered"));
+        let source = Arc::new(std::io::Error::other(NotRegistered));
         let error = RemotingError::Connect { address: address.to_owned(), source };
         Self {
             cluster: broker.cluster.clone(),
@@ -145,6 +150,28 @@ impl Survey {
     /// Returns the replicas of the broker called `name`.
     pub fn replicas_of(&self, name: &str) -> Vec<&Replica> {
         self.replicas.iter().filter(|it| it.broker == name).collect()
+    }
+
+    /// Returns true if the leader of the broker called `name` responds, and logs accounts and settings.
+    pub(super) fn replicates_changes(&self, name: &str) -> bool {
+        let leader =
+            self.replicas.iter().find(|replica| replica.broker == name && replica.is_leader());
+        let stats = leader.and_then(|leader| leader.stats.as_ref().ok());
+        // RocketMQ and older versions lack this key, and replicate less.
+        stats.is_some_and(|stats| stats.contains_key("buildCommit"))
+    }
+
+    /// Removes and returns the stopped followers of replica groups, which a change of an account does
+    /// not need. Unlike a slave, a restarted member serves no client before it has caught up.
+    pub fn remove_stopped_followers(&mut self) -> Vec<Replica> {
+        let is_stopped_follower = |replica: &Replica| {
+            replica.is_down()
+                && replica.member.is_some()
+                && self.replicates_changes(&replica.broker)
+        };
+        let (stopped, others) = self.replicas.iter().cloned().partition(is_stopped_follower);
+        self.replicas = others;
+        stopped
     }
 
     /// Returns the brokers without a master, and the replicas whose state is unknown.

@@ -1,5 +1,5 @@
 //! The description of a message's life. Its serialized form is part of the console's JSON API and of
-//! the output of `hotfire query --json`. All times are in milliseconds since the Unix epoch.
+//! the output of `hotfire message query --json`. All times are in milliseconds since the Unix epoch.
 
 use serde::{Serialize, Serializer};
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use protocol::body::TopicConfig;
 
 use super::loss::Loss;
-use super::step::{Change, Step};
+use super::step::{Change, Consumers, Plan, Step};
 use crate::admin::Admin;
 use crate::error::ClientError;
 
@@ -33,7 +33,7 @@ pub(super) async fn lost_messages(
                 }
             }
             if restates_retention || before.retention() != after.retention() {
-                losses.extend(expired(admin, address, after).await);
+                losses.extend(expired(admin, address, before, after).await);
             }
         }
         _ => {}
@@ -41,13 +41,70 @@ pub(super) async fn lost_messages(
     losses
 }
 
-async fn expired(admin: &Admin, address: &str, config: &TopicConfig) -> Option<Loss> {
-    let count = match admin.preview_topic_retention_at(address, config).await {
-        Ok(preview) => preview?.messages,
+async fn expired(
+    admin: &Admin,
+    address: &str,
+    before: &TopicConfig,
+    after: &TopicConfig,
+) -> Vec<Loss> {
+    let preview = match admin.preview_topic_retention_at(address, after).await {
+        Ok(Some(preview)) if preview.messages.is_some() => preview,
+        Ok(None) => return Vec::new(),
         // An account may be permitted to update a topic but not to read it.
-        Err(_) => None,
+        Ok(Some(_)) | Err(_) => return vec![Loss::Retention(None)],
     };
-    (count != Some(0)).then_some(Loss::Retention(count))
+    let mut losses = Vec::new();
+    if preview.messages != Some(0) {
+        losses.push(Loss::Retention(preview.messages));
+    }
+    // Version 0.3.0 does not count the consumed messages.
+    let may_be_shorter = match (before.retention(), after.retention()) {
+        (Some(old), Some(new)) => new < old,
+        (old, new) => old != new,
+    };
+    if preview.consumed_messages.map_or(may_be_shorter, |count| count > 0) {
+        losses.push(Loss::History(preview.consumed_messages));
+    }
+    losses
+}
+
+impl Plan {
+    /// Adds the [consumers](Step::consumers) of each topic that the plan deletes or purges.
+    pub async fn add_consumers(&mut self, admin: &Admin) {
+        for step in &mut self.steps {
+            if matches!(step.change, Change::Purge | Change::Topic { before: Some(_), after: None })
+            {
+                step.consumers = consumers(admin, &step.target.address, &step.name).await.ok();
+            }
+        }
+    }
+}
+
+async fn consumers(
+    admin: &Admin,
+    address: &str,
+    topic: &str,
+) -> Result<Vec<Consumers>, ClientError> {
+    let mut all = Vec::new();
+    for group in admin.groups_of_at(address, topic).await? {
+        let lag = lag(admin, address, &group, topic, &(0..u32::MAX)).await.ok();
+        let members = admin.members_at(address, &group).await.ok();
+        let connected = members.map(|found| found.map_or(0, |found| found.connection_set.len()));
+        all.push(Consumers { group, connected, lag });
+    }
+    Ok(all)
+}
+
+async fn lag(
+    admin: &Admin,
+    address: &str,
+    group: &str,
+    topic: &str,
+    ids: &Range<u32>,
+) -> Result<u64, ClientError> {
+    let progress = admin.progress_of_at(address, group, Some(topic)).await?.offset_table;
+    let queues = progress.iter().filter(|(queue, _)| ids.contains(&queue.queue_id));
+    Ok(queues.map(|(_, offsets)| distance(offsets.consumer_offset, offsets.broker_offset)).sum())
 }
 
 async fn stored(
@@ -71,11 +128,8 @@ async fn backlogs(
 ) -> Result<Vec<(Option<String>, u64)>, ClientError> {
     let mut counts = Vec::new();
     for group in admin.groups_of_at(address, topic).await? {
-        let progress = admin.progress_of_at(address, &group, Some(topic)).await?.offset_table;
-        let queues = progress.iter().filter(|(queue, _)| ids.contains(&queue.queue_id));
-        let lags =
-            queues.map(|(_, offsets)| distance(offsets.consumer_offset, offsets.broker_offset));
-        counts.push((Some(group), lags.sum::<u64>()));
+        let count = lag(admin, address, &group, topic, ids).await?;
+        counts.push((Some(group), count));
     }
     if counts.is_empty() {
         counts.push((None, stored(admin, address, topic, ids).await?));

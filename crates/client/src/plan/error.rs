@@ -39,7 +39,7 @@ pub enum PlanError {
     /// The caller lacks the permission for a step.
     #[error("{broker} denied the change; nothing was changed")]
     Denied {
-        /// The broker name.
+        /// The broker name, or a description of the name server.
         broker: String,
         /// The denial.
         source: ClientError,

@@ -82,7 +82,7 @@ impl Plan {
     /// RocketMQ and older brokers do not support the check. Their first denial stops the execution.
     ///
     /// # Errors
-    /// Returns [`PlanError::Denied`] if a broker would deny any step.
+    /// Returns [`PlanError::Denied`] if a broker or a name server would deny any step.
     pub async fn authorize(&self, admin: &Admin) -> Result<Authorized<'_>, PlanError> {
         let mut by_target: BTreeMap<&Master, Vec<RemotingCommand>> = BTreeMap::new();
         for step in &self.steps {
@@ -100,6 +100,7 @@ impl Plan {
                 Err(error) => _ = stopped.insert(target.clone(), Arc::new(error)),
             }
         }
+        self.authorize_route_deletions(admin).await?;
         Ok(Authorized { unchecked, stopped, ..self.assume_authorized(admin) })
     }
 

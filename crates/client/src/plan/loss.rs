@@ -34,6 +34,78 @@ pub enum Loss {
     Secret,
     /// A limit of a quota, as `NAME=VALUE`.
     Limit(String),
+    /// This many consumed messages, which are older than the new retention.
+    History(Option<u64>),
+    /// The assignment of a FIFO topic's keys to its queues.
+    MovedKeys,
+    /// The ordered delivery of a topic or a consumer group.
+    Ordering,
+}
+
+/// A class of losses that an operator can confirm in advance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum LossKind {
+    /// The messages of a deleted or purged topic, or of removed queues.
+    Messages,
+    /// The messages that a shorter retention deletes.
+    Retention,
+    /// The offsets of a deleted consumer group.
+    Offsets,
+    /// The order of messages.
+    Order,
+    /// A deleted or disabled account.
+    Accounts,
+    /// A permission, a denial or the administrator status.
+    Rules,
+    /// A replaced secret key.
+    Keys,
+    /// A limit of a quota.
+    Limits,
+}
+
+impl LossKind {
+    /// All kinds.
+    pub const ALL: &'static [Self] = &[
+        Self::Messages,
+        Self::Retention,
+        Self::Offsets,
+        Self::Order,
+        Self::Accounts,
+        Self::Rules,
+        Self::Keys,
+        Self::Limits,
+    ];
+
+    /// Returns the name in lower case.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Messages => "messages",
+            Self::Retention => "retention",
+            Self::Offsets => "offsets",
+            Self::Order => "order",
+            Self::Accounts => "accounts",
+            Self::Rules => "rules",
+            Self::Keys => "keys",
+            Self::Limits => "limits",
+        }
+    }
+}
+
+impl Loss {
+    /// Returns the class of this loss.
+    pub fn kind(&self) -> LossKind {
+        match self {
+            Self::Messages(_) | Self::Queues { .. } => LossKind::Messages,
+            Self::Retention(_) | Self::History(_) => LossKind::Retention,
+            Self::Offsets => LossKind::Offsets,
+            Self::MovedKeys | Self::Ordering => LossKind::Order,
+            Self::Access => LossKind::Accounts,
+            Self::Permission(_) | Self::Denial(_) | Self::Administrator => LossKind::Rules,
+            Self::Secret => LossKind::Keys,
+            Self::Limit(_) => LossKind::Limits,
+        }
+    }
 }
 
 /// Completes the sentence "This will ...".
@@ -70,6 +142,12 @@ impl fmt::Display for Loss {
             Self::Access => to.write_str("revoke all access"),
             Self::Secret => to.write_str("replace the secret key that clients use"),
             Self::Limit(limit) => write!(to, "remove the limit {limit}"),
+            Self::History(Some(1)) => to.write_str("delete 1 consumed message"),
+            Self::History(count) => write!(to, "delete {} consumed messages", number(count)),
+            Self::MovedKeys => to.write_str(
+                "move keys to other queues, so that new messages can overtake unconsumed messages",
+            ),
+            Self::Ordering => to.write_str("stop enforcing the order of messages"),
         }
     }
 }

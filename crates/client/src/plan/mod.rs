@@ -16,6 +16,7 @@ mod execute;
 mod fields;
 mod hidden_quotas;
 mod loss;
+mod order;
 mod permissions;
 mod planner;
 mod report;
@@ -29,11 +30,12 @@ pub use current::{BrokerState, Current, ReplicaAccounts};
 pub use error::PlanError;
 pub use execute::Authorized;
 pub use fields::Difference;
-pub use loss::Loss;
+pub use loss::{Loss, LossKind};
+pub use order::is_fifo;
 pub use planner::{Placement, Planner};
 pub use report::{Note, Report};
 pub use settings::{
     AccountSettings, GroupSettings, MESSAGE_TYPE_DEFAULT, MESSAGE_TYPE_KEY, MESSAGE_TYPES,
     QUEUES_DEFAULT, QUEUES_MAX, SECRET_LEN_MIN, TopicSettings, format_permission, parse_permission,
 };
-pub use step::{Change, Kind, Operation, Plan, Step};
+pub use step::{Change, Consumers, Kind, Operation, Plan, Step};

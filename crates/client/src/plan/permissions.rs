@@ -1,14 +1,54 @@
-//! Queries whether a broker would permit requests, without executing them.
+//! Queries whether a server would permit requests, without executing them.
+
+use std::collections::BTreeSet;
 
 use bytes::BytesMut;
+use futures_util::future::join_all;
 use protocol::body::{Quota, SetMessageRequestModeRequestBody};
 use protocol::permission_check::{DENIAL, REQUESTS_MAX};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 
-use super::step::{Change, Step};
+use super::error::PlanError;
+use super::step::{Change, Plan, Step};
 use crate::accounts::{AccountChange, to_user};
 use crate::admin::{Admin, topic_request};
 use crate::error::ClientError;
+
+impl Plan {
+    /// Checks that no name server would refuse to delete the routes of the deleted topics. The
+    /// execution reports any other failure of a name server.
+    pub(super) async fn authorize_route_deletions(&self, admin: &Admin) -> Result<(), PlanError> {
+        let is_deletion = |step: &&Step| matches!(step.change, Change::Topic { after: None, .. });
+        let topics =
+            BTreeSet::from_iter(self.steps.iter().filter(is_deletion).map(|step| &step.name));
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let mut requests = Vec::new();
+        for topic in topics {
+            let mut request =
+                RemotingCommand::request_without_header(RequestCode::DELETE_TOPIC_IN_NAMESRV);
+            request.ext_fields.insert("topic", topic.as_str());
+            requests.push(request);
+        }
+        let addresses = admin.0.0.transport.all_namesrvs().await;
+        let mut checks = Vec::new();
+        for address in &addresses {
+            checks.push(admin.send_check(address, &requests));
+        }
+        for (address, result) in addresses.iter().zip(join_all(checks).await) {
+            if let Err(source) = result
+                && source.is_denied()
+            {
+                return Err(PlanError::Denied {
+                    broker: format!("the name server {address}"),
+                    source,
+                });
+            }
+        }
+        Ok(())
+    }
+}
 
 impl Admin {
     /// Returns true if the broker permits all `requests`, and false if it does not support the check.
@@ -16,6 +56,21 @@ impl Admin {
     /// # Errors
     /// Returns the first denial, or the failure of the check.
     pub(crate) async fn check_permissions(
+        &self,
+        address: &str,
+        requests: &[RemotingCommand],
+    ) -> Result<bool, ClientError> {
+        match self.send_check(address, requests).await {
+            // RocketMQ may ignore an unknown request. Its statistics lack this key.
+            Err(error) if !error.is_denied() => match self.figures_at(address).await {
+                Ok(stats) if !stats.contains_key("buildCommit") => Ok(false),
+                _ => Err(error),
+            },
+            result => result,
+        }
+    }
+
+    async fn send_check(
         &self,
         address: &str,
         requests: &[RemotingCommand],
@@ -34,13 +89,7 @@ impl Admin {
                 }) => return Ok(false),
                 // An older broker reserves unknown requests for administrators.
                 Err(error) if error.is_denied() => return Ok(false),
-                Err(error) => {
-                    // RocketMQ may ignore an unknown request. Its statistics lack this key.
-                    return match self.figures_at(address).await {
-                        Ok(stats) if !stats.contains_key("buildCommit") => Ok(false),
-                        _ => Err(error),
-                    };
-                }
+                Err(error) => return Err(error),
             };
             if let Some(remark) = response.ext_fields.get(DENIAL) {
                 return Err(ClientError::Refused {

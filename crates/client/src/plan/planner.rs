@@ -10,7 +10,7 @@ use super::error::PlanError;
 use super::loss::Loss;
 use super::settings::{AccountSettings, GroupSettings, SECRET_LEN_MIN, TopicSettings};
 use super::step::{Change, Operation, Plan, Step};
-use super::{fields, rules};
+use super::{fields, order, rules};
 use crate::accounts::AccountChange;
 use crate::admin::{Admin, Master};
 use crate::group_settings::ConsumeMode;
@@ -75,7 +75,7 @@ impl<'a> Planner<'a> {
     }
 
     fn add(&mut self, target: &Master, name: &str, change: Change, losses: Vec<Loss>) {
-        let step = Step { target: target.clone(), name: name.to_owned(), change, losses };
+        let step = Step::new(target, name, change, losses);
         if self.plan.rewrites
             || step.operation() != Operation::Update
             || !step.differences().is_empty()
@@ -115,13 +115,20 @@ impl<'a> Planner<'a> {
     pub fn put_topic_on(&mut self, broker: &BrokerState, config: TopicConfig) {
         let name = config.topic_name.clone();
         let before = broker.topics.get(&name).cloned();
-        if before.is_none() {
+        let mut losses = Vec::new();
+        if let Some(before) = &before {
+            losses = order::topic_losses(before, &config);
+        } else {
             self.created_topics.entry(name.clone()).or_default().push(broker.master.name.clone());
-            if self.is_limited || !self.current.topic(&name).is_empty() {
+            let hosts = self.current.topic(&name);
+            if self.is_limited || !hosts.is_empty() {
                 self.plan.spreading.insert(name.clone());
             }
+            if hosts.iter().any(|(_, existing)| order::is_fifo(existing)) {
+                losses.push(Loss::MovedKeys);
+            }
         }
-        self.add(&broker.master, &name, Change::Topic { before, after: Some(config) }, Vec::new());
+        self.add(&broker.master, &name, Change::Topic { before, after: Some(config) }, losses);
     }
 
     /// Deletes a topic with its messages and its route.
@@ -147,7 +154,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn will_host(&self, broker: &BrokerState, topic: &str) -> bool {
+    /// Returns true if the broker has the topic, or receives it from this plan.
+    pub fn will_host(&self, broker: &BrokerState, topic: &str) -> bool {
         broker.topics.contains_key(topic)
             || self
                 .created_topics
@@ -196,7 +204,9 @@ impl<'a> Planner<'a> {
     pub fn put_group_on(&mut self, broker: &BrokerState, config: SubscriptionGroupConfig) {
         let name = config.group_name.clone();
         let before = broker.groups.get(&name).cloned();
-        self.add(&broker.master, &name, Change::Group { before, after: Some(config) }, Vec::new());
+        let loss = before.as_ref().and_then(|before| order::group_loss(before, &config));
+        let change = Change::Group { before, after: Some(config) };
+        self.add(&broker.master, &name, change, Vec::from_iter(loss));
     }
 
     /// Sets the mode in which a group consumes a topic from one broker.

@@ -5,9 +5,11 @@ use std::fmt;
 
 use protocol::body::{Quota, QuotaKind, SubscriptionGroupConfig, TopicConfig};
 use serde_json::{Map, Value, json};
+use text::grouped;
 
 use super::fields::{self, Difference, compare};
-use super::loss::Loss;
+use super::loss::{Loss, LossKind};
+use super::rules;
 use crate::accounts::{Account, AccountChange};
 use crate::admin::{Master, Move, ResetTo};
 use crate::group_settings::ConsumeMode;
@@ -40,14 +42,29 @@ impl Plan {
         self.steps.iter().any(|step| !step.losses.is_empty())
     }
 
+    /// Returns the steps to show and to count. Each running replica has its own step for an account, so
+    /// that a replica that does not replicate cannot keep a revoked key. Equal steps of one broker name
+    /// appear once.
+    pub fn changes(&self) -> Vec<&Step> {
+        let mut seen = BTreeSet::new();
+        let is_distinct = |step: &&Step| {
+            step.kind() != Kind::Account || {
+                let differences =
+                    Vec::from_iter(step.differences().iter().map(ToString::to_string));
+                seen.insert((step.target.name.clone(), step.name.clone(), differences))
+            }
+        };
+        self.steps.iter().filter(is_distinct).collect()
+    }
+
+    /// Returns the kinds of all losses.
+    pub fn loss_kinds(&self) -> BTreeSet<LossKind> {
+        self.steps.iter().flat_map(|step| &step.losses).map(Loss::kind).collect()
+    }
+
     /// Appends a step without losses, for a caller that has already compared the definitions.
     pub fn push(&mut self, target: &Master, name: &str, change: Change) {
-        self.steps.push(Step {
-            target: target.clone(),
-            name: name.to_owned(),
-            change,
-            losses: Vec::new(),
-        });
+        self.steps.push(Step::new(target, name, change, Vec::new()));
     }
 
     /// Appends a [`Change::Reset`] for each of `masters` that has a queue among `moves`, which
@@ -196,9 +213,38 @@ pub struct Step {
     pub change: Change,
     /// The effects that need a confirmation.
     pub losses: Vec<Loss>,
+    /// The groups that consume a deleted or purged topic, after [`Plan::add_consumers`]. This is
+    /// `None` if the broker failed to list them.
+    pub consumers: Option<Vec<Consumers>>,
+}
+
+/// The consumers of one group. A number is `None` if the broker failed to report it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Consumers {
+    /// The consumer group.
+    pub group: String,
+    /// The number of connected consumers.
+    pub connected: Option<usize>,
+    /// The number of unconsumed messages of the topic.
+    pub lag: Option<u64>,
+}
+
+/// Formats the consumers as `billing (connected: 2, lag: 40)`.
+impl fmt::Display for Consumers {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let number = |count: Option<u64>| count.map_or("unknown".to_owned(), grouped);
+        let connected = number(self.connected.map(|count| count as u64));
+        write!(to, "{} (connected: {connected}, lag: {})", self.group, number(self.lag))
+    }
 }
 
 impl Step {
+    pub(super) fn new(target: &Master, name: &str, change: Change, losses: Vec<Loss>) -> Self {
+        let consumers = Some(Vec::new());
+        Self { target: target.clone(), name: name.to_owned(), change, losses, consumers }
+    }
+
     /// Returns the type of the changed definition.
     pub fn kind(&self) -> Kind {
         match self.change {
@@ -269,7 +315,31 @@ impl Step {
         }
     }
 
-    /// Returns true if the step shortens a retention and thereby deletes messages.
+    /// Returns the [differences](Self::differences), without the default values of a new definition.
+    pub fn notable_differences(&self) -> Vec<Difference> {
+        let defaults = match &self.change {
+            Change::Topic { before: None, after: Some(config) } => {
+                let write_queue_nums = config.read_queue_nums;
+                let mut defaults =
+                    fields::topic(&TopicConfig { write_queue_nums, ..Default::default() });
+                defaults.remove("queues");
+                defaults
+            }
+            Change::Group { before: None, .. } => {
+                fields::group(&SubscriptionGroupConfig::default())
+            }
+            Change::Account { before: None, .. } => {
+                fields::account(&rules::edited(&self.name, None, &AccountChange::default()))
+            }
+            _ => return self.differences(),
+        };
+        let mut differences = self.differences();
+        differences
+            .retain(|difference| defaults.get(&difference.field) != difference.after.as_ref());
+        differences
+    }
+
+    /// Returns true if the step shortens a retention and thereby deletes unconsumed or tiered messages.
     pub fn expires_messages(&self) -> bool {
         self.losses.iter().any(|loss| matches!(loss, Loss::Retention(_)))
     }
@@ -290,6 +360,12 @@ impl Step {
         for Difference { field, before, after } in self.differences() {
             changed.insert(field, json!({ "from": before, "to": after }));
         }
+        let kinds = BTreeSet::from_iter(self.losses.iter().map(Loss::kind));
+        let consumers = self.consumers.as_ref().map(|all| {
+            Vec::from_iter(all.iter().map(|Consumers { group, connected, lag }| {
+                json!({ "group": group, "connected": connected, "lag": lag })
+            }))
+        });
         let mut object = json!({
             "broker": self.target.name,
             "address": self.target.address,
@@ -298,9 +374,13 @@ impl Step {
             "name": self.name,
             "fields": changed,
             "losses": Vec::from_iter(self.losses.iter().map(Loss::to_string)),
+            "lossKinds": Vec::from_iter(kinds.into_iter().map(LossKind::name)),
         });
         match &self.change {
             Change::Mode { topic, .. } => object["topic"] = json!(topic),
+            Change::Purge | Change::Topic { after: None, .. } => {
+                object["consumers"] = json!(consumers)
+            }
             Change::Quota { kind, .. } => object["quotaKind"] = json!(kind.name()),
             _ => {}
         }

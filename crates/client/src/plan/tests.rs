@@ -94,3 +94,46 @@ fn omitted_limit_is_a_loss() {
     assert_eq!(lines(&planner.plan.steps[0].losses), ["remove the limit read-bytes=9"]);
     assert!(planner.plan.steps[1].losses.is_empty());
 }
+
+#[test]
+fn every_change_of_a_fifo_topics_queues_is_a_loss() {
+    let topic = |queues, kind: &str| TopicSettings {
+        queues: Some(queues),
+        message_type: Some(kind.to_owned()),
+        ..TopicSettings::defaults()
+    };
+    for (before, after, placement, expected) in [
+        (topic(4, "fifo"), topic(8, "fifo"), Placement::Existing, Some(Loss::MovedKeys)),
+        (topic(4, "fifo"), topic(4, "fifo"), Placement::Missing, Some(Loss::MovedKeys)),
+        (topic(4, "fifo"), topic(4, "normal"), Placement::Existing, Some(Loss::Ordering)),
+        (topic(4, "normal"), topic(8, "fifo"), Placement::Everywhere, None),
+    ] {
+        let mut current = two_brokers();
+        current.brokers[0].topics.insert("T".to_owned(), before.apply("T", None).unwrap());
+        let mut planner = Planner::new(&current);
+        planner.put_topic("T", &after, placement).unwrap();
+        let losses = Vec::from_iter(planner.plan.steps.into_iter().flat_map(|step| step.losses));
+        assert_eq!(losses, Vec::from_iter(expected), "{after:?}");
+    }
+}
+
+#[test]
+fn equal_steps_of_one_broker_names_replicas_are_one_change() {
+    let replica = |broker: &str, address: &str, rule: &str| ReplicaAccounts {
+        replica: Master { address: address.to_owned(), ..master(broker) },
+        accounts: [("app".to_owned(), rules::edited("app", None, &granting(&[rule])))].into(),
+        secrets: Default::default(),
+    };
+    let replicas = vec![
+        replica("a", "a:1", "Topic:x=ALLOW PUB"),
+        replica("a", "a:2", "Topic:x=ALLOW PUB"),
+        replica("a", "a:3", "Topic:y=ALLOW PUB"),
+        replica("b", "b:1", "Topic:x=ALLOW PUB"),
+    ];
+    let current = Current { replicas, ..Current::default() };
+    let mut planner = Planner::new(&current);
+    planner.put_account("app", &AccountSettings::defaults(), Placement::Everywhere).unwrap();
+    let changes = planner.plan.changes();
+    let addresses = Vec::from_iter(changes.iter().map(|step| step.target.address.as_str()));
+    assert_eq!((planner.plan.steps.len(), addresses), (4, vec!["a:1", "a:3", "b:1"]));
+}

@@ -10,11 +10,12 @@ use runtime::Monotonic;
 
 use super::added_queues::Preparation;
 use super::error::ScalingError;
-use super::inventory::{Cluster, is_fifo, is_writable};
+use super::inventory::{Cluster, is_writable};
 use super::rocketmq::{self, Backlog, Drain};
 use super::transfer::{Transfer, check_destination};
 use crate::admin::Admin;
 use crate::error::ClientError;
+use crate::plan::is_fifo;
 use crate::transport::invalid_response;
 
 /// The interval between two queries of the backlog, and the backoff after an error.

@@ -116,11 +116,6 @@ impl Cluster {
     }
 }
 
-/// Returns true if the order of a topic's messages depends on its list of queues.
-pub(super) fn is_fifo(topic: &TopicConfig) -> bool {
-    topic.order || topic.attributes.get("message.type").is_some_and(|kind| kind == "FIFO")
-}
-
 pub(super) fn is_writable(topic: &TopicConfig) -> bool {
     topic.perm & permission::WRITE != 0
 }

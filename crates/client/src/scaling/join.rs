@@ -9,13 +9,13 @@ use runtime::Boxed;
 use super::accounts::AccessPlan;
 use super::added_queues::Preparation;
 use super::error::ScalingError;
-use super::inventory::{Inventory, is_fifo, most_common};
+use super::inventory::{Inventory, most_common};
 use super::rocketmq::{OrderedTopics, ordered_topics};
 use super::steps::JoinAction::{Create, Skip};
 use super::steps::{JoinStep, PARTIAL, common_entries};
 use crate::admin::{Admin, Master};
 use crate::health::is_user_group;
-use crate::plan::{Change, Plan};
+use crate::plan::{Change, Plan, is_fifo};
 
 /// The changes that make a broker part of its cluster, from [`Admin::plan_join`].
 #[derive(Clone)]

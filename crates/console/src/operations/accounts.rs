@@ -187,9 +187,10 @@ pub(crate) async fn explain(cx: &Context) -> Result<Explanations> {
     Ok(Explanations { warnings: errors.into_iter().map(|it| it.message).collect(), name, items })
 }
 
-/// Reads the accounts of each reachable replica.
+/// Reads the accounts of each reachable replica, for a change.
 async fn read(cx: &Context) -> Result<(Change, Current)> {
-    let survey = survey(cx).await?;
+    let mut survey = survey(cx).await?;
+    survey.remove_stopped_followers();
     let mut current = Current::default();
     current.read_accounts(&cx.cluster.client.admin(), &survey).await;
     let progress = Change::new(&current.missed);

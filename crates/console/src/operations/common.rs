@@ -13,8 +13,6 @@ use crate::locale::Text;
 const ROWS_DEFAULT: u32 = 100;
 /// The maximum number of rows on a page of a list.
 const ROWS_MAX: u32 = 1_000;
-/// The maximum number of names that are suggested for a mistyped name.
-const SUGGESTIONS_MAX: usize = 5;
 
 /// The result of a successful action.
 #[derive(Serialize)]
@@ -181,18 +179,7 @@ pub(super) fn suggest<'a>(
     name: &str,
     candidates: impl Iterator<Item = &'a str>,
 ) -> Error {
-    let name = name.to_lowercase();
-    let scored = candidates.filter_map(|candidate| {
-        let lower = candidate.to_lowercase();
-        let distance = match lower.len().abs_diff(name.len()) {
-            ..=2 => strsim::osa_distance(&lower, &name),
-            difference => difference,
-        };
-        (distance <= 2 || lower.contains(&name)).then_some((distance, candidate))
-    });
-    let mut scored: Vec<_> = scored.collect();
-    scored.sort_unstable();
-    let links = scored.into_iter().map(|(_, it)| (it.to_owned(), link(path, &[(parameter, it)])));
-    error.suggestions = links.take(SUGGESTIONS_MAX).collect();
+    let similar = hotfire_client::similar_names(name, candidates).into_iter();
+    error.suggestions = similar.map(|it| (it.to_owned(), link(path, &[(parameter, it)]))).collect();
     error
 }

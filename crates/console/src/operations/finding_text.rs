@@ -218,7 +218,7 @@ pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<Chi
         ),
         Kind::MessagesWithheld => advice(
             "主节点离线，从节点无法确定最后一批消息是否已确认。",
-            "请启动主节点，或用 `hotfire promote` 提升从节点。",
+            "请启动主节点，或用 `hotfire replica promote` 提升从节点。",
         ),
         Kind::QueueBlockedByMessage => advice(
             "队首消息反复消费失败或一直未处理完。为保证顺序，后续消息都在等待。",

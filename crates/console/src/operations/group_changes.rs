@@ -11,6 +11,7 @@ use super::planning::{self, refused};
 use crate::context::Context;
 use crate::error::{Error, Result};
 use crate::fields::{invalid, link};
+use crate::locale::Text;
 
 /// Reads the state of each reachable master.
 async fn read(cx: &Context, name: &str) -> Result<(Change, Current)> {
@@ -46,7 +47,13 @@ async fn existing(cx: &Context, name: &str) -> Result<(Change, Current)> {
 }
 
 /// Applies the request's settings on all reachable masters.
-async fn store(cx: &Context, name: &str, change: Change, current: &Current) -> Result<()> {
+async fn store(
+    cx: &Context,
+    name: &str,
+    change: Change,
+    current: &Current,
+    message: Text,
+) -> Result<Text> {
     let policy = cx.fields.get("retryPolicy").map(|text| {
         retry_policy::parse(text).map_err(|_| {
             let expected = t!(
@@ -78,7 +85,7 @@ async fn store(cx: &Context, name: &str, change: Change, current: &Current) -> R
     }
     let mut planner = Planner::rewriting(current);
     planner.put_group(name, &settings, Placement::Everywhere).map_err(refused)?;
-    planning::run(cx, change, planner).await
+    planning::confirm_and_run(cx, change, planner, message).await
 }
 
 pub(crate) async fn create(cx: &Context) -> Result<Outcome> {
@@ -96,16 +103,16 @@ pub(crate) async fn create(cx: &Context) -> Result<Outcome> {
         let message = t!("consumer group {name} already exists", "消费者组 {name} 已存在");
         return Err(Error::conflict(message));
     }
-    store(cx, name, change, &current).await?;
     let message = t!("Consumer group {name} created.", "已创建消费者组 {name}。");
+    let message = store(cx, name, change, &current, message).await?;
     Ok(Outcome::new(message, link("/group", &[("name", name)])))
 }
 
 pub(crate) async fn update(cx: &Context) -> Result<Outcome> {
     let name = cx.fields.required("name")?;
     let (change, current) = existing(cx, name).await?;
-    store(cx, name, change, &current).await?;
     let message = t!("Consumer group {name} updated.", "已更新消费者组 {name}。");
+    let message = store(cx, name, change, &current, message).await?;
     Ok(Outcome::new(message, link("/group", &[("name", name)])))
 }
 

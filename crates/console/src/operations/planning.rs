@@ -98,8 +98,7 @@ pub(super) async fn run(cx: &Context, change: Change, planner: Planner<'_>) -> R
     execute(cx, change, authorized, false).await.map(drop)
 }
 
-/// Executes a change to an account or a quota, and returns `message` followed by the losses. A form
-/// must confirm them with `confirmLoss`, whereas the JSON API only reports them.
+/// Executes a change to a group, an account or a quota, and returns `message` followed by the losses.
 pub(super) async fn confirm_and_run(
     cx: &Context,
     change: Change,
@@ -108,12 +107,24 @@ pub(super) async fn confirm_and_run(
 ) -> Result<Text> {
     let plan = planner.finish(&cx.cluster.client.admin()).await;
     let authorized = authorize(cx, &plan).await?;
-    let losses = describe_losses(&plan);
+    let losses = confirm_losses(cx, &plan, |_| true)?;
+    execute(cx, change, authorized, false).await?;
+    Ok(with_losses(message, losses))
+}
+
+/// Describes the losses that `is_selected` accepts. A form must confirm them with `confirmLoss`,
+/// whereas the JSON API only reports them.
+pub(super) fn confirm_losses(
+    cx: &Context,
+    plan: &Plan,
+    is_selected: impl Fn(&Loss) -> bool,
+) -> Result<Option<Text>> {
+    let losses = describe_losses(plan, is_selected);
     if let Some(losses) = &losses
         && !cx.is_api
         && cx.fields.flag("confirmLoss")? != Some(true)
     {
-        let values = changed_values(&plan);
+        let values = changed_values(plan);
         return Err(Error::conflict(t!(
             "the change would remove {losses}; no changes were made",
             "此更改会移除{losses}；未做任何更改"
@@ -123,11 +134,15 @@ pub(super) async fn confirm_and_run(
             "{values} 如需继续，请勾选“确认移除”。"
         )));
     }
-    execute(cx, change, authorized, false).await?;
-    Ok(match losses {
+    Ok(losses)
+}
+
+/// Appends the result of [`confirm_losses`] to the message of a successful change.
+pub(super) fn with_losses(message: Text, losses: Option<Text>) -> Text {
+    match losses {
         Some(losses) => t!("{message} Removed {losses}.", "{message}已移除{losses}。"),
         None => message,
-    })
+    }
 }
 
 /// Returns the values before and after the plan, marked as code for a hint.
@@ -137,15 +152,21 @@ pub(super) fn changed_values(plan: &Plan) -> String {
     Vec::from_iter(distinct).join(" ")
 }
 
-fn describe_losses(plan: &Plan) -> Option<Text> {
+fn describe_losses(plan: &Plan, is_selected: impl Fn(&Loss) -> bool) -> Option<Text> {
     let mut seen = BTreeSet::new();
-    let losses = plan.steps.iter().flat_map(|step| &step.losses);
+    let losses = plan.steps.iter().flat_map(|step| &step.losses).filter(|loss| is_selected(loss));
     let texts = losses.filter(|loss| seen.insert(loss.to_string())).map(|loss| match loss {
         Loss::Permission(rule) => t!("the permission {rule}", "权限 {rule}"),
         Loss::Denial(rule) => t!("the denial {rule}", "拒绝规则 {rule}"),
         Loss::Administrator => t!("the administrator status", "管理员身份"),
         Loss::Access => t!("all access of the account", "该账号的全部访问权限"),
         Loss::Limit(limit) => t!("the limit {limit}", "限额 {limit}"),
+        Loss::History(count) => {
+            let count = count.map_or_else(|| "?".to_owned(), text::grouped);
+            t!("consumed messages ({count})", "已消费的消息（{count}）")
+        }
+        Loss::MovedKeys => t!("the order of each key's messages", "同一键的消息顺序"),
+        Loss::Ordering => t!("the ordered delivery", "顺序投递"),
         other => Text::verbatim(other),
     });
     texts.reduce(|all, next| t!("{all}, {next}", "{all}、{next}"))

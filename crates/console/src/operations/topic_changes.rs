@@ -141,6 +141,12 @@ pub(crate) async fn update(cx: &Context) -> Result<Outcome> {
         ))
         .hint(t!("{values} To delete them, select the option that applies the retention now.", "{values} 如需删除，请勾选“立即应用保留时长”。")));
     }
+    // The form's other options have confirmed the other losses.
+    let losses = planning::confirm_losses(cx, &plan, |loss| match loss {
+        Loss::Queues { .. } | Loss::Retention(_) => false,
+        Loss::History(_) => !is_confirmed,
+        _ => true,
+    })?;
     planning::execute(cx, change, authorized, is_confirmed).await?;
     let message = if deleting.is_empty() {
         t!("Topic {name} updated.", "已更新主题 {name}。")
@@ -150,7 +156,7 @@ pub(crate) async fn update(cx: &Context) -> Result<Outcome> {
             "已更新主题 {name}。该保留时长会删除未消费或已分层的消息（{counts}），因此将在 24 小时后生效。设回原保留时长可撤销，传入 confirmRetention 可立即生效。"
         )
     };
-    Ok(Outcome::new(message, link("/topic", &[("name", name)])))
+    Ok(Outcome::new(planning::with_losses(message, losses), link("/topic", &[("name", name)])))
 }
 
 fn format_count(broker: &Master, count: Option<u64>) -> String {

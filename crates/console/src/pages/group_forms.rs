@@ -12,7 +12,8 @@ use crate::operations::brokers::BrokerList;
 use crate::operations::groups::{GroupDetails, GroupSettings};
 use crate::view::components::warnings;
 use crate::view::forms::{
-    checkbox, delete_form, field, hidden, number, options, page_form, textarea, value,
+    checkbox, delete_form, field, hidden, loss_checkbox, number, options, page_form, textarea,
+    value,
 };
 use crate::view::layout::Page;
 
@@ -99,7 +100,8 @@ pub(crate) fn create(cx: &Context, brokers: &BrokerList) -> Page {
 
 pub(crate) fn update(cx: &Context, group: &GroupDetails) -> Page {
     let page = link("/group", &[("name", &group.name)]);
-    let inside = html! { (hidden("name", &group.name)) (settings(cx, Some(group))) };
+    let inside =
+        html! { (hidden("name", &group.name)) (settings(cx, Some(group))) (loss_checkbox(cx)) };
     let form = page_form(cx, inside, html! { button .primary { (t!("Save", "保存")) } }, &page);
     Page::new(
         t!("Edit consumer group", "编辑消费者组"),

@@ -12,7 +12,8 @@ use crate::operations::send::Destination;
 use crate::operations::topics::{TopicDetails, TopicSettings};
 use crate::view::components::{group_link, warnings};
 use crate::view::forms::{
-    checkbox, delete_form, field, hidden, number, options, page_form, textarea, value,
+    checkbox, delete_form, field, hidden, loss_checkbox, number, options, page_form, textarea,
+    value,
 };
 use crate::view::layout::Page;
 
@@ -101,6 +102,7 @@ pub(crate) fn update(cx: &Context, topic: &TopicDetails) -> Page {
             "Force: remove queues even if they contain messages",
             "强制：即使队列中仍有消息也将其移除"
         ), false))
+        (loss_checkbox(cx))
     };
     let form = page_form(cx, inside, html! { button .primary { (t!("Save", "保存")) } }, &page);
     Page::new(t!("Edit topic", "编辑主题"), html! { (warnings(&topic.warnings)) (form) })

@@ -110,7 +110,7 @@ pub(crate) fn checkbox(cx: &Context, name: &str, label: Text, initial: bool) -> 
 
 /// Renders the checkbox `confirmLoss`, but only after a submission, which has listed the losses.
 pub(crate) fn loss_checkbox(cx: &Context) -> Markup {
-    let label = t!("Confirm the loss of permissions or limits", "确认移除权限或限额");
+    let label = t!("Confirm the loss", "确认移除");
     html! { @if cx.is_post { (checkbox(cx, "confirmLoss", label, false)) } }
 }
 

@@ -14,7 +14,8 @@ use super::broker::Broker;
 use crate::admin::Admin;
 use crate::error::ClientError;
 use crate::health::is_user_group;
-use crate::scaling::inventory::{Inventory, is_fifo};
+use crate::plan::is_fifo;
+use crate::scaling::inventory::Inventory;
 use crate::transport::invalid_response;
 
 /// The number of groups that are queried at a time. Each query blocks one of RocketMQ's 16 threads
