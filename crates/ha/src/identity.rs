@@ -71,7 +71,7 @@ impl Ha {
             format!(
                 "the slave's log has another history than the master's: the slave has {theirs}, and \
                  the master has {own}; mount the correct volumes. If the master of a pair has lost \
-                 its disk, stop it and run `hotfire promote {}`. Otherwise move the slave's store \
+                 its disk, stop it and run `hotfire replica promote {}`. Otherwise move the slave's store \
                  aside and restart it with an empty store",
                 self.0.config.name
             )

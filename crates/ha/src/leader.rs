@@ -206,7 +206,7 @@ impl Ha {
             }
             None => refuse(format!(
                 "the slave's log has another history than the master's; if the master of a pair \
-                 has lost its disk, stop it and run `hotfire promote {}`. Otherwise move the \
+                 has lost its disk, stop it and run `hotfire replica promote {}`. Otherwise move the \
                  slave's store aside and restart it with an empty store",
                 config.name
             )),

@@ -9,7 +9,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::cmd::account::AccountCommand;
 use crate::cmd::acl::AclCommand;
-use crate::cmd::apply::ApplyArgs;
+use crate::cmd::apply::{ApplyArgs, ExportArgs, ImportArgs};
 use crate::cmd::bench::BenchCommand;
 use crate::cmd::broker::BrokerArgs;
 use crate::cmd::chaos::ChaosArgs;
@@ -20,16 +20,15 @@ use crate::cmd::config::ConfigCommandArgs;
 use crate::cmd::console::ConsoleArgs;
 use crate::cmd::consume::ConsumeArgs;
 use crate::cmd::context::ContextCommand;
-use crate::cmd::definitions::{ExportArgs, ImportArgs};
 use crate::cmd::delayed::DelayedCommand;
 use crate::cmd::dlq::DlqCommand;
 use crate::cmd::doctor::DoctorArgs;
 use crate::cmd::drill::DrillCommand;
-use crate::cmd::examples;
 use crate::cmd::gateway::GatewayArgs;
 use crate::cmd::group::GroupCommand;
 use crate::cmd::lag::LagArgs;
 use crate::cmd::man::ManArgs;
+use crate::cmd::message::MessageCommand;
 use crate::cmd::namesrv::NamesrvArgs;
 use crate::cmd::node::NodeArgs;
 use crate::cmd::produce::ProduceArgs;
@@ -47,6 +46,7 @@ use crate::cmd::top::TopArgs;
 use crate::cmd::topic::TopicCommand;
 use crate::cmd::tx::TxCommand;
 use crate::cmd::version::VersionArgs;
+use crate::cmd::{examples, headings, positional};
 use crate::term::logging::LogFormat;
 
 /// The display order that puts the global options at the end of every help page.
@@ -67,6 +67,10 @@ pub(crate) struct Cli {
     // A subcommand with JSON output defines its own `json` argument, which receives this value.
     #[arg(long, global = true, display_order = LAST)]
     json: bool,
+    /// Skip the confirmation prompt, if the command has one
+    // A script can pass this to every change. A subcommand with a prompt defines its own `yes`.
+    #[arg(long, global = true, hide = true)]
+    yes: bool,
     /// True if the command is a client of a cluster, so that a context applies.
     #[arg(skip)]
     pub(crate) is_client: bool,
@@ -98,7 +102,7 @@ pub(crate) enum Command {
     Node(NodeArgs),
     /// Run a name server
     Namesrv(NamesrvArgs),
-    /// Run a broker
+    /// Run a broker, or configure, add or retire a running broker
     Broker(BrokerArgs),
     /// Run a gateway, which gives remoting clients one address across failovers
     Gateway(GatewayArgs),
@@ -108,9 +112,14 @@ pub(crate) enum Command {
     Produce(ProduceArgs),
     /// Consume messages and print each on its own line
     Consume(ConsumeArgs),
-    /// Find messages by ID or key, and show their status in each group
+    /// Find a message by its ID or key, or deliver it again
+    #[command(subcommand)]
+    Message(MessageCommand),
+    /// Same as `hotfire message query`
+    #[command(hide = true)]
     Query(QueryArgs),
-    /// Deliver a stored message again, to a single consumer group
+    /// Same as `hotfire message redeliver`
+    #[command(hide = true)]
     Redeliver(RedeliverArgs),
     /// List, inspect, create, update, purge or delete topics
     #[command(subcommand)]
@@ -118,11 +127,12 @@ pub(crate) enum Command {
     /// List, inspect, create, update or delete consumer groups, or reset their offsets
     #[command(subcommand)]
     Group(GroupCommand),
-    /// Make topics, consumer groups, accounts and quotas match a YAML file
+    /// Make topics, consumer groups, accounts and quotas match definition files
     Apply(ApplyArgs),
-    /// Print the cluster's definitions, as JSON for `import` or as YAML for `apply`
+    /// Print the cluster's definitions for `apply`
     Export(ExportArgs),
-    /// Create or update topics and consumer groups from a JSON file. Nothing is deleted
+    /// Like `hotfire apply`, but confirm updates instead of losses, and print the changes as a table
+    #[command(hide = true)]
     Import(ImportArgs),
     /// Show the lag of consumer groups, largest first
     Lag(LagArgs),
@@ -144,19 +154,20 @@ pub(crate) enum Command {
     /// List, create, update or delete the accounts of running brokers
     #[command(subcommand)]
     Account(AccountCommand),
-    /// Test account permissions against an ACL file (plain_acl.yml)
-    #[command(subcommand)]
+    /// Test account permissions against an ACL file (plain_acl.yml), like `hotfire account explain --file`
+    #[command(subcommand, hide = true)]
     Acl(AclCommand),
     /// List, set or delete the rate limits of topics, accounts and groups
     #[command(subcommand)]
     Quota(QuotaCommand),
-    /// Inspect replicas, or change the leader or membership of a replica group (DLedger)
+    /// Inspect replicas, promote a slave, or change the leader or members of a replica group
     #[command(subcommand)]
     Replica(ReplicaCommand),
     /// Same as `hotfire replica status`, but --json prints the raw status of each broker
     #[command(hide = true)]
     Replicas(ReplicasArgs),
-    /// Promote the slave with the longest log to master
+    /// Same as `hotfire replica promote`
+    #[command(hide = true)]
     Promote(PromoteArgs),
     /// Inspect the backup and the tiered storage of brokers
     #[command(subcommand)]
@@ -184,6 +195,7 @@ pub(crate) enum Command {
     /// Print a shell completion script
     Completion(CompletionArgs),
     /// Generate man pages
+    #[command(hide = true)]
     Man(ManArgs),
     /// Print a page of the reference manual as Markdown
     #[command(hide = true)]
@@ -193,7 +205,8 @@ pub(crate) enum Command {
 /// Returns the definition of the command line, with examples in its help pages.
 pub(crate) fn definition() -> clap::Command {
     static VERSION: LazyLock<String> = LazyLock::new(protocol::build::describe);
-    examples::attach(Cli::command().version(VERSION.as_str()))
+    let root = examples::attach(Cli::command().version(VERSION.as_str()));
+    headings::attach(positional::attach(root))
 }
 
 /// Parses the arguments, starting with the program name. A `-n` before the subcommand becomes the
@@ -203,6 +216,7 @@ pub(crate) fn definition() -> clap::Command {
 /// `config check`.
 pub(crate) fn parse(arguments: &[OsString]) -> Result<Cli, clap::Error> {
     let mut root = definition();
+    let arguments = &positional::rewrite(&root, arguments);
     let mut matches = root.try_get_matches_from_mut(arguments)?;
     let levels = std::iter::successors(matches.subcommand(), |(_, inner)| inner.subcommand());
     let path = levels.clone().map(|(name, _)| name).collect::<Vec<_>>().join(" ");
@@ -338,6 +352,41 @@ mod tests {
     }
 
     #[test]
+    fn help_lists_every_visible_command_under_one_heading() {
+        let root = definition();
+        let help = parse("hotfire --help").unwrap_err().to_string();
+        for command in root.get_subcommands() {
+            let rows = help.matches(&format!("\n  {} ", command.get_name())).count();
+            assert_eq!(rows, usize::from(!command.is_hide_set()), "{}", command.get_name());
+        }
+    }
+
+    #[test]
+    fn new_and_former_spellings_are_equivalent() {
+        for (new, former) in [
+            ("consume Orders --last 5", "consume -t Orders --last 5"),
+            (
+                "-n a:1 --log info consume -pe --tag A Orders",
+                "-n a:1 consume -pe --tag A -t Orders",
+            ),
+            ("produce Orders a b", "produce a -tOrders b"),
+            ("produce --key k lag a", "produce a --key=k --topic=lag"),
+            ("dlq ls billing", "dlq list -g billing"),
+            ("dlq retry billing id-1", "dlq retry id-1 --group billing"),
+            ("dlq delete billing --all --yes", "--yes dlq delete -g billing --all"),
+            ("lag billing", "lag -g billing"),
+            ("topic create T --type fifo", "topic create T --message-type fifo"),
+            ("store dump d --max 3", "store dump d --count 3"),
+            ("bench consume --tag A", "bench consume --tags A"),
+            ("tx rollback id --yes", "tx rollback id"),
+        ] {
+            let describe =
+                |line| format!("{:?}", parse(&format!("hotfire {line}")).unwrap().command);
+            assert_eq!(describe(new), describe(former));
+        }
+    }
+
+    #[test]
     fn name_servers_can_precede_the_subcommand() {
         for (line, expected) in
             [("hotfire -n a:1 lag", "a:1"), ("hotfire -n a:1 lag -n b:2", "b:2")]
@@ -449,6 +498,9 @@ mod tests {
             "hotfire group reset g --topic t",
             "hotfire topic create t --permission x",
             "hotfire broker config brokerPermission",
+            "hotfire broker config flushDiskType=banana --dry-run",
+            "hotfire consume a -t b",
+            "hotfire apply f --confirm everything",
             "hotfire query --topic t",
             "hotfire query --topic t --key k --id i",
             "hotfire query --topic t --key k --max 65",

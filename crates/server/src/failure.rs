@@ -19,12 +19,21 @@ pub(crate) struct Failure {
     causes: Vec<String>,
     remedy: Option<String>,
     code: u8,
+    /// The topic or group that was not found, for which a session can suggest other names.
+    pub(crate) unknown: Option<Unknown>,
+}
+
+/// A name that no broker knows.
+#[derive(Debug)]
+pub(crate) enum Unknown {
+    Topic(Box<str>),
+    Group(Box<str>),
 }
 
 impl Failure {
     /// Creates a failure without a cause.
     pub(crate) fn new(what: impl Into<String>) -> Self {
-        Self { what: what.into(), causes: Vec::new(), remedy: None, code: FAILED }
+        Self { what: what.into(), causes: Vec::new(), remedy: None, code: FAILED, unknown: None }
     }
 
     /// Creates a failure whose causes are `error` and its chain of sources.
@@ -51,6 +60,22 @@ impl Failure {
     /// Sets the suggested fix.
     pub(crate) fn remedy(self, remedy: impl Into<String>) -> Self {
         Self { remedy: Some(remedy.into()), ..self }
+    }
+
+    /// Records the name that was not found.
+    pub(crate) fn about(self, unknown: Unknown) -> Self {
+        Self { unknown: Some(unknown), ..self }
+    }
+
+    /// Adds similar names before the suggested fix.
+    pub(crate) fn suggest(self, names: &[&str]) -> Self {
+        if names.is_empty() {
+            return self;
+        }
+        let otherwise = self.remedy.as_ref().map(|remedy| format!(" Otherwise, {remedy}"));
+        let remedy =
+            format!("did you mean {}?{}", names.join(" or "), otherwise.unwrap_or_default());
+        self.remedy(remedy)
     }
 
     /// Sets the suggested fix, unless the failure already has one.
@@ -88,6 +113,11 @@ impl Failure {
         [std::slice::from_ref(&self.what), &self.causes].concat().join(": ")
     }
 
+    /// Returns the causes, separated by colons.
+    pub(crate) fn causes(&self) -> String {
+        self.causes.join(": ")
+    }
+
     /// Formats the failure as `error:`, `cause:` and `try:` lines.
     pub(crate) fn render(&self, colour: bool) -> String {
         let (red, dim, green, off) = match colour {
@@ -115,7 +145,7 @@ impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
         let remedy = "run `hotfire config` to list all keys and their defaults".to_owned();
         let remedy = matches!(error, ConfigError::Refused(_)).then_some(remedy);
-        Self { what: error.to_string(), causes: Vec::new(), remedy, code: USAGE }
+        Self { what: error.to_string(), causes: Vec::new(), remedy, code: USAGE, unknown: None }
     }
 }
 

@@ -10,10 +10,11 @@ use crate::cmd;
 use crate::cmd::bench::BenchCommand;
 use crate::cmd::broker::BrokerArgs;
 use crate::cmd::common::contexts::ConnectionOptions;
+use crate::cmd::replica::ReplicaCommand;
 use crate::failure::Failure;
 use crate::node::control::Control;
 use crate::node::tls;
-use crate::term::{logging, output};
+use crate::term::{logging, output, prompt};
 
 /// How long the exiting process waits for abandoned blocking system calls.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -58,6 +59,8 @@ fn run(mut cli: Cli) -> Result<(), Failure> {
     let filter = cli.log.as_deref().unwrap_or(match &cli.command {
         // Replicas disconnect in every run with failovers, which is not the application's problem.
         Command::Chaos(_) => "warn,ha=error,gateway::leader=error",
+        // The command reports the denial that stops its consumer.
+        Command::Consume(_) => "warn,hotfire_client::consumer::assignment=off",
         _ if is_server => "info",
         _ => "warn",
     });
@@ -69,8 +72,11 @@ fn run(mut cli: Cli) -> Result<(), Failure> {
         };
         let Cli { namesrv, context, tls, tls_config, .. } = cli;
         let selected = ConnectionOptions { namesrv, endpoint, context, tls, tls_config }.apply()?;
-        if let Some(name) = selected.filter(|_| std::io::stderr().is_terminal()) {
-            output::status(&format!("using context {name}"));
+        if let Some(name) = selected {
+            if std::io::stderr().is_terminal() {
+                output::status(&format!("using context {name}"));
+            }
+            prompt::name_context(name);
         }
     } else if cli.tls || cli.tls_config.is_some() {
         if has_settings {
@@ -115,14 +121,15 @@ async fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Topic(command) => cmd::topic::run(command).await,
         Command::Group(command) => cmd::group::run(command).await,
         Command::Apply(args) => cmd::apply::run(args).await,
-        Command::Export(args) => cmd::definitions::export(args).await,
-        Command::Import(args) => cmd::definitions::import(args).await,
+        Command::Export(args) => cmd::apply::export(args).await,
+        Command::Import(args) => cmd::apply::import(args).await,
         Command::Lag(args) => cmd::lag::run(args).await,
         Command::Cluster(args) => cmd::cluster::run(args).await,
         Command::Top(args) => cmd::top::run(args).await,
         Command::Clients(args) => cmd::clients::run(args).await,
         Command::Produce(args) => cmd::produce::run(args).await,
         Command::Consume(args) => cmd::consume::run(args).await,
+        Command::Message(command) => cmd::message::run(command).await,
         Command::Query(args) => cmd::query::run(args).await,
         Command::Redeliver(args) => cmd::redeliver::run(args).await,
         Command::Delayed(command) => cmd::delayed::run(command).await,
@@ -133,7 +140,7 @@ async fn dispatch(command: Command) -> Result<(), Failure> {
         Command::Quota(command) => cmd::quota::run(command).await,
         Command::Replica(command) => cmd::replica::run(command).await,
         Command::Replicas(args) => cmd::replicas::run(args).await,
-        Command::Promote(args) => cmd::promote::run(args).await,
+        Command::Promote(args) => cmd::replica::run(ReplicaCommand::Promote(args)).await,
         Command::Tier(command) => cmd::tier::run(command).await,
         Command::Bench(command) => cmd::bench::run(command).await,
         Command::Store(command) => cmd::store::run(command).await,

@@ -76,7 +76,9 @@ pub(crate) async fn promote(cx: &Context, request: &RemotingCommand) -> HandlerR
     let defect = defect.or_else(|| ha.reported_gap()).or_else(|| popped_messages(cx, ha));
     if let Some(defect) = defect.filter(|_| !accepts_loss) {
         let remedy = match is_pair {
-            true => ". If no better replica is left, repeat `hotfire promote` with `--accept-loss`",
+            true => {
+                ". If no better replica is left, repeat `hotfire replica promote` with `--accept-loss`"
+            }
             false => "",
         };
         return Err(Refusal::system(format!("this replica cannot lead: {defect}{remedy}")));

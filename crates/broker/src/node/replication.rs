@@ -138,7 +138,7 @@ pub(crate) async fn resolve_role(
         } else if let Some(slave) = registered.follower_with_log {
             let cause = format!(
                 "this store has never been replicated, but the slave {slave} has the log of an \
-                 earlier master; run `hotfire promote {}` and start this broker again. To discard \
+                 earlier master; run `hotfire replica promote {}` and start this broker again. To discard \
                  that log instead, stop the slave and move its store aside",
                 config.name
             );
@@ -326,7 +326,7 @@ async fn find_registered(runtime: &Runtime, config: &BrokerConfig) -> Registered
             tracing::warn!(
                 slave = address,
                 "failed to check whether the slave has an earlier master's log: access denied; if \
-                 this master has lost its disk, stop it and run `hotfire promote`"
+                 this master has lost its disk, stop it and run `hotfire replica promote`"
             );
         }
     }

@@ -54,7 +54,7 @@ pub(crate) async fn resolve_at_start(
             }
             let cause = format!(
                 "failed to recover the lost metadata files from a slave: {cause}; start the slave \
-                 and then this broker, or run `hotfire promote {}`. If no slave has survived, \
+                 and then this broker, or run `hotfire replica promote {}`. If no slave has survived, \
                  delete replication.json to continue with the metadata in the log",
                 snapshots.name
             );

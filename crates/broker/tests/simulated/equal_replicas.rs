@@ -79,7 +79,7 @@ fn master_that_lost_its_metadata_starts_only_with_the_state_of_its_slave() {
         let (runtime, config) = (pair.control.runtime(&pair.nodes[0]), pair.config(0));
         let start = async move { Broker::start(&runtime, config).await.err() };
         let error = pair.control.on(&pair.nodes[0], start).await.flatten().expect("it fails");
-        assert!(error.to_string().contains("hotfire promote"), "{error}");
+        assert!(error.to_string().contains("hotfire replica promote"), "{error}");
 
         pair.end(0, false);
         (0..2).for_each(|at| pair.revive(at));

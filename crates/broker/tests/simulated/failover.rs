@@ -321,7 +321,7 @@ fn a_master_on_an_empty_disk_does_not_start_until_its_slave_is_promoted() {
         let (runtime, config) = (cluster.control.runtime(&node), cluster.replica(0));
         let start = async move { broker::Broker::start(&runtime, config).await.err() };
         let error = cluster.control.on(&node, start).await.flatten().expect("the startup fails");
-        assert!(error.to_string().contains("hotfire promote"), "{error}");
+        assert!(error.to_string().contains("hotfire replica promote"), "{error}");
         cluster.promote(1).await;
         cluster.start(0, cluster.replica(0));
         cluster.control.sleep(10 * SECOND).await;

@@ -1,8 +1,9 @@
 //! `hotfire acl`: tests account permissions against an ACL file.
 
-use std::path::PathBuf;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
 
-use acl::{Authorizer, Cause, Enforcement, Target};
+use acl::{Action, Authorizer, Cause, Enforcement, Explanation, Target};
 use clap::{Args, Subcommand};
 use serde_json::json;
 
@@ -38,7 +39,7 @@ pub(crate) struct AclTestArgs {
     pub(crate) cluster: bool,
     /// Test access from this client IP address, since permissions can be restricted by address
     #[arg(long, value_name = "ADDRESS")]
-    pub(crate) from: Option<std::net::IpAddr>,
+    pub(crate) from: Option<IpAddr>,
     /// Read accounts from this ACL file, and from the acl directory next to it
     #[arg(short, long, default_value = "plain_acl.yml")]
     pub(crate) file: PathBuf,
@@ -47,17 +48,35 @@ pub(crate) struct AclTestArgs {
     pub(crate) json: bool,
 }
 
-/// Loads the ACL files the same way a broker does, and prints whether the account has the
-/// permission.
+/// Loads the ACL files the same way a broker does.
+pub(super) async fn load(file: &Path) -> Result<Authorizer, Failure> {
+    let failed = |error: &dyn std::error::Error| {
+        Failure::from_error(format!("failed to load the ACL file {}", file.display()), error)
+    };
+    let path = std::path::absolute(file).map_err(|error| failed(&error))?;
+    let files = read_accounts(&path.to_string_lossy()).await?;
+    Authorizer::new(&files, "", Enforcement::default()).map_err(|error| failed(&error))
+}
+
+/// Evaluates one action. Fails if the account does not exist.
+pub(super) fn decide(
+    acl: &Authorizer,
+    access_key: &str,
+    target: &Target,
+    action: Action,
+    from: Option<IpAddr>,
+) -> Result<Explanation, Failure> {
+    acl.explain(access_key, target, action, from).ok_or_else(|| {
+        let known: Vec<&str> = acl.access_keys().collect();
+        Failure::new(format!("account {access_key:?} not found"))
+            .remedy(format!("use one of these accounts: {}", known.join(", ")))
+    })
+}
+
+/// Prints whether the account has the permission.
 pub(crate) async fn run(command: AclCommand) -> Result<(), Failure> {
     let AclCommand::Test(args) = command;
-    let failed = |error: &dyn std::error::Error| {
-        Failure::from_error(format!("failed to load the ACL file {}", args.file.display()), error)
-    };
-    let path = std::path::absolute(&args.file).map_err(|error| failed(&error))?;
-    let files = read_accounts(&path.to_string_lossy()).await?;
-    let acl =
-        Authorizer::new(&files, "", Enforcement::default()).map_err(|error| failed(&error))?;
+    let acl = load(&args.file).await?;
     let (may, why) = evaluate(&acl, &args)?;
     let word = if may { "yes" } else { "no" };
     let object = json!({ "allowed": may, "reason": why });
@@ -75,12 +94,8 @@ fn evaluate(acl: &Authorizer, args: &AclTestArgs) -> Result<(bool, String), Fail
         (_, true) => Target::cluster(name),
         _ => Target::topic(name),
     };
-    let action = args.right.parse::<acl::Action>().map_err(Failure::new)?;
-    let Some(result) = acl.explain(access_key, &target, action, *from) else {
-        let known: Vec<&str> = acl.access_keys().collect();
-        let unknown = Failure::new(format!("account {access_key:?} not found"));
-        return Err(unknown.remedy(format!("use one of these accounts: {}", known.join(", "))));
-    };
+    let action = args.right.parse::<Action>().map_err(Failure::new)?;
+    let result = decide(acl, access_key, &target, action, *from)?;
     let why = match (result.cause, &result.rule) {
         (Cause::Rule, Some(rule)) => format!("the rule for {target} is {rule}"),
         _ => result.to_string(),

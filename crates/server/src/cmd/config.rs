@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use broker::BrokerConfig;
 use clap::{Args, Subcommand};
 use runtime_tokio::TokioRuntime;
+use serde_json::{Value, json};
 
 use crate::config::auth;
 use crate::config::broker::{Endpoints, broker_config};
@@ -49,6 +50,9 @@ pub(crate) struct ConfigCheckArgs {
     /// path keys
     #[arg(long)]
     pub(crate) strict: bool,
+    /// Print the settings and the warnings as a JSON object
+    #[arg(long)]
+    pub(crate) json: bool,
 }
 
 /// Lists the keys, or runs `config check`.
@@ -108,8 +112,17 @@ async fn check(args: &ConfigCheckArgs) -> Result<(), Failure> {
         lines.push("warnings:".to_owned());
         lines.extend(warnings.iter().map(|warning| format!("  {warning}")));
     }
+    let mut object = json!({
+        "file": args.file.display().to_string(),
+        "settings": setting_objects(&settings),
+        "warnings": warnings,
+        "store": null,
+        "aclFile": null,
+    });
     if role == Role::Broker {
-        lines.push(format!("store: {}", check_broker(&settings).await?.display()));
+        let store = check_broker(&settings).await?.display().to_string();
+        lines.push(format!("store: {store}"));
+        object["store"] = json!(store);
     } else if role == Role::Gateway {
         gateway_config(&settings, GatewayOptions::default())?;
     } else {
@@ -120,8 +133,20 @@ async fn check(args: &ConfigCheckArgs) -> Result<(), Failure> {
     {
         auth::read_accounts(&path).await.map_err(Failure::usage_error)?;
         lines.push(format!("ACL file: {path}"));
+        object["aclFile"] = json!(path);
+    }
+    if args.json {
+        lines = vec![object.to_string()];
     }
     output::write((lines.join("\n") + "\n").as_bytes()).map(drop)
+}
+
+fn setting_objects(settings: &Settings) -> Vec<Value> {
+    let objects = settings.set().into_iter().map(|(key, value, origin)| {
+        let is_ignored = key.effect.is_ignored();
+        json!({ "name": key.name, "value": value, "line": origin.line(), "ignored": is_ignored })
+    });
+    objects.collect()
 }
 
 /// Formats the settings with their line numbers: first the effective settings, then the ignored

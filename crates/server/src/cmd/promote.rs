@@ -1,4 +1,4 @@
-//! `hotfire promote`: promotes a slave to master.
+//! `hotfire replica promote`: promotes a slave to master.
 
 use std::time::Duration;
 
@@ -40,14 +40,7 @@ pub(crate) struct PromoteArgs {
 }
 
 /// Promotes the slave with the longest log to master, and waits until the new master accepts sends.
-pub(crate) async fn run(args: PromoteArgs) -> Result<(), Failure> {
-    let tool = Tool::start(args.servers.namesrv.clone())?;
-    let promoted = promote_longest(&tool, &args).await;
-    tool.client.shutdown().await;
-    output::write(promoted?.as_bytes()).map(drop)
-}
-
-async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Failure> {
+pub(super) async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Failure> {
     let found = fetch_statuses(tool, Some(&args.name)).await?;
     let (chosen, status) = choose(&found, args.force)?;
     for (member, status) in found.iter().filter(|(member, _)| member.id == MASTER_ID && !args.force)

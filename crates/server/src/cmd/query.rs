@@ -1,4 +1,4 @@
-//! `hotfire query`: finds messages by ID or key, and shows what has happened to them.
+//! `hotfire message query`: finds messages by ID or key, and shows what has happened to them.
 
 use std::collections::BTreeSet;
 

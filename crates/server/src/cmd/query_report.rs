@@ -1,4 +1,4 @@
-//! Formats a message's state, timeline and status in each group for `hotfire query`.
+//! Formats a message's state, timeline and status in each group for `hotfire message query`.
 
 use hotfire_client::lookup::{Found, Report, State, Status, Step, original_topic};
 use text::utc;

@@ -77,14 +77,23 @@ pub(crate) struct QuotaSetArgs {
     read_bytes: Option<u64>,
 }
 
-/// Parses a number of bytes with an optional binary unit.
+/// Parses a number of bytes with an optional unit.
 pub(super) fn bytes(text: &str) -> Result<u64, String> {
+    const UNITS: [(&str, u64); 6] = [
+        ("kib", 1 << 10),
+        ("mib", 1 << 20),
+        ("gib", 1 << 30),
+        ("kb", 1_000),
+        ("mb", 1_000_000),
+        ("gb", 1_000_000_000),
+    ];
     let text = text.trim().to_ascii_lowercase();
-    let with_unit = |(unit, shift): (&str, u32)| Some((text.strip_suffix(unit)?, shift));
-    let found = [("kib", 10), ("mib", 20), ("gib", 30)].into_iter().find_map(with_unit);
-    let (digits, shift) = found.unwrap_or((&text, 0));
-    let number = digits.trim().parse::<u64>().ok().and_then(|it| it.checked_mul(1 << shift));
-    number.ok_or_else(|| "expected a whole number, optionally with KiB, MiB or GiB".to_owned())
+    let with_unit = |(unit, factor): (&str, u64)| Some((text.strip_suffix(unit)?, factor));
+    let (digits, factor) = UNITS.into_iter().find_map(with_unit).unwrap_or((&text, 1));
+    let number = digits.trim().parse::<u64>().ok().and_then(|number| number.checked_mul(factor));
+    number.ok_or_else(|| {
+        "expected a whole number, optionally with kB, MB, GB, KiB, MiB or GiB".to_owned()
+    })
 }
 
 impl QuotaSelection {
@@ -229,9 +238,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn byte_limits_accept_binary_units_only() {
+    fn byte_limits_accept_binary_and_decimal_units() {
         assert_eq!(["7", "2KiB", " 10 mib"].map(bytes), [Ok(7), Ok(2_048), Ok(10 << 20)]);
-        for text in ["", "MiB", "-1", "1.5GiB", "10MB", "99999999999999GiB"] {
+        assert_eq!(["2kB", "1MB"].map(bytes), [Ok(2_000), Ok(1_000_000)]);
+        for text in ["", "MiB", "-1", "1.5GiB", "10M", "99999999999999GiB"] {
             assert!(bytes(text).is_err(), "{text}");
         }
     }

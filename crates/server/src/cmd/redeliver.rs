@@ -1,4 +1,4 @@
-//! `hotfire redeliver`: delivers a stored message again, to one consumer group.
+//! `hotfire message redeliver`: delivers a stored message again, to one consumer group.
 
 use clap::Args;
 use hotfire_client::ClientError;
@@ -52,7 +52,7 @@ async fn redeliver(tool: &Tool, args: &RedeliverArgs) -> Result<String, Failure>
     if is_staged(&stored) {
         return Err(Failure::new(format!("failed to redeliver {id}"))
             .because("the ID belongs to a delayed or half message")
-            .remedy("`hotfire query` shows the message's state"));
+            .remedy("`hotfire message query` shows the message's state"));
     }
     let is_queued = tool.client.redeliver(&broker.name, &stored, group).await.map_err(failed)?;
     let summary = if is_queued {

@@ -13,6 +13,7 @@ use text::grouped;
 
 use super::common::args::NameServers;
 use super::common::tool::Tool;
+use super::promote::{PromoteArgs, promote_longest};
 use super::replicas::{ReplicaStatus, ReplicasArgs, Row, fetch_statuses, name, rows, status};
 use super::tier::warn_of_longer_backup;
 use crate::config::address::Address;
@@ -35,6 +36,8 @@ pub(crate) enum ReplicaCommand {
     Status(ReplicasArgs),
     /// Transfer leadership to another replica
     Transfer(ReplicaTransferArgs),
+    /// Promote the slave with the longest log to master
+    Promote(PromoteArgs),
     /// Add a replica, or update the address of a replaced replica
     Add(ReplicaAddArgs),
     /// Remove a replica from its replica group
@@ -138,6 +141,7 @@ pub(crate) async fn run(command: ReplicaCommand) -> Result<(), Failure> {
     let servers = match &command {
         ReplicaCommand::Status(args) => &args.servers,
         ReplicaCommand::Transfer(args) => &args.servers,
+        ReplicaCommand::Promote(args) => &args.servers,
         ReplicaCommand::Add(args) => &args.servers,
         ReplicaCommand::Remove(args) => &args.servers,
         ReplicaCommand::AcceptLoss(args) => &args.servers,
@@ -147,6 +151,7 @@ pub(crate) async fn run(command: ReplicaCommand) -> Result<(), Failure> {
     let result = match &command {
         ReplicaCommand::Status(args) => status(&tool, args).await,
         ReplicaCommand::Transfer(args) => transfer(&tool, args).await,
+        ReplicaCommand::Promote(args) => promote_longest(&tool, args).await,
         ReplicaCommand::Add(args) => add(&tool, args).await,
         ReplicaCommand::Remove(args) => remove(&tool, args).await,
         ReplicaCommand::AcceptLoss(args) => accept_loss(&tool, args).await,

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use clap::{Args, Subcommand};
 use hotfire_client::Master;
 use hotfire_client::plan::{
-    Change, Kind, Loss, MESSAGE_TYPE_KEY, Placement, Planner, Step, TopicSettings,
-    format_permission, parse_permission,
+    Change, Kind, Loss, Placement, Planner, Step, TopicSettings, format_permission, is_fifo,
+    parse_permission,
 };
 use message::MessageQueue;
 use protocol::body::TopicConfig;
@@ -91,7 +91,7 @@ pub(crate) struct TopicPutArgs {
     #[arg(long, value_name = "LETTERS", value_parser = parse_permission)]
     pub(crate) permission: Option<u32>,
     /// Set the RocketMQ 5 message type: normal, fifo, delay, transaction, priority or mixed
-    #[arg(long, value_name = "TYPE")]
+    #[arg(long = "type", alias = "message-type", value_name = "TYPE")]
     pub(crate) message_type: Option<String>,
     /// Keep messages for this long, such as 5s, 90m or 365d. With `default`, the broker's
     /// fileReservedTime applies
@@ -100,7 +100,7 @@ pub(crate) struct TopicPutArgs {
     /// Show the changes and their losses without applying them
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Confirm the removal of queues with a backlog, and apply a shorter retention immediately, even if
+    /// Confirm all losses, and apply a shorter retention immediately, even if
     /// it deletes unconsumed or tiered messages. Otherwise a terminal prompts, and in a script such a
     /// retention applies after 24 hours
     #[arg(long)]
@@ -186,7 +186,8 @@ async fn purge(session: &AdminSession, args: &TopicDeleteArgs) -> Result<String,
     }
     let mut planner = Planner::rewriting(&current);
     planner.purge_topic(name);
-    let plan = planner.finish(&session.admin).await;
+    let mut plan = planner.finish(&session.admin).await;
+    plan.add_consumers(&session.admin).await;
     let what = format!("delete all stored, delayed and uncommitted messages of topic {name}");
     let mut text = String::new();
     for Step { target, .. } in args.review(what).run(session, &plan).await? {
@@ -309,14 +310,15 @@ async fn show(session: &AdminSession, args: &TopicNameArgs) -> Result<String, Fa
     Ok(format!("{table}retention: {}\nconsumed by: {groups}\n", escape::line(&retention)))
 }
 
-/// Returns true if the topic relies on the order of keys, which more queues would break.
-pub(super) fn is_fifo(config: &TopicConfig) -> bool {
-    config.order || config.attributes.get(MESSAGE_TYPE_KEY).is_some_and(|kind| kind == "FIFO")
-}
-
 /// Creates a topic, or updates an existing topic if `exists` is set.
 async fn put(session: &AdminSession, args: &TopicPutArgs, exists: bool) -> Result<String, Failure> {
     let name = &args.topic;
+    // A broker can have a topic that is named after its host, and an update must reach that topic.
+    if !exists && let Err(error) = message::topic::validate(name) {
+        return Err(
+            Failure::from_error(format!("failed to create topic {name}"), &error).usage_error()
+        );
+    }
     let masters = session.reachable_masters(args.broker.as_deref()).await?;
     let current = planning::read(session, &masters, &[Kind::Topic]).await?;
     let known = current.topic(name);
@@ -415,7 +417,8 @@ async fn delete(session: &AdminSession, args: &TopicDeleteArgs) -> Result<String
     }
     let mut planner = Planner::rewriting(&current);
     planner.delete_topic(name);
-    let plan = planner.finish(&session.admin).await;
+    let mut plan = planner.finish(&session.admin).await;
+    plan.add_consumers(&session.admin).await;
     let review = args.review(format!("delete topic {name} and all its messages"));
     if review.run(session, &plan).await?.is_empty() {
         return Ok(String::new());

@@ -197,11 +197,13 @@ async fn end_transactions(
         TransactionState::Commit => ("commit", "committed"),
         _ => ("roll back", "rolled back"),
     };
+    let mut discarded = 0;
     for id in &args.ids {
         let (broker, transaction) = find(tool, id).await?;
         let decided = tool.client.decide(&broker, &transaction, state).await;
         let decided =
             decided.map_err(|error| tool.failed(format!("failed to {verb} {id}"), &error))?;
+        discarded += usize::from(decided && state != TransactionState::Commit);
         let result = if decided { done } else { "already ended" };
         let text = match decided {
             true => format!("{done} {id}"),
@@ -210,6 +212,10 @@ async fn end_transactions(
         let object = json!({ "id": id, "result": result });
         // Print each result immediately, because the next transaction may fail.
         output::write(output::result_line(args.json, &object, &text).as_bytes())?;
+    }
+    if discarded > 0 {
+        let noun = if discarded == 1 { "message" } else { "messages" };
+        output::status(&format!("discarded {discarded} {noun}"));
     }
     Ok(String::new())
 }

@@ -27,6 +27,12 @@ fn assert_exit(output: &Output, code: i32, message: &str) {
     assert!(error_of(output).contains(message), "{}", error_of(output));
 }
 
+/// Returns the export without the cluster's random id.
+fn export_without_id(server: &Standalone) -> String {
+    let text = server.text(EXPORT);
+    text.split_inclusive('\n').filter(|line| !line.starts_with("cluster-id: ")).collect()
+}
+
 #[test]
 fn drift_is_detected_and_reverted() {
     let data = tempfile::tempdir().unwrap();
@@ -47,7 +53,7 @@ fn drift_is_detected_and_reverted() {
         assert_exit(&server.command("apply - --check", DEFINITION), 1, "differs");
         let steps = json_lines(&server.command("apply - --yes --json", DEFINITION));
         assert_eq!(steps.len(), 1, "{drift}: {steps:?}");
-        assert_eq!(server.text(EXPORT), DEFINITION, "{drift}");
+        assert_eq!(export_without_id(&server), DEFINITION, "{drift}");
     }
 }
 
@@ -133,7 +139,8 @@ fn accounts_follow_a_windows_file_and_prune_keeps_the_caller() {
     assert_exit(&operator("apply mq/mq.yaml --check"), 1, "differs");
     assert_exit(&operator("apply mq/mq.yaml"), 1, "--yes");
     assert!(may_send("first-secret"));
-    text_of(&operator("apply mq/mq.yaml --yes"));
+    assert_exit(&operator("apply mq/mq.yaml --confirm rules"), 1, "--confirm keys");
+    text_of(&operator("apply mq/mq.yaml --confirm rules,keys"));
     assert!(may_send("second-secret") && !may_send("first-secret"));
 
     text_of(&operator("account create deployer --allow *=All --secret-file mq/key"));
@@ -154,6 +161,12 @@ fn accounts_follow_a_windows_file_and_prune_keeps_the_caller() {
     assert!(text_of(&operator(EXPORT)).contains("send-bytes: 1048576"));
     write("quotas.yaml", b"quotas: [{topic: T, send-messages: 5}]");
     assert_exit(&limited("apply quotas.yaml"), 0, "applied 1 change");
+
+    write("absent.yaml", b"accounts:\n  new-app: {secret-file: absent}");
+    assert_exit(&operator("apply absent.yaml --check"), 1, "was not compared");
+    assert_exit(&operator("apply absent.yaml --yes"), 2, "failed to read");
+    fs::remove_file(files.path().join("mq/key")).unwrap();
+    assert_exit(&operator("apply mq --check"), 0, "the secret key of shop-app was not compared");
 
     write("demoted.yaml", b"accounts:\n  operator: {}");
     assert_exit(&operator("apply demoted.yaml --yes"), 2, "your own account");
@@ -193,4 +206,116 @@ fn repeating_an_interrupted_deletion_removes_the_route() {
         }
         client.shutdown().await;
     });
+}
+
+#[test]
+fn each_kind_of_loss_needs_its_own_confirmation() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    server.text("topic create Ledger --type fifo --queues 2");
+    server.text("topic create Old --queues 1");
+    server.text("group create books --ordered");
+    server.text("produce Old a b");
+    server.text("consume Old -g books --from first --max 1");
+    for (file, kind, loss) in [
+        ("groups:\n  books: {}", "order", "stop enforcing the order"),
+        ("topics:\n  Ledger: {type: fifo}\n  Old: {queues: 1}", "order", "move keys"),
+        ("topics:\n  Ledger: {}\n  Old: {queues: 1}", "order", "stop enforcing the order"),
+        ("topics:\n  Ledger: {}", "messages", "consumers: books (connected: 0, lag: 1)"),
+    ] {
+        let before = server.text(EXPORT);
+        let refused = server.command("apply - --prune --confirm keys,retention", file);
+        assert_exit(&refused, 1, &format!("pass --confirm {kind} "));
+        let plan = String::from_utf8_lossy(&refused.stdout);
+        assert!(plan.contains(loss), "{file}: {plan}");
+        assert_eq!(server.text(EXPORT), before, "{file}");
+        text_of(&server.command(&format!("apply - --prune --confirm {kind}"), file));
+        assert_ne!(server.text(EXPORT), before, "{file}");
+    }
+}
+
+#[test]
+fn a_retention_that_deletes_only_consumed_messages_needs_a_confirmation() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    server.text("topic create Audit --queues 1");
+    server.text("produce Audit a b");
+    server.text("consume Audit -g archive --from first --max 2");
+    // Only messages that are older than the retention are a loss.
+    std::thread::sleep(std::time::Duration::from_millis(2_100));
+    let refused = server.command("apply -", "topics:\n  Audit: {queues: 1, retention: 2s}");
+    assert_exit(&refused, 1, "--confirm retention");
+    assert!(String::from_utf8_lossy(&refused.stdout).contains("delete 2 consumed messages"));
+    assert!(server.text("topic show Audit").contains("retention: default"));
+}
+
+#[test]
+fn an_export_causes_no_loss_on_another_cluster() {
+    let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [staging, production] = [0, 1].map(|at| Standalone::start(directories[at].path(), &[]));
+    staging.text("topic create Trial");
+    production.text("topic create Orders");
+    let exported = staging.text(EXPORT);
+    assert_exit(&production.command("apply - --prune --yes", &exported), 2, "cluster-id in line 2");
+    let tables = staging.text("export");
+    assert_exit(&production.command("apply - --prune --yes", &tables), 2, "RocketMQ's format");
+    assert_exit(&production.command("apply -", &exported), 0, "applied 1 change");
+    assert!(production.text("topic list").contains("Orders"));
+    staging.text("topic create Extra");
+    assert_exit(&staging.command("apply - --prune --yes", &exported), 0, "applied 1 change");
+}
+
+#[test]
+fn files_with_prefixes_prune_only_their_own_resources() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    for name in ["a_1", "b_1", "c_1"] {
+        server.text(&format!("topic create {name}"));
+        server.text(&format!("group create {name}"));
+        server.text(&format!("quota set -t {name} --send-bytes 1MB"));
+    }
+    let files = tempfile::tempdir().unwrap();
+    let exports = ["a_", "b_"].map(|prefix| server.text(&format!("export --prefix {prefix}")));
+    assert!(exports[0].contains("prefix: a_\n") && !exports[0].contains("b_1"), "{}", exports[0]);
+    fs::write(files.path().join("a.yaml"), &exports[0]).unwrap();
+    fs::create_dir(files.path().join("teams")).unwrap();
+    fs::write(files.path().join("teams/b.YML"), &exports[1]).unwrap();
+    fs::write(files.path().join("README.md"), "not: [yaml").unwrap();
+    let apply = format!("apply {} --prune", files.path().display());
+    assert_exit(&server.command(&format!("{apply} --check"), ""), 0, "matches");
+    assert_exit(&server.command("apply - --check --prune", &exports.join("---\n")), 0, "matches");
+    let before = server.text(EXPORT);
+    server.text("topic create b_2");
+    server.text("group create a_2");
+    assert_exit(&server.command(&format!("{apply} --yes"), ""), 0, "applied 2 changes");
+    assert_eq!(server.text(EXPORT), before);
+    assert_exit(&server.command(&format!("{apply} -"), &exports[1]), 2, "b_1 is listed twice");
+}
+
+#[test]
+fn both_commands_read_both_formats_and_revert_a_pop_mode() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    server.text("topic create Orders");
+    let created = text_of(&server.command("apply -", r#"{"groups": {"billing": {}}}"#));
+    assert_eq!(created.lines().count(), 1, "the plan lists default values: {created}");
+    let (yaml, json) = (server.text(EXPORT), server.text("export"));
+    for command in ["apply", "import"] {
+        for file in [&yaml, &json] {
+            server.text("group update billing --pop Orders --priority-factor 50");
+            text_of(&server.command(&format!("{command} - --yes"), file));
+            assert_eq!(server.text(EXPORT), yaml, "{command} {file}");
+        }
+    }
+}
+
+#[test]
+fn a_mistyped_name_gets_a_suggestion_and_an_invalid_name_is_a_usage_error() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    server.text("topic create Orders");
+    server.text("group create billing");
+    server.assert_fails("topic show Order", "did you mean Orders?");
+    server.assert_fails("group show biling", "did you mean billing?");
+    assert_exit(&server.command("topic create a/b --dry-run", ""), 2, "failed to create topic");
 }

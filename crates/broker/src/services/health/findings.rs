@@ -78,7 +78,7 @@ pub(crate) fn collect(health: &Health, replica: &Replica) -> Vec<Finding> {
         add(
             "messages-withheld",
             detail,
-            "start the master, or run `hotfire promote` if the master is lost",
+            "start the master, or run `hotfire replica promote` if the master is lost",
         );
     }
     findings.extend(absent_slow_members(replica));

@@ -145,6 +145,9 @@ pub(crate) struct AccountExplainArgs {
     /// Evaluate requests from this client IP address, because rules can be restricted by address
     #[arg(long, value_name = "ADDRESS")]
     pub(super) from: Option<IpAddr>,
+    /// Evaluate this ACL file and the acl directory next to it, instead of querying the brokers
+    #[arg(short, long)]
+    pub(super) file: Option<PathBuf>,
 }
 
 /// Parses `RESOURCE=ACTIONS` as a rule with this decision.

@@ -1,10 +1,13 @@
 //! `hotfire account explain`: shows why the brokers allow or deny an account's actions.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
+use acl::{Action, Explanation, Target};
 use serde_json::json;
 
 use super::args::AccountExplainArgs;
+use crate::cmd::acl::{decide, load};
 use crate::cmd::common::admin::AdminSession;
 use crate::failure::Failure;
 use crate::term::table::table;
@@ -16,14 +19,36 @@ pub(super) async fn explain(
     addresses: &[&str],
 ) -> Result<String, Failure> {
     let (name, resource) = (&args.account.name, &args.resource);
-    let mut variants = BTreeMap::new();
+    let mut results = Vec::new();
     for address in addresses {
         let all = session.admin.explain_access_at(address, name, resource, args.from).await;
         let what = || format!("failed to explain the permissions of {name} on {address}");
-        for (at, it) in all.map_err(|it| session.tool.failed(what(), &it))?.into_iter().enumerate()
-        {
+        results.push((*address, all.map_err(|it| session.tool.failed(what(), &it))?));
+    }
+    Ok(render(args, results))
+}
+
+/// Lists each action according to an ACL file.
+pub(super) async fn explain_in_file(
+    args: &AccountExplainArgs,
+    file: &Path,
+) -> Result<String, Failure> {
+    let authorizer = load(file).await?;
+    let target = args.resource.parse::<Target>().expect("clap has checked the resource");
+    let evaluate =
+        |action: &Action| decide(&authorizer, &args.account.name, &target, *action, args.from);
+    let all = Action::ALL.iter().map(evaluate).collect::<Result<Vec<_>, _>>()?;
+    Ok(render(args, vec![(&file.to_string_lossy(), all)]))
+}
+
+/// Formats the explanations of each source.
+fn render(args: &AccountExplainArgs, results: Vec<(&str, Vec<Explanation>)>) -> String {
+    let sources = results.len();
+    let mut variants = BTreeMap::new();
+    for (address, all) in results {
+        for (at, it) in all.into_iter().enumerate() {
             if args.action.is_none_or(|action| action == it.action) {
-                variants.entry((at, it.to_string())).or_insert((it, Vec::new())).1.push(*address);
+                variants.entry((at, it.to_string())).or_insert((it, Vec::new())).1.push(address);
             }
         }
     }
@@ -41,10 +66,10 @@ pub(super) async fn explain(
         rows.push(vec![
             it.action.name().to_owned(),
             if it.allowed { "yes" } else { "no" }.to_owned(),
-            if brokers.len() == addresses.len() { "all".to_owned() } else { brokers.join(", ") },
+            if brokers.len() == sources { "all".to_owned() } else { brokers.join(", ") },
             reason,
         ]);
     }
     let headings = ["ACTION", "ALLOWED", "BROKERS", "REASON"];
-    Ok(if args.account.json { lines } else { table(&headings, rows) })
+    if args.account.json { lines } else { table(&headings, rows) }
 }

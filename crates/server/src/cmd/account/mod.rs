@@ -1,7 +1,8 @@
 //! `hotfire account`: manages the accounts of running brokers.
 //!
 //! Every command contacts all replicas of all known brokers, because a replica can have accounts
-//! in its own files. A command changes the replicas that it reaches, and fails if it misses any.
+//! in its own files. A command changes the replicas that it reaches, and fails if it misses any
+//! except a stopped follower of a replica group.
 
 mod args;
 mod explain;
@@ -57,7 +58,23 @@ pub(crate) async fn run(command: AccountCommand) -> Result<(), Failure> {
 
 /// Fetches the accounts of all replicas, and records the missed replicas. Fails if none responds.
 async fn fetch(session: &AdminSession) -> Result<(Current, Survey), Failure> {
-    let survey = session.survey(None).await?;
+    fetch_from(session, session.survey(None).await?).await
+}
+
+/// Like [`fetch`], but does not need the stopped followers of replica groups.
+async fn fetch_for_change(session: &AdminSession) -> Result<(Current, Survey), Failure> {
+    let mut survey = session.survey(None).await?;
+    for replica in survey.remove_stopped_followers() {
+        output::warn(&format!(
+            "{}: replica {} is down or unreachable, and applies the change when it has caught up",
+            replica.broker,
+            replica.label()
+        ));
+    }
+    fetch_from(session, survey).await
+}
+
+async fn fetch_from(session: &AdminSession, survey: Survey) -> Result<(Current, Survey), Failure> {
     let mut all = Current::default();
     all.read_accounts(&session.admin, &survey).await;
     all.replicas.sort_by(|left, right| left.replica.address.cmp(&right.replica.address));
@@ -67,8 +84,7 @@ async fn fetch(session: &AdminSession) -> Result<(Current, Survey), Failure> {
         return Ok((all, survey));
     };
     session.record_missed(others);
-    let what = format!("failed to list the accounts on {}", first.broker);
-    let failure = session.tool.failed(what, &first.error);
+    let failure = session.failed_on("failed to list the accounts", first);
     Err(match *first.error {
         ClientError::Refused { code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, .. } => {
             failure.remedy("edit plain_acl.yml; this command needs hotfire or RocketMQ 5.3")
@@ -162,7 +178,7 @@ fn change(settings: &AccountSettings, generates: bool) -> Result<AccountChange, 
 async fn create(session: &AdminSession, args: &AccountCreateArgs) -> Result<String, Failure> {
     let (name, is_generated) = (&args.account.name, args.settings.secret_file.is_none());
     let change = change(&args.settings, true)?;
-    let (all, survey) = fetch(session).await?;
+    let (all, survey) = fetch_for_change(session).await?;
     let (with, without) = locate(&all, name);
     if without.is_empty() {
         return Err(Failure::new(format!("account {name} already exists"))
@@ -230,7 +246,7 @@ async fn update(session: &AdminSession, args: &AccountUpdateArgs) -> Result<Stri
         let remedy = "pass a setting such as --topic; see `hotfire account update --help`";
         return Err(Failure::new("no change was specified").remedy(remedy).usage_error());
     }
-    let (all, survey) = fetch(session).await?;
+    let (all, survey) = fetch_for_change(session).await?;
     let (with, without) = locate(&all, name);
     if with.is_empty() {
         return Err(not_found(name));
@@ -259,7 +275,7 @@ async fn update(session: &AdminSession, args: &AccountUpdateArgs) -> Result<Stri
 
 async fn delete(session: &AdminSession, args: &AccountDeleteArgs) -> Result<String, Failure> {
     let name = &args.account.name;
-    let (all, survey) = fetch(session).await?;
+    let (all, survey) = fetch_for_change(session).await?;
     let (with, _) = locate(&all, name);
     if with.is_empty() {
         return Err(not_found(name));
@@ -273,6 +289,9 @@ async fn delete(session: &AdminSession, args: &AccountDeleteArgs) -> Result<Stri
 }
 
 async fn explain(session: &AdminSession, args: &AccountExplainArgs) -> Result<String, Failure> {
+    if let Some(file) = &args.file {
+        return explain::explain_in_file(args, file).await;
+    }
     let name = &args.account.name;
     let (all, survey) = fetch(session).await?;
     let (with, without) = locate(&all, name);

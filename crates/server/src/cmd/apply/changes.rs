@@ -1,118 +1,217 @@
-//! Passes the resources of a file to the planner, and selects the resources that `--prune` deletes.
+//! Passes the listed resources to the planner, and selects the resources that `--prune` deletes.
 
 use std::collections::BTreeSet;
 
-use hotfire_client::plan::{AccountSettings, Current, Placement, PlanError, Planner};
+use hotfire_client::plan::{
+    AccountSettings, BrokerState, Current, Placement, Planner, SECRET_LEN_MIN, is_fifo,
+};
+use hotfire_client::{ConsumeMode, Master};
 
-use super::file::{Definition, Listed, Section};
-use super::yaml::Invalid;
-use crate::cmd::common::system_names::is_user_topic;
-use crate::cmd::topic::is_fifo;
+use super::definition::{Definition, Listed, Wanted};
+use super::json::merge;
+use crate::cmd::common::system_names::{is_user_group, is_user_topic};
+use crate::failure::Failure;
 use crate::term::output;
 
-/// Plans every change. Returns the number of resources to delete.
-pub(super) fn plan(
-    planner: &mut Planner<'_>,
-    current: &Current,
-    file: &Definition,
-    caller: Option<&str>,
-    prunes: bool,
-    keeps_fifo: bool,
-) -> Result<usize, Invalid> {
-    let masters = Vec::from_iter(current.brokers.iter().map(|broker| broker.master.clone()));
-    let at = |line: usize| move |error: PlanError| Invalid { line, problem: error.to_string() };
-    let is_deleted =
-        |topic: &str| prunes && is_unlisted(&file.topics, topic) && is_user_topic(topic, &masters);
-    for (name, Listed { line, settings }) in file.topics.iter().flatten() {
-        if !is_user_topic(name, &masters) {
-            let problem = format!("{name} is a built-in topic; remove the entry");
-            return Err(Invalid { line: *line, problem });
-        }
-        planner
-            .put_topic(name, settings, place_topic(current, name, keeps_fifo))
-            .map_err(at(*line))?;
-    }
-    for (name, Listed { line, settings }) in file.groups.iter().flatten() {
-        if let Some(topic) = settings.modes.keys().find(|topic| is_deleted(topic)) {
-            let problem = format!("{name} consumes {topic}, so --prune requires it under topics");
-            return Err(Invalid { line: *line, problem });
-        }
-        planner.put_group(name, settings, Placement::Everywhere).map_err(at(*line))?;
-    }
-    for quota in file.quotas.iter().flat_map(|quotas| quotas.values()) {
-        planner.put_quota(quota);
-    }
-    for (name, Listed { line, settings }) in file.accounts.iter().flatten() {
-        if caller == Some(name.as_str()) && locks_out(current, name, settings) {
-            let problem = format!(
-                "this entry would disable or demote your own account {name}; check `admin` and \
-                 `enabled`, or apply the file with another account"
-            );
-            return Err(Invalid { line: *line, problem });
-        }
-        planner.put_account(name, settings, Placement::Everywhere).map_err(at(*line))?;
-    }
-    Ok(if prunes { prune(planner, current, file, caller, is_deleted) } else { 0 })
+/// The options that determine a plan.
+#[derive(Default)]
+pub(super) struct Options<'a> {
+    /// The only broker that may change.
+    pub(super) broker: Option<&'a str>,
+    pub(super) prunes: bool,
+    /// Whether the plan is only compared, and never executed.
+    pub(super) is_check: bool,
+    pub(super) keeps_fifo_placement: bool,
 }
 
-/// Returns the brokers that receive a topic, and warns if the keys of a FIFO topic would move.
-fn place_topic(current: &Current, name: &str, keeps_fifo: bool) -> Placement {
-    let hosts = current.topic(name);
-    if hosts.len() < current.brokers.len() && hosts.iter().any(|(_, config)| is_fifo(config)) {
-        if keeps_fifo {
-            return Placement::Existing;
+/// The comparison of a definition with a cluster.
+pub(super) struct Changes<'a> {
+    pub(super) current: &'a Current,
+    pub(super) definition: &'a Definition,
+    pub(super) masters: &'a [Master],
+    pub(super) options: &'a Options<'a>,
+    /// The account that runs the command.
+    pub(super) caller: Option<&'a str>,
+}
+
+impl Changes<'_> {
+    /// Plans every change. Returns the number of resources to delete.
+    pub(super) fn plan(&self, planner: &mut Planner<'_>) -> Result<usize, Failure> {
+        let skipped = self.plan_topics(planner)? + self.plan_groups(planner)?;
+        if skipped > 0 {
+            output::status(&format!("skipped {skipped} system, retry and dead-letter definitions"));
         }
-        output::warn(&format!(
-            "adding brokers to the FIFO topic {name} moves its keys, so new messages can overtake \
-             unconsumed messages; --keep-fifo-placement prevents that"
-        ));
+        for broker in &self.current.brokers {
+            self.plan_modes(planner, broker);
+        }
+        for quota in self.definition.quotas.listed.values() {
+            planner.put_quota(&quota.wanted);
+        }
+        self.plan_accounts(planner)?;
+        Ok(if self.options.prunes { self.prune(planner) } else { 0 })
     }
-    Placement::Everywhere
-}
 
-/// Returns true if the settings disable the account or revoke its administrator status.
-fn locks_out(current: &Current, name: &str, settings: &AccountSettings) -> bool {
-    let is_admin = current.account(name).iter().any(|account| account.admin);
-    settings.change.disabled == Some(true) || (is_admin && settings.change.admin == Some(false))
-}
+    /// Returns the number of skipped built-in topics, which RocketMQ's files always contain.
+    fn plan_topics(&self, planner: &mut Planner<'_>) -> Result<usize, Failure> {
+        let mut skipped = 0;
+        for (name, Listed { origin, wanted }) in &self.definition.topics.listed {
+            let is_built_in = !is_user_topic(name, self.masters);
+            let keeps_placement = self.options.keeps_fifo_placement
+                && self.current.topic(name).iter().any(|(_, config)| is_fifo(config));
+            match wanted {
+                Wanted::Settings(_) if is_built_in => {
+                    return Err(
+                        origin.invalid(format!("{name} is a built-in topic; remove the entry"))
+                    );
+                }
+                Wanted::Settings(settings) => {
+                    let placement =
+                        if keeps_placement { Placement::Existing } else { Placement::Everywhere };
+                    planner
+                        .put_topic(name, settings, placement)
+                        .map_err(|error| origin.invalid(error))?;
+                }
+                Wanted::Fields { .. } if is_built_in => skipped += 1,
+                Wanted::Fields { fields, is_complete } => {
+                    for broker in &self.current.brokers {
+                        let before = broker.topics.get(name);
+                        let mut config = merge::topic(before, fields);
+                        if *is_complete {
+                            merge::reset_omitted(&mut config.attributes, fields);
+                        }
+                        if before.is_some() || !keeps_placement {
+                            planner.put_topic_on(broker, config);
+                        }
+                    }
+                }
+            }
+        }
+        Ok(skipped)
+    }
 
-/// Returns true if the file has the section, and the section lacks `name`.
-fn is_unlisted<T>(section: &Option<Section<T>>, name: &str) -> bool {
-    section.as_ref().is_some_and(|listed| !listed.contains_key(name))
-}
+    /// Returns the number of skipped built-in groups.
+    fn plan_groups(&self, planner: &mut Planner<'_>) -> Result<usize, Failure> {
+        let mut skipped = 0;
+        for (name, Listed { origin, wanted }) in &self.definition.groups.listed {
+            match wanted {
+                Wanted::Settings(settings) => {
+                    if let Some(topic) =
+                        settings.modes.keys().find(|topic| self.deletes_topic(topic))
+                    {
+                        return Err(origin.invalid(format!(
+                            "{name} consumes {topic}, so --prune requires it under topics"
+                        )));
+                    }
+                    planner
+                        .put_group(name, settings, Placement::Everywhere)
+                        .map_err(|error| origin.invalid(error))?;
+                }
+                Wanted::Fields { .. } if !is_user_group(name) => skipped += 1,
+                Wanted::Fields { fields, is_complete } => {
+                    for broker in &self.current.brokers {
+                        let mut config = merge::group(broker.groups.get(name), fields);
+                        if *is_complete {
+                            merge::reset_omitted(&mut config.attributes, fields);
+                        }
+                        planner.put_group_on(broker, config);
+                    }
+                }
+            }
+        }
+        Ok(skipped)
+    }
 
-/// Plans the deletion of the unlisted resources, and returns their number.
-fn prune(
-    planner: &mut Planner<'_>,
-    current: &Current,
-    file: &Definition,
-    caller: Option<&str>,
-    is_deleted_topic: impl Fn(&str) -> bool,
-) -> usize {
-    let brokers = || current.brokers.iter();
-    let mut groups = BTreeSet::from_iter(brokers().flat_map(|broker| broker.groups.keys()));
-    groups.retain(|name| {
-        is_unlisted(&file.groups, name) && !message::group::treatment(name).is_hidden
-    });
-    for name in &groups {
-        planner.delete_group(name);
+    /// Plans the table of modes in RocketMQ's format. A YAML file has the modes in its groups.
+    fn plan_modes(&self, planner: &mut Planner<'_>, broker: &BrokerState) {
+        let Definition { topics, groups, modes, .. } = self.definition;
+        for ((group, topic), mode) in &modes.listed {
+            let is_listed = groups.listed.contains_key(group) && is_user_group(group);
+            if (is_listed || broker.groups.contains_key(group)) && planner.will_host(broker, topic)
+            {
+                planner.put_mode_on(broker, group, topic, mode.wanted);
+            } else {
+                let name = &broker.master.name;
+                output::warn(&format!(
+                    "skipped the mode of {group} on {topic}: {name} lacks the group or topic"
+                ));
+            }
+        }
+        for pair @ (group, topic) in broker.popped.iter().flatten() {
+            let wanted = groups.listed.get(group).map(|listed| &listed.wanted);
+            let is_complete = matches!(wanted, Some(Wanted::Fields { is_complete: true, .. }));
+            if is_complete && topics.listed.contains_key(topic) && !modes.listed.contains_key(pair)
+            {
+                planner.put_mode_on(broker, group, topic, ConsumeMode::Pull);
+            }
+        }
     }
-    let mut topics = BTreeSet::from_iter(brokers().flat_map(|broker| broker.topics.keys()));
-    topics.extend(&current.routed_topics);
-    topics.retain(|name| is_deleted_topic(name));
-    for name in &topics {
-        planner.delete_topic(name);
+
+    fn plan_accounts(&self, planner: &mut Planner<'_>) -> Result<(), Failure> {
+        for (name, Listed { origin, wanted }) in &self.definition.accounts.listed {
+            let settings = &wanted.settings;
+            if self.caller == Some(name.as_str()) && self.locks_out(name, settings) {
+                return Err(origin.invalid(format!(
+                    "this entry would disable or demote your own account {name}; check `admin` and \
+                     `enabled`, or apply the file with another account"
+                )));
+            }
+            for replica in &self.current.replicas {
+                let mut settings = settings.clone();
+                // A missing account is drift, even if the file has no key for it.
+                if self.options.is_check && !replica.accounts.contains_key(name) {
+                    settings.change.secret.get_or_insert_with(|| "?".repeat(SECRET_LEN_MIN));
+                }
+                planner
+                    .put_account_on(replica, name, &settings)
+                    .map_err(|error| origin.invalid(error))?;
+            }
+        }
+        Ok(())
     }
-    let mut quotas = BTreeSet::from_iter(brokers().flat_map(|broker| broker.quotas.keys()));
-    quotas.retain(|key| file.quotas.as_ref().is_some_and(|listed| !listed.contains_key(*key)));
-    for (kind, name) in &quotas {
-        planner.delete_quota(*kind, name);
+
+    /// Returns true if the settings disable the account or revoke its administrator status.
+    fn locks_out(&self, name: &str, settings: &AccountSettings) -> bool {
+        let is_admin = self.current.account(name).iter().any(|account| account.admin);
+        settings.change.disabled == Some(true) || (is_admin && settings.change.admin == Some(false))
     }
-    let mut accounts =
-        BTreeSet::from_iter(current.replicas.iter().flat_map(|replica| replica.accounts.keys()));
-    accounts.retain(|name| is_unlisted(&file.accounts, name) && caller != Some(name.as_str()));
-    for name in &accounts {
-        planner.delete_account(name);
+
+    fn deletes_topic(&self, name: &String) -> bool {
+        self.options.prunes
+            && self.definition.topics.is_unlisted(name, name)
+            && is_user_topic(name, self.masters)
     }
-    groups.len() + topics.len() + quotas.len() + accounts.len()
+
+    /// Plans the deletion of the unlisted resources, and returns their number.
+    fn prune(&self, planner: &mut Planner<'_>) -> usize {
+        let Self { current, definition, .. } = self;
+        let brokers = || current.brokers.iter();
+        let mut groups = BTreeSet::from_iter(brokers().flat_map(|broker| broker.groups.keys()));
+        groups.retain(|name| {
+            definition.groups.is_unlisted(name, name) && !message::group::treatment(name).is_hidden
+        });
+        for name in &groups {
+            planner.delete_group(name);
+        }
+        let mut topics = BTreeSet::from_iter(brokers().flat_map(|broker| broker.topics.keys()));
+        topics.extend(&current.routed_topics);
+        topics.retain(|name| self.deletes_topic(name));
+        for name in &topics {
+            planner.delete_topic(name);
+        }
+        let mut quotas = BTreeSet::from_iter(brokers().flat_map(|broker| broker.quotas.keys()));
+        quotas.retain(|key| definition.quotas.is_unlisted(key, &key.1));
+        for (kind, name) in &quotas {
+            planner.delete_quota(*kind, name);
+        }
+        let mut accounts = BTreeSet::from_iter(
+            current.replicas.iter().flat_map(|replica| replica.accounts.keys()),
+        );
+        accounts.retain(|name| {
+            definition.accounts.is_unlisted(name, name) && self.caller != Some(name.as_str())
+        });
+        for name in &accounts {
+            planner.delete_account(name);
+        }
+        groups.len() + topics.len() + quotas.len() + accounts.len()
+    }
 }

@@ -1,224 +1,151 @@
-//! `hotfire export --format yaml`: writes a file for `apply`, without secret keys.
+//! `hotfire export`: prints the definitions of a cluster's topics and consumer groups.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
-use hotfire_client::health::Missed;
-use hotfire_client::plan::{BrokerState, Current, Kind, MESSAGE_TYPE_KEY, format_permission};
-use hotfire_client::{AccessRule, Account, ClientError, OnMismatch, retry_policy};
-use protocol::ResponseCode;
-use protocol::body::{Quota, SubscriptionGroupConfig, TopicConfig};
-use text::format_duration;
+use clap::builder::ArgPredicate;
+use clap::{Args, ValueEnum};
+use hotfire_client::definitions::{self, Definitions};
+use serde_json::{Value, json};
 
+use super::export_yaml::yaml;
 use super::file;
+use super::json::tables::{COMPLETE, GROUPS, MODES, TOPICS};
 use crate::cmd::common::admin::AdminSession;
-use crate::cmd::common::planning;
+use crate::cmd::common::args::NameServers;
+use crate::cmd::common::pop_modes;
 use crate::cmd::common::system_names::{is_user_group, is_user_topic};
 use crate::failure::Failure;
 use crate::term::output;
 
 /// The maximum number of names in a warning.
 const LISTED_MAX: usize = 10;
-/// The words that other YAML tools do not read as strings.
-const RESERVED: [&str; 9] = ["null", "true", "false", "yes", "no", "on", "off", "y", "n"];
 
-/// The line of each resource of one kind on one broker, by name.
-type Lines = BTreeMap<String, String>;
+/// Arguments of `export`.
+#[derive(Debug, Args)]
+pub(crate) struct ExportArgs {
+    #[command(flatten)]
+    servers: NameServers,
+    /// Export this broker only
+    #[arg(long, value_name = "NAME")]
+    broker: Option<String>,
+    /// Export only the resources whose names start with this text, as YAML. Can be repeated
+    #[arg(long, value_name = "TEXT")]
+    prefix: Vec<String>,
+    /// Select the file format. YAML also has accounts, without their secret keys, and quotas
+    #[arg(long, value_enum, default_value_t = Format::Json,
+          default_value_if("prefix", ArgPredicate::IsPresent, "yaml"))]
+    format: Format,
+}
 
-/// Returns the definition of all brokers, or of the broker called `only`.
-pub(crate) async fn yaml(session: &AdminSession, only: Option<&str>) -> Result<String, Failure> {
-    let masters = session.masters(only).await?;
-    let current =
-        planning::read(session, &masters, &[Kind::Topic, Kind::Group, Kind::Mode]).await?;
-    let clusters = BTreeSet::from_iter(masters.iter().map(|master| &master.cluster));
-    let mut text = match clusters.first() {
-        Some(cluster) if clusters.len() == 1 => format!("cluster: {}\n", scalar(cluster)),
-        _ => String::new(),
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Format {
+    Json,
+    Yaml,
+}
+
+impl ExportArgs {
+    /// Returns true if the output is JSON.
+    pub(crate) fn is_json(&self) -> bool {
+        self.format == Format::Json
+    }
+}
+
+/// The definitions of one kind from all brokers. The first broker's definition of a name is kept.
+#[derive(Default)]
+struct Table {
+    definitions: BTreeMap<String, Value>,
+    /// The names whose definitions differ between brokers.
+    conflicts: BTreeSet<String>,
+}
+
+impl Table {
+    fn add(&mut self, name: String, definition: Value) {
+        match self.definitions.entry(name) {
+            Entry::Vacant(entry) => {
+                entry.insert(definition);
+            }
+            Entry::Occupied(entry) if *entry.get() != definition => {
+                self.conflicts.insert(entry.key().clone());
+            }
+            Entry::Occupied(_) => {}
+        }
+    }
+}
+
+/// Prints the definitions. Prints nothing if a broker does not respond.
+pub(crate) async fn run(args: ExportArgs) -> Result<(), Failure> {
+    if args.is_json() && !args.prefix.is_empty() {
+        return Err(Failure::new("--prefix requires --format yaml").usage_error());
+    }
+    for prefix in &args.prefix {
+        file::validate_prefix(prefix).map_err(|problem| Failure::new(problem).usage_error())?;
+    }
+    let session = AdminSession::start(&args.servers)?;
+    let result = match args.format {
+        Format::Json => export(&session, &args).await,
+        Format::Yaml => yaml(&session, args.broker.as_deref(), &args.prefix).await,
     };
-    let topics = current.brokers.iter().map(|broker| {
-        let listed = broker.topics.iter().filter(|(name, _)| is_user_topic(name, &masters));
-        Lines::from_iter(listed.map(|(name, config)| entry(name, &topic(config))))
-    });
-    text += &section("topics", "{}", topics.collect());
-    text += &section("groups", "{}", current.brokers.iter().map(groups).collect());
-
-    let mut current = Current::default();
-    current.read_accounts(&session.admin, &session.survey(only).await?).await;
-    if is_available(session, "accounts", &current.missed)? {
-        let accounts = current.replicas.iter().map(|replica| {
-            Lines::from_iter(replica.accounts.iter().map(|(name, own)| entry(name, &account(own))))
-        });
-        text += &section("accounts", "{}", accounts.collect());
-    }
-
-    let mut current = Current::default();
-    current.read_brokers(&session.admin, &masters, &[Kind::Quota]).await;
-    if is_available(session, "quotas", &current.missed)? {
-        let lines = |broker: &BrokerState| Lines::from_iter(broker.quotas.values().map(quota));
-        text += &section("quotas", "[]", current.brokers.iter().map(lines).collect());
-    }
-    // Other tools can store values that the options do not accept, such as a topic without queues.
-    if let Err(error) = file::parse(&text, Path::new(".")) {
-        output::warn(&format!("edit the file before you apply it: {error}"));
-    }
-    Ok(text)
+    session.finish(result).await
 }
 
-/// Returns false if a section must be omitted, because a broker lacks the feature or denies the read.
-/// An empty section would make `--prune` delete the resources. Fails after any other error.
-fn is_available(session: &AdminSession, section: &str, missed: &[Missed]) -> Result<bool, Failure> {
-    for Missed { broker, error, .. } in missed {
-        let is_unsupported = matches!(&**error, ClientError::Refused { code, remark, .. }
-            if *code == ResponseCode::REQUEST_CODE_NOT_SUPPORTED || remark.contains("aclEnable"));
-        if !is_unsupported && !error.is_denied() {
-            let what = format!("failed to export the {section} of {broker}");
-            return Err(session.tool.failed(what, error));
+async fn export(session: &AdminSession, args: &ExportArgs) -> Result<String, Failure> {
+    let (admin, masters) = (&session.admin, session.masters(args.broker.as_deref()).await?);
+    let (mut topics, mut groups, mut modes) = (Table::default(), Table::default(), json!({}));
+    let mut hosted = Vec::new();
+    for master in &masters {
+        let failed =
+            |error| session.tool.failed(format!("failed to export {}", master.name), &error);
+        let tables = [definitions::Table::Topics, definitions::Table::Groups];
+        let read =
+            Definitions::read(admin, &master.address, &tables).await.complete().map_err(failed)?;
+        let mut own_topics = read.topics;
+        own_topics.retain(|name, _| is_user_topic(name, &masters));
+        let mut own_groups = read.groups;
+        own_groups.retain(|name, _| is_user_group(name));
+
+        let topic_names: BTreeSet<String> = own_topics.keys().cloned().collect();
+        let group_names = own_groups.keys().cloned().collect();
+        let popped = pop_modes::find(admin, master, &group_names, &topic_names).await;
+        let popped = popped.map_err(failed)?;
+        if !popped.is_complete {
+            output::warn(&format!(
+                "{} cannot list its POP modes, so modes may be missing for unreadable topics and \
+                 for groups without committed offsets",
+                master.name
+            ));
+        }
+        for (group, topic) in popped.pairs {
+            modes[&topic][&group] =
+                json!({ "consumerGroup": group, "mode": "POP", "topic": topic });
+        }
+        hosted.push(topic_names);
+        own_topics.into_iter().for_each(|(name, config)| topics.add(name, json!(config)));
+        for (name, config) in own_groups {
+            // The default policy is written too, so that an import restores it.
+            let mut definition = json!(config);
+            definition["groupRetryPolicy"] = json!(config.retry_policy());
+            groups.add(name, definition);
         }
     }
-    if let Some(first) = missed.first() {
-        output::status(&format!("the file omits {section}: {first}"));
-    }
-    Ok(missed.is_empty())
+    let is_partial = |name: &&String| !hosted.iter().all(|topics| topics.contains(*name));
+    warn("these topics exist on some brokers only", topics.definitions.keys().filter(is_partial));
+    warn("these topics differ between brokers", topics.conflicts.iter());
+    warn("these consumer groups differ between brokers", groups.conflicts.iter());
+    let file = json!({ TOPICS: topics.definitions, GROUPS: groups.definitions, MODES: modes, COMPLETE: true });
+    Ok(format!("{file:#}\n"))
 }
 
-/// Formats a section. If the brokers disagree, the first definition of each name is written.
-fn section(heading: &str, empty: &str, brokers: Vec<Lines>) -> String {
-    let mut merged: BTreeMap<&String, &String> = BTreeMap::new();
-    for (name, line) in brokers.iter().flatten() {
-        merged.entry(name).or_insert(line);
+/// Warns that a single file cannot represent `names` exactly.
+fn warn<'a>(what: &str, names: impl Iterator<Item = &'a String>) {
+    let mut names: Vec<&str> = names.take(LISTED_MAX + 1).map(String::as_str).collect();
+    if let Some(surplus) = names.get_mut(LISTED_MAX) {
+        *surplus = "and more";
     }
-    if merged.is_empty() {
-        return format!("{heading}: {empty}\n");
-    }
-    let mut text = format!("{heading}:\n");
-    let mut differing = Vec::new();
-    for (name, line) in merged {
-        text += &format!("  {line}\n");
-        if brokers.iter().any(|lines| lines.get(name) != Some(line)) {
-            differing.push(name.as_str());
-        }
-    }
-    if differing.len() > LISTED_MAX {
-        differing.truncate(LISTED_MAX);
-        differing.push("and more");
-    }
-    if !differing.is_empty() {
+    if !names.is_empty() {
         output::warn(&format!(
-            "these {heading} differ between brokers, and `hotfire apply` would make them equal: {}",
-            differing.join(", ")
+            "{what}: {}. For an exact copy, export and import each broker with --broker",
+            names.join(", ")
         ));
     }
-    text
-}
-
-fn entry(name: &str, keys: &[String]) -> (String, String) {
-    (name.to_owned(), format!("{}: {{{}}}", scalar(name), keys.join(", ")))
-}
-
-/// Formats a string, with quotes unless every YAML parser reads it as that string.
-fn scalar(text: &str) -> String {
-    let is_plain = text.starts_with(|first: char| first.is_ascii_alphabetic())
-        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
-        && !RESERVED.iter().any(|word| word.eq_ignore_ascii_case(text));
-    if is_plain { text.to_owned() } else { serde_json::Value::from(text).to_string() }
-}
-
-fn topic(config: &TopicConfig) -> Vec<String> {
-    let mut keys = vec![format!("queues: {}", config.read_queue_nums)];
-    if config.write_queue_nums != config.read_queue_nums {
-        keys.push(format!("write-queues: {}", config.write_queue_nums));
-    }
-    let permission = format_permission(config.perm);
-    if permission != "rw" {
-        keys.push(format!("permission: {}", scalar(permission)));
-    }
-    if let Some(name) = config.attributes.get(MESSAGE_TYPE_KEY)
-        && !name.eq_ignore_ascii_case("unspecified")
-    {
-        keys.push(format!("type: {}", scalar(&name.to_ascii_lowercase())));
-    }
-    keys.extend(config.retention().map(|time| format!("retention: {}", format_duration(time))));
-    keys
-}
-
-fn groups(broker: &BrokerState) -> Lines {
-    if broker.popped.is_none() {
-        let name = &broker.master.name;
-        output::warn(&format!("{name} cannot list its POP modes, so the file omits them"));
-    }
-    let mut popped: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for (group, topic) in broker.popped.iter().flatten() {
-        if broker.topics.contains_key(topic) {
-            popped.entry(group.as_str()).or_default().push(scalar(topic));
-        }
-    }
-    let listed = broker.groups.iter().filter(|(name, config)| {
-        let is_automatic = message::group::treatment(name).is_hidden && group(config).is_empty();
-        is_user_group(name) && !is_automatic
-    });
-    Lines::from_iter(listed.map(|(name, config)| {
-        let mut keys = group(config);
-        keys.extend(
-            popped.get(name.as_str()).map(|topics| format!("pop: [{}]", topics.join(", "))),
-        );
-        entry(name, &keys)
-    }))
-}
-
-/// Returns the keys of a group that differ from their defaults.
-fn group(config: &SubscriptionGroupConfig) -> Vec<String> {
-    let keys = |config: &SubscriptionGroupConfig| {
-        let action = config.attributes.get(OnMismatch::KEY).map_or("keep", String::as_str);
-        [
-            format!("max-retries: {}", config.retry_max_times),
-            format!("retry-policy: {}", scalar(&retry_policy::format(&config.retry_policy()))),
-            format!("ordered: {}", config.consume_message_orderly),
-            format!("enabled: {}", config.consume_enable),
-            format!("broadcast: {}", config.consume_broadcast_enable),
-            format!("priority-factor: {}", config.priority_factor()),
-            format!("on-mismatch: {}", scalar(action)),
-        ]
-    };
-    let defaults = keys(&SubscriptionGroupConfig::default());
-    keys(config).into_iter().filter(|key| !defaults.contains(key)).collect()
-}
-
-fn account(account: &Account) -> Vec<String> {
-    let mut keys = Vec::new();
-    keys.extend(account.admin.then(|| "admin: true".to_owned()));
-    keys.extend(account.disabled.then(|| "enabled: false".to_owned()));
-    let mut lists: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (key, value) in account.rules.iter().map(rule) {
-        lists.entry(key).or_default().push(scalar(&value));
-    }
-    keys.extend(lists.iter().map(|(key, rules)| format!("{key}: [{}]", rules.join(", "))));
-    keys
-}
-
-/// Returns the key under which a rule is listed, and the rule in the syntax of that key.
-fn rule(rule: &AccessRule) -> (String, String) {
-    let resource = rule.resource.as_str();
-    let permission = rule.permission.as_str();
-    let (key, mut value) = match (resource.split_once(':'), permission) {
-        (Some((kind @ ("Topic" | "Group"), name)), "PUB" | "SUB" | "PUB|SUB" | "DENY") => {
-            (kind, format!("{name}={permission}"))
-        }
-        (_, "DENY") => ("deny", format!("{resource}=ALL")),
-        _ => {
-            let (decision, actions) = permission.rsplit_once(' ').unwrap_or(("allow", permission));
-            (decision, format!("{resource}={}", actions.replace('|', ",")))
-        }
-    };
-    if !rule.addresses.is_empty() {
-        value += &format!("@{}", rule.addresses.join(" "));
-    }
-    (key.to_ascii_lowercase().replace(' ', "-"), value)
-}
-
-fn quota(quota: &Quota) -> (String, String) {
-    let mut keys = vec![format!("{}: {}", quota.kind.name(), scalar(&quota.name))];
-    keys.extend(quota.send_messages.map(|limit| format!("send-messages: {limit}")));
-    keys.extend(quota.send_bytes.map(|limit| format!("send-bytes: {limit}")));
-    keys.extend(quota.read_bytes.map(|limit| format!("read-bytes: {limit}")));
-    (quota.subject(), format!("- {{{}}}", keys.join(", ")))
 }

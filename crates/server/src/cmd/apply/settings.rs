@@ -9,6 +9,7 @@ use hotfire_client::plan::{
 use hotfire_client::{AccessRule, ConsumeMode, OnMismatch, retry_policy};
 use protocol::body::{Quota, QuotaKind, TopicConfig};
 
+use super::definition::WantedAccount;
 use super::yaml::{Invalid, Node};
 use crate::cmd::account::secret;
 use crate::cmd::quota::bytes;
@@ -22,6 +23,16 @@ const QUOTA_KEYS: &str = "topic, account, group, send-messages, send-bytes, read
 /// The explanation of a value that YAML has split.
 const QUOTE_COMMAS: &str = "quote a value that contains commas";
 
+/// The maximum length of an unknown key that an error repeats and compares with the known keys.
+const KEY_LEN_MAX: usize = 60;
+
+/// Whether the secret files of accounts must exist.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Secrets {
+    Required,
+    Optional,
+}
+
 /// Returns the error for a key that is not in the comma-separated list `known`.
 pub(super) fn unknown_key(key: &Node, known: &str) -> Invalid {
     let text = key.text().unwrap_or_default();
@@ -29,6 +40,7 @@ pub(super) fn unknown_key(key: &Node, known: &str) -> Invalid {
     if let Some((name, _)) = text.split_once([':', '=', ' ']) {
         return key.invalid(format!("expected a colon and a space after {name}"));
     }
+    let text = &text::preview(text.as_bytes(), KEY_LEN_MAX);
     let distances = known.split(", ").map(|name| (strsim::damerau_levenshtein(text, name), name));
     let hint = match distances.min() {
         _ if text.starts_with(|first: char| first.is_ascii_digit()) => QUOTE_COMMAS.to_owned(),
@@ -85,7 +97,11 @@ pub(super) fn group(node: &Node) -> Result<GroupSettings, Invalid> {
         let change = &mut group.change;
         match key {
             "max-retries" => change.max_retries = Some(number(value, 0..=i32::MAX as u32)?),
-            "retry-policy" => change.retry_policy = Some(value.parse(retry_policy::parse)?),
+            "retry-policy" => {
+                let delays = value.items().iter().map(Node::text).collect::<Result<Vec<_>, _>>()?;
+                let policy = retry_policy::parse(&delays.join(","));
+                change.retry_policy = Some(policy.map_err(|problem| value.invalid(problem))?);
+            }
             "ordered" => change.ordered = Some(boolean(value)?),
             "enabled" => change.consume_enabled = Some(boolean(value)?),
             "broadcast" => change.broadcast_enabled = Some(boolean(value)?),
@@ -111,14 +127,24 @@ pub(super) fn group(node: &Node) -> Result<GroupSettings, Invalid> {
 }
 
 /// Reads an account, and its secret key from a path that is relative to `directory`.
-pub(super) fn account(node: &Node, directory: &Path) -> Result<AccountSettings, Invalid> {
+pub(super) fn account(
+    node: &Node,
+    directory: &Path,
+    secrets: Secrets,
+) -> Result<WantedAccount, Invalid> {
     let mut account = AccountSettings::defaults();
+    let mut lacks_secret = false;
     read_keys(node, ACCOUNT_KEYS, |key, value| {
         let change = &mut account.change;
         match key {
             "secret-file" => {
-                let read = secret::read(&directory.join(value.text()?));
-                change.secret = Some(read.map_err(|failure| value.invalid(failure.summary()))?);
+                let path = directory.join(value.text()?);
+                lacks_secret =
+                    secrets == Secrets::Optional && path.try_exists().ok() == Some(false);
+                if !lacks_secret {
+                    let read = secret::read(&path);
+                    change.secret = Some(read.map_err(|failure| value.invalid(failure.summary()))?);
+                }
             }
             "admin" => change.admin = Some(boolean(value)?),
             "enabled" => change.disabled = Some(!boolean(value)?),
@@ -131,7 +157,7 @@ pub(super) fn account(node: &Node, directory: &Path) -> Result<AccountSettings, 
         }
         Ok(true)
     })?;
-    Ok(account)
+    Ok(WantedAccount { settings: account, lacks_secret })
 }
 
 pub(super) fn quota(node: &Node) -> Result<Quota, Invalid> {

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use serde_saphyr::granit_parser::{Event, Parser};
 
-/// The maximum number of nodes in a collection, after its aliases have been expanded.
+/// The maximum number of nodes in a file, after its aliases have been expanded.
 const NODES_MAX: usize = 5_000_000;
 /// The maximum nesting depth, after aliases have been expanded.
 const DEPTH_MAX: usize = 32;
@@ -16,8 +16,7 @@ const DEPTH_MAX: usize = 32;
 const MERGE_KEY: &str = "<<";
 
 /// A mistake in the file.
-#[derive(Debug, thiserror::Error)]
-#[error("line {line}: {problem}")]
+#[derive(Debug)]
 pub(super) struct Invalid {
     pub(super) line: usize,
     pub(super) problem: String,
@@ -96,27 +95,33 @@ struct Open {
 }
 
 impl Open {
-    fn close(self, is_mapping: bool) -> Result<Node, Invalid> {
+    fn close(self, is_mapping: bool, is_root: bool) -> Result<Node, Invalid> {
         let Self { line, children, .. } = self;
         let size = 1 + children.iter().map(|child| child.size).sum::<usize>();
         let depth = 1 + children.iter().map(|child| child.depth).max().unwrap_or(0);
-        if size > NODES_MAX || depth > DEPTH_MAX {
-            let problem = format!("the file exceeds {NODES_MAX} values or {DEPTH_MAX} levels");
-            return Err(Invalid { line, problem });
-        }
-        let value = if is_mapping { mapping(&children)? } else { Value::List(children.into()) };
+        check_limits(line, size, depth)?;
+        let value =
+            if is_mapping { mapping(&children, is_root)? } else { Value::List(children.into()) };
         Ok(Node { line, size, depth, value })
     }
 }
 
-/// Builds a mapping from alternating keys and values.
-fn mapping(children: &[Node]) -> Result<Value, Invalid> {
+fn check_limits(line: usize, size: usize, depth: usize) -> Result<(), Invalid> {
+    if size > NODES_MAX || depth > DEPTH_MAX {
+        let problem = format!("the file exceeds {NODES_MAX} values or {DEPTH_MAX} levels");
+        return Err(Invalid { line, problem });
+    }
+    Ok(())
+}
+
+/// Builds a mapping from alternating keys and values. The root of joined files repeats its keys.
+fn mapping(children: &[Node], is_root: bool) -> Result<Value, Invalid> {
     let mut keys = BTreeSet::new();
     let mut entries = Vec::new();
     let mut merged: &[Node] = &[];
     for (key, value) in children.iter().zip(children.iter().skip(1)).step_by(2) {
         let name = key.text()?;
-        if !keys.insert(name) {
+        if !keys.insert(name) && (!is_root || name == MERGE_KEY) {
             return Err(key.invalid(format!("{name} is listed twice; remove one of the entries")));
         }
         if name == MERGE_KEY {
@@ -137,18 +142,44 @@ fn mapping(children: &[Node]) -> Result<Value, Invalid> {
     Ok(Value::Mapping(entries.into()))
 }
 
-/// Returns the only document in `text`, or `None` if the text has no content.
-pub(super) fn parse(text: &str) -> Result<Option<Node>, Invalid> {
+/// Fails if the text has the markers of a merge conflict, some of which are valid YAML.
+fn check_conflicts(text: &str) -> Result<(), Invalid> {
+    let is_marker = |line: &str| line.starts_with("<<<<<<< ") || line.starts_with(">>>>>>> ");
+    match text.lines().position(is_marker) {
+        Some(index) => {
+            let problem = "the file contains a merge conflict; resolve it".to_owned();
+            Err(Invalid { line: index + 1, problem })
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns a syntax error, with advice if its line shows a common mistake.
+fn syntax_error(text: &str, line: usize, cause: &str) -> Invalid {
+    let content = text.lines().nth(line.saturating_sub(1)).unwrap_or_default();
+    let mut words = content.split([' ', '[', '{', ',']).filter(|word| !word.is_empty());
+    let advice = if content.trim_start_matches(' ').starts_with('\t') {
+        "; indent with spaces"
+    } else if words.any(|word| word.starts_with('*')) || content.contains(": -") {
+        "; quote values that start with * or -"
+    } else {
+        ""
+    };
+    Invalid { line, problem: format!("invalid YAML: {cause}{advice}") }
+}
+
+/// Returns the documents in `text` that have any content.
+pub(super) fn parse(text: &str) -> Result<Vec<Node>, Invalid> {
+    // Each of several joined files can start with a byte-order mark.
+    let text = &text.replace("\n\u{feff}", "\n");
+    check_conflicts(text)?;
     let mut anchors: BTreeMap<usize, Node> = BTreeMap::new();
     let mut open: Vec<Open> = Vec::new();
-    let mut document = None;
+    let mut documents = Vec::new();
+    let mut total_size = 0;
     for result in Parser::new_from_str(text) {
-        let (event, span) = result.map_err(|error| Invalid {
-            line: error.marker().line(),
-            problem: format!(
-                "invalid YAML: {}; indent with spaces, and quote values that start with * or -",
-                error.info()
-            ),
+        let (event, span) = result.map_err(|error| {
+            syntax_error(text, error.marker().line(), &error.info().to_string())
         })?;
         let line = span.start.line();
         let invalid = |problem: &str| Invalid { line, problem: problem.to_owned() };
@@ -169,23 +200,27 @@ pub(super) fn parse(text: &str) -> Result<Option<Node>, Invalid> {
             }
             Event::SequenceStart { anchor_id, .. } | Event::MappingStart { anchor_id, .. } => {
                 open.push(Open { line, anchor: *anchor_id, children: Vec::new() });
+                check_limits(line, total_size, open.len())?;
                 continue;
             }
             Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 let collection = open.pop().expect("the parser ends only open collections");
-                (collection.anchor, collection.close(matches!(event, Event::MappingEnd { .. }))?)
+                let is_mapping = matches!(event, Event::MappingEnd { .. });
+                (collection.anchor, collection.close(is_mapping, open.is_empty())?)
             }
             _ => continue,
         };
+        // An alias is counted before a merge copies its entries.
+        total_size += if matches!(event, Event::Alias { .. }) { node.size } else { 1 };
+        check_limits(line, total_size, 0)?;
         if anchor != 0 {
             anchors.insert(anchor, node.clone());
         }
         match open.last_mut() {
             Some(parent) => parent.children.push(node),
             None if node.is_omitted() => {}
-            None if document.is_none() => document = Some(node),
-            None => return Err(node.invalid("a second YAML document starts; merge the documents")),
+            None => documents.push(node),
         }
     }
-    Ok(document)
+    Ok(documents)
 }

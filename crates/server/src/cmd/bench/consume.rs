@@ -33,7 +33,7 @@ pub(crate) struct BenchConsumeArgs {
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(u32).range(1..=4096))]
     pub(crate) batch: u32,
     /// Consume only messages with these tags, such as A or A||B
-    #[arg(long)]
+    #[arg(long = "tag", alias = "tags", value_name = "TAG")]
     pub(crate) tags: Option<String>,
     /// Consume only messages whose properties match this SQL92 expression
     #[arg(long, value_name = "CONDITION", conflicts_with = "tags")]

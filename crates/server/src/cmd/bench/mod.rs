@@ -44,6 +44,7 @@ pub(crate) enum BenchCommand {
     /// Measure sends, or receives and acknowledgements, over gRPC
     Grpc(grpc::BenchGrpcArgs),
     /// Run a server that discards messages, to measure the cost of the network alone
+    #[command(hide = true)]
     Floor(floor::BenchFloorArgs),
 }
 

@@ -63,6 +63,11 @@ fn setting(text: &str) -> Result<(String, String), String> {
     {
         return Err(format!("expected whole {unit}, as a number or as a time such as 2h"));
     }
+    // An unknown or ignored key may have other values on a RocketMQ broker.
+    let key = server_config::known::find(server_config::Role::Broker, name);
+    if let Some(key) = key.filter(|key| !key.effect.is_ignored() && value != UNSET) {
+        key.parse(value)?;
+    }
     Ok((name.to_owned(), number.map_or_else(|| value.to_owned(), |number| number.to_string())))
 }
 

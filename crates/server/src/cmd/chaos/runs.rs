@@ -8,7 +8,7 @@ use tokio::task::block_in_place;
 use super::args::ChaosArgs;
 use super::process;
 use super::summary::{Ending, FaultCounts, Summary, plan_options};
-use crate::cmd::definitions::InitialDefinitions;
+use crate::cmd::apply::InitialDefinitions;
 use crate::config::address::reachable;
 use crate::failure::Failure;
 use crate::node::control::Control;

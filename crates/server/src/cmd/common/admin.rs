@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::MutexGuard;
 
 use hotfire_client::health::{KnownBrokers, Missed, Survey};
-use hotfire_client::{Admin, ClientError, Master};
+use hotfire_client::{Admin, ClientError, Master, similar_names};
 use runtime::sync::Mutex;
 
 use super::args::NameServers;
 use super::diagnosis::{INCOMPLETE, NO_MASTER};
+use super::system_names::user_names;
 use super::tool::Tool;
-use crate::failure::Failure;
+use crate::failure::{Failure, Unknown};
 use crate::term::output;
 
 /// A cluster connection with an admin client, used for the duration of one command.
@@ -58,12 +59,38 @@ impl AdminSession {
     /// Shuts down the client, then prints the command's output or returns its failure. Fails after
     /// printing if the output is incomplete.
     pub(crate) async fn finish(self, result: Result<String, Failure>) -> Result<(), Failure> {
+        let result = match result {
+            Err(failure) => Err(self.add_suggestions(failure).await),
+            text => text,
+        };
         self.tool.client.shutdown().await;
         match result {
             Ok(text) => _ = output::write(text.as_bytes())?,
             Err(failure) => self.failures.lock().insert(0, failure),
         }
         self.check_complete()
+    }
+
+    /// Adds the existing names that resemble an unknown topic or group. A failed query adds nothing.
+    async fn add_suggestions(&self, mut failure: Failure) -> Failure {
+        let Some(unknown) = failure.unknown.take().filter(|_| self.is_complete()) else {
+            return failure;
+        };
+        let (Unknown::Topic(name) | Unknown::Group(name)) = &unknown;
+        let wants_topics = matches!(unknown, Unknown::Topic(_));
+        let names = user_names(self.admin.clone(), wants_topics).await.unwrap_or_default();
+        if names.contains(&**name) {
+            return failure;
+        }
+        failure.suggest(&similar_names(name, names.iter().map(String::as_str)))
+    }
+
+    /// Converts the error of a missed broker or replica into a failure with a suggested fix.
+    pub(crate) fn failed_on(&self, what: &str, missed: &Missed) -> Failure {
+        if missed.is_unregistered() {
+            return Failure::new(what).because(missed.to_string()).remedy(INCOMPLETE);
+        }
+        self.tool.failed(format!("{what} of {}", missed.broker), &missed.error)
     }
 
     /// Fails if a broker was skipped since the last call.
@@ -120,8 +147,11 @@ impl AdminSession {
 
     /// Records the brokers and replicas that a command has missed.
     pub(crate) fn record_missed(&self, missed: &[Missed]) {
+        let mut denying = BTreeSet::new();
         for it in missed {
             match it.error.is_denied() {
+                // The replicas of a broker name have the same accounts.
+                true if !denying.insert(&it.broker) => {}
                 true => self
                     .failures
                     .lock()

@@ -6,7 +6,7 @@ use hotfire_client::route::Route;
 use hotfire_client::{Client, ClientError};
 use message::topic;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Unknown};
 
 /// The suggested fix when a broker's ACL denies a request.
 pub(crate) const DENIED: &str = "set HOTFIRE_ACCESS_KEY and HOTFIRE_SECRET_KEY to an account that \
@@ -78,12 +78,14 @@ pub(crate) fn unreadable(name: &str, what: impl Into<String>) -> Failure {
 pub(crate) fn group_not_found(name: &str) -> Failure {
     Failure::new(format!("consumer group {name} not found"))
         .remedy("list the consumer groups with `hotfire group list`")
+        .about(Unknown::Group(name.into()))
 }
 
 /// Creates the failure for a topic that no broker hosts.
 pub(crate) fn topic_not_found(name: &str) -> Failure {
     Failure::new(format!("topic {name} not found"))
         .remedy("list the topics with `hotfire topic list`")
+        .about(Unknown::Topic(name.into()))
 }
 
 #[cfg(test)]

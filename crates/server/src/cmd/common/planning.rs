@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::IsTerminal;
 
 use hotfire_client::plan::{
-    Authorized, Current, Kind, Loss, Note, Operation, Plan, PlanError, Step,
+    Authorized, Current, Kind, Loss, LossKind, Note, Operation, Plan, PlanError, Step,
 };
 use hotfire_client::{ClientError, Master};
 use protocol::ResponseCode;
@@ -58,7 +58,11 @@ pub(crate) fn failure(session: &AdminSession, error: PlanError) -> Failure {
 /// Returns a step and its changed values.
 fn step_lines(step: &Step) -> Vec<String> {
     let mut lines = vec![step.to_string()];
-    for difference in step.differences() {
+    for mut difference in step.notable_differences() {
+        // The JSON output keeps the option's former name.
+        if difference.field == "message-type" {
+            "type".clone_into(&mut difference.field);
+        }
         match (step.operation(), &difference.after) {
             (Operation::Create, Some(value)) => {
                 lines.push(format!("  {}: {value}", difference.field))
@@ -73,16 +77,24 @@ fn step_lines(step: &Step) -> Vec<String> {
 /// Formats the steps with their values and losses.
 pub(crate) fn render(plan: &Plan, is_json: bool) -> String {
     let mut lines = Vec::new();
-    for step in &plan.steps {
+    for step in plan.changes() {
         if is_json {
             lines.push(step.to_json().to_string());
         } else {
             let losses = step.losses.iter().map(|loss| format!("  loss: this will {loss}"));
-            lines
-                .extend(step_lines(step).into_iter().chain(losses).map(|line| escape::line(&line)));
+            let consumers = describe_consumers(step).map(|groups| format!("  consumers: {groups}"));
+            let own = step_lines(step).into_iter().chain(losses).chain(consumers);
+            lines.extend(own.map(|line| escape::line(&line)));
         }
     }
     lines.into_iter().map(|line| line + "\n").collect()
+}
+
+/// Lists the groups of a deleted or purged topic, unless it has none.
+fn describe_consumers(step: &Step) -> Option<String> {
+    let Some(all) = &step.consumers else { return Some("unknown".to_owned()) };
+    let groups = Vec::from_iter(all.iter().map(ToString::to_string));
+    (!groups.is_empty()).then(|| groups.join(", "))
 }
 
 /// Describes a loss, and how to avoid it.
@@ -105,10 +117,14 @@ pub(crate) fn warn_about_losses(plan: &Plan, applies_retention: bool) {
     for step in &plan.steps {
         for loss in &step.losses {
             let warning = describe(step, loss);
-            let is_postponed = !applies_retention && matches!(loss, Loss::Retention(_));
+            let is_postponed =
+                !applies_retention && step.expires_messages() && loss.kind() == LossKind::Retention;
             if !is_postponed && printed.insert(warning.clone()) {
                 output::warn(&warning);
             }
+        }
+        if let Some(groups) = describe_consumers(step) {
+            output::warn(&format!("consumers of {} on {}: {groups}", step.name, step.target.name));
         }
     }
 }
@@ -156,7 +172,8 @@ impl Review {
         let authorized = authorize(session, plan).await?;
         let may_prompt = is_interactive();
         if may_prompt {
-            let updates = plan.steps.iter().filter(|step| step.operation() == Operation::Update);
+            let updates =
+                plan.changes().into_iter().filter(|step| step.operation() == Operation::Update);
             updates.flat_map(step_lines).for_each(|line| output::status(&line));
         }
         warn_about_losses(plan, self.yes || may_prompt);

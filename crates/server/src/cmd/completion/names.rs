@@ -1,15 +1,14 @@
 //! Finds the topics, consumer groups or contexts that can follow an incomplete command line.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Arg, Command};
-use hotfire_client::{Admin, ClientError};
 
 use crate::cmd::common::contexts::{ConnectionOptions, Contexts};
-use crate::cmd::common::system_names::{is_user_group, is_user_topic};
+use crate::cmd::common::system_names::user_names;
 use crate::cmd::common::tool::Tool;
 use crate::cmd::examples::has_namesrv_option;
+use crate::cmd::positional;
 use crate::failure::Failure;
 use crate::term::{escape, output};
 
@@ -28,7 +27,7 @@ pub(super) async fn print(mut root: Command, words: &[String]) -> Result<(), Fai
         Some(kind @ ("TOPIC" | "SOURCE" | "TARGET" | "GROUP")) if has_namesrv_option(command) => {
             options.apply()?;
             let tool = Tool::start(options.namesrv)?;
-            let fetching = fetch_names(tool.client.admin(), kind != "GROUP");
+            let fetching = user_names(tool.client.admin(), kind != "GROUP");
             let names = tool.runtime.clock.timeout(TIMEOUT, fetching).await;
             names.ok().and_then(Result::ok).unwrap_or_default()
         }
@@ -46,10 +45,14 @@ fn next_argument<'a>(
     options: &mut ConnectionOptions,
 ) -> Option<(&'a Command, &'a Arg)> {
     let (mut words, mut position) = (words.iter().map(String::as_str), 0);
+    let mut path = Vec::new();
     while let Some(word) = words.next() {
         if !word.starts_with('-') {
             match command.find_subcommand(word) {
-                Some(subcommand) => command = subcommand,
+                Some(subcommand) => {
+                    command = subcommand;
+                    path.push(subcommand.get_name());
+                }
                 None => position += 1,
             }
             continue;
@@ -73,19 +76,6 @@ fn next_argument<'a>(
             _ => {}
         }
     }
-    Some((command, command.get_positionals().nth(position)?))
-}
-
-async fn fetch_names(admin: Admin, wants_topics: bool) -> Result<BTreeSet<String>, ClientError> {
-    let masters = admin.masters().await?;
-    if wants_topics {
-        let topics = admin.topic_names().await?.into_iter();
-        return Ok(topics.filter(|name| is_user_topic(name, &masters)).collect());
-    }
-    let mut groups = BTreeSet::new();
-    for master in &masters {
-        groups.extend(admin.groups_at(&master.address).await.unwrap_or_default().into_keys());
-    }
-    groups.retain(|name| is_user_group(name));
-    Ok(groups)
+    let name = || positional::option_of(command, &path.join(" ")).filter(|_| position == 0);
+    Some((command, command.get_positionals().nth(position).or_else(name)?))
 }

@@ -87,6 +87,11 @@ pub(super) async fn run(session: &AdminSession, args: &GroupResetArgs) -> Result
     if let ResetTo::Time(ms) = to {
         output::status(&format!("the target time is {}", utc(ms)));
     }
+    let skipped: i64 = moves.iter().map(|planned| planned.distance(&ranges).max(0)).sum();
+    if skipped > 0 {
+        let noun = if skipped == 1 { "message" } else { "messages" };
+        output::warn(&format!("the reset makes {group} skip {} {noun}", count(skipped)));
+    }
     let mut text = match args.json {
         true => lines(&moves),
         false => plan(&moves, &ranges),

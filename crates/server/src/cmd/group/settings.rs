@@ -29,7 +29,7 @@ pub(super) fn on_mismatch(config: &SubscriptionGroupConfig) -> Option<OnMismatch
 }
 
 /// Returns the priority factor if the group sets one.
-pub(super) fn priority_factor(config: &SubscriptionGroupConfig) -> Option<u8> {
+fn priority_factor(config: &SubscriptionGroupConfig) -> Option<u8> {
     let is_set = config.attributes.contains_key(SubscriptionGroupConfig::PRIORITY_FACTOR_KEY);
     is_set.then(|| config.priority_factor())
 }

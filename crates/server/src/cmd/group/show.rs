@@ -204,7 +204,8 @@ fn settings_table(settings: &BTreeMap<String, BrokerSettings>) -> String {
             }
         };
         text += &format!("effective retry limit on {broker}: {limit}\n");
-        if let Some(factor) = super::settings::priority_factor(config) {
+        let factor = config.priority_factor();
+        if factor != SubscriptionGroupConfig::default().priority_factor() {
             text += &format!("priority factor on {broker}: {factor}%\n");
         }
     }

@@ -3,7 +3,7 @@
 use clap::{Arg, Command};
 
 use super::markdown::{code, code_list, escape, table};
-use crate::cmd::examples;
+use crate::cmd::{examples, headings};
 
 /// Returns the page for `root` and all its visible subcommands.
 pub(super) fn page(mut root: Command) -> String {
@@ -12,7 +12,10 @@ pub(super) fn page(mut root: Command) -> String {
     collect(&root, root.get_name(), &mut all);
     let with_json = all.iter().filter(|(_, it)| examples::has_json_output(it));
     let mut text = String::from("# Command-line reference\n\n");
-    text += &subcommand_table(&root, root.get_name());
+    for (heading, commands) in headings::groups(&root) {
+        let row = |it: &Command| vec![link(&format!("hotfire {}", it.get_name())), about(it)];
+        text += &table(&[heading, "Description"], commands.into_iter().map(row));
+    }
     text += "## Global options\n\n";
     text += &argument_table(root.get_arguments().filter(|arg| arg.get_id() != "version"));
     text += "## Environment variables\n\n";

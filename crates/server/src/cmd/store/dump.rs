@@ -47,7 +47,7 @@ pub(crate) struct StoreDumpArgs {
     #[arg(long, value_name = "PHYSICAL_OFFSET")]
     pub(crate) offset: Option<u64>,
     /// Stop after this many messages
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long = "max", alias = "count", value_name = "COUNT")]
     pub(crate) count: Option<u64>,
     /// Print each message as a JSON object, including its properties and body
     #[arg(long)]
@@ -92,7 +92,7 @@ pub(crate) async fn run(args: StoreDumpArgs) -> Result<(), Failure> {
     }
 }
 
-/// A buffered writer for dumped messages that enforces `--count`.
+/// A buffered writer for dumped messages that enforces `--max`.
 struct Lines {
     out: BufWriter<Stdout>,
     colours: Colours,

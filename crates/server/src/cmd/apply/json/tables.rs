@@ -11,13 +11,13 @@ use hotfire_client::ConsumeMode;
 use serde_json::{Map, Value};
 
 /// The key of the table of topics.
-pub(super) const TOPICS: &str = "topicConfigTable";
+pub(crate) const TOPICS: &str = "topicConfigTable";
 /// The key of the table of consumer groups.
-pub(super) const GROUPS: &str = "subscriptionGroupTable";
+pub(crate) const GROUPS: &str = "subscriptionGroupTable";
 /// The key of the table of consumption modes.
-pub(super) const MODES: &str = "messageRequestModeMap";
+pub(crate) const MODES: &str = "messageRequestModeMap";
 /// The key with which `export` states that an attribute that a definition omits has its default value.
-pub(super) const COMPLETE: &str = "completeAttributes";
+pub(crate) const COMPLETE: &str = "completeAttributes";
 /// The top-level keys of RocketMQ's files that describe the file and contain no definitions.
 const BOOKKEEPING: [&str; 4] =
     ["dataVersion", "exportTime", "mappingDataVersion", "rocketmqVersion"];
@@ -94,28 +94,28 @@ const MODE: Schema = &[
 ];
 
 /// The fields of one definition, under their canonical keys. Omitted fields are absent.
-pub(super) type Fields = Map<String, Value>;
+pub(crate) type Fields = Map<String, Value>;
 
-/// The contents of a definitions file.
+/// The contents of a file.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Definitions {
-    pub(super) topics: BTreeMap<String, Fields>,
-    pub(super) groups: BTreeMap<String, Fields>,
+pub(crate) struct Tables {
+    pub(crate) topics: BTreeMap<String, Fields>,
+    pub(crate) groups: BTreeMap<String, Fields>,
     /// The consumption modes, keyed by group and topic.
-    pub(super) modes: BTreeMap<(String, String), ConsumeMode>,
+    pub(crate) modes: BTreeMap<(String, String), ConsumeMode>,
     /// The value of [`COMPLETE`].
-    pub(super) has_complete_attributes: bool,
+    pub(crate) has_complete_attributes: bool,
     /// The parts of the file that cannot be imported.
-    pub(super) warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 /// Parses a definitions file. The error names the position or the key that is invalid.
-pub(super) fn parse(text: &str) -> Result<Definitions, String> {
+pub(crate) fn parse(text: &str) -> Result<Tables, String> {
     if text.trim().is_empty() {
         return Err("the file is empty".to_owned());
     }
-    let document = super::json::parse(text).map_err(|error| format!("invalid JSON: {error}"))?;
-    let (mut all, mut has_table) = (Definitions::default(), false);
+    let document = super::syntax::parse(text).map_err(|error| format!("invalid JSON: {error}"))?;
+    let (mut all, mut has_table) = (Tables::default(), false);
     for (key, value) in members("the file", &document)? {
         let is = |name: &str| key.eq_ignore_ascii_case(name);
         if is(TOPICS) {
@@ -164,7 +164,7 @@ pub(super) fn parse(text: &str) -> Result<Definitions, String> {
     }
 }
 
-fn parse_modes(table: &Value, all: &mut Definitions) -> Result<(), String> {
+fn parse_modes(table: &Value, all: &mut Tables) -> Result<(), String> {
     for (topic, groups) in members(MODES, table)? {
         for (group, entry) in members(&format!("{MODES}.{topic}"), groups)? {
             let path = format!("the mode of group {group:?} for topic {topic:?}");

@@ -1,26 +1,25 @@
-//! `hotfire import`: creates and updates topics and consumer groups from a definitions file.
+//! `hotfire import`: the older form of `apply`, with its own output and confirmation.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use hotfire_client::plan::{BrokerState, Change, Kind, Operation, Plan, Planner, Step};
+use hotfire_client::plan::{Change, Operation, Step};
 use serde_json::{Map, Value, json};
 use text::grouped;
 
-use super::file::{self, Definitions};
-use super::plan::{self, Difference};
+use super::changes::Options;
+use super::definition::Definition;
+use super::input;
+use super::json::merge::{self, Difference};
+use super::preparation::{check_cluster_id, prepare};
+use super::settings::Secrets;
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::args::NameServers;
 use crate::cmd::common::planning;
-use crate::cmd::common::system_names::{is_user_group, is_user_topic};
-use crate::cmd::common::text_file;
 use crate::failure::Failure;
 use crate::term::output;
 use crate::term::prompt::confirm;
 use crate::term::table::table;
-
-/// The maximum size of a definitions file, in bytes.
-const FILE_SIZE_MAX: u64 = 64 << 20;
 
 /// Arguments of `import`.
 #[derive(Debug, Args)]
@@ -28,8 +27,7 @@ pub(crate) struct ImportArgs {
     #[command(flatten)]
     servers: NameServers,
     /// Output of `hotfire export` or `mqadmin exportMetadata`, a broker's topics.json or
-    /// subscriptionGroup.json, or - for standard input. Omitted fields keep their current values, but
-    /// the output of `hotfire export` also resets the attributes that it omits
+    /// subscriptionGroup.json, or - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// Import into this broker only
@@ -47,23 +45,15 @@ pub(crate) struct ImportArgs {
     json: bool,
 }
 
-fn read_definitions(path: &Path) -> Result<Definitions, Failure> {
-    let definitions = file::parse(&text_file::read(path, FILE_SIZE_MAX)?).map_err(|cause| {
-        Failure::new(format!("failed to import {}", text_file::name(path)))
-            .because(cause)
-            .remedy("correct the file; `hotfire export` prints the expected format")
-            .usage_error()
-    })?;
-    definitions.warnings.iter().for_each(|warning| output::warn(warning));
-    Ok(definitions)
-}
-
-/// Validated definitions for a new cluster.
-pub(crate) struct InitialDefinitions(Definitions);
+/// Validated topics and consumer groups for a temporary cluster.
+pub(crate) struct InitialDefinitions(Definition);
 
 impl InitialDefinitions {
+    /// Reads a file of any cluster, without its accounts and quotas.
     pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        read_definitions(path).map(Self)
+        let Definition { topics, groups, modes, .. } =
+            input::read(&[path.to_owned()], Secrets::Optional)?;
+        Ok(Self(Definition { topics, groups, modes, ..Definition::default() }))
     }
 
     /// Creates the topics and groups without a prompt, and prints nothing to standard output.
@@ -74,8 +64,8 @@ impl InitialDefinitions {
     }
 
     async fn create_in(&self, session: &AdminSession) -> Result<(), Failure> {
-        let planned = plan_import(session, None, self.0.clone()).await?;
-        let authorized = planning::authorize(session, &planned).await?;
+        let plan = prepare(session, &self.0, &Options::default()).await?.plan;
+        let authorized = planning::authorize(session, &plan).await?;
         planning::execute(session, authorized, true).await;
         session.check_complete()
     }
@@ -83,50 +73,27 @@ impl InitialDefinitions {
 
 /// Validates the whole file and prints the changes before it applies any of them.
 pub(crate) async fn run(args: ImportArgs) -> Result<(), Failure> {
-    let definitions = read_definitions(&args.file)?;
+    let definition = input::read(std::slice::from_ref(&args.file), Secrets::Required)?;
     let session = AdminSession::start(&args.servers)?;
-    let result = import(&session, &args, definitions).await;
+    let result = import(&session, &args, &definition).await;
     session.finish(result.map(|()| String::new())).await
-}
-
-async fn plan_import(
-    session: &AdminSession,
-    broker: Option<&str>,
-    mut definitions: Definitions,
-) -> Result<Plan, Failure> {
-    let masters = session.masters(broker).await?;
-    let listed = definitions.topics.len() + definitions.groups.len();
-    definitions.topics.retain(|name, _| is_user_topic(name, &masters));
-    definitions.groups.retain(|name, _| is_user_group(name));
-    let skipped = listed - definitions.topics.len() - definitions.groups.len();
-    if skipped > 0 {
-        output::status(&format!("skipped {skipped} system, retry and dead-letter definitions"));
-    }
-    let mut kinds = vec![Kind::Topic, Kind::Group];
-    kinds.extend((!definitions.modes.is_empty()).then_some(Kind::Mode));
-    let current = planning::read(session, &masters, &kinds).await?;
-    let mut planner = Planner::new(&current);
-    if let Some(broker) = broker {
-        planner.limit_to(&[broker]);
-    }
-    for broker in &current.brokers {
-        plan_broker(&mut planner, broker, &definitions);
-    }
-    Ok(planner.finish(&session.admin).await)
 }
 
 async fn import(
     session: &AdminSession,
     args: &ImportArgs,
-    definitions: Definitions,
+    definition: &Definition,
 ) -> Result<(), Failure> {
-    let planned = plan_import(session, args.broker.as_deref(), definitions).await?;
-    output::write(format_steps(&planned.steps, args.json).as_bytes())?;
+    let options = Options { broker: args.broker.as_deref(), ..Options::default() };
+    let planned = prepare(session, definition, &options).await?.plan;
+    let changes = planned.changes();
+    output::write(format_steps(&changes, args.json).as_bytes())?;
     planning::warn_about_losses(&planned, true);
+    check_cluster_id(session, definition, &planned).await?;
 
     let created =
-        planned.steps.iter().filter(|step| step.operation() == Operation::Create).count() as u64;
-    let updated = planned.steps.len() as u64 - created;
+        changes.iter().filter(|step| step.operation() == Operation::Create).count() as u64;
+    let updated = changes.len() as u64 - created;
     let unchanged = grouped(planned.unchanged as u64);
     let (created, updates) = (grouped(created), grouped(updated));
     if args.dry_run {
@@ -149,37 +116,7 @@ async fn import(
     Ok(())
 }
 
-/// Plans the definitions for one broker.
-fn plan_broker(planner: &mut Planner<'_>, broker: &BrokerState, definitions: &Definitions) {
-    for (name, fields) in &definitions.topics {
-        let mut config = plan::topic(broker.topics.get(name), fields);
-        if definitions.has_complete_attributes {
-            plan::reset_omitted(&mut config.attributes, fields);
-        }
-        planner.put_topic_on(broker, config);
-    }
-    for (name, fields) in &definitions.groups {
-        let mut config = plan::group(broker.groups.get(name), fields);
-        if definitions.has_complete_attributes {
-            plan::reset_omitted(&mut config.attributes, fields);
-        }
-        planner.put_group_on(broker, config);
-    }
-    for ((group, topic), mode) in &definitions.modes {
-        let has_group = broker.groups.contains_key(group) || definitions.groups.contains_key(group);
-        let has_topic = broker.topics.contains_key(topic) || definitions.topics.contains_key(topic);
-        if has_group && has_topic {
-            planner.put_mode_on(broker, group, topic, *mode);
-        } else {
-            let name = &broker.master.name;
-            output::warn(&format!(
-                "skipped the mode of {group} on {topic}: {name} lacks the group or topic"
-            ));
-        }
-    }
-}
-
-fn format_steps(steps: &[Step], is_json: bool) -> String {
+fn format_steps(steps: &[&Step], is_json: bool) -> String {
     let (mut lines, mut rows) = (String::new(), Vec::new());
     for step in steps {
         let broker = step.target.name.as_str();
@@ -191,7 +128,7 @@ fn format_steps(steps: &[Step], is_json: bool) -> String {
             _ => step.name.clone(),
         };
         let (mut fields, mut details) = (Map::new(), Vec::new());
-        for Difference { field, from, to } in &plan::differences(step) {
+        for Difference { field, from, to } in &merge::differences(step) {
             let shown = |value: &Value| match value {
                 Value::Null => "default".to_owned(),
                 Value::String(text) => text.clone(),

@@ -2,25 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hotfire_client::plan::{Change, MESSAGE_TYPE_DEFAULT, MESSAGE_TYPE_KEY, QUEUES_DEFAULT, Step};
+use hotfire_client::plan::{
+    self, Change, MESSAGE_TYPE_DEFAULT, MESSAGE_TYPE_KEY, QUEUES_DEFAULT, Step,
+};
 use hotfire_client::{ConsumeMode, OnMismatch};
 use protocol::body::{SubscriptionGroupConfig, TopicConfig};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::file::Fields;
+use super::tables::Fields;
 
 /// A field whose value changes, under its key in the file.
-pub(super) struct Difference {
-    pub(super) field: String,
+pub(crate) struct Difference {
+    pub(crate) field: String,
     /// The current value, or null if the field is not set.
-    pub(super) from: Value,
-    pub(super) to: Value,
+    pub(crate) from: Value,
+    pub(crate) to: Value,
 }
 
 /// Returns the topic's new configuration. Omitted fields keep their current values.
-pub(super) fn topic(current: Option<&TopicConfig>, fields: &Fields) -> TopicConfig {
+pub(crate) fn topic(current: Option<&TopicConfig>, fields: &Fields) -> TopicConfig {
     // A new topic with only one queue count uses that count for reading and writing.
     let given =
         ["readQueueNums", "writeQueueNums"].iter().find_map(|key| fields.get(*key)?.as_u64());
@@ -31,7 +33,7 @@ pub(super) fn topic(current: Option<&TopicConfig>, fields: &Fields) -> TopicConf
 }
 
 /// Returns the group's new configuration. Omitted fields keep their current values.
-pub(super) fn group(
+pub(crate) fn group(
     current: Option<&SubscriptionGroupConfig>,
     fields: &Fields,
 ) -> SubscriptionGroupConfig {
@@ -53,7 +55,7 @@ fn merge<T: Serialize + DeserializeOwned>(current: &T, fields: &Fields) -> T {
 }
 
 /// Resets the `attributes` that `fields` omits. An attribute without a known default is kept.
-pub(super) fn reset_omitted(attributes: &mut BTreeMap<String, String>, fields: &Fields) {
+pub(crate) fn reset_omitted(attributes: &mut BTreeMap<String, String>, fields: &Fields) {
     let factor = SubscriptionGroupConfig::default().priority_factor().to_string();
     for (key, default) in [
         (TopicConfig::RETENTION_KEY, TopicConfig::DEFAULT_RETENTION),
@@ -69,7 +71,7 @@ pub(super) fn reset_omitted(attributes: &mut BTreeMap<String, String>, fields: &
 }
 
 /// Returns the fields that `step` changes. A new definition is compared with the defaults.
-pub(super) fn differences(step: &Step) -> Vec<Difference> {
+pub(crate) fn differences(step: &Step) -> Vec<Difference> {
     let none = Fields::new();
     let (before, after) = match &step.change {
         Change::Topic { before, after } => (json!(topic(before.as_ref(), &none)), json!(after)),
@@ -77,7 +79,14 @@ pub(super) fn differences(step: &Step) -> Vec<Difference> {
         Change::Mode { before, after, .. } => {
             (json!({ "mode": before.map(ConsumeMode::name) }), json!({ "mode": after.name() }))
         }
-        _ => return Vec::new(),
+        _ => {
+            let convert = |difference: plan::Difference| Difference {
+                field: difference.field,
+                from: json!(difference.before),
+                to: json!(difference.after),
+            };
+            return step.differences().into_iter().map(convert).collect();
+        }
     };
     let objects = before.as_object().into_iter().chain(after.as_object());
     let mut keys: BTreeSet<&str> = objects.flat_map(Fields::keys).map(String::as_str).collect();
