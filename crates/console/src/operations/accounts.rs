@@ -187,10 +187,9 @@ pub(crate) async fn explain(cx: &Context) -> Result<Explanations> {
     Ok(Explanations { warnings: errors.into_iter().map(|it| it.message).collect(), name, items })
 }
 
-/// Reads the accounts of each reachable replica, for a change.
+/// Reads the accounts of each reachable replica.
 async fn read(cx: &Context) -> Result<(Change, Current)> {
-    let mut survey = survey(cx).await?;
-    survey.remove_stopped_followers();
+    let survey = survey(cx).await?;
     let mut current = Current::default();
     current.read_accounts(&cx.cluster.client.admin(), &survey).await;
     let progress = Change::new(&current.missed);

@@ -63,14 +63,7 @@ async fn fetch(session: &AdminSession) -> Result<(Current, Survey), Failure> {
 
 /// Like [`fetch`], but does not need the stopped followers of replica groups.
 async fn fetch_for_change(session: &AdminSession) -> Result<(Current, Survey), Failure> {
-    let mut survey = session.survey(None).await?;
-    for replica in survey.remove_stopped_followers() {
-        output::warn(&format!(
-            "{}: replica {} is down or unreachable, and applies the change when it has caught up",
-            replica.broker,
-            replica.label()
-        ));
-    }
+    let survey = session.survey_for_account_changes(None).await?;
     fetch_from(session, survey).await
 }
 

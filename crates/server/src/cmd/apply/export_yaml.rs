@@ -12,7 +12,7 @@ use text::format_duration;
 
 use super::definition::Definition;
 use super::file::{self, Source};
-use super::preparation::{cluster_ids, read_accounts};
+use super::preparation::cluster_ids;
 use super::settings::Secrets;
 use crate::cmd::common::admin::AdminSession;
 use crate::cmd::common::planning;
@@ -38,7 +38,7 @@ pub(super) async fn yaml(
     let is_selected =
         |name: &str| prefixes.is_empty() || prefixes.iter().any(|prefix| name.starts_with(prefix));
     let masters = session.masters(only).await?;
-    let survey = session.survey(only).await?;
+    let mut survey = session.survey(only).await?;
     let current =
         planning::read(session, &masters, &[Kind::Topic, Kind::Group, Kind::Mode]).await?;
     let clusters = BTreeSet::from_iter(masters.iter().map(|master| &master.cluster));
@@ -58,7 +58,8 @@ pub(super) async fn yaml(
     text += &section("groups", "{}", groups.collect());
 
     let mut current = Current::default();
-    read_accounts(session, survey, &mut current).await;
+    survey.remove_stopped_followers();
+    current.read_accounts(&session.admin, &survey).await;
     if is_available(session, "accounts", &current.missed)? {
         let accounts = current.replicas.iter().map(|replica| {
             let listed = replica.accounts.iter().filter(|(name, _)| is_selected(name));

@@ -112,16 +112,6 @@ pub(super) async fn check_cluster_id(
     Ok(())
 }
 
-/// Reads the accounts of all replicas except the stopped followers of replica groups.
-pub(super) async fn read_accounts(
-    session: &AdminSession,
-    mut survey: Survey,
-    current: &mut Current,
-) {
-    survey.remove_stopped_followers();
-    current.read_accounts(&session.admin, &survey).await;
-}
-
 /// Reads the kinds of resource that the definition manages. Fails unless every broker responds.
 async fn read(
     session: &AdminSession,
@@ -147,7 +137,8 @@ async fn read(
     let mut current = planning::read(session, masters, &kinds).await?;
     current.routed_topics = routed_topics;
     if definition.accounts.is_present() {
-        read_accounts(session, session.survey(options.broker).await?, &mut current).await;
+        let survey = session.survey_for_account_changes(options.broker).await?;
+        current.read_accounts(&session.admin, &survey).await;
     }
     match current.missed.first() {
         Some(missed) => Err(session.failed_on("failed to read the accounts", missed)),

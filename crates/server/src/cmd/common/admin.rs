@@ -226,6 +226,23 @@ impl AdminSession {
         self.require_any(&survey.known, name).map(|()| survey)
     }
 
+    /// Returns the [survey](Self::survey) without the stopped followers of replica groups, and prints
+    /// a warning for each, because it may still accept a revoked key.
+    pub(crate) async fn survey_for_account_changes(
+        &self,
+        name: Option<&str>,
+    ) -> Result<Survey, Failure> {
+        let mut survey = self.survey(name).await?;
+        for replica in survey.remove_stopped_followers() {
+            output::warn(&format!(
+                "{}: replica {} is down or unreachable, and keeps its accounts until it has caught up",
+                replica.broker,
+                replica.label()
+            ));
+        }
+        Ok(survey)
+    }
+
     fn listing_failed(&self, error: &ClientError) -> Failure {
         self.tool.failed("failed to list the brokers", error)
     }
