@@ -7,11 +7,13 @@
 
 mod docs;
 mod election;
+mod examples;
 mod failover;
 mod harness;
 mod kill9;
 mod lifecycle;
 mod load;
+mod markdown;
 mod reference;
 mod release;
 mod scaling;
@@ -84,6 +86,10 @@ Building blocks for scripts (see ci/harness.sh):
   await-broker NAMESRV PID
                         Wait until a broker has registered; fail if process PID exits
   sections FILE DIR     Write the `sh` code blocks of each section of a Markdown page to DIR/TITLE
+  examples FILE DIR     Write each command of the `bash` and `console` blocks to DIR/LINE.sh, and its
+                        documented output to DIR/LINE.out
+  compare-output DOCUMENTED ACTUAL
+                        Fail if a documented line is missing, apart from its numbers
 
 Environment:
   HOTFIRE               Path of the binary to test [build the debug binary]
@@ -133,6 +139,10 @@ fn run(arguments: &[&str]) -> Result<()> {
         ["await-broker", namesrv, pid] => script::await_broker(namesrv, positive(pid)?),
         ["sections", page, directory] => {
             tutorial::write_sections(Path::new(page), Path::new(directory))
+        }
+        ["examples", page, directory] => examples::write(Path::new(page), Path::new(directory)),
+        ["compare-output", documented, actual] => {
+            examples::compare_output(Path::new(documented), Path::new(actual))
         }
         [harness::reaper::TASK] => harness::reaper::run(),
         [] | ["help" | "-h" | "--help"] => {

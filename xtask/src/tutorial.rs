@@ -14,6 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::harness::process::Process;
 use crate::harness::{Harness, hotfire, ports, wait};
+use crate::markdown::{self, Line};
 use crate::reference;
 use crate::reference::cluster::Reference;
 use crate::reference::teams::Account;
@@ -102,70 +103,22 @@ fn taken_ports() -> Vec<u16> {
     DEFAULT_PORTS.into_iter().filter(|&port| !ports::is_free(port)).collect()
 }
 
-/// The opening or closing line of a fenced code block.
-struct Fence<'a> {
-    indent: usize,
-    marker: &'a str,
-    info: &'a str,
-}
-
-impl<'a> Fence<'a> {
-    fn parse(line: &'a str) -> Option<Self> {
-        let text = line.trim_start_matches(' ');
-        let symbol = text.chars().next().filter(|symbol| matches!(symbol, '`' | '~'))?;
-        let (marker, info) = text.split_at(text.len() - text.trim_start_matches(symbol).len());
-        let fence = Self { indent: line.len() - text.len(), marker, info: info.trim() };
-        (marker.len() >= 3 && !info.contains('`')).then_some(fence)
-    }
-
-    fn closes(&self, opening: &Self) -> bool {
-        self.marker.starts_with(opening.marker) && self.info.is_empty()
-    }
-}
-
-/// A line of a page.
-enum Line<'a> {
-    /// The title of a section.
-    Heading(&'a str),
-    /// A line of an `sh` block, without the block's indentation.
-    Command(&'a str),
-    Other,
-}
-
 /// Classifies every line of `markdown`. Fails if the page has no commands.
 fn parse_lines(markdown: &str) -> Result<Vec<Line<'_>>> {
-    let mut lines = Vec::new();
-    let mut open = None;
-    for line in markdown.lines() {
-        let mut parsed = Line::Other;
-        match (&open, Fence::parse(line)) {
-            (None, None) if line.starts_with('#') => {
-                parsed = Line::Heading(line.trim_start_matches('#').trim());
-            }
-            (None, fence) => open = fence,
-            (Some(opening), Some(fence)) if fence.closes(opening) => open = None,
-            (Some(Fence { info: "sh", indent, .. }), _) => {
-                let spaces = line.len() - line.trim_start_matches(' ').len();
-                parsed = Line::Command(&line[spaces.min(*indent)..]);
-            }
-            (Some(_), _) => {}
-        }
-        lines.push(parsed);
-    }
-    ensure!(open.is_none(), "a code block is not closed");
+    let lines = markdown::parse(markdown)?;
     ensure!(has_commands(&lines), "the page has no commands in `sh` blocks");
     Ok(lines)
 }
 
 fn has_commands(lines: &[Line<'_>]) -> bool {
-    lines.iter().any(|line| matches!(line, Line::Command(text) if !text.trim().is_empty()))
+    lines.iter().any(|line| matches!(line, Line::Code("sh", text) if !text.trim().is_empty()))
 }
 
 /// Returns the commands, with an empty line in place of every other line.
 fn to_script(lines: &[Line<'_>]) -> String {
     let mut script = String::new();
     for line in lines {
-        if let Line::Command(text) = line {
+        if let Line::Code("sh", text) = line {
             script.push_str(text);
         }
         script.push('\n');
