@@ -418,9 +418,8 @@ fn replica_group_of_56f54c8_elects_a_leader_and_is_intact() {
     }
 }
 
-/// Verifies a fixture of 575dd3ab or later, including its POP leases and its expired queue.
-fn verify_575dd3ab(cluster: Cluster, dir: &Path) {
-    verify_manifest(&cluster, dir);
+/// Verifies that the group `g` receives only the expired lease and the new messages of `Jobs`.
+fn verify_leases(cluster: &Cluster) {
     let popped = tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = Client::connect(cluster.namesrv.as_str()).unwrap();
         let consumer = PopConsumer::new(&client, "g").unwrap();
@@ -428,6 +427,12 @@ fn verify_575dd3ab(cluster: Cluster, dir: &Path) {
     });
     let popped = popped.iter().map(|it| (it.message.queue_offset.0, it.message.reconsume_times));
     assert_eq!(popped.collect::<Vec<_>>(), [(2, 1), (4, 0), (5, 0)]);
+}
+
+/// Verifies a fixture of 575dd3ab or later, including its POP leases and its expired queue.
+fn verify_575dd3ab(cluster: Cluster, dir: &Path) {
+    verify_manifest(&cluster, dir);
+    verify_leases(&cluster);
     cluster.run("produce --topic Quiet", "new\n");
     assert_eq!(cluster.json("consume --topic Quiet --from first --max 1")[0]["offset"], 10);
     cluster.stop();
@@ -516,40 +521,86 @@ fn verify_132718b3_state(cluster: &Cluster) {
     verify_fields("quotas", &cluster.json("quota list"), &quotas);
 }
 
-#[test]
-fn store_of_132718b3_is_intact_with_and_without_crash_recovery() {
+/// Verifies the single broker of `version`, with and without crash recovery.
+fn verify_single_fixture(version: &str, verify_state: fn(&Cluster)) {
+    let fixture = format!("{version}-single");
     for has_crashed in [false, true] {
-        let dir = unpack_fixture("132718b3-single");
+        let dir = unpack_fixture(&fixture);
         if has_crashed {
             mark_as_crashed(&dir.path().join("store"));
         }
         let cluster = Cluster::single(dir.path());
-        verify_132718b3_state(&cluster);
+        verify_state(&cluster);
         verify_575dd3ab(cluster, dir.path());
-        verify_topic_configs("132718b3-single", "store", dir.path());
+        verify_topic_configs(&fixture, "store", dir.path());
     }
+}
+
+/// Verifies the replica group of `version`.
+fn verify_group_fixture(version: &str, verify_state: fn(&Cluster)) {
+    let dir = unpack_fixture(&format!("{version}-group"));
+    let cluster = Cluster::group(dir.path());
+    verify_state(&cluster);
+    verify_575dd3ab(cluster, dir.path());
+}
+
+/// Verifies the tiered fixture of `version`, on the cluster that `start` returns.
+fn verify_tiered_fixture(version: &str, start: fn(&Path) -> Cluster, verify_state: fn(&Cluster)) {
+    let dir = unpack_fixture(&format!("{version}-tiered"));
+    let cluster = start(dir.path());
+    verify_state(&cluster);
+    verify_leases(&cluster);
+    verify_tiered(cluster, dir.path());
+}
+
+#[test]
+fn store_of_132718b3_is_intact_with_and_without_crash_recovery() {
+    verify_single_fixture("132718b3", verify_132718b3_state);
 }
 
 #[test]
 fn replica_group_of_132718b3_elects_a_leader_and_is_intact() {
-    let dir = unpack_fixture("132718b3-group");
-    let cluster = Cluster::group(dir.path());
-    verify_132718b3_state(&cluster);
-    verify_575dd3ab(cluster, dir.path());
+    verify_group_fixture("132718b3", verify_132718b3_state);
 }
 
 #[test]
 fn tiered_store_of_132718b3_reads_its_bucket() {
-    let dir = unpack_fixture("132718b3-tiered");
-    let cluster = Cluster::tiered(dir.path());
-    verify_132718b3_state(&cluster);
-    verify_tiered(cluster, dir.path());
+    verify_tiered_fixture("132718b3", Cluster::tiered, verify_132718b3_state);
 }
 
 #[test]
 fn bucket_of_132718b3_is_restored() {
-    let dir = unpack_fixture("132718b3-tiered");
-    let cluster = Cluster::restored(dir.path());
-    verify_132718b3_state(&cluster);
-    verify_tiered(cluster, dir.path());
+    verify_tiered_fixture("132718b3", Cluster::restored, verify_132718b3_state);
+}
+
+/// Verifies the state of a fixture of 0.4.0 or later, which also has a deferred range. The group has
+/// committed an offset after the message with the tag `B`, so only that range can deliver it.
+fn verify_0_4_0_state(cluster: &Cluster) {
+    verify_132718b3_state(cluster);
+    let groups = cluster.json("group show deferring");
+    let mut queues = groups[0]["queues"].as_array().unwrap().clone();
+    queues.retain(|queue| queue["topic"] == "Deferred");
+    verify_fields("offsets of `deferring`", &queues, &json!([{ "committed": 3 }]));
+    let command = "consume --topic Deferred --group deferring --tag B --max 1";
+    assert_eq!(cluster.run(command, ""), "B\n");
+}
+
+#[test]
+fn store_of_0_4_0_is_intact_with_and_without_crash_recovery() {
+    verify_single_fixture("0.4.0", verify_0_4_0_state);
+}
+
+#[test]
+fn replica_group_of_0_4_0_elects_a_leader_and_is_intact() {
+    verify_group_fixture("0.4.0", verify_0_4_0_state);
+}
+
+#[test]
+fn tiered_store_of_0_4_0_reads_its_bucket() {
+    verify_tiered_fixture("0.4.0", Cluster::tiered, verify_0_4_0_state);
+}
+
+#[test]
+fn bucket_of_0_4_0_is_restored() {
+    verify_tiered_fixture("0.4.0", Cluster::restored, verify_0_4_0_state);
 }
