@@ -45,6 +45,13 @@ pub enum ClusterOp {
         /// No two revisions of a definition have the same value.
         value: Option<u32>,
     },
+    /// `apply` planned to update an existing FIFO topic on one broker.
+    PlannedFifoUpdate {
+        /// The number of writable queues before and after the update.
+        queues: (u32, u32),
+        /// Whether the plan lists a loss of order, which needs a confirmation.
+        reports_loss: bool,
+    },
     /// `cluster check` reported these broker names as missing or out of sync.
     #[deprecated(note = "the checks use `Reported`, which has all findings")]
     Checked(BTreeSet<String>),

@@ -15,6 +15,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule(&DRAIN, drained_restart_fails_no_send),
     Rule(&CHANGE, change_reaches_every_broker),
     Rule(&APPLY, apply_reaches_every_broker),
+    Rule(&MOVED_KEYS, plan_reports_moved_keys),
 ];
 
 /// The time in which a replica registers and catches up after a fault, in ms.
@@ -136,5 +137,25 @@ fn apply_reaches_every_broker(model: &Model<'_>, found: &mut Found) {
                 });
             }
         }
+    }
+}
+
+const MOVED_KEYS: Claim = Claim {
+    id: "K8",
+    sentence: "A plan reports a loss of order if, and only if, it changes the number of a FIFO \
+        topic's queues.",
+    source: "docs/operate/tools.md: clients select the queue of a key by the number of queues",
+    limits: "Only updates that keep the topic's type are checked.",
+};
+
+fn plan_reports_moved_keys(model: &Model<'_>, found: &mut Found) {
+    for (event, op, _) in model.history.cluster_ops() {
+        let ClusterOp::PlannedFifoUpdate { queues: (before, after), reports_loss } = op else {
+            continue;
+        };
+        found.check(*reports_loss == (before != after), [event.index], || {
+            let verb = if *reports_loss { "reports" } else { "omits" };
+            format!("a plan from {before} to {after} queues {verb} the loss of order")
+        });
     }
 }

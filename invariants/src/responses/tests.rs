@@ -425,6 +425,19 @@ fn a_successful_apply_has_stored_every_change() {
     }
 }
 
+#[test]
+fn a_plan_reports_that_it_moves_keys() {
+    for (queues, is_loss) in [((2, 3), true), ((3, 2), true), ((2, 2), false)] {
+        detects("K8", sync, |run, has_bug| {
+            let op = ClusterOp::PlannedFifoUpdate { queues, reports_loss: is_loss != has_bug };
+            run.event(What::Cluster { started_ms: run.now_ms(), op });
+            let disk = state_disk(&[]);
+            run.write("n", &disk.image);
+            run.quiet(&[disk]);
+        });
+    }
+}
+
 /// Writes and fsyncs a log with these topics and bodies, in which `t` is copied to `wide`.
 fn copy_topic(run: &mut Run, records: &[(&str, &str)]) {
     let mut log = Vec::new();

@@ -1,6 +1,6 @@
 //! Applies successive revisions of a definition with the planner, and interrupts and repeats the runs.
 //!
-//! A revision updates one topic, group and quota to a value that no other revision has. It also
+//! A revision updates one FIFO topic, group and quota to a value that no other revision has. It also
 //! creates one resource of each kind, which the next revision prunes.
 
 use std::collections::BTreeSet;
@@ -8,7 +8,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use hotfire_client::Client;
-use hotfire_client::plan::{Current, GroupSettings, Kind, Placement, Plan, Planner, TopicSettings};
+use hotfire_client::plan::{
+    Change, Current, GroupSettings, Kind, LossKind, Placement, Plan, Planner, TopicSettings,
+};
 use invariants::history::ClusterOp;
 use protocol::body::{Quota, QuotaKind};
 use runtime::sometimes;
@@ -74,6 +76,7 @@ impl Operator {
     /// Runs `apply --prune` once, and returns the number of its steps.
     async fn apply_once(&self, client: Client, revision: u32) -> Attempt<usize> {
         let plan = self.plan_revision(&client, revision).await?;
+        self.record_topic_updates(&plan);
         let admin = client.admin();
         let authorized = plan.authorize(&admin).await?;
         // The operator interrupts most runs after 1 ms to 1 s, with requests in flight.
@@ -86,6 +89,16 @@ impl Operator {
             Ok(report) if report.is_complete() => Ok(plan.steps.len()),
             Ok(_) => Err("a step of the plan failed".into()),
             Err(_) => Err("the operator interrupted the run".into()),
+        }
+    }
+
+    fn record_topic_updates(&self, plan: &Plan) {
+        for step in &plan.steps {
+            if let Change::Topic { before: Some(before), after: Some(after) } = &step.change {
+                let queues = (before.write_queue_nums, after.write_queue_nums);
+                let reports_loss = step.losses.iter().any(|loss| loss.kind() == LossKind::Order);
+                self.record(self.now_ms(), ClusterOp::PlannedFifoUpdate { queues, reports_loss });
+            }
         }
     }
 
@@ -103,6 +116,7 @@ impl Operator {
         }
         let mut topic = TopicSettings::defaults();
         topic.queues = Some(revision);
+        topic.message_type = Some("FIFO".to_owned());
         let mut group = GroupSettings::defaults();
         group.change.max_retries = Some(revision);
         let listed = self.listed_names(revision);
