@@ -331,3 +331,29 @@ fn a_missing_terminal_and_the_unconfirmed_effect_are_separate_causes() {
     server.text("topic create T");
     server.assert_fails("topic delete T", "not a terminal\ncause: this would delete topic T");
 }
+
+#[test]
+fn a_script_with_a_terminal_is_warned_about_broken_order_without_a_prompt() {
+    let data = tempfile::tempdir().unwrap();
+    let server = Standalone::start(data.path(), &[]);
+    // `script` provides a terminal. Its input ends immediately, which declines every prompt.
+    let on_terminal = |line: &str| {
+        let line = format!("'{}' {line} -n {}", env!("CARGO_BIN_EXE_hotfire"), server.namesrv);
+        let mut script = std::process::Command::new("script");
+        script.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
+        let output = script.output().expect("util-linux is installed");
+        (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
+    };
+    server.text("topic create T --type fifo --queues 1");
+    server.text("group create g --ordered");
+    for (line, warning) in [
+        ("topic update T --queues 2", "move keys to other queues"),
+        ("group update g --ordered=false", "stop enforcing the order"),
+    ] {
+        let (has_succeeded, printed) = on_terminal(line);
+        assert!(has_succeeded && printed.contains(warning), "{line}: {printed}");
+    }
+    server.text("produce T --queue 1 a");
+    let (has_succeeded, printed) = on_terminal("topic update T --queues 1");
+    assert!(!has_succeeded && printed.contains("Continue? [y/N]"), "{printed}");
+}

@@ -267,6 +267,11 @@ fn a_cluster_renews_its_certificates_and_replaces_and_adds_hosts() {
     let replace = format!("cluster replace-host prod {lost} {successor} --timeout");
     operator.assert_fails(&format!("{replace} 1s"), 1, "still running");
     drop(lost_node);
+    operator.write("app.key", "the-key-of-an-application");
+    operator.write("accounts.yaml", "accounts:\n  app: {secret-file: app.key}\n");
+    operator.until("apply accounts.yaml", |_| true);
+    let repeated = error_of(&operator.run("apply accounts.yaml"));
+    assert!(repeated.contains("replica n2 is down or unreachable"), "{repeated}");
     let secret = operator.read("prod/operator/cluster.secret");
     operator.write("prod/operator/cluster.secret", "an-outdated-cluster-secret");
     operator.assert_fails(&format!("{replace} 1s"), 1, "rejects the secret");

@@ -165,6 +165,9 @@ async fn confirm_retention(
     masters: &[Master],
 ) -> Result<Admin, Failure> {
     let Some(retention) = new_retention(args) else { return Ok(session.admin.clone()) };
+    for master in masters {
+        retention.warn_about_history(&session.admin, master).await;
+    }
     let is_confirmed = retention.confirm(&session.admin, masters, args.yes).await?;
     Ok(session.admin.with_retention_confirmed(is_confirmed))
 }

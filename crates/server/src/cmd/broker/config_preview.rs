@@ -32,11 +32,12 @@ pub(super) async fn render(
             listed.push(json!({ "name": name, "before": before, "after": after }));
             let shown = after.unwrap_or("(from the configuration)").to_owned();
             rows.push(vec![broker.clone(), name.clone(), before.clone(), shown]);
-            if name == protocol::retention::SETTING
-                && let Some(deleted) =
-                    NewRetention::Default(value).describe_deleted(&session.admin, target).await
-            {
-                output::warn(&format!("the retention would delete {deleted}"));
+            if name == protocol::retention::SETTING {
+                let retention = NewRetention::Default(value);
+                if let Some(deleted) = retention.describe_deleted(&session.admin, target).await {
+                    output::warn(&format!("the retention would delete {deleted}"));
+                }
+                retention.warn_about_history(&session.admin, target).await;
             }
         }
         objects += &format!("{}\n", json!({ "broker": broker, "dryRun": true, "changes": listed }));

@@ -143,6 +143,12 @@ pub(crate) fn is_interactive() -> bool {
     std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
 }
 
+/// Returns true if an update prompts for this loss on a terminal. Version 0.3.0 caused the others
+/// without a prompt, and a script that inherits a terminal must keep working.
+fn needs_prompt(loss: &Loss) -> bool {
+    !matches!(loss, Loss::History(_) | Loss::MovedKeys | Loss::Ordering)
+}
+
 /// The options with which a command reviews its plan.
 pub(crate) struct Review {
     pub(crate) dry_run: bool,
@@ -177,9 +183,11 @@ impl Review {
             updates.flat_map(step_lines).for_each(|line| output::status(&line));
         }
         warn_about_losses(plan, self.yes || may_prompt);
+        let prompts =
+            may_prompt && plan.steps.iter().flat_map(|step| &step.losses).any(needs_prompt);
         match &self.question {
             Some(question) => confirm(question, self.yes)?,
-            None if may_prompt && plan.has_losses() => confirm("cause the losses above", self.yes)?,
+            None if prompts => confirm("cause the losses above", self.yes)?,
             None => {}
         }
         Ok(Some(authorized))

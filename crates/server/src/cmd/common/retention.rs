@@ -1,5 +1,6 @@
 //! Confirms a retention that deletes messages, and reports a retention that a broker has postponed.
 
+use hotfire_client::plan::Loss;
 use hotfire_client::{Admin, ClientError, Master, RetentionPreview};
 use protocol::body::TopicConfig;
 use protocol::retention::SETTING;
@@ -39,6 +40,22 @@ impl NewRetention<'_> {
             Err(_) => None,
         };
         (count != Some(0)).then(|| self.describe(count, master))
+    }
+
+    /// Prints a warning if the retention can delete consumed messages on one broker.
+    pub(crate) async fn warn_about_history(self, admin: &Admin, master: &Master) {
+        let count = match self.preview(admin, master).await {
+            Ok(Some(preview)) => preview.consumed_messages,
+            Ok(None) => return,
+            Err(_) => None,
+        };
+        if count != Some(0) {
+            output::warn(&format!(
+                "retention on {}: this will {}",
+                master.name,
+                Loss::History(count)
+            ));
+        }
     }
 
     fn describe(self, count: Option<u64>, master: &Master) -> String {
