@@ -182,8 +182,13 @@ fn informational(request: &RemotingCommand, cluster: &str) -> Vec<Requirement> {
         Code::GET_TOPIC_CONFIG => vec![describe_topic(field("topic"))],
         Code::GET_SUBSCRIPTIONGROUP_CONFIG => vec![get_or_sub(group("group"))],
         Code::CHECK_CLIENT_CONFIG => {
-            let name = CheckClientRequestBody::decode(&request.body).map(|it| it.group);
-            vec![get_or_sub(Target::group(&name.unwrap_or_default()))]
+            let body = CheckClientRequestBody::decode(&request.body).unwrap_or_default();
+            if message::group::treatment(&body.group).is_browsing {
+                // A tool checks its filter before a pull that needs no rule for the group.
+                vec![describe_topic(&body.subscription_data.topic)]
+            } else {
+                vec![get_or_sub(Target::group(&body.group))]
+            }
         }
         Code::SEARCH_OFFSET_BY_TIMESTAMP
         | Code::GET_MAX_OFFSET

@@ -1,15 +1,19 @@
 //! Dead letters, the pulls of tools, filtered lists and granting commands.
 
 use acl::{Denial, Enforcement};
-use protocol::RequestCode as Code;
+use protocol::{RemotingCommand, RequestCode as Code};
 
 use crate::{SECRET, authorizer, request, signed};
 
 /// Checks a request of a strict account that has these YAML keys.
 fn check(keys: &str, code: Code, fields: &[(&str, &str)]) -> Result<(), Denial> {
+    check_request(keys, request(code, fields))
+}
+
+fn check_request(keys: &str, request: RemotingCommand) -> Result<(), Denial> {
     let file = format!("accounts: [{{accessKey: u, secretKey: {SECRET}, strict: true, {keys}}}]");
     let acl = authorizer(&file, Enforcement::default());
-    let request = signed(request(code, fields), "u", SECRET);
+    let request = signed(request, "u", SECRET);
     acl.authenticate(&request, [10, 0, 0, 7].into()).unwrap().check(&request)
 }
 
@@ -49,6 +53,18 @@ fn a_tool_pulls_without_a_rule_for_its_group() {
         let fields = [("topic", "a"), ("consumerGroup", group), ("sysFlag", flags)];
         let is_allowed = check(keys, Code::PULL_MESSAGE, &fields).is_ok();
         assert_eq!(is_allowed, expected, "{keys}, {group}, {flags}");
+    }
+}
+
+#[test]
+fn a_tool_checks_its_filter_without_a_rule_for_its_group() {
+    for (topic, group, expected) in
+        [("a", "hotfire-consume", true), ("b", "hotfire-consume", false), ("a", "g", false)]
+    {
+        let body = format!(r#"{{"group":"{group}","subscriptionData":{{"topic":"{topic}"}}}}"#);
+        let request = request(Code::CHECK_CLIENT_CONFIG, &[]).with_body(body.into_bytes());
+        let result = check_request("policies: ['Topic:a=ALLOW SUB']", request);
+        assert_eq!(result.is_ok(), expected, "{topic}, {group}");
     }
 }
 
