@@ -152,7 +152,7 @@ fn finish(
     if options.is_default_mix()
         && let Some(words) = Floors::read()?.over_budget(totals)
     {
-        println!("CPU budget exceeded: {words}");
+        println!("warning: CPU budget exceeded: {words}");
     }
     let (first, count) = (options.range.first(), options.seeds);
     let (last, end) = (

@@ -6,11 +6,13 @@ mod list;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use invariants::violation::Violation;
 use sim::Bucket;
 use sim_capsule::{Plan, Strike};
 
 use self::list::{ACTIONS, Action};
 use super::director::Director;
+use super::notes;
 use super::operator::{Operator, SharedDirector, run_until, share};
 use crate::outcome::BrokenInvariant;
 
@@ -86,12 +88,19 @@ async fn execute(
     }
     operator.director().record_target(index, &operator.node);
     operator.director().observer.action_started(action.kind.name());
+    operator.director().log(&operator.node, &format!("began the action {}", action.kind.name()));
     let result = (action.run)(&operator).await;
     operator.director().release(&operator.node, &action.cost);
+    let details = result.err()?;
+    operator.director().log(&operator.node, &format!("failed the action {}", action.kind.name()));
+    // The timeline opens at this note, instead of at the end of the run.
+    let (id, sentence) = action.claim;
+    let violation = Violation { id, sentence, events: Vec::new(), node: None, details };
+    notes::violation(&operator.control, &violation);
     Some(BrokenInvariant {
-        details: result.err()?,
-        id: action.claim.0.to_owned(),
-        sentence: action.claim.1.to_owned(),
+        details: violation.details,
+        id: id.to_owned(),
+        sentence: sentence.to_owned(),
         events: Vec::new(),
     })
 }

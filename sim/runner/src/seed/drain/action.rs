@@ -143,7 +143,10 @@ fn check_retired(cluster: &MixedCluster) -> Step {
     }
     let copied = cluster.copied_dead_letters();
     match (0..model.end(DEAD_LETTERS)).map(dead_letter_body).find(|body| !copied.contains(body)) {
-        Some(body) => Err(format!("the hotfire broker lacks {body}")),
+        Some(body) => {
+            let machine = cluster.new_machine().name();
+            Err(format!("the hotfire broker on {machine} lacks {body} of {DEAD_LETTERS}"))
+        }
         None => Ok(()),
     }
 }
