@@ -9,7 +9,7 @@ use broker::{AuthMode, BrokerConfig, ClusterSecret};
 use crate::address::{Address, check_host};
 use crate::decode::decode;
 use crate::secret_text::SecretText;
-use crate::{ConfigError, Settings};
+use crate::{ConfigError, Settings, describe_read_error};
 
 const SECRET_FILE: &str = "clusterSecretFile";
 
@@ -47,7 +47,7 @@ fn read_secret_file(settings: &Settings) -> Result<String, ConfigError> {
     let mut bytes = Vec::new();
     File::open(&path)
         .and_then(|file| file.take(SECRET_FILE_LEN_MAX as u64 + 1).read_to_end(&mut bytes))
-        .map_err(|error| refuse(&error.to_string()))?;
+        .map_err(|error| refuse(&describe_read_error(&path, &error)))?;
     if bytes.len() > SECRET_FILE_LEN_MAX {
         return Err(refuse(&format!("the file is larger than {SECRET_FILE_LEN_MAX} bytes")));
     }

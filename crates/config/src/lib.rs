@@ -77,6 +77,17 @@ pub fn load(role: Role, file: Option<&Path>, set: &[String]) -> Result<Settings,
     Ok(settings)
 }
 
+/// Describes why the file that a setting names is unreadable.
+pub fn describe_read_error(path: &str, error: &std::io::Error) -> String {
+    if Path::new(path).is_relative() {
+        format!(
+            "{error}; the path is relative to the working directory, not to the configuration file"
+        )
+    } else {
+        error.to_string()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

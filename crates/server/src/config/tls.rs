@@ -314,10 +314,8 @@ impl<'a> TlsSources<'a> {
             return Ok(None);
         }
         let bytes = std::fs::read(&path).map_err(|error| {
-            let is_relative = std::path::Path::new(&path).is_relative();
-            let note =
-                if is_relative { "; the path is relative to the working directory" } else { "" };
-            self.refuse(key, &format!("failed to read {path}: {error}{note}"))
+            let cause = server_config::describe_read_error(&path, &error);
+            self.refuse(key, &format!("failed to read {path}: {cause}"))
         })?;
         // A byte-order mark selects the encoding. Lossy decoding is safe, because PEM files contain
         // non-ASCII characters only in comments.

@@ -21,7 +21,8 @@ pub(super) fn explain(tool: &Tool, verb: &str, name: &str, error: &ScalingError)
             )
         }
         ScalingError::Request(ClientError::BrokerUnknown { broker_name, .. }) => format!(
-            "start {broker_name}, or run `hotfire broker forget {broker_name}` if it is retired"
+            "start {broker_name} and wait until `hotfire cluster` shows its leader, or run \
+             `hotfire broker forget {broker_name}` if it is retired"
         ),
         ScalingError::Request(error) => {
             return tool

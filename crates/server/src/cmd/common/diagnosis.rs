@@ -11,6 +11,9 @@ use crate::failure::{Failure, Unknown};
 /// The suggested fix when a broker's ACL denies a request.
 pub(crate) const DENIED: &str = "set HOTFIRE_ACCESS_KEY and HOTFIRE_SECRET_KEY to an account that \
                                  has this permission, or pass its --context";
+/// The suggested fix when a broker does not know the account or its secret key.
+pub(crate) const WRONG_KEY: &str = "check the context, or HOTFIRE_ACCESS_KEY and HOTFIRE_SECRET_KEY. \
+                                    A new broker lacks the accounts until `hotfire broker join`";
 /// The suggested fix when a server accepts a connection and closes it without a response.
 pub(crate) const CLOSED: &str = "if the server requires TLS, pass --tls-config with the certificate \
                                  of its CA or a client's settings; otherwise check the server's log";

@@ -117,6 +117,9 @@ impl Tool {
                 code: ResponseCode::REQUEST_CODE_NOT_SUPPORTED, remark, ..
             } if remark.contains("request type") => failure
                 .remedy("the server runs RocketMQ or an older hotfire; see `hotfire cluster`"),
+            _ if error.is_denied() && failure.summary().contains("or its secret key is wrong") => {
+                failure.remedy(diagnosis::WRONG_KEY)
+            }
             _ if error.is_denied() => failure.remedy(DENIED),
             _ if failure.summary().contains("invalid peer certificate") => {
                 failure.remedy(UNTRUSTED)

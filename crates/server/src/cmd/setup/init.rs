@@ -231,7 +231,7 @@ fn go_advice(layout: &Layout) -> String {
     let tls = if layout.allow_plaintext {
         "Go's remoting client connects without TLS"
     } else {
-        "Go's remoting client has no TLS, so it needs a cluster with --allow-plaintext"
+        "Go's remoting client 2.1.2 has no TLS, so it needs a cluster with --allow-plaintext"
     };
     if layout.servers().iter().all(|server| server.host.ip().is_some()) {
         format!("{tls}.")

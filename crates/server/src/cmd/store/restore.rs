@@ -161,7 +161,10 @@ fn render(args: &StoreRestoreArgs, data: &Path, restored: &Restored, elapsed: Du
         ));
     }
     let next = match args.take_over {
-        true => "start the broker, and restart the consumers, because later offsets are reused",
+        true => {
+            "start the broker, and its other replicas with empty stores; then restart the consumers, \
+             because later offsets are reused"
+        }
         false => {
             "start this drill only with its own name server, because it has the same broker name"
         }
