@@ -3,8 +3,7 @@
 operator topic create Sales
 operator topic create Orders
 operator group create billing
-# The broker requires Get on the group of `consume` to validate an SQL92 filter.
-use_account shop-app Topic:Sales=Pub,Sub Topic:Orders=Sub Group:billing=Sub Group:hotfire-consume=Get
+use_account shop-app Topic:Sales=Pub,Sub Topic:Orders=Sub Group:billing=Sub
 
 # The comparison ignores numbers and further lines, so it cannot distinguish the two sales.
 expect_only() { [ "$output" = "$1" ] || fail "the filter did not select only $1: $output"; }

@@ -13,8 +13,7 @@ await 'hotfire message query'
 
 hotfire produce -t Payments -p region=eu 'payment 1'
 hotfire produce -t Payments -p region=us 'payment 2'
-# The broker requires Get on the group of `consume` to validate an SQL92 filter.
-use_account shop-app Topic:Orders=Pub,Sub Topic:Payments=Sub Group:hotfire-consume=Get
+use_account shop-app Topic:Orders=Pub,Sub Topic:Payments=Sub
 start 'hotfire consume -t Orders'
 verify 'order 1' cat "$example.actual"
 hotfire produce -t Orders 'order 2'
