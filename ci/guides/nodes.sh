@@ -27,14 +27,14 @@ kill_node() {
 # has_exited PID: succeeds once no thread runs. A node of the reference cluster remains a zombie.
 has_exited() { ! grep -qsE '^State:\s+[^ZX[:space:]]' "/proc/$1"/task/*/status; }
 
-# prints PATTERN COMMAND...: succeeds if the command's output matches, whatever its exit code. Sets $output.
-prints() {
+# mentions PATTERN COMMAND...: succeeds if the command's output matches, whatever its exit code. Sets $output.
+mentions() {
   output=$("${@:2}" 2>&1) || true
   grep -qE -- "$1" <<<"$output"
 }
 
 # await_output PATTERN COMMAND...: repeats a command until its output matches. Sets $output.
-await_output() { retry 120 prints "$@" || fail "the output of ${*:2} does not match $1: $output"; }
+await_output() { retry 120 mentions "$@" || fail "the output of ${*:2} does not match $1: $output"; }
 
 await_healthy() { await_output 'no problems found' hotfire cluster check; }
 

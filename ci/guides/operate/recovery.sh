@@ -13,6 +13,7 @@ for host in "${hosts[@]::2}"; do kill_node "$host"; done
 
 replace /var/lib/hotfire/prod/data backup
 run 'hotfire store check'
+[[ $output != *foreign* ]] || fail "a node's own files are reported as foreign: $output"
 # The rehearsal later reads the rebuilt queue.
 echo corrupt | dd of=backup/consumequeue/shop_events/0/00000000000000000000 conv=notrunc status=none
 replace ' DIR ' ' backup '
@@ -69,5 +70,5 @@ rm "$SCRATCH/slave/commitlog/00000000000000000000"
 start_slave
 await_output release-missing hotfire cluster check
 run 'hotfire replica release-missing'
-lacks_finding() { prints '^broker-a: ' hotfire cluster check && [[ $output != *release-missing* ]]; }
+lacks_finding() { mentions '^broker-a: ' hotfire cluster check && [[ $output != *release-missing* ]]; }
 retry 120 lacks_finding || fail "the segments were not released: $output"

@@ -154,6 +154,8 @@ impl Survey {
             (name, false) if name.ends_with(".json") || name.ends_with(".json.bak") => {
                 self.configs.push(Entry { name: path, ..entry.clone() });
             }
+            // `hotfire node` keeps its identity and its name server's files beside the store.
+            ("node.id", false) | ("namesrv", true) => {}
             (name, _) if is_known_elsewhere(name) => self.unchecked.push(path),
             _ => self.foreign.push(path),
         }
