@@ -100,9 +100,8 @@ pub(crate) struct TopicPutArgs {
     /// Show the changes and their losses without applying them
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Confirm all losses, and apply a shorter retention immediately, even if
-    /// it deletes unconsumed or tiered messages. Otherwise a terminal prompts, and in a script such a
-    /// retention applies after 24 hours
+    /// Confirm the loss of unconsumed or tiered messages, and apply a shorter retention immediately.
+    /// Otherwise a terminal prompts, and in a script such a retention applies after 24 hours
     #[arg(long)]
     pub(crate) yes: bool,
     /// Apply the change to this broker only

@@ -247,10 +247,6 @@ fn a_retention_that_deletes_only_consumed_messages_needs_a_confirmation() {
     assert_exit(&refused, 1, "--confirm retention");
     assert!(String::from_utf8_lossy(&refused.stdout).contains("delete 2 consumed messages"));
     assert!(server.text("topic show Audit").contains("retention: default"));
-    for flag in ["--dry-run", "--json"] {
-        let changed = server.command(&format!("broker config fileReservedTime=0 {flag}"), "");
-        assert_exit(&changed, 0, "delete 2 consumed messages");
-    }
 }
 
 #[test]

@@ -395,6 +395,22 @@ fn fcc0939_store_is_intact_after_crash_recovery() {
     verify_fcc0939(dir.path());
 }
 
+/// Only an old store has messages that exceed the shortest `fileReservedTime` of one hour.
+#[test]
+fn a_shorter_default_retention_reports_the_consumed_messages() {
+    let dir = unpack_fixture("fcc0939");
+    let cluster = Cluster::single(dir.path());
+    for (hours, flag, is_loss) in
+        [(900_000, "--dry-run", false), (1, "--dry-run", true), (1, "--json", true)]
+    {
+        let setting = format!("fileReservedTime={hours}");
+        let output = crate::run(&["broker", "config", &setting, flag, "-n", &cluster.namesrv], "");
+        let warnings = crate::error_of(&output);
+        assert!(output.status.success(), "{warnings}");
+        assert_eq!(warnings.contains(" consumed messages"), is_loss, "{setting}: {warnings}");
+    }
+}
+
 #[test]
 fn store_of_56f54c8_is_intact() {
     verify_56f54c8_single(unpack_fixture("56f54c8-single").path());

@@ -42,19 +42,13 @@ impl NewRetention<'_> {
         (count != Some(0)).then(|| self.describe(count, master))
     }
 
-    /// Prints a warning if the retention can delete consumed messages on one broker.
+    /// Prints a warning if a broker counts consumed messages that the retention deletes. Version
+    /// 0.3.0 counts none, and [`Self::describe_deleted`] reports a failed count.
     pub(crate) async fn warn_about_history(self, admin: &Admin, master: &Master) {
-        let count = match self.preview(admin, master).await {
-            Ok(Some(preview)) => preview.consumed_messages,
-            Ok(None) => return,
-            Err(_) => None,
-        };
-        if count != Some(0) {
-            output::warn(&format!(
-                "retention on {}: this will {}",
-                master.name,
-                Loss::History(count)
-            ));
+        let Ok(Some(preview)) = self.preview(admin, master).await else { return };
+        if preview.consumed_messages.is_some_and(|count| count > 0) {
+            let loss = Loss::History(preview.consumed_messages);
+            output::warn(&format!("retention on {}: this will {loss}", master.name));
         }
     }
 

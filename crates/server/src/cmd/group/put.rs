@@ -67,9 +67,6 @@ pub(crate) struct GroupPutArgs {
     /// Show the changes and their losses without applying them
     #[arg(long)]
     dry_run: bool,
-    /// Skip the confirmation prompt for a change that ends the ordered delivery
-    #[arg(long)]
-    yes: bool,
     /// Print one JSON object per broker
     #[arg(long)]
     json: bool,
@@ -159,7 +156,7 @@ async fn apply(
         .put_group(&args.group, &wanted(args), placement)
         .map_err(|error| planning::failure(session, error))?;
     let plan = planner.finish(&session.admin).await;
-    let review = Review { dry_run: args.dry_run, yes: args.yes, json: args.json, question: None };
+    let review = Review { dry_run: args.dry_run, yes: false, json: args.json, question: None };
     let completed = review.run(session, &plan).await?;
     let mut text = String::new();
     for step in &completed {
