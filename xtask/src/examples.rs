@@ -72,16 +72,27 @@ fn is_incomplete(command: &str) -> bool {
     ["\\", "&&", "|"].iter().any(|suffix| command.trim_end().ends_with(suffix))
 }
 
-/// Returns the documented lines whose words are not all in one line of `actual`, in the same order.
+/// Returns the documented lines that have no line of their own in `actual`, in any order.
 fn missing_lines<'a>(documented: &'a str, actual: &str) -> Vec<&'a str> {
-    let contains = |actual_line: &str, documented_line: &str| {
-        let mut remaining = stable_words(actual_line);
-        stable_words(documented_line).all(|word| remaining.any(|other| other == word))
-    };
-    let is_missing = |line: &&str| {
-        stable_words(line).next().is_some() && !actual.lines().any(|other| contains(other, line))
-    };
-    documented.lines().filter(is_missing).collect()
+    let mut unused: Vec<&str> = actual.lines().collect();
+    let mut missing = Vec::new();
+    for line in documented.lines().filter(|line| stable_words(line).next().is_some()) {
+        match unused.iter().position(|actual_line| matches_line(line, actual_line)) {
+            Some(index) => _ = unused.remove(index),
+            None => missing.push(line),
+        }
+    }
+    missing
+}
+
+/// Returns true if both lines have the same words. A documented line with `…` can omit words.
+fn matches_line(documented: &str, actual: &str) -> bool {
+    let mut actual_words = stable_words(actual);
+    if documented.contains('…') {
+        stable_words(documented).all(|word| actual_words.any(|other| other == word))
+    } else {
+        stable_words(documented).eq(actual_words)
+    }
 }
 
 /// Returns the words without digits, because counts, times, addresses and IDs differ between runs.
@@ -116,6 +127,12 @@ mod tests {
     fn numbers_omissions_and_the_order_of_lines_are_ignored() {
         let actual = "n1 follower 10.0.0.2 in sync\nn0 leader 10.0.0.1\nanother line";
         assert!(missing_lines("n2  leader  127.0.0.1\n…\nn0 follower … sync", actual).is_empty());
+    }
+
+    #[test]
+    fn an_inserted_word_and_a_missing_repetition_are_reported() {
+        assert_eq!(missing_lines("n0 in sync", "n0 not in sync"), ["n0 in sync"]);
+        assert_eq!(missing_lines("n0 follower\nn1 follower", "n0 follower"), ["n1 follower"]);
     }
 
     #[test]

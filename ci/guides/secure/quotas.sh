@@ -9,4 +9,5 @@ run 'hotfire quota set --topic'
 verify '^topic +Orders +1,?000 ' hotfire quota list
 
 run_inline 'hotfire quota delete'
-! prints Orders hotfire quota list || fail "the quota still exists"
+output=$(hotfire quota list)
+[[ $output != *Orders* ]] || fail "the quota still exists"
