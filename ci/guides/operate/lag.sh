@@ -5,6 +5,10 @@ hotfire topic create Orders --queues 2
 for group in billing shipping; do hotfire group create "$group"; done
 for queue in 0 1; do seq -f 'order %.0f' 4 | hotfire produce -t Orders --queue "$queue"; done
 for group in billing shipping; do hotfire consume -t Orders -g "$group" --from first --max 8 >/dev/null; done
+# A consumer that exits early has not yet committed an offset for its retry topic.
+hotfire consume -t Orders -g billing >"$SCRATCH/billing.log" 2>&1 &
+await_output '^%RETRY%billing ' hotfire group show billing
+stop $!
 id=$(hotfire produce -t Orders --queue 0 --print-id 'order 11')
 send_orders 29
 
