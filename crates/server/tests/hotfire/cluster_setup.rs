@@ -266,10 +266,14 @@ fn a_cluster_renews_its_certificates_and_replaces_and_adds_hosts() {
     let outdated = operator.read("prod/operator/cluster.json");
     let replace = format!("cluster replace-host prod {lost} {successor} --timeout");
     operator.assert_fails(&format!("{replace} 1s"), 1, "still running");
-    drop(lost_node);
+    // The lost node may be the leader. Its successor would not know the node's record version, and
+    // would therefore refuse the first account of the log.
     operator.write("app.key", "the-key-of-an-application");
     operator.write("accounts.yaml", "accounts:\n  app: {secret-file: app.key}\n");
     operator.until("apply accounts.yaml", |_| true);
+    drop(lost_node);
+    operator.write("app.key", "the-next-key-of-an-application");
+    operator.until("apply accounts.yaml --confirm keys", |_| true);
     let repeated = error_of(&operator.run("apply accounts.yaml"));
     assert!(repeated.contains("replica n2 is down or unreachable"), "{repeated}");
     let secret = operator.read("prod/operator/cluster.secret");
