@@ -11,6 +11,8 @@ fn arguments_are_sent_with_properties_and_their_ids_find_them() {
     let server = Standalone::start(data.path(), &[]);
     let produce = ["-n", &server.namesrv, "produce", "-t", "T", "-p", "url=a=b", "--print-id"];
     let ids = text_of(&run(&[&produce[..], &["order 1", "--", "-n"]].concat(), ""));
+    // Messages are indexed shortly after they are acknowledged, together with their queue entries.
+    assert_eq!(server.consume("T", 2).len(), 2);
     let found = ids.lines().map(|id| server.json(&format!("query -t T --id {id}")).remove(0));
     let found: Vec<_> = found.collect();
     assert_eq!(found.iter().map(|it| &it["body"]).collect::<Vec<_>>(), ["order 1", "-n"]);

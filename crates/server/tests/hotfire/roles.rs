@@ -416,6 +416,9 @@ fn a_lead_sees_its_messages_as_an_administrator_does() {
             fixture.succeed(role, task);
         }
         let page = format!("/message?id={}", sent["id"].as_str().unwrap());
+        // Retry, because messages are indexed shortly after they are acknowledged.
+        let is_indexed = (0..POLLS_MAX).any(|_| fixture.perform(ADMIN, &page).is_ok());
+        assert!(is_indexed, "{expected}");
         let [complete, own] =
             [ADMIN, role].map(|account| json(fixture.wait_for(account, &page, expected)));
         let printed =
