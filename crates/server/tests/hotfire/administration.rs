@@ -321,6 +321,7 @@ fn a_count_of_one_has_a_singular_noun() {
     let server = Standalone::start(data.path(), &[]);
     assert!(server.text("topic create T --queues 1").ends_with(": 1 queue\n"));
     server.text("produce -t T a");
+    assert_eq!(server.consume("T", 1), ["a"]);
     assert!(server.text("topic purge T --dry-run").contains("delete 1 stored message and"));
 }
 
@@ -354,6 +355,7 @@ fn a_script_with_a_terminal_is_warned_about_broken_order_without_a_prompt() {
         assert!(has_succeeded && printed.contains(warning), "{line}: {printed}");
     }
     server.text("produce T --queue 1 a");
+    assert_eq!(server.consume("T", 1), ["a"]);
     let (has_succeeded, printed) = on_terminal("topic update T --queues 1");
     assert!(!has_succeeded && printed.contains("Continue? [y/N]"), "{printed}");
 }

@@ -160,7 +160,8 @@ fn report_does_not_overwrite_the_imported_file() {
 #[test]
 fn finding_fails_only_a_strict_run() {
     let scratch = Scratch::new();
-    let script = "hotfire produce -t %DLQ%billing poison";
+    let script =
+        "hotfire produce -t %DLQ%billing poison; hotfire consume %DLQ%billing --from first --max 1";
     assert_exit(&scratch.run("--faults none", script), 0, "finding dead-letters");
     assert_exit(&scratch.run("--faults none --strict --json", script), 1, "\"dead-letters\"");
 }

@@ -176,6 +176,11 @@ impl Fixture {
         panic!("{account}, {task}: {expected:?} is not in {output}");
     }
 
+    /// Repeats a lookup until it succeeds. Messages are indexed shortly after they are acknowledged.
+    fn wait_for_index(&self, lookup: &str) {
+        assert!((0..POLLS_MAX).any(|_| self.perform(ADMIN, lookup).is_ok()), "{lookup}");
+    }
+
     fn assert_outputs(&self, account: &str, tasks: &[(&str, &str)]) {
         for (task, expected) in tasks {
             self.wait_for(account, task, expected);
@@ -416,9 +421,7 @@ fn a_lead_sees_its_messages_as_an_administrator_does() {
             fixture.succeed(role, task);
         }
         let page = format!("/message?id={}", sent["id"].as_str().unwrap());
-        // Retry, because messages are indexed shortly after they are acknowledged.
-        let is_indexed = (0..POLLS_MAX).any(|_| fixture.perform(ADMIN, &page).is_ok());
-        assert!(is_indexed, "{expected}");
+        fixture.wait_for_index(&page);
         let [complete, own] =
             [ADMIN, role].map(|account| json(fixture.wait_for(account, &page, expected)));
         let printed =
@@ -487,7 +490,9 @@ fn delayed_messages_of_another_team_with_the_same_key_hide_nothing() {
     let fixture = Fixture::start();
     let produce = "produce -t payroll --key team_orders-key --delay 1h";
     fixture.succeed(ADMIN, &format!("{produce}{}", " other".repeat(64)));
-    fixture.wait_for(ADMIN, "query -t payroll team_orders-key --max 64", "more messages may match");
+    let query = "query -t payroll team_orders-key --max 64";
+    fixture.wait_for_index(query);
+    fixture.wait_for(ADMIN, query, "more messages may match");
     for (role, task) in [("team-lead", "query"), (ADMIN, "query -t team_orders")] {
         let output = fixture.succeed(role, &format!("{task} team_orders-key"));
         assert!(output.contains("in team_orders: delayed until"), "{role}: {output}");

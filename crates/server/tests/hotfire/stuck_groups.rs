@@ -137,6 +137,7 @@ impl Fixture {
             Self { server, broker: String::new(), cookie: String::new(), consumers: Vec::new() };
         fixture.text("topic create Orders --queues 1");
         fixture.text("produce -t Orders blocking-order");
+        fixture.text("consume -t Orders --from first --max 1");
         fixture.broker = fixture.json("cluster")[0]["address"].as_str().unwrap().to_owned();
         let form = fixture.page("/login", "en");
         let token = between(&form, "name=\"token\" value=\"", '"');

@@ -25,8 +25,11 @@ fn stored(server: &Standalone, topic: &str) -> Vec<Value> {
     server.json(&format!("consume -t {topic} --from first --until-end"))
 }
 
+/// Sends each line to `Orders`, and waits until consumers can read all of them.
 fn produce(server: &Standalone, options: &str, input: &str) {
+    let expected = stored(server, "Orders").len() + input.lines().count();
     text_of(&server.command(&format!("produce -t Orders {options}"), input));
+    wait_for_messages(server, "Orders", expected);
 }
 
 fn wait_for_messages(server: &Standalone, topic: &str, count: usize) {
@@ -114,7 +117,9 @@ fn copy_back_to_the_first_topic_is_not_deduplicated() {
     let (server, _data) = start(&["--set=duplicateSendWindow=600000"]);
     produce(&server, "--queue 0", "only\n");
     server.text(COPY);
+    wait_for_messages(&server, "Wide", 1);
     server.text("topic copy Wide Orders --group billing");
+    wait_for_messages(&server, "Orders", 2);
     assert_eq!(stored(&server, "Orders").len(), 2);
 }
 
@@ -122,8 +127,8 @@ fn copy_back_to_the_first_topic_is_not_deduplicated() {
 fn delivered_delay_does_not_apply_again() {
     let (server, _data) = start(&[]);
     produce(&server, "--delay 1s --tag paid -p region=eu", "late\n");
-    wait_for_messages(&server, "Orders", 1);
     server.text(COPY);
+    wait_for_messages(&server, "Wide", 1);
     let copy = &stored(&server, "Wide")[0];
     assert_eq!((&copy["tag"], &copy["properties"]["region"]), (&"paid".into(), &"eu".into()));
     assert!(!copy["properties"].to_string().contains("TIMER"), "{copy}");
@@ -159,11 +164,13 @@ fn rejected_message_stops_a_copy_to_another_cluster_at_its_offset() {
 
     let error = error_of(&command(&format!("{copy} new")));
     assert!(error.contains("at offset 50 of") && error.contains("limit 1000"), "{error}");
+    wait_for_messages(&target, "Orders", 50);
     assert_eq!(stored(&target, "Orders").len(), 50);
     assert_eq!(source.json(&format!("{COPY} --dry-run"))[0]["queues"][0]["from"], 50);
     let (_, advice) = error.split_once("`hotfire ").unwrap();
     source.text(advice.trim_end().trim_end_matches('`').replace('\'', "").as_str());
     text_of(&command(&format!("{copy} new")));
+    wait_for_messages(&target, "Orders", 59);
     assert_eq!(stored(&target, "Orders").len(), 59);
 }
 
@@ -205,5 +212,6 @@ fn copy_stops_when_another_copy_has_overtaken_it() {
     signal("-CONT");
     let error = error_of(&slower.wait());
     assert!(error.contains("has moved the group's offset"), "{error}");
+    wait_for_messages(&server, "Wide", 2);
     assert_eq!(stored(&server, "Wide").len(), 2);
 }
