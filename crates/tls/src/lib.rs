@@ -10,6 +10,7 @@
 mod authority;
 mod decrypt;
 mod error;
+mod inspect;
 mod material;
 mod names;
 mod net;
@@ -20,6 +21,7 @@ mod version1;
 
 pub use authority::{Authority, IssueError};
 pub use error::TlsError;
+pub use inspect::presents_trusted_certificate;
 pub use material::{ClientAuth, ClientTls, Identity, Mode, ServerTls, TlsOptions};
 pub use names::CertificateNames;
 pub use net::Tls;

@@ -202,7 +202,7 @@ fn expiry_times_ms(text: &str) -> Vec<u64> {
 /// Returns the ring crypto provider, which is deprecated because it lacks post-quantum key
 /// exchange.
 #[expect(deprecated, reason = "the alternative, aws-lc, is C code that takes a minute to build")]
-fn crypto_provider() -> Arc<CryptoProvider> {
+pub(crate) fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
@@ -228,7 +228,7 @@ fn server_config(
     Ok(config.with_cert_resolver(resolver))
 }
 
-fn connector(
+pub(crate) fn connector(
     tls: &ClientTls,
     options: TlsOptions,
     shared_names: &SharedNames,
@@ -266,6 +266,19 @@ fn connector(
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
+/// Returns a verifier for use outside a handshake.
+pub(crate) fn server_verifier(
+    trusted: &str,
+    options: TlsOptions,
+) -> Result<ServerVerifier, TlsError> {
+    Ok(ServerVerifier::new(
+        authorities(trusted)?,
+        options.verifies_host_name,
+        SharedNames::default(),
+        crypto_provider(),
+    ))
+}
+
 /// Generates a self-signed certificate.
 fn self_signed(provider: &Arc<CryptoProvider>) -> Result<CertifiedKey, TlsError> {
     let unreadable = |error: rcgen::Error| TlsError::Unreadable {
@@ -296,13 +309,7 @@ impl Identity {
             what: "the host name",
             why: error.to_string(),
         })?;
-        let verifier = ServerVerifier::new(
-            authorities(trusted)?,
-            options.verifies_host_name,
-            SharedNames::default(),
-            crypto_provider(),
-        );
-        verifier.verify_server_cert(
+        server_verifier(trusted, options)?.verify_server_cert(
             &chain[0],
             &chain[1..],
             &name,

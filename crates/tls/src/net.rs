@@ -149,7 +149,7 @@ impl NetBackend for TlsNet {
 }
 
 /// Returns the host of `HOST:PORT` as the server name for SNI and host name verification.
-fn server_name(address: &str, options: TlsOptions) -> io::Result<ServerName<'static>> {
+pub(crate) fn server_name(address: &str, options: TlsOptions) -> io::Result<ServerName<'static>> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     match ServerName::try_from(host.trim_matches(['[', ']']).to_owned()) {
         Ok(name) => Ok(name),

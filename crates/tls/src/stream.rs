@@ -60,18 +60,7 @@ impl MaybeTlsStream {
         name: ServerName<'static>,
     ) -> Self {
         let (local, peer) = (stream.local_addr(), stream.peer_addr());
-        let handshake = connector.connect(name, Replayed { read: Vec::new(), at: 0, stream });
-        let handshake = async move {
-            let result = handshake.await.map(TlsStream::from);
-            result.map_err(|error| match error.kind() {
-                io::ErrorKind::UnexpectedEof => {
-                    let why = "the peer closed the connection during the TLS handshake; check \
-                               that it accepts TLS";
-                    io::Error::new(io::ErrorKind::ConnectionReset, why)
-                }
-                kind => io::Error::new(kind, format!("TLS handshake failed: {error}")),
-            })
-        };
+        let handshake = connect(stream, connector, name);
         Self { state: State::Handshaking(Box::pin(handshake)), local, peer, waiting: Vec::new() }
     }
 
@@ -153,6 +142,26 @@ impl MaybeTlsStream {
             State::New { stream, .. } | State::Plain(stream) => Ok(Pin::new(stream)),
             State::Secure(stream) => Ok(Pin::new(stream.as_mut())),
             State::Handshaking(_) | State::Ended => Err(io::ErrorKind::NotConnected.into()),
+        })
+    }
+}
+
+/// Performs the client's side of a handshake.
+pub(crate) fn connect(
+    stream: Stream,
+    connector: &TlsConnector,
+    name: ServerName<'static>,
+) -> impl Future<Output = io::Result<TlsStream<Replayed>>> + use<> {
+    let handshake = connector.connect(name, Replayed { read: Vec::new(), at: 0, stream });
+    async move {
+        let result = handshake.await.map(TlsStream::from);
+        result.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => {
+                let why = "the peer closed the connection during the TLS handshake; check \
+                           that it accepts TLS";
+                io::Error::new(io::ErrorKind::ConnectionReset, why)
+            }
+            kind => io::Error::new(kind, format!("TLS handshake failed: {error}")),
         })
     }
 }
@@ -248,7 +257,7 @@ impl AsyncWrite for MaybeTlsStream {
 }
 
 /// A stream that first replays bytes that were already read from it.
-struct Replayed {
+pub(crate) struct Replayed {
     read: Vec<u8>,
     at: usize,
     stream: Stream,

@@ -491,6 +491,26 @@ fn a_rotation_keeps_the_certificates_of_another_ca() {
 }
 
 #[test]
+fn a_gateway_does_not_warn_about_a_rotation_that_waits_for_it() {
+    let operator = Operator::new();
+    let [.., high, low] = std::process::id().to_be_bytes();
+    let [first, second, third] = [151, 152, 153].map(|last| format!("127.{high}.{low}.{last}"));
+    operator.text(&format!("cluster init {first} {second} {third} --gateway {first} --out prod"));
+    let gateway = format!("gateway-{first}");
+    operator.deploy(&gateway);
+    let _gateway = operator.start(&format!("hosts/{gateway}"));
+    operator.text("cluster rotate-ca prod prepare");
+
+    // By the second check, the gateway has processed the first one.
+    let outdated = format!("{gateway}: the server presents another certificate");
+    let attempts = (0..120).map(|_| operator.run("cluster rotate-ca prod switch --timeout 1s"));
+    let checks = attempts.filter(|output| error_of(output).contains(&outdated)).take(2);
+    assert_eq!(checks.count(), 2);
+    let log = operator.read(&format!("hosts/{gateway}/log"));
+    assert!(!log.contains("failed to read a request"), "{log}");
+}
+
+#[test]
 fn a_rotation_waits_for_a_host_that_lacks_the_previous_step() {
     let operator = Operator::new();
     let [.., high, low] = std::process::id().to_be_bytes();

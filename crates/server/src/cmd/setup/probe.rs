@@ -10,8 +10,6 @@ use remoting::{Client, ClientConfig};
 use runtime::Runtime;
 use runtime_tokio::TokioRuntime;
 use server_config::properties::values;
-use tls::{ClientTls, Tls, TlsOptions};
-use tokio::io::AsyncWriteExt;
 
 use super::directory::ClusterDirectory;
 use super::files::{self, BROKER_CONF, CLUSTER_SECRET, GATEWAY_CONF, IDENTITY};
@@ -142,13 +140,13 @@ async fn probe(
             if matches!(requirement, Requirement::TrustedCertificate) {
                 pem = format!("{pem}\n{}", cluster.ca.trusted);
             }
-            probe_certificate(runtime, &address, pem).await.map_err(|error| {
-                if error.to_string().contains("invalid peer certificate") {
-                    Failure::new("the server presents another certificate")
-                } else {
-                    Failure::from_error(format!("failed to connect to {address}"), &error)
+            match probe_certificate(runtime, &address, &pem).await {
+                Ok(true) => Ok(()),
+                Ok(false) => Err(Failure::new("the server presents another certificate")),
+                Err(error) => {
+                    Err(Failure::from_error(format!("failed to connect to {address}"), &error))
                 }
-            })
+            }
         }
     }
 }
@@ -171,13 +169,11 @@ async fn probe_secret(
     })
 }
 
-/// Completes a handshake in which only the certificates in `pem` are trusted.
-async fn probe_certificate(runtime: &Runtime, address: &str, pem: String) -> io::Result<()> {
-    let client = ClientTls { identity: None, trusted: Some(pem) };
-    let tls = Tls::for_client(&client, TlsOptions::default()).map_err(io::Error::other)?;
-    let net = tls.over(runtime.net.clone(), Vec::new());
-    let mut stream = net.connect(address, HANDSHAKE_TIMEOUT).await?;
-    // The handshake precedes the first write.
-    let flushed = runtime.clock.timeout(HANDSHAKE_TIMEOUT, stream.flush()).await;
-    flushed.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+/// Returns true if the server presents one of the certificates in `pem`, or one that they signed.
+async fn probe_certificate(runtime: &Runtime, address: &str, pem: &str) -> io::Result<bool> {
+    let stream = runtime.net.connect(address, HANDSHAKE_TIMEOUT).await?;
+    let now = Duration::from_millis(runtime.clock.now_ms());
+    let handshake = tls::presents_trusted_certificate(stream, address, pem, now);
+    let result = runtime.clock.timeout(HANDSHAKE_TIMEOUT, handshake).await;
+    result.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
