@@ -12,6 +12,7 @@ use crate::mutant_builder::{Bug, MutantBuilder, Placed, TestBuild};
 use crate::mutant_file::Mutant;
 use crate::mutant_runners::SLOWDOWN_MAX;
 use crate::pool;
+use crate::process_group::ProcessGroup;
 use crate::score::Fate;
 use crate::test_index::{LookupError, TestIndex, TestProgram};
 
@@ -153,7 +154,8 @@ impl Test {
     }
 
     fn run(&self, mutant: Option<&str>, limit: Duration) -> std::io::Result<TestResult> {
-        let mut child = Command::new(&self.executable)
+        let mut command = Command::new(&self.executable);
+        command
             .args(["--exact", &self.full_name])
             .current_dir(&self.dir)
             .env(ACTIVE_VARIABLE, mutant.unwrap_or_default())
@@ -161,8 +163,10 @@ impl Test {
             .env("RUST_MIN_STACK", STACK_BYTES.to_string())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()?;
+            .stderr(Stdio::null());
+        // A killed test cannot stop the servers that it has started.
+        let group = ProcessGroup::new()?;
+        let mut child = group.spawn(&mut command)?;
         let started = Instant::now();
         loop {
             if let Some(status) = child.try_wait()? {

@@ -39,6 +39,7 @@ mod pairs;
 mod planted;
 mod pool;
 mod process;
+mod process_group;
 mod recording;
 mod replay;
 mod report;
