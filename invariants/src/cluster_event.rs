@@ -63,4 +63,15 @@ pub enum ClusterOp {
     Configuring(&'static str),
     /// An operator is about to create this account on each replica. A slave keeps the account local.
     CreatingAccount(String),
+    /// A tool has visited every name of a route, as RocketMQ's tools do.
+    Counted {
+        /// The real broker name.
+        broker: String,
+        /// The kind of item that the tool has counted, such as `reader`.
+        item: &'static str,
+        /// The number of times that the tool saw one item of that broker.
+        times: usize,
+        /// Whether the number depends on the followers' connections to their leader.
+        needs_followers: bool,
+    },
 }

@@ -30,13 +30,12 @@ pub use base::error::{RunError, ShutdownError, StartError};
 pub use cluster_auth::{AuthFailure, AuthMode, ClusterSecret, SecretTooShort};
 pub use node::broker::Broker;
 pub use node::supervisor::{StartAttempt, Supervisor};
+pub use protocol::settings::is_rocketmq_namesrv;
 pub use services::backup::error::RestoreError;
 pub use services::backup::restore::{RestoreOptions, Restored, restore};
 pub use services::backup::rollback::tiered_topics;
 pub use services::cluster::forward_auth::authenticate as authenticate_to_broker;
-pub use services::cluster::namesrv_auth::{
-    authenticate as authenticate_to_namesrv, is_rocketmq as is_rocketmq_namesrv,
-};
+pub use services::cluster::namesrv_auth::authenticate as authenticate_to_namesrv;
 pub use services::overrides::reconcile::forget_account_files;
 pub use services::security::access::read as read_accounts;
 pub use services::takeover::{check_contents, check_store};

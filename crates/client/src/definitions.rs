@@ -6,7 +6,7 @@ use message::group;
 use protocol::body::{
     AclConfig, AclInfo, ConsumerOffsetSerializeWrapper, MessageQueueAssignment,
     MessageRequestModeTable, Quota, QuotaList, SetMessageRequestModeRequestBody,
-    SubscriptionGroupConfig, TopicConfig, UserInfo,
+    SubscriptionGroupConfig, TopicConfig, TopicList, UserInfo,
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use runtime::Boxed;
@@ -34,6 +34,8 @@ pub enum Table {
     Accounts,
     /// The ACL files with their white lists, which only an administrator may read. This table is optional.
     AclFiles,
+    /// The names of the system topics, which differ between RocketMQ's releases. This table is optional.
+    SystemTopics,
 }
 
 /// The result of the request for one table.
@@ -63,7 +65,7 @@ pub struct Definitions {
     pub groups: BTreeMap<String, SubscriptionGroupConfig>,
     /// The consumption modes, by topic and group.
     pub modes: BTreeMap<String, BTreeMap<String, SetMessageRequestModeRequestBody>>,
-    /// The groups that have an offset, by topic. System groups are omitted.
+    /// The groups that have an offset, by topic. System groups and broadcast groups are omitted.
     pub consumers: BTreeMap<String, BTreeSet<String>>,
     /// The quotas, sorted by kind and name.
     pub quotas: Vec<Quota>,
@@ -73,6 +75,8 @@ pub struct Definitions {
     pub acls: Vec<AclInfo>,
     /// The contents of the ACL files.
     pub acl_files: AclConfig,
+    /// The names of the topics that the broker reserves for itself.
+    pub system_topics: BTreeSet<String>,
     /// The error after which no further table was requested.
     pub error: Option<ClientError>,
     statuses: BTreeMap<Table, Status>,
@@ -126,7 +130,8 @@ impl Definitions {
             Err(_) => Status::Failed,
         };
         self.statuses.insert(table, status);
-        let is_optional = matches!(table, Table::Modes | Table::Quotas | Table::AclFiles);
+        let is_optional =
+            matches!(table, Table::Modes | Table::Quotas | Table::AclFiles | Table::SystemTopics);
         if status != Status::Unsupported || !is_optional {
             self.error = result.err();
         }
@@ -156,6 +161,10 @@ impl Definitions {
             Table::Quotas => {
                 self.quotas = get(RequestCode::GET_QUOTAS).await?.body(QuotaList::decode)?.quotas;
             }
+            Table::SystemTopics => {
+                let response = get(RequestCode::GET_SYSTEM_TOPIC_LIST_FROM_BROKER).await?;
+                self.system_topics.extend(response.body(TopicList::decode)?.topic_list);
+            }
             Table::AclFiles => {
                 let response = get(RequestCode::GET_BROKER_CLUSTER_ACL_CONFIG).await?;
                 self.acl_files = response.body(AclConfig::decode)?;
@@ -169,6 +178,8 @@ impl Definitions {
             if let Some((topic, group)) = key.split_once('@')
                 && !queues.is_empty()
                 && !group::is_system(group)
+                // RocketMQ 5 stores the lowest offset of a broadcast group under this name.
+                && !group.ends_with("@broadcast")
             {
                 self.consumers.entry(topic.to_owned()).or_default().insert(group.to_owned());
             }
@@ -179,6 +190,17 @@ impl Definitions {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_offset_of_a_broadcast_group_is_no_consumer() {
+        let mut offsets = ConsumerOffsetSerializeWrapper::default();
+        for key in ["Orders@billing", "Orders@cache@broadcast"] {
+            offsets.offset_table.insert(key.to_owned(), [(0, 5)].into());
+        }
+        let mut read = Definitions::default();
+        read.add_consumers(&offsets);
+        assert_eq!(Vec::from_iter(&read.consumers["Orders"]), ["billing"]);
+    }
 
     #[test]
     fn only_an_unsupported_optional_table_may_be_missing() {

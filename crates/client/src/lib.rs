@@ -80,6 +80,7 @@ mod route_cache;
 mod scaling;
 #[cfg(feature = "tls")]
 mod secure;
+mod software;
 mod subscription;
 mod suggestions;
 mod tier;

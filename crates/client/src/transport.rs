@@ -14,6 +14,7 @@ use runtime::{Boxed, Clock, Monotonic, Net};
 
 use crate::error::ClientError;
 use crate::listings::best_namesrv;
+use crate::software::{self, ServerKind, Software};
 
 /// The group that every broker predefines for tools.
 const PREDEFINED_GROUP: &str = "TOOLS_CONSUMER";
@@ -38,6 +39,7 @@ pub(crate) struct Transport {
     compared_at: tokio::sync::Mutex<Option<Monotonic>>,
     /// The default request timeout.
     timeout: Duration,
+    software: Software,
 }
 
 impl Transport {
@@ -61,6 +63,7 @@ impl Transport {
             pinned: Mutex::default(),
             compared_at: tokio::sync::Mutex::default(),
             timeout,
+            software: Software::default(),
         }
     }
 
@@ -85,19 +88,36 @@ impl Transport {
             RequestCode::END_TRANSACTION => command,
             _ => command.with_parts_flag(),
         };
-        let response = self.remoting.request(address, command, self.timeout).await?;
-        check_success(address, response)
+        check_success(address, self.request_unchecked(address, command, self.timeout).await?)
     }
 
     /// Sends a request to a broker with the given timeout, and returns the response without
-    /// checking its code.
+    /// checking its code. RocketMQ receives no private request, and appears not to support it.
     pub(crate) async fn request_unchecked(
         &self,
         address: &str,
         command: RemotingCommand,
         timeout: Duration,
     ) -> Result<RemotingCommand, ClientError> {
-        Ok(self.remoting.request(address, command, timeout).await?)
+        let code = command.request_code();
+        if code.is_private() && Box::pin(self.runs_rocketmq(address, code, timeout)).await? {
+            return Ok(software::unsupported(&command));
+        }
+        Ok(software::normalize(self.remoting.request(address, command, timeout).await?))
+    }
+
+    /// Returns true if the destination of a private request runs RocketMQ.
+    async fn runs_rocketmq(
+        &self,
+        address: &str,
+        code: RequestCode,
+        timeout: Duration,
+    ) -> Result<bool, RemotingError> {
+        // Name servers receive no other private request from a client.
+        let is_namesrv = code == RequestCode::CHECK_PERMISSIONS
+            && self.all_namesrvs().await.iter().any(|namesrv| namesrv == address);
+        let kind = if is_namesrv { ServerKind::NameServer } else { ServerKind::Broker };
+        self.software.is_rocketmq(&self.remoting, (kind, address), timeout).await
     }
 
     /// Sends a pull like [`Transport::request_unchecked`]. A tool's pull falls back to a predefined

@@ -101,6 +101,7 @@ pub fn broker_config(
         region: settings.text("regionId"),
         trace_on: settings.flag("traceOn"),
         trace_topic: settings.flag("traceTopicEnable"),
+        wait_for_join: settings.flag("waitForJoin"),
         store_replies: settings.flag("storeReplyMessageEnable"),
         property_filter: settings.flag("enablePropertyFilter"),
         properties: tier::resolved_properties(settings)?,

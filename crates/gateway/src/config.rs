@@ -47,6 +47,8 @@ pub struct GatewayConfig {
     pub limits: ServerConfig,
     /// The total memory of responses above which they are streamed instead of buffered, in bytes.
     pub response_bytes_max: usize,
+    /// Whether clients may list the names of all topics, which needs no account.
+    pub lists_topics: bool,
     /// Whether requests that list and manage topics are relayed to the first name server, which
     /// attributes them to the gateway's address. This suits only a test cluster, so it has no setting.
     pub relays_topic_admin: bool,
@@ -64,6 +66,7 @@ impl GatewayConfig {
             tls: None,
             limits: ServerConfig::default(),
             response_bytes_max: RESPONSE_BYTES_MAX,
+            lists_topics: false,
             relays_topic_admin: false,
         }
     }

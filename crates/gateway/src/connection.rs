@@ -122,6 +122,7 @@ pub(crate) async fn serve(shared: Arc<Shared>, index: usize, stream: Stream) {
         timer: None,
         shared: shared.clone(),
     };
+    connection.session.lists_topics = shared.config.lists_topics;
     connection.session.relays_topic_admin = shared.config.relays_topic_admin;
     std::future::poll_fn(|context| connection.poll(context)).await;
     // Java 4 fails its next pull only after a reset, which closing a socket with unread data causes.
@@ -316,9 +317,9 @@ impl Connection {
     }
 
     fn poll_lookups(&mut self, context: &mut Context<'_>) -> bool {
-        for (head, topic) in take(&mut self.session.lookups) {
+        for (head, lookup) in take(&mut self.session.lookups) {
             let local = self.client.stream.local_addr().ip();
-            self.lookups.push(Box::pin(routes::serve(self.shared.clone(), head, topic, local)));
+            self.lookups.push(Box::pin(routes::serve(self.shared.clone(), head, lookup, local)));
         }
         for (head, request) in take(&mut self.session.admin_requests) {
             self.lookups.push(Box::pin(topic_admin::relay(self.shared.clone(), head, request)));

@@ -16,6 +16,7 @@ mod directory;
 mod error;
 mod frames;
 mod leader;
+mod lookup;
 mod metrics;
 mod own_address;
 mod port;

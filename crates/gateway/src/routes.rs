@@ -1,17 +1,18 @@
-//! Serves routes and cluster lists, in which the gateway's ports replace the brokers' addresses.
+//! Serves routes, cluster lists and topic lists, in which the gateway's ports replace the brokers' addresses.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use message::permission;
-use protocol::body::{BrokerData, ClusterInfo, TopicRouteData};
-use protocol::route::MASTER_ID;
+use protocol::body::{BrokerData, ClusterInfo, TopicList, TopicRouteData};
+use protocol::route::{MASTER_ID, fold_write_names};
 use protocol::{BodyError, RemotingCommand, RequestCode, ResponseCode};
 
 use crate::config::{Advertise, PortRange};
 use crate::directory::FetchError;
 use crate::error::GatewayError;
+use crate::lookup::Lookup;
 use crate::scan::Head;
 use crate::session::FORWARD_TIMEOUT;
 use crate::shared::Shared;
@@ -38,11 +39,11 @@ pub(crate) enum RouteError {
 pub(crate) async fn serve(
     shared: Arc<Shared>,
     head: Head,
-    topic: Option<String>,
+    lookup: Lookup,
     local: IpAddr,
 ) -> RemotingCommand {
     // After a timeout, a client would close the connection, which also carries its pulls.
-    let result = shared.clock.timeout(FORWARD_TIMEOUT, look_up(&shared, head, topic, local)).await;
+    let result = shared.clock.timeout(FORWARD_TIMEOUT, look_up(&shared, head, lookup, local)).await;
     result.unwrap_or(Err(RouteError::NoNameServer)).unwrap_or_else(|error| {
         let remark = format!("the gateway failed to build the route: {error}");
         head.response(ResponseCode::SYSTEM_ERROR).with_remark(remark)
@@ -52,12 +53,15 @@ pub(crate) async fn serve(
 async fn look_up(
     shared: &Shared,
     head: Head,
-    topic: Option<String>,
+    lookup: Lookup,
     local: IpAddr,
 ) -> Result<RemotingCommand, RouteError> {
     let mut request = RemotingCommand::request_without_header(head.code);
-    if let Some(topic) = topic {
+    if let Some(topic) = lookup.topic {
         request.ext_fields.insert("topic", topic);
+    }
+    if let Some(cluster) = lookup.cluster {
+        request.ext_fields.insert("cluster", cluster);
     }
     let found = query(shared, &request).await?;
     let response = head.response(found.response_code());
@@ -70,11 +74,22 @@ async fn look_up(
         for broker in &route.broker_datas {
             open_port(shared, &broker.broker_name).await;
         }
+        if lookup.may_be_tool {
+            // All names of a broker lead to its leader here, so a tool would only repeat its requests.
+            fold_write_names(&mut route);
+        }
         PortMap::new(shared, range).rewrite_route(&mut route)?;
         return Ok(response.with_body(route.encode()));
     }
-    let mut cluster = ClusterInfo::decode(&found.body)?;
     let ports = PortMap::new(shared, range);
+    if head.code != RequestCode::GET_BROKER_CLUSTER_INFO {
+        let mut list = TopicList::decode(&found.body)?;
+        // A tool requests the remaining system topics from this address.
+        let first_port = ports.names.iter().position(Option::is_some);
+        list.broker_addr = list.broker_addr.and(first_port).map(|index| ports.range.address(index));
+        return Ok(response.with_body(list.encode()));
+    }
+    let mut cluster = ClusterInfo::decode(&found.body)?;
     cluster.broker_addr_table.retain(|_, broker| ports.rewrite_broker(broker));
     for names in cluster.cluster_addr_table.values_mut() {
         names.retain(|name| ports.index(name).is_some());

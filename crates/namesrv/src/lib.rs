@@ -29,6 +29,7 @@ mod rocketmq_masters;
 mod service;
 mod state;
 mod table;
+mod tools;
 mod write_names;
 
 pub use admin::WritePermission;

@@ -48,6 +48,8 @@ impl Service for NamesrvService {
         request: RemotingCommand,
     ) -> Boxed<'static, Option<Reply>> {
         let state = self.0.clone();
+        // The task could start after the connection has closed.
+        state.tools.observe(connection.id(), &request);
         Box::pin(async move {
             state.counters.requests.fetch_add(1, Relaxed);
             // Test this first, because a registration during the request would hide a stale response.
@@ -75,6 +77,7 @@ impl Service for NamesrvService {
         if let Some(auth) = &self.0.broker_auth {
             auth.forget(connection);
         }
+        self.0.tools.forget(connection.id());
         self.0.registrants().remove(&connection.id());
         let lost = self.0.table().connection_lost(connection.id());
         self.0.counters.disconnected_brokers.fetch_add(lost.len() as u64, Relaxed);
@@ -131,7 +134,9 @@ async fn dispatch(
         RequestCode::REGISTER_BROKER => broker::register(state, connection, request),
         RequestCode::UNREGISTER_BROKER => broker::unregister(state, request).await,
         RequestCode::QUERY_DATA_VERSION => broker::query_data_version(state, request),
-        RequestCode::GET_ROUTEINFO_BY_TOPIC => route::route_or_create(state, request).await,
+        RequestCode::GET_ROUTEINFO_BY_TOPIC => {
+            route::route_or_create(state, connection, request).await
+        }
         RequestCode::GET_BROKER_CLUSTER_INFO => Ok(route::clusters(state, request)),
         RequestCode::WIPE_WRITE_PERM_OF_BROKER => route::wipe_write_permission(state, request),
         RequestCode::ADD_WRITE_PERM_OF_BROKER => route::add_write_permission(state, request),

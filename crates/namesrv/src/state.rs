@@ -15,6 +15,7 @@ use crate::known_brokers::KnownBrokers;
 use crate::kv_store::KvStore;
 use crate::masters::Masters;
 use crate::table::RouteTable;
+use crate::tools::Tools;
 
 /// The events that the name server has counted since startup.
 #[derive(Default)]
@@ -36,6 +37,7 @@ pub(crate) struct State {
     pub(crate) known: KnownBrokers,
     pub(crate) gateways: Mutex<Gateways>,
     pub(crate) masters: Mutex<Masters>,
+    pub(crate) tools: Tools,
     /// Authenticates brokers, if the cluster has a secret.
     pub(crate) broker_auth: Option<BrokerAuth>,
     /// Authorizes administrative writes, if ACL is enabled.
@@ -70,6 +72,7 @@ impl State {
             known,
             gateways: Mutex::default(),
             masters: Mutex::default(),
+            tools: Tools::default(),
             broker_auth,
             access,
             order_message_enable,

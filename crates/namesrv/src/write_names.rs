@@ -6,6 +6,7 @@
 
 use message::{permission, topic};
 use protocol::body::{BrokerData, QueueData, TopicRouteData};
+use protocol::route::fold_write_names;
 
 use crate::table::{MASTER_ID, RouteTable};
 
@@ -26,19 +27,43 @@ impl RouteTable {
             // Admin tools enumerate brokers through the routes of these topics.
             return Some(route);
         }
-        let leaders = route.queue_datas.clone();
-        for queues in leaders.iter().filter(|queues| permission::is_writable(queues.perm)) {
-            for broker in self.write_name_brokers(&queues.broker_name) {
-                // The read count is kept because clients size an auto-created topic by it.
-                route.queue_datas.push(QueueData {
-                    broker_name: broker.broker_name.clone(),
-                    perm: permission::WRITE,
-                    ..queues.clone()
-                });
-                route.broker_datas.push(broker);
-            }
+        for (queues, broker) in self.write_name_queues(&route) {
+            route.queue_datas.push(queues);
+            route.broker_datas.push(broker);
         }
         Some(route)
+    }
+
+    /// Like [`RouteTable::route_for_clients`], but without write names, which a tool would treat as
+    /// further brokers. No key moves if a producer shares the tool's connection.
+    pub fn route_for_tools(&self, topic: &str) -> Option<TopicRouteData> {
+        let mut route = self.route_for_clients(topic)?;
+        fold_write_names(&mut route);
+        if route.broker_datas.len() == 1 {
+            // A hash selects the same queue among one broker's queues as among their repetitions.
+            route.queue_datas.truncate(1);
+        }
+        Some(route)
+    }
+
+    /// Returns the queues and the address of each write name of the route's writable brokers.
+    fn write_name_queues(&self, route: &TopicRouteData) -> Vec<(QueueData, BrokerData)> {
+        let mut all = Vec::new();
+        for real in route.queue_datas.iter().filter(|queues| permission::is_writable(queues.perm)) {
+            // Clients size an auto-created topic by its template's read count. RocketMQ Connect reads
+            // that many queues of any topic, whatever their permission.
+            let is_template = permission::is_inherited(real.perm);
+            for broker in self.write_name_brokers(&real.broker_name) {
+                let queues = QueueData {
+                    broker_name: broker.broker_name.clone(),
+                    perm: permission::WRITE,
+                    read_queue_nums: if is_template { real.read_queue_nums } else { 0 },
+                    ..real.clone()
+                };
+                all.push((queues, broker));
+            }
+        }
+        all
     }
 
     /// Returns the route of `topic`, in which a follower also has id 0 if its replica group has no

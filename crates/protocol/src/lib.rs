@@ -5,6 +5,7 @@
 //! allocations in proportion to the maximum frame size.
 
 pub mod access;
+pub mod attributes;
 pub mod body;
 pub mod build;
 mod cause;

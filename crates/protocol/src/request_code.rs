@@ -216,6 +216,11 @@ request_codes! {
 }
 
 impl RequestCode {
+    /// Returns true for a request that only hotfire implements.
+    pub fn is_private(self) -> bool {
+        (330_000..340_000).contains(&self.0)
+    }
+
     /// Returns false if a valid request with this code must time out instead of receiving `response`.
     ///
     /// An offset query receives an offset, "not found" or a denial. Java clients before 5.0 and the

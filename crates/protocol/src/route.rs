@@ -1,7 +1,7 @@
 //! Converts a topic's route data into writable queues, readable queues and broker addresses.
 //! Performs no I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use message::{MessageQueue, permission};
 
@@ -24,6 +24,21 @@ pub const GATEWAY_REJECTION: &str =
 /// The number of write names of a replica group. It does not depend on the number of members,
 /// because clients select the queue of a key by its position among all writable queues.
 pub const WRITE_NAMES: usize = 2;
+
+/// Removes the write names from `route`, and lists their write-only queues under the real names.
+///
+/// A tool then visits each broker once. RocketMQ's producers list every entry, so each position in
+/// their list still refers to the same queue, and no key moves. [`Route`] would merge the entries.
+pub fn fold_write_names(route: &mut TopicRouteData) {
+    let names = BTreeSet::from_iter(route.broker_datas.iter().map(|it| it.broker_name.clone()));
+    let real_name = |name: &str| names.get(name.rsplit_once('#')?.0);
+    route.broker_datas.retain(|broker| real_name(&broker.broker_name).is_none());
+    for queues in &mut route.queue_datas {
+        if let Some(real) = real_name(&queues.broker_name) {
+            queues.broker_name.clone_from(real);
+        }
+    }
+}
 
 /// The queues and broker addresses of one topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -192,6 +207,19 @@ mod tests {
         let route = Route::new("T", &data);
         assert_eq!(ids(&route.publish), ["a0", "a#10", "b#10"]);
         assert_eq!(route.broker_names().collect::<Vec<_>>(), ["a", "b#1"]);
+    }
+
+    #[test]
+    fn folding_keeps_each_entry_of_a_write_name_in_its_position() {
+        let mut data = TopicRouteData {
+            queue_datas: vec![queues("a", 6, 1, 1), queues("b#1", 6, 1, 1), queues("a#1", 2, 1, 0)],
+            broker_datas: vec![broker("a", &[0, 1]), broker("b#1", &[0]), broker("a#1", &[0])],
+            ..TopicRouteData::default()
+        };
+        fold_write_names(&mut data);
+        assert_eq!(data.broker_datas, [broker("a", &[0, 1]), broker("b#1", &[0])]);
+        let expected = [queues("a", 6, 1, 1), queues("b#1", 6, 1, 1), queues("a", 2, 1, 0)];
+        assert_eq!(data.queue_datas, expected);
     }
 
     #[test]

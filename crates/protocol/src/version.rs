@@ -11,6 +11,8 @@ pub const V3_0_11: i32 = 37;
 pub const V3_4_9: i32 = 121;
 /// The first version whose brokers support SQL92 filters.
 pub const V4_1_0: i32 = 232;
+/// The first version whose Java clients each have their own connections by default.
+pub const V4_9_0: i32 = 393;
 /// The first version whose clients read routes in standard JSON, with quoted map keys.
 pub const V4_9_4: i32 = 401;
 /// The version whose behavior hotfire follows.

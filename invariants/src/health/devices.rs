@@ -16,6 +16,9 @@ const GAP_MS_MAX: u64 = 20_000;
 /// The time for which responses from before a fault can still arrive, in ms.
 const IN_FLIGHT_MS: u64 = 7_000;
 
+/// The time for which a member that led with a slow disk does not regain the leadership, in ms.
+const SUSPENDED_MS: u64 = 600_000;
+
 pub(super) const SINGLE: Rule = Rule(&SINGLE_CLAIM, check_single_failures);
 pub(super) const SHARED: Rule = Rule(&SHARED_CLAIM, check_shared_load);
 
@@ -46,6 +49,8 @@ struct Episode<'a> {
     is_on_leader: bool,
     /// The time of the repair, or of the first other fault.
     to_ms: u64,
+    /// The time of the first other fault, which may be after the repair.
+    other_fault_ms: u64,
     samples: Vec<Sample<'a>>,
 }
 
@@ -69,7 +74,8 @@ fn episodes<'a>(world: &World<'a>) -> Vec<Episode<'a>> {
             .filter(|other| !std::ptr::eq(*other, failure) && other.to_ms > failure.from_ms);
         let others = server_faults(world).into_iter().filter(|entry| !is_of_device(entry));
         let ends = others.map(|entry| entry.at_ms).chain(overlaps.map(|other| other.from_ms));
-        let to_ms = ends.fold(failure.to_ms, u64::min);
+        let other_fault_ms = ends.fold(u64::MAX, u64::min);
+        let to_ms = other_fault_ms.min(failure.to_ms);
         let has_node =
             |broker: &Broker| broker.copies.iter().any(|replica| replica.node == failure.node);
         let Some((name, broker)) = world.cluster.iter().find(|(_, broker)| has_node(broker)) else {
@@ -82,7 +88,15 @@ fn episodes<'a>(world: &World<'a>) -> Vec<Episode<'a>> {
             has_canary && failure.from_ms <= sample.from_ms && sample.to_ms < to_ms
         });
         let is_on_leader = broker.served_by(failure.from_ms, world.ledger).node == failure.node;
-        episodes.push(Episode { failure, name, broker, is_on_leader, to_ms, samples });
+        episodes.push(Episode {
+            failure,
+            name,
+            broker,
+            is_on_leader,
+            to_ms,
+            other_fault_ms,
+            samples,
+        });
     }
     episodes
 }
@@ -160,6 +174,22 @@ impl Episode<'_> {
         }
     }
 
+    /// Checks that the leadership does not return to a slow disk. Such a disk can look fast without
+    /// a leader's load, so the simulated repair is no evidence for the group.
+    fn check_slow_leader_stays_follower(&self, world: &World<'_>, found: &mut Found) {
+        let is_reported =
+            |sample: &Sample<'_>| sample.reports(self.name, |finding| finding.kind == "disk-slow");
+        if self.failure.device != Device::SlowDisk || !self.is_group() || !self.is_on_leader {
+            return;
+        }
+        let Some(sample) = self.samples.iter().find(|sample| is_reported(sample)) else { return };
+        let period = sample.to_ms..self.other_fault_ms.min(self.failure.from_ms + SUSPENDED_MS);
+        let has_returned = self.broker.leads(world.ledger).any(|(entry, replica, _)| {
+            replica.node == self.failure.node && period.contains(&entry.at_ms)
+        });
+        found.check(!has_returned, [sample.index], || self.describe("the leadership returned"));
+    }
+
     fn describe(&self, problem: &str) -> String {
         let role = if self.is_on_leader { "leader" } else { "follower" };
         format!("with {:?} on the {role} {}, {problem}", self.failure.device, self.failure.node)
@@ -173,6 +203,7 @@ fn check_single_failures(model: &Model<'_>, found: &mut Found) {
         let has_namesrv =
             episode.failure.device != Device::NamesrvPort || model.ledger.namesrv_hosts.len() > 1;
         episode.check_lost_member(model, found);
+        episode.check_slow_leader_stays_follower(model, found);
         for sample in &episode.samples {
             found.check(sample.to_ms + 1 < sample.from_ms + CHECK_MS_MAX, [sample.index], || {
                 episode.describe("the check hung")

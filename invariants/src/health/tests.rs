@@ -86,6 +86,21 @@ fn a_hung_leader_requires_a_successor_a_finding_and_service() {
 }
 
 #[test]
+fn the_leadership_returns_to_a_slow_disk_only_after_another_fault() {
+    detects(devices::SINGLE, |run, has_bug| {
+        run.fail_device(Device::SlowDisk);
+        run.pass(15_000);
+        run.fault_on("slave", Fault::Leads { held_to: 0 });
+        check(run, Some("disk-slow"), 1);
+        run.pass(200_000);
+        if !has_bug {
+            run.fault_on("slave", Fault::ProcessKill);
+        }
+        run.fault(Fault::Leads { held_to: 0 });
+    });
+}
+
+#[test]
 fn slow_logs_justify_no_election_but_a_crash_does() {
     detects(devices::SHARED, |run, has_bug| {
         run.fail_device(Device::SlowLogs);

@@ -16,6 +16,7 @@ pub(super) const RULES: &[Rule] = &[
     Rule(&CHANGE, change_reaches_every_broker),
     Rule(&APPLY, apply_reaches_every_broker),
     Rule(&MOVED_KEYS, plan_reports_moved_keys),
+    Rule(&TOOLS, tools_see_each_item_once),
 ];
 
 /// The time in which a replica registers and catches up after a fault, in ms.
@@ -156,6 +157,25 @@ fn plan_reports_moved_keys(model: &Model<'_>, found: &mut Found) {
         found.check(*reports_loss == (before != after), [event.index], || {
             let verb = if *reports_loss { "reports" } else { "omits" };
             format!("a plan from {before} to {after} queues {verb} the loss of order")
+        });
+    }
+}
+
+const TOOLS: Claim = Claim {
+    id: "K9",
+    sentence: "A tool that visits every name of a route sees each broker, queue and result once.",
+    source: "Found in hotfire: RocketMQ's dashboard, exporter and replicator took write names for \
+        brokers",
+    limits: "After a recent fault, a follower may repeat a result. No fault excuses a missing result.",
+};
+
+fn tools_see_each_item_once(model: &Model<'_>, found: &mut Found) {
+    for (event, op, (from_ms, to_ms)) in model.history.cluster_ops() {
+        let ClusterOp::Counted { broker, item, times, needs_followers } = op else { continue };
+        let period = (from_ms.saturating_sub(RECOVERY_MS), to_ms);
+        let may_repeat = || *needs_followers && !model.is_fault_free(Faults::All, period);
+        found.check(*times == 1 || *times > 1 && may_repeat(), [event.index], || {
+            format!("a tool saw each {item} of {broker} {times} times")
         });
     }
 }

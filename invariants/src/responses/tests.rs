@@ -350,6 +350,25 @@ fn a_group_keeps_its_writable_queues_while_one_member_is_down() {
 }
 
 #[test]
+fn a_fault_may_repeat_a_tools_result_but_may_not_omit_it() {
+    let counted = |times, needs_followers| ClusterOp::Counted {
+        broker: "b".into(),
+        item: "result",
+        times,
+        needs_followers,
+    };
+    detects("K9", Run::elected, |run, has_bug| {
+        operate(run, counted(if has_bug { 3 } else { 1 }, true));
+    });
+    for wrong in [counted(0, true), counted(3, false)] {
+        detects("K9", Run::elected, |run, has_bug| {
+            run.fault(Fault::ProcessKill);
+            operate(run, if has_bug { wrong.clone() } else { counted(3, true) });
+        });
+    }
+}
+
+#[test]
 fn only_a_detached_member_of_the_group_may_change_its_route() {
     detects("K1", Run::elected, |run, has_bug| {
         run.detach(if has_bug { "other" } else { "n" });

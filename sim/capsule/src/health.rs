@@ -101,8 +101,13 @@ fn draw_device(plan: &Plan, broker: &BrokerPlan, rng: &Rng) -> (Device, Role) {
             Device::WrongClock => broker.duplicate_window_ms.is_none(),
             _ => true,
         };
+        // Only a preferred member can regain the leadership with a slow disk.
+        let may_return = (*device, *role) == (Device::SlowDisk, Role::Leader)
+            && broker.flush == Flush::Sync
+            && broker.preferred_leader.is_some();
+        let weight = if may_return { 3 * weights[column] } else { weights[column] };
         if is_applicable {
-            choices.extend(vec![(*device, *role); weights[column]]);
+            choices.extend(vec![(*device, *role); weight]);
         }
     }
     pick(&choices, rng)

@@ -6,6 +6,7 @@ mod pipeline;
 mod restarts;
 mod routes;
 mod scaling;
+mod tools;
 mod topic_copy;
 
 use std::collections::BTreeSet;
@@ -41,7 +42,7 @@ type Attempt<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Task {
-    /// Polls the route of a topic.
+    /// Polls the route of a topic, and visits its brokers as RocketMQ's tools do.
     Routes,
     /// Sends keyed messages during a rolling restart.
     Restart,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use invariants::history::ClusterOp;
 use protocol::body::TopicRouteData;
 use protocol::{RequestCode, ResponseCode};
@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 impl Operator {
     pub(super) async fn watch_routes(&self) {
         let watchers = Vec::from_iter(self.stage.namesrv.iter().map(|it| self.watch_route(it)));
-        join_all(watchers).await;
+        join(join_all(watchers), self.imitate_tools()).await;
     }
 
     async fn watch_route(&self, namesrv: &str) {

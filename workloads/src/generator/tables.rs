@@ -118,6 +118,7 @@ pub(super) const FEATURES: &[FeatureRow] = &[
 /// The optional features that are in no covering set, so a new row changes only the seeds that draw it.
 pub(super) const UNPAIRED: &[FeatureRow] = &[
     row(TopicCopy, 8, 0).given(LeaderFaults),
+    row(PreferredLeader, 45, 0).given(Devices),
     row(KeepUnconsumed, 45, 45),
     row(StoppedGroup, 35, 35),
     row(StoppedGroup, 60, 60).given(KeepUnconsumed),

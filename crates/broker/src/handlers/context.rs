@@ -12,6 +12,7 @@ use runtime::{Monotonic, Tasks};
 use crate::base::chaos::handle::Chaos;
 use crate::base::counters::group_events::Hindrance;
 use crate::base::{Limiter, Permit, Refusal};
+use crate::handlers::write_names::Originals;
 use crate::log::applier::Cursor;
 use crate::log::last_run::LastRun;
 use crate::log::{Replica, StateLog, deref_to_replica};
@@ -117,6 +118,7 @@ pub(crate) struct Leader {
     pub(crate) dispatcher: Arc<Dispatcher>,
     pub(crate) queue_locks: Mutex<QueueLocks>,
     pub(crate) decommission: Decommission,
+    pub(crate) originals: Originals,
 }
 
 deref_to_replica!(Leader.log);

@@ -45,3 +45,4 @@ pub(crate) mod tier;
 pub(crate) mod topics;
 pub(crate) mod transactions;
 pub(crate) mod typed;
+pub(crate) mod write_names;

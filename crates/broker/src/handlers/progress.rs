@@ -26,6 +26,7 @@ use store::QueueHandle;
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::authorize::{Grant, sender};
 use crate::handlers::context::Context;
+use crate::handlers::write_names::{Treatment, treatment_of};
 use crate::log::history::History;
 use crate::services::consume::positions;
 use crate::services::diagnosis::service::denial_of;
@@ -86,6 +87,9 @@ pub(crate) async fn group(cx: &Context, request: &RemotingCommand) -> HandlerRes
         let stats = progress(cx, history, group, &topic, config.read_queue_nums).await?;
         all.consume_tps += stats.consume_tps;
         all.offset_table.extend(stats.offset_table);
+    }
+    if !cx.is_leader() && cx.has_write_names() && treatment_of(request) == Treatment::WithoutRate {
+        all.consume_tps = 0.0;
     }
     Ok(success(request).with_body(all.encode()).into())
 }

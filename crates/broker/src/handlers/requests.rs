@@ -14,11 +14,12 @@ use crate::base::{BrokerConfig, HandlerResult, Refusal};
 use crate::handlers::authorize::{Grant, authorize, deny};
 use crate::handlers::context::Context;
 use crate::handlers::overrides::{change_accounts, change_settings};
+use crate::handlers::reset_offset::Notice;
 use crate::handlers::{
     accounts, acks, assignment, chaos, clean, config, connections, delayed, groups, ha_admin,
     heartbeat, loading, locks, offsets, permission_check, pop, pop_progress, progress, pull, query,
     queue_offsets, quotas, relay, reset_offset, runtime_info, scaling, send, tier, topics,
-    transactions,
+    transactions, write_names,
 };
 use crate::services::cluster::forward;
 
@@ -83,6 +84,10 @@ macro_rules! request_table {
             Route { served_by, auditing, queue }
         }
 
+        /// The codes that have a row.
+        #[cfg(test)]
+        const SERVED: &[RequestCode] = &[$($(RequestCode::$code),+),*];
+
         /// Calls the handler for the request's code.
         async fn call_handler(
             $cx: &Context,
@@ -124,7 +129,7 @@ request_table! {
     GET_BROKER_CONSUME_STATS => Any, Unaudited, Other,
         progress::all_groups(cx, request, grant).await;
     INVOKE_BROKER_TO_RESET_OFFSET => Leader, Audited, Other,
-        reset_offset::reset(cx, cx.leader()?, request).await;
+        reset_offset::reset(cx, cx.leader()?, request, Notice::Send).await;
     CLONE_GROUP_OFFSET => Leader, Audited, Other,
         reset_offset::clone(cx, cx.leader()?, request).await;
     LOCK_BATCH_MQ => Leader, Unaudited, Other, locks::lock(cx.leader()?, request).await;
@@ -386,6 +391,17 @@ async fn execute(
 ) -> Option<Reply> {
     let (code, peer) = (request.request_code(), connection.client_addr());
     let Route { served_by, auditing, .. } = route(code);
+    if let Some(upstream) = cx.upstream()
+        && cx.has_write_names()
+        && let Some(forwarded) = write_names::for_leader(request)
+        && forward::leader_address(upstream).is_some()
+    {
+        return Box::pin(forward::forward_request(upstream, peer, forwarded)).await;
+    }
+    let is_copy = match cx.as_leader() {
+        Some(leader) if cx.has_write_names() => leader.originals.is_copy(&cx.clock, request).await,
+        _ => false,
+    };
     if let (ServedBy::Leader | ServedBy::LeaderOrPair, Some(upstream)) = (served_by, cx.upstream())
     {
         if code == RequestCode::POP_MESSAGE {
@@ -409,6 +425,7 @@ async fn execute(
     }
     let result = match check_role(cx, served_by) {
         Ok(()) => match &cx.shared.chaos {
+            _ if is_copy => Box::pin(serve_copy(cx, request)).await,
             None => call_handler(cx, connection, request, grant).await,
             Some(plan) => {
                 let handler = Box::pin(call_handler(cx, connection, request, grant));
@@ -431,6 +448,17 @@ async fn execute(
         return None;
     }
     Some(result.unwrap_or_else(|refusal| refusal.reply_to(request).into()))
+}
+
+/// Serves a request that a tool has also sent directly to this leader.
+async fn serve_copy(cx: &Context, request: &RemotingCommand) -> HandlerResult {
+    match write_names::empty_result(request) {
+        Some(result) => result,
+        None => {
+            loading::wait_until_loaded(cx, request.request_code(), true).await?;
+            reset_offset::reset(cx, cx.leader()?, request, Notice::Omit).await
+        }
+    }
 }
 
 /// Checks that this broker's current role allows it to serve a request.
@@ -456,6 +484,59 @@ fn unsupported(request: &RemotingCommand) -> Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The requests that a follower serves itself under a write name, with the reason why a tool still
+    /// sees each item once. A follower forwards all requests with `ServedBy::Leader` anyway.
+    const SERVED_LOCALLY: [(&str, &str); 4] = [
+        (
+            "tools merge the responses by queue or by name",
+            "GET_TOPIC_STATS_INFO QUERY_TOPICS_BY_CONSUMER",
+        ),
+        (
+            "tools use only the first name of a route, which is a real name",
+            "QUERY_TOPIC_CONSUME_BY_WHO QUERY_SUBSCRIPTION_BY_CONSUMER GET_CONSUMER_RUNNING_INFO \
+             INVOKE_BROKER_TO_GET_CONSUMER_STATUS",
+        ),
+        (
+            "clients address a readable queue, or register with every address",
+            "PULL_MESSAGE LITE_PULL_MESSAGE QUERY_CONSUMER_OFFSET CHECK_CLIENT_CONFIG \
+             QUERY_ASSIGNMENT NOTIFICATION POLLING_INFO PEEK_MESSAGE SEARCH_OFFSET_BY_TIMESTAMP \
+             GET_MAX_OFFSET GET_MIN_OFFSET GET_EARLIEST_MSG_STORETIME HEART_BEAT UNREGISTER_CLIENT \
+             GET_CONSUMER_LIST_BY_GROUP GET_TOPIC_CONFIG GET_SUBSCRIPTIONGROUP_CONFIG",
+        ),
+        (
+            "tools take the address from the broker table or from a message ID",
+            "GET_ALL_CONSUMER_OFFSET GET_ALL_DELAY_OFFSET QUERY_CORRECTION_OFFSET \
+             GET_BROKER_CONSUME_STATS GET_ALL_MESSAGE_REQUEST_MODE VIEW_MESSAGE_BY_ID \
+             QUERY_CONSUME_QUEUE GET_ALL_PRODUCER_INFO CONSUME_MESSAGE_DIRECTLY GET_ALL_TOPIC_CONFIG \
+             GET_SYSTEM_TOPIC_LIST_FROM_BROKER GET_ALL_SUBSCRIPTIONGROUP_CONFIG \
+             DELETE_EXPIRED_COMMITLOG CLEAN_EXPIRED_CONSUMEQUEUE GET_BROKER_CONFIG \
+             GET_BROKER_RUNTIME_INFO GET_BROKER_HA_STATUS GET_BROKER_CLUSTER_ACL_INFO \
+             GET_BROKER_CLUSTER_ACL_CONFIG AUTH_GET_USER AUTH_LIST_USER AUTH_GET_ACL AUTH_LIST_ACL",
+        ),
+    ];
+
+    #[test]
+    fn every_request_has_one_treatment_under_a_write_name() {
+        use write_names::Treatment;
+
+        let local = Vec::from_iter(SERVED_LOCALLY.iter().flat_map(|(_, codes)| codes.split(' ')));
+        for &code in SERVED {
+            let name = code.name().expect("every row has a known code");
+            let treatment = write_names::treatment(code);
+            // hotfire's own tools know the write names.
+            let is_local = route(code).served_by == ServedBy::Any
+                && treatment == Treatment::Ordinary
+                && !code.is_private();
+            assert_eq!(local.contains(&name), is_local, "decide how a follower serves {code}");
+            let request = RemotingCommand::request_without_header(code);
+            assert_eq!(
+                write_names::empty_result(&request).is_some(),
+                treatment == Treatment::Once && code != RequestCode::INVOKE_BROKER_TO_RESET_OFFSET,
+                "`serve_copy` must handle {code}"
+            );
+        }
+    }
 
     #[test]
     fn replicated_administrator_requests_are_audited_unless_they_only_read() {

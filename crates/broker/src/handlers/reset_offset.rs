@@ -22,12 +22,21 @@ use crate::services::clients::registry::ClientRegistry;
 use crate::services::consume::lost_tail::consumed_offset;
 use crate::services::queues::{self, find_current};
 
+/// Whether a reset notifies the consumers. Each notice pauses a Java consumer for at least 10 s.
+#[derive(PartialEq, Eq)]
+pub(crate) enum Notice {
+    Send,
+    /// The request repeats a reset under a write name.
+    Omit,
+}
+
 /// Resets a group's offsets in a topic and notifies its consumers. Responds once the reset is
 /// committed.
 pub(crate) async fn reset(
     cx: &Context,
     leader: &Leader,
     request: &RemotingCommand,
+    notice: Notice,
 ) -> HandlerResult {
     let header: ResetOffsetRequestHeader = request.header()?;
     let mut offset_table = BTreeMap::new();
@@ -37,7 +46,10 @@ pub(crate) async fn reset(
     }
     let body = ResetOffsetBody { offset_table };
     let ticket = move_offsets(cx, leader, &header, &body).await?;
-    notify_consumers(&cx.clients, header, &body);
+    if notice == Notice::Send {
+        notify_consumers(&cx.clients, header, &body);
+        leader.originals.add_reset(&cx.clock, request);
+    }
     leader.log.check_replicated(ticket)?;
     Ok(success(request).with_body(body.encode()).into())
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol::attributes::check_topic;
 use protocol::body::{CreateTopicListRequestBody, TopicConfig};
 use protocol::{RemotingCommand, RequestCode};
 
@@ -35,7 +36,7 @@ pub(crate) fn shortened_topics(replica: &Replica, request: &RemotingCommand) -> 
             let list = CreateTopicListRequestBody::decode(&request.body).into_iter();
             let shortened = list.flat_map(|it| it.topic_config_list).filter(|it| {
                 shortens(&it.topic_name, &|current| {
-                    attributes::alter_listed(current, &it.attributes, attributes::check_topic)
+                    attributes::alter_listed(current, &it.attributes, check_topic)
                 })
             });
             shortened.map(|it| it.topic_name).collect()

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use message::topic;
+use protocol::attributes::check_topic;
 use protocol::body::{
     CreateTopicListRequestBody, TopicConfig, TopicConfigSerializeWrapper, TopicList,
 };
@@ -66,9 +67,8 @@ pub(crate) async fn serve_list(
         let known = cx.tables.topic(&name);
         let current = updated.get(&name).or(known.as_deref());
         let current = current.map(|it| it.attributes.clone()).unwrap_or_default();
-        config.attributes =
-            attributes::alter_listed(&current, &config.attributes, attributes::check_topic)
-                .map_err(Refusal::system)?;
+        config.attributes = attributes::alter_listed(&current, &config.attributes, check_topic)
+            .map_err(Refusal::system)?;
         check(&config)?;
         expiry::check_retention(cx, &config)?;
         updated.insert(name, config);
@@ -146,9 +146,7 @@ fn check(config: &TopicConfig) -> Result<(), Refusal> {
     number("readQueueNums", config.read_queue_nums)?;
     number("writeQueueNums", config.write_queue_nums)?;
     let mut attributes = config.attributes.iter();
-    attributes
-        .try_for_each(|(name, value)| attributes::check_topic(name, value))
-        .map_err(Refusal::system)
+    attributes.try_for_each(|(name, value)| check_topic(name, value)).map_err(Refusal::system)
 }
 
 /// Checks that an operator may create, update or delete a topic with this name.
@@ -208,6 +206,10 @@ pub(crate) async fn delete(
 ) -> HandlerResult {
     let DeleteTopicRequestHeader { topic } = request.header()?;
     check_name(&topic)?;
+    if cx.config().wait_for_join && topic == cx.cluster {
+        let remark = "with waitForJoin, this topic records that the broker has joined its cluster";
+        return Err(Refusal::system(remark));
+    }
     let delete = Change::DeleteTopic { topic: topic.clone(), ends: QueueEnds::new() };
     let retries = retry_topic::find_exclusive(&cx.tables, &topic).into_iter();
     let retries = retries.map(|topic| Change::DeleteTopic { topic, ends: QueueEnds::new() });

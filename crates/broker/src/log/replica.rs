@@ -91,6 +91,16 @@ impl Replica {
         self.role.kind != Role::Slave
     }
 
+    /// Returns true if routes list this broker's followers under write names.
+    pub(crate) fn has_write_names(&self) -> bool {
+        self.config().peers.as_ref().is_some_and(|peers| peers.write_names)
+    }
+
+    /// Returns true while `waitForJoin` keeps the cluster's system topics out of the routes.
+    pub(crate) fn waits_for_join(&self) -> bool {
+        self.config().wait_for_join && self.state().topics.get(&self.cluster).is_none()
+    }
+
     /// Returns false on a leader that has not applied all records of earlier leaders yet.
     pub(crate) fn is_ready(&self) -> bool {
         self.machine.applied.reached() >= self.role_start || !self.is_leader()
@@ -139,6 +149,8 @@ impl Replica {
         let ends = queues.iter().map(|queue| (queue.topic(), queue.known_end().0));
         let mut statistics = self.statistics.lock();
         statistics.count_stored(ends, self.clock.monotonic());
+        let appended = queues.iter().map(|queue| (queue.topic(), queue.appended_bytes()));
+        statistics.count_bytes(appended.filter(|(_, bytes)| *bytes > 0));
         statistics.count_dead_letters(self.is_leader());
         statistics
     }

@@ -418,6 +418,7 @@ async fn new_leader(
         dispatcher: Arc::new(dispatcher),
         queue_locks,
         decommission,
+        originals: Default::default(),
     })
 }
 

@@ -12,7 +12,10 @@ use crate::log::system_topics::{Names, system_topics};
 
 /// Adds the system topics and groups, which each broker derives from its own configuration.
 pub(super) fn add_defaults(state: &mut State, config: &BrokerConfig, now_ms: u64) {
-    state.topics = state.topics.clone().with_defaults(system_topics(config), now_ms);
+    let mut topics = system_topics(config);
+    // The join creates this topic, which records that the broker has joined.
+    topics.retain(|topic| !(config.wait_for_join && topic.topic_name == config.cluster));
+    state.topics = state.topics.clone().with_defaults(topics, now_ms);
     state.groups = state.groups.clone().with_built_in_groups(now_ms);
 }
 

@@ -20,14 +20,14 @@ use crate::scene::{SECOND, Sent, config, send_header, send_request, spawn_broker
 const HOSTS: [&str; 3] = ["one", "two", "three"];
 
 /// A DLedger group of three brokers, and a client.
-struct Group {
-    control: Control,
-    nodes: [Node; 3],
-    client_node: Node,
+pub(crate) struct Group {
+    pub(crate) control: Control,
+    pub(crate) nodes: [Node; 3],
+    pub(crate) client_node: Node,
     client: Client,
 }
 
-fn run<F: Future<Output = ()>>(seed: u64, scenario: impl FnOnce(Group) -> F) {
+pub(crate) fn run<F: Future<Output = ()>>(seed: u64, scenario: impl FnOnce(Group) -> F) {
     let world = World::new(seed);
     let (nodes, client_node) = (HOSTS.map(|host| world.node(host)), world.node("client"));
     let handles = Handles::from(&world.runtime(&client_node));
@@ -39,7 +39,7 @@ fn run<F: Future<Output = ()>>(seed: u64, scenario: impl FnOnce(Group) -> F) {
     });
 }
 
-fn address(index: usize) -> String {
+pub(crate) fn address(index: usize) -> String {
     format!("{}:10911", HOSTS[index])
 }
 
@@ -66,7 +66,7 @@ impl Group {
 
     /// Waits for a leader with two in-sync followers, creates the topic, and returns the leader's
     /// index.
-    async fn await_leader(&self) -> usize {
+    pub(crate) async fn await_leader(&self) -> usize {
         for index in (0..HOSTS.len()).cycle().take(600) {
             self.control.sleep(Duration::from_millis(100)).await;
             let client = self.client.clone();

@@ -195,6 +195,25 @@ fn receive_that_is_cancelled_while_it_waits_or_pops_consumes_nothing() {
 }
 
 #[test]
+fn receive_without_a_polling_time_ends_well_before_its_deadline() {
+    run_with_sdk(5, async |scene, sdk| {
+        sdk.send(message("a", |_| ())).await;
+        sdk.receive(1).await;
+        for (deadline_ms, expected_ms) in [(8_000, 6_000..6_700), (1_000, 300..700)] {
+            let began = scene.control.elapsed();
+            let receive = move |client: Client| async move {
+                let mut request = receive_request(TOPIC, 20);
+                request.long_polling = None;
+                client.receive(&request, SECOND / 1_000 * deadline_ms).await.unwrap().0.code()
+            };
+            assert_eq!(sdk.run(receive).await, Code::MESSAGE_NOT_FOUND);
+            let took_ms = (scene.control.elapsed() - began).as_millis();
+            assert!(expected_ms.contains(&took_ms), "{took_ms} ms");
+        }
+    });
+}
+
+#[test]
 fn push_consumer_keeps_its_messages_until_it_terminates_or_disconnects() {
     run_with_sdk(6, async |scene, other| {
         let push = Sdk::connect(&scene.control, ADDRESS, None).await;

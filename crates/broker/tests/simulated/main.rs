@@ -93,4 +93,5 @@ mod transactions;
 mod truncated_deletion;
 mod unset_settings;
 mod whole_replicas;
+mod write_names;
 mod wrong_stores;

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use message::group;
 use protocol::ResponseCode;
 use protocol::body::{DecommissionState, SubscriptionGroupConfig};
-use protocol::settings::REPLICATED;
+use protocol::settings::{REPLICATED, WAIT_FOR_JOIN};
 use runtime::Boxed;
 
 use super::finding::{Finding, Kind};
@@ -17,7 +17,7 @@ use super::members::{self, Member};
 use super::report::Report;
 use super::settings::{Scope, differing_keys, normalize};
 use super::survey::{Replica, Survey};
-use super::user_names::{is_read_only, is_user_group, is_user_topic};
+use super::user_names::{is_read_only, is_reserved_topic, is_user_group, is_user_topic};
 use crate::accounts::to_accounts;
 use crate::admin::{Admin, Master};
 use crate::definitions::{Definitions, Status, Table};
@@ -29,6 +29,15 @@ const WHITE_LIST: &str = "globalWhiteRemoteAddresses";
 const LEADER_TABLES: &[Table] = &[
     Table::Settings,
     Table::Topics,
+    Table::Groups,
+    Table::Quotas,
+    Table::Accounts,
+    Table::AclFiles,
+];
+const ROCKETMQ_MASTER_TABLES: &[Table] = &[
+    Table::Settings,
+    Table::Topics,
+    Table::SystemTopics,
     Table::Groups,
     Table::Quotas,
     Table::Accounts,
@@ -47,6 +56,8 @@ struct Comparable<'a> {
     decommission: Option<DecommissionState>,
     /// See [`is_read_only`].
     is_read_only: bool,
+    /// Whether the broker keeps the cluster's system topics out of the routes.
+    waits_for_join: bool,
     /// The replicated and the local settings.
     settings: Option<Forms>,
     /// The secret keys and white lists by account, or `None` if the replica denied the request.
@@ -64,7 +75,10 @@ impl<'a> Comparable<'a> {
             tables.insert(Kind::SettingDiffers, replicated);
         }
         if is_read(Table::Topics) {
-            let topics = read.topics.iter().filter(|(name, _)| is_user_topic(name, masters));
+            let topics = read.topics.iter().filter(|(name, _)| {
+                is_user_topic(name, masters)
+                    && !is_reserved_topic(name, &read.system_topics, &read.settings)
+            });
             let forms = topics.map(|(name, config)| {
                 (name.clone(), format!("{:?}", (&config.attributes, config.order, config.perm)))
             });
@@ -84,7 +98,13 @@ impl<'a> Comparable<'a> {
             replica,
             tables,
             decommission: state.and_then(|name| DecommissionState::from_name(name)),
-            is_read_only: is_read_only(&read.topics, &read.settings, masters),
+            is_read_only: is_read_only(&read.topics, &read.system_topics, &read.settings, masters),
+            waits_for_join: is_read(Table::Topics)
+                && read
+                    .settings
+                    .get(WAIT_FOR_JOIN)
+                    .is_some_and(|it| it.eq_ignore_ascii_case("true"))
+                && !read.topics.contains_key(&replica.cluster),
             settings: is_read(Table::Settings).then(|| read.settings.clone()),
             secrets: Some(Forms::new()),
         }
@@ -149,7 +169,11 @@ impl Admin {
         let running = Vec::from_iter(survey.replicas.iter().filter(|replica| !replica.is_down()));
         let mut reads = Vec::new();
         for &replica in &running {
-            let tables = if replica.is_leader() { LEADER_TABLES } else { FOLLOWER_TABLES };
+            let tables = match (replica.is_leader(), replica.runs_rocketmq()) {
+                (true, true) => ROCKETMQ_MASTER_TABLES,
+                (true, false) => LEADER_TABLES,
+                (false, _) => FOLLOWER_TABLES,
+            };
             reads.push(Definitions::read(self, &replica.address, tables));
         }
         Box::pin(async move { to_report(survey, running, join_all(reads).await) })
@@ -227,6 +251,11 @@ fn differences(all: &[Comparable<'_>]) -> Vec<Finding> {
         };
         for (kind, table) in tables {
             let Some(expected) = leader.tables.get(kind) else { continue };
+            if *kind == Kind::AccountDiffers
+                && replica.runs_rocketmq() != leader.replica.runs_rocketmq()
+            {
+                continue;
+            }
             for name in table.keys().chain(expected.keys()).collect::<BTreeSet<_>>() {
                 let (value, expected) = (table.get(name), expected.get(name));
                 if value != expected && (requires_presence(*kind) || value.and(expected).is_some())
@@ -277,14 +306,25 @@ fn compare_leaders(mut leaders: Vec<&Comparable<'_>>) -> Vec<Finding> {
             "the broker has no user topic",
         ));
     }
+    for new in leaders.extract_if(.., |it| it.waits_for_join) {
+        let (name, detail) = (&new.replica.broker, "the broker waits for its join");
+        findings.push(Finding::new(Kind::BrokerNotJoined, name, name, detail));
+    }
     let (retiring, staying): (Vec<_>, Vec<_>) =
         leaders.iter().copied().partition(|leader| leader.is_retiring_rocketmq(&leaders));
     findings.extend(retiring.into_iter().map(rocketmq_decommission));
     findings.extend(compare_files(&leaders));
     let have_same_topics = leaders.iter().all(|it| topic_count(it) == Some(total));
-    for kind in Kind::ALL.iter().copied() {
+    let (rocketmq, hotfire): (Vec<_>, Vec<_>) =
+        leaders.iter().copied().partition(|leader| leader.replica.runs_rocketmq());
+    let sets = Kind::ALL.iter().flat_map(|&kind| match kind {
         // An update of a retiring broker's permissions would cancel its decommission.
-        let compared = if kind == Kind::TopicDiffers { &staying } else { &leaders };
+        Kind::TopicDiffers => vec![(kind, &staying)],
+        // RocketMQ describes an account differently, and lacks hotfire's operator.
+        Kind::AccountDiffers => vec![(kind, &rocketmq), (kind, &hotfire)],
+        _ => vec![(kind, &leaders)],
+    });
+    for (kind, compared) in sets {
         let tables: Vec<_> = compared
             .iter()
             .filter_map(|it| Some((&*it.replica.broker, it.tables.get(&kind)?)))

@@ -31,5 +31,5 @@ pub use metrics::{METRICS, format_metrics};
 pub use protocol::body::{FilterUse, GatewayReport, GroupDiagnosis, GroupFinding};
 pub use report::Report;
 pub use survey::{Replica, Survey};
-pub(crate) use user_names::{is_adjustable_topic, is_read_only, is_trace_topic};
+pub(crate) use user_names::{is_adjustable_topic, is_read_only, is_reserved_topic, is_trace_topic};
 pub use user_names::{is_user_group, is_user_topic};

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::body::DecommissionState;
-use protocol::settings::{CHANGED_AT_RUNTIME, REPLICATED};
+use protocol::settings::{CHANGED_AT_RUNTIME, REPLICATED, WAIT_FOR_JOIN};
 
 use super::survey::Replica;
 
@@ -82,6 +82,7 @@ const PER_BROKER_NAME: &[&[&str]] = &[
         "preferredLeaderId",
         "shutdownDrainTime",
         "slave*",
+        WAIT_FOR_JOIN,
     ],
     &["commit*", "diskSpace*", "flush*", "mappedFileSizeCommitLog", "tier*"],
     &["grpcEnable", "proxyProtocolTrustedAddresses"],

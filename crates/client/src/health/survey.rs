@@ -13,6 +13,7 @@ use super::known::{KnownBroker, KnownBrokers, Missed, NotRegistered};
 use crate::admin::Admin;
 use crate::error::ClientError;
 use crate::route::MASTER_ID;
+use crate::software;
 
 /// The known brokers and their replicas.
 #[derive(Clone, Debug, Default)]
@@ -94,11 +95,15 @@ impl Replica {
         self.stat("brokerVersionDesc")
     }
 
+    /// Returns true if the replica is known to run RocketMQ.
+    pub(super) fn runs_rocketmq(&self) -> bool {
+        self.version().is_some_and(|version| !software::is_hotfire(version))
+    }
+
     /// Returns true if this replica is known to be RocketMQ, and `leader` to be hotfire. Such a slave
     /// receives nothing.
     pub(super) fn is_stranded_under(&self, leader: &Self) -> bool {
-        let is_hotfire = |replica: &Self| Some(replica.version()?.starts_with("hotfire"));
-        is_hotfire(self) == Some(false) && is_hotfire(leader) == Some(true)
+        self.runs_rocketmq() && leader.version().is_some_and(software::is_hotfire)
     }
 
     /// Returns the commit from which the broker was built.

@@ -34,7 +34,7 @@ impl Plan {
         let addresses = admin.0.0.transport.all_namesrvs().await;
         let mut checks = Vec::new();
         for address in &addresses {
-            checks.push(admin.send_check(address, &requests));
+            checks.push(admin.check_permissions(address, &requests));
         }
         for (address, result) in addresses.iter().zip(join_all(checks).await) {
             if let Err(source) = result
@@ -56,21 +56,6 @@ impl Admin {
     /// # Errors
     /// Returns the first denial, or the failure of the check.
     pub(crate) async fn check_permissions(
-        &self,
-        address: &str,
-        requests: &[RemotingCommand],
-    ) -> Result<bool, ClientError> {
-        match self.send_check(address, requests).await {
-            // RocketMQ may ignore an unknown request. Its statistics lack this key.
-            Err(error) if !error.is_denied() => match self.figures_at(address).await {
-                Ok(stats) if !stats.contains_key("buildCommit") => Ok(false),
-                _ => Err(error),
-            },
-            result => result,
-        }
-    }
-
-    async fn send_check(
         &self,
         address: &str,
         requests: &[RemotingCommand],

@@ -158,7 +158,17 @@ impl AccessPlan {
         if others.is_empty() {
             return Ok(Self::default());
         }
-        let current = read(admin, target).await?.ok_or(ScalingError::AclDisabled)?;
+        let accepts_unsigned = others.iter().any(|other| other.accepts_unsigned);
+        let current = match read(admin, target).await? {
+            Some(current) => current,
+            // Only the operator knows whether a proxy uses the stored users.
+            None if others.iter().all(|other| other.accepts_unsigned) => {
+                let reason = "RocketMQ stores users for its proxies, but ACL is off here";
+                steps.push(JoinStep::new(JoinAction::Skip, "account", UNLISTED, reason));
+                return Ok(Self { lacks_accounts: true, ..Self::default() });
+            }
+            None => return Err(ScalingError::AclDisabled),
+        };
         let is_new = |name: &str| !current.accounts.contains_key(name);
         let mut skipped = BTreeMap::new();
         for other in &others {
@@ -179,6 +189,15 @@ impl AccessPlan {
                 skipped.insert(name, "already exists with another secret key");
             }
         }
+        // A proxy reads each user from a random broker, so both must agree.
+        for user in others.iter().flat_map(|other| &other.users) {
+            let Some(own) = current.accounts.get(&user.username) else { continue };
+            if !rocketmq::is_hidden(&user.password) && own.entry.secret_key != user.password {
+                skipped.insert(&user.username, "already exists with another secret key");
+            } else if rocketmq::is_super_user(user) && !own.summary.admin {
+                skipped.insert(&user.username, "is a super user on RocketMQ, but no administrator");
+            }
+        }
         for (name, reason) in skipped {
             steps.push(JoinStep::new(JoinAction::Skip, "account", name, reason));
         }
@@ -188,10 +207,16 @@ impl AccessPlan {
         let accounts =
             entries.into_iter().map(|(name, entry)| (name, FullAccount::from_entry(entry)));
         let has_only_admins = current.accounts.values().all(|account| account.summary.admin);
-        let lacks_accounts = steps.iter().any(|step| {
+        let mut lacks_accounts = steps.iter().any(|step| {
             let is_skipped = step.kind == "account" && step.action == JoinAction::Skip;
             is_skipped && (step.name != UNLISTED || has_only_admins)
         });
+        if accepts_unsigned && current.white_list.is_empty() {
+            let reason =
+                "is empty, but RocketMQ accepts unsigned requests from proxies and clients";
+            steps.push(JoinStep::new(JoinAction::Skip, "white-list", UNLISTED, reason));
+            lacks_accounts = true;
+        }
         let lists = Vec::from_iter(others.iter().map(|other| {
             BTreeMap::from_iter(other.white_list.iter().map(|address| (address.clone(), ())))
         }));

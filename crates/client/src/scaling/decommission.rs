@@ -10,8 +10,9 @@ use runtime::Monotonic;
 
 use super::added_queues::Preparation;
 use super::error::ScalingError;
-use super::inventory::{Cluster, is_writable};
+use super::inventory::{Cluster, Inventory, is_writable};
 use super::rocketmq::{self, Backlog, Drain};
+use super::supported;
 use super::transfer::{Transfer, check_destination};
 use crate::admin::Admin;
 use crate::error::ClientError;
@@ -78,7 +79,15 @@ impl Admin {
         options: &DecommissionOptions,
     ) -> Result<(), ScalingError> {
         let cluster = self.cluster_of(name).await?;
-        check_order(self, &cluster, options).await?;
+        check_before_start(self, &cluster, options).await?;
+        if cluster.subject.is_rocketmq()
+            && !Box::pin(rocketmq::may_update_any_topic(self, &cluster.subject)).await?
+        {
+            tracing::warn!(
+                "failed to verify that this account may update the topics: RocketMQ does not list it \
+                 as an administrator; the decommission verifies that before its first change"
+            );
+        }
         check_topics(&cluster, options)?;
         let status = self.status_in(&cluster).await?;
         check_retention(&cluster, &status, options)?;
@@ -201,6 +210,37 @@ impl Admin {
     }
 }
 
+/// Performs the checks that a run needs only once. A dry run performs them too.
+async fn check_before_start(
+    admin: &Admin,
+    cluster: &Cluster,
+    options: &DecommissionOptions,
+) -> Result<(), ScalingError> {
+    check_order(admin, cluster, options).await?;
+    // A broker without a backlog has no messages to move, so it needs no administrator.
+    if let Err(error) = check_permissions(admin, cluster).await
+        && !(error.is_denied() && admin.status_in(cluster).await?.is_drained())
+    {
+        return Err(error.into());
+    }
+    if cluster.subject.is_rocketmq() {
+        for target in cluster.destinations() {
+            supported::check([], handover(cluster, target).groups.values())?;
+        }
+        Box::pin(Drain::check_permissions(admin, cluster)).await?;
+    }
+    Ok(())
+}
+
+/// Returns the groups and offsets that `target` needs from the retiring broker.
+fn handover(cluster: &Cluster, target: &Inventory) -> Preparation {
+    let mut preparation = Preparation::default();
+    for topic in target.user_topics() {
+        preparation.add(target, &[&cluster.subject], topic);
+    }
+    preparation
+}
+
 /// Checks that the caller may move messages, because a later denial would leave the broker closed.
 async fn check_permissions(admin: &Admin, cluster: &Cluster) -> Result<(), ClientError> {
     let requests = [
@@ -267,15 +307,9 @@ impl Run<'_> {
         }?;
         let is_rocketmq = cluster.subject.is_rocketmq();
         if !self.is_permitted {
-            check_order(self.admin, &cluster, self.options).await?;
-            // A broker without a backlog has no messages to move, so it needs no administrator.
-            if let Err(error) = check_permissions(self.admin, &cluster).await
-                && !(error.is_denied() && self.admin.status_in(&cluster).await?.is_drained())
-            {
-                return Err(error.into());
-            }
+            check_before_start(self.admin, &cluster, self.options).await?;
             if is_rocketmq {
-                Box::pin(Drain::check_permissions(self.admin, &cluster)).await?;
+                Box::pin(rocketmq::check_updates(self.admin, &cluster.subject)).await?;
             }
             self.is_permitted = true;
         }
@@ -373,12 +407,8 @@ impl Run<'_> {
 
     /// Keeps a group that has offsets only on the retiring broker from starting as a new group.
     async fn hand_over_groups(&self, cluster: &Cluster) -> Result<(), ClientError> {
-        for target in &cluster.others {
-            let mut preparation = Preparation::default();
-            for topic in target.user_topics().filter(|_| cluster.is_destination(target)) {
-                preparation.add(target, &[&cluster.subject], topic);
-            }
-            preparation.apply(self.admin, &target.master).await?;
+        for target in cluster.destinations() {
+            handover(cluster, target).apply(self.admin, &target.master).await?;
         }
         Ok(())
     }
@@ -456,6 +486,9 @@ fn check_topics(cluster: &Cluster, options: &DecommissionOptions) -> Result<(), 
     }
     if cluster.destinations().next().is_none() {
         return Err(ScalingError::NoHotfireBroker);
+    }
+    if let Some(waiting) = cluster.destinations().find(|other| other.waits_for_join()) {
+        return Err(ScalingError::NotJoined(waiting.master.name.clone()));
     }
     let sole =
         cluster.subject.user_topics().filter(|it| cluster.successors(&it.topic_name).is_empty());

@@ -56,6 +56,12 @@ pub enum ScalingError {
         /// The topic name.
         topic: String,
     },
+    /// hotfire would reject these topics and groups. Each entry names one of them and the cause.
+    #[error("some definitions cannot be copied: {}", .0.join("; "))]
+    Unsupported(Vec<String>),
+    /// The broker with this name would take over, but it still waits for its join.
+    #[error("broker {0} has not joined the cluster")]
+    NotJoined(String),
 }
 
 impl ScalingError {

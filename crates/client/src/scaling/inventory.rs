@@ -8,13 +8,16 @@ use message::permission;
 use protocol::body::{
     DecommissionState, SetMessageRequestModeRequestBody, SubscriptionGroupConfig, TopicConfig,
 };
+use protocol::settings::WAIT_FOR_JOIN;
 use protocol::{RemotingCommand, RequestCode};
 
 use super::error::ScalingError;
 use crate::admin::{Admin, Master};
 use crate::definitions::{Definitions, Table};
 use crate::error::ClientError;
-use crate::health::{is_adjustable_topic, is_read_only, is_trace_topic, is_user_topic};
+use crate::health::{
+    is_adjustable_topic, is_read_only, is_reserved_topic, is_trace_topic, is_user_topic,
+};
 use crate::transport::check_success;
 
 /// The timeout of a request that scans or fsyncs. It exceeds the broker's own timeouts, because an
@@ -26,6 +29,8 @@ pub(super) struct Inventory {
     pub(super) master: Master,
     pub(super) settings: BTreeMap<String, String>,
     pub(super) topics: BTreeMap<String, TopicConfig>,
+    /// The system topics of a RocketMQ broker.
+    system_topics: BTreeSet<String>,
     pub(super) groups: BTreeMap<String, SubscriptionGroupConfig>,
     /// The groups that have an offset, by topic.
     pub(super) consumers: BTreeMap<String, BTreeSet<String>>,
@@ -51,7 +56,8 @@ impl Inventory {
     /// Returns true unless the broker is being decommissioned.
     pub(super) fn is_in_service(&self) -> bool {
         if self.is_rocketmq() {
-            return !is_read_only(&self.topics, &self.settings, std::slice::from_ref(&self.master));
+            let masters = std::slice::from_ref(&self.master);
+            return !is_read_only(&self.topics, &self.system_topics, &self.settings, masters);
         }
         self.settings
             .get(DecommissionState::SETTING)
@@ -59,9 +65,15 @@ impl Inventory {
     }
 
     pub(super) fn user_topics(&self) -> impl Iterator<Item = &TopicConfig> {
-        self.topics
-            .values()
-            .filter(|it| is_user_topic(&it.topic_name, std::slice::from_ref(&self.master)))
+        self.topics.values().filter(|topic| {
+            is_user_topic(&topic.topic_name, std::slice::from_ref(&self.master))
+                && !is_reserved_topic(&topic.topic_name, &self.system_topics, &self.settings)
+        })
+    }
+
+    /// Returns true if the broker keeps the cluster's system topics out of the routes until a join.
+    pub(super) fn waits_for_join(&self) -> bool {
+        self.is_enabled(WAIT_FOR_JOIN) && !self.topics.contains_key(&self.master.cluster)
     }
 
     pub(super) fn is_enabled(&self, setting: &str) -> bool {
@@ -75,6 +87,7 @@ impl Inventory {
     /// Returns true for a user topic whose permissions RocketMQ lets an administrator change.
     pub(super) fn is_adjustable(&self, name: &str) -> bool {
         is_adjustable_topic(name, &self.settings, std::slice::from_ref(&self.master))
+            && !self.system_topics.contains(name)
     }
 
     pub(super) fn adjustable_topics(&self) -> impl Iterator<Item = &TopicConfig> {
@@ -156,7 +169,15 @@ impl Admin {
             [Table::Topics, Table::Modes, Table::Settings, Table::Groups, Table::Consumers];
         let Definitions { settings, topics, groups, consumers, modes, .. } =
             Definitions::read(self, &master.address, &tables).await.complete()?;
-        Ok(Inventory { master: master.clone(), settings, topics, groups, consumers, modes })
+        let system_topics = BTreeSet::new();
+        let master = master.clone();
+        let mut inventory =
+            Inventory { master, settings, topics, system_topics, groups, consumers, modes };
+        if inventory.is_rocketmq() {
+            let read = Definitions::read(self, &inventory.master.address, &[Table::SystemTopics]);
+            inventory.system_topics = read.await.complete()?.system_topics;
+        }
+        Ok(inventory)
     }
 
     /// Sends a request that has only a body, and that may take several seconds.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use message::permission;
 use protocol::body::{DecommissionState, Quota, TopicConfig};
 use protocol::settings::REPLICATED;
 use runtime::Boxed;
@@ -13,6 +14,7 @@ use super::inventory::{Inventory, most_common};
 use super::rocketmq::{OrderedTopics, ordered_topics};
 use super::steps::JoinAction::{Create, Skip};
 use super::steps::{JoinStep, PARTIAL, common_entries};
+use super::supported;
 use crate::admin::{Admin, Master};
 use crate::health::is_user_group;
 use crate::plan::{Change, Plan, is_fifo};
@@ -27,14 +29,17 @@ pub struct JoinPlan {
     pub topics: Vec<TopicConfig>,
     /// The groups and topics whose missing offsets become 0.
     pub offsets: Vec<(String, String)>,
-    /// Whether the joining broker would deny applications that a RocketMQ broker accepts: an account
-    /// cannot be copied, or the accounts are unknown and the joining broker has only administrators.
+    /// Whether the joining broker would deny applications or proxies that a RocketMQ broker accepts: an
+    /// account cannot be copied, the accounts are unknown and the joining broker has only
+    /// administrators, or RocketMQ accepts unsigned requests and the joining broker has no white list.
     pub lacks_accounts: bool,
     target: Master,
     settings: Vec<(String, String)>,
     access: AccessPlan,
     quotas: Vec<Quota>,
     preparation: Preparation,
+    /// The topic that is named after the cluster, if the broker waits for its join.
+    cluster_topic: Option<TopicConfig>,
 }
 
 impl Admin {
@@ -85,7 +90,8 @@ impl Admin {
         if sources.iter().any(is_model) {
             sources.retain(is_model);
         }
-        if sources.is_empty() {
+        // A broker that waits for its join needs it even if the other brokers are gone.
+        if sources.is_empty() && !target.waits_for_join() {
             return Err(ScalingError::NoOtherBroker);
         }
 
@@ -112,6 +118,12 @@ impl Admin {
         topics.iter().for_each(|topic| preparation.add(target, &sources, topic));
         topics.retain(|it| !target.topics.contains_key(&it.topic_name));
         add_groups(&mut preparation, target, &sources, &mut steps);
+        supported::check(&topics, preparation.groups.values())?;
+        let cluster_topic = target.waits_for_join().then(|| cluster_topic(&target.master));
+        if let Some(TopicConfig { topic_name, .. }) = &cluster_topic {
+            let detail = "makes the broker visible to RocketMQ's proxies";
+            steps.push(JoinStep::new(Create, "topic", topic_name, detail));
+        }
         steps.extend(topic_steps);
         Ok(JoinPlan {
             steps,
@@ -123,6 +135,7 @@ impl Admin {
             access,
             quotas,
             preparation,
+            cluster_topic,
         })
     }
 
@@ -156,7 +169,7 @@ impl Admin {
             let after = Some(quota.clone());
             (quota.name.clone(), Change::Quota { kind: quota.kind, before: None, after })
         }));
-        let topics = Vec::from_iter(plan.topics.iter().map(|config| {
+        let topics = Vec::from_iter(plan.cluster_topic.iter().chain(&plan.topics).map(|config| {
             (config.topic_name.clone(), Change::Topic { before: None, after: Some(config.clone()) })
         }));
         Box::pin(async move {
@@ -170,6 +183,18 @@ impl Admin {
             plan.preparation.apply(self, target).await?;
             Ok(Plan::copy(self, target, topics).await?)
         })
+    }
+}
+
+/// Returns the topic that a broker without `waitForJoin` creates at its startup. RocketMQ's proxy reads
+/// users and groups from the brokers of this topic, and registers transaction producers with them.
+fn cluster_topic(broker: &Master) -> TopicConfig {
+    TopicConfig {
+        topic_name: broker.cluster.clone(),
+        read_queue_nums: 16,
+        write_queue_nums: 16,
+        perm: permission::READ | permission::WRITE | permission::INHERIT,
+        ..TopicConfig::default()
     }
 }
 
@@ -233,7 +258,14 @@ fn add_groups(
 ) {
     steps.extend(preparation.groups.keys().map(|name| JoinStep::new(Create, "group", name, "")));
     let all: Vec<_> = sources.iter().map(|it| &it.groups).collect();
-    let is_other = |name: &str| is_user_group(name) && !preparation.groups.contains_key(name);
+    // The operator has created such a group without the attribute that hotfire lacks.
+    let is_replaced = |name: &str| {
+        let mut configs = all.iter().filter_map(|groups| groups.get(name));
+        target.groups.contains_key(name) && configs.any(|it| supported::group_defect(it).is_some())
+    };
+    let is_other = |name: &str| {
+        is_user_group(name) && !preparation.groups.contains_key(name) && !is_replaced(name)
+    };
     let common = common_entries(steps, "group", &target.groups, &all, is_other, |_| String::new());
     preparation.groups.extend(common);
     for it in &preparation.modes {

@@ -8,6 +8,7 @@ mod inventory;
 mod join;
 mod rocketmq;
 mod steps;
+mod supported;
 mod transfer;
 
 pub use decommission::DecommissionOptions;

@@ -79,6 +79,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::text("zoneName", "").supported(),
     Key::number("registerBrokerTimeoutMills", "6000").supported(),
     Key::number("shutdownDrainTime", "0").within(0, 3_600_000).supported(),
+    Key::flag("waitForJoin", "false").supported(),
     Key::flag("slaveReadEnable", "false").supported(),
     Key::flag("disableConsumeIfConsumerReadSlowly", "false"),
     Key::number("consumerFallbehindThreshold", "17179869184"),

@@ -77,6 +77,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
          Default: the cluster's only name.",
     ),
     (
+        "gatewayListTopics",
+        "Whether the gateway lists the names of all topics, which RocketMQ's dashboard and exporter \
+         need. Any client can then read those names without an account.",
+    ),
+    (
         "gatewayAutoAddBrokers",
         "Whether a name that continues the series in gatewayBrokerNames, such as broker-b after \
          broker-a, gets its port when it registers.",
@@ -193,6 +198,11 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
         "Time, in milliseconds, for which a stopping broker keeps serving after it has left the \
          routes. 35000 exceeds the clients' route refresh. A second signal ends the drain. \
          Specific to hotfire.",
+    ),
+    (
+        "waitForJoin",
+        "Whether a new broker keeps the cluster's system topics out of the routes until `hotfire \
+         broker join`, so that RocketMQ's proxy and clients ignore it. Specific to hotfire.",
     ),
     ("slaveReadEnable", "Whether consumers with a large lag are redirected to a slave."),
     (

@@ -9,6 +9,7 @@ pub(crate) const KEYS: &[Key] = &[
     Key::text("gatewayAdvertiseAddress", "").supported(),
     Key::text("gatewayBrokerNames", "").supported(),
     Key::flag("gatewayAutoAddBrokers", "false").supported(),
+    Key::flag("gatewayListTopics", "false").supported(),
     Key::choice("metricsExporterType", &["PROM", "DISABLE"]).supported(),
     Key::text("metricsPromExporterHost", "127.0.0.1").supported(),
     Key::number("metricsPromExporterPort", "5558").within(0, 65535).supported(),

@@ -16,6 +16,7 @@ use super::registrations::Registrations;
 use super::request::{FORWARD_TIMEOUT, Request};
 use super::store_host;
 use crate::frames::InvalidFrame;
+use crate::lookup::Lookup;
 use crate::scan::{Head, decode};
 
 /// The time in which a former leader may respond to pending writes.
@@ -72,11 +73,12 @@ pub(crate) struct Counts {
 pub(crate) struct Session {
     pub(crate) to_client: BytesMut,
     pub(crate) to_broker: BytesMut,
-    /// The requests for a name server, with their topics.
-    pub(crate) lookups: Vec<(Head, Option<String>)>,
+    /// The requests for routes, cluster lists and topic lists.
+    pub(crate) lookups: Vec<(Head, Lookup)>,
     /// The requests that a name server receives unchanged, if `relays_topic_admin` is set.
     pub(crate) admin_requests: Vec<(Head, RemotingCommand)>,
     pub(crate) relays_topic_admin: bool,
+    pub(crate) lists_topics: bool,
     pub(crate) counts: Counts,
     /// True if the upstream is a follower that replaces an unreachable leader.
     pub(crate) is_fallback: bool,
@@ -119,10 +121,12 @@ impl Session {
         let head = Head::scan(frame).ok_or(InvalidFrame::Header)?;
         if head.is_response() {
             self.callbacks.relay_response(head, frame, &mut self.to_broker);
-        } else if policy::is_lookup(head.code) {
+        } else if policy::is_lookup(head.code)
+            || self.lists_topics && policy::is_topic_list(head.code)
+        {
             match decode(frame) {
                 _ if head.is_oneway() => {}
-                Some(mut request) => self.lookups.push((head, request.ext_fields.remove("topic"))),
+                Some(request) => self.lookups.push((head, Lookup::of(request))),
                 None => self.respond(
                     head,
                     ResponseCode::SYSTEM_ERROR,

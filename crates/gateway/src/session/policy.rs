@@ -7,6 +7,16 @@ pub(super) fn is_lookup(code: RequestCode) -> bool {
     matches!(code, RequestCode::GET_ROUTEINFO_BY_TOPIC | RequestCode::GET_BROKER_CLUSTER_INFO)
 }
 
+/// Returns true for the name server requests with which the dashboard and the exporter list topics.
+pub(super) fn is_topic_list(code: RequestCode) -> bool {
+    matches!(
+        code,
+        RequestCode::GET_ALL_TOPIC_LIST_FROM_NAMESERVER
+            | RequestCode::GET_TOPICS_BY_CLUSTER
+            | RequestCode::GET_SYSTEM_TOPIC_LIST_FROM_NS
+    )
+}
+
 /// Returns true for the name server requests with which tools list, create and delete topics. The
 /// key-value store has the settings of ordered topics.
 pub(super) fn is_topic_admin(code: RequestCode) -> bool {

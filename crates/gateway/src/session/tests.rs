@@ -280,6 +280,18 @@ fn name_server_requests_need_no_broker() {
 }
 
 #[test]
+fn topics_are_listed_only_with_the_setting() {
+    let unsupported = ResponseCode::REQUEST_CODE_NOT_SUPPORTED.0;
+    let mut harness = Harness::default();
+    harness.client_sends(&request(1, RequestCode::GET_ALL_TOPIC_LIST_FROM_NAMESERVER));
+    harness.session.lists_topics = true;
+    harness.client_sends(&request(2, RequestCode::GET_ALL_TOPIC_LIST_FROM_NAMESERVER));
+    harness.client_sends(&request(3, RequestCode::DELETE_TOPIC_IN_NAMESRV));
+    assert_eq!(harness.session.lookups.len(), 1);
+    harness.assert_received(&[(1, unsupported), (3, unsupported)]);
+}
+
+#[test]
 fn only_a_test_gateway_relays_topic_administration() {
     let unsupported = ResponseCode::REQUEST_CODE_NOT_SUPPORTED.0;
     let mut harness = Harness::default();

@@ -46,6 +46,9 @@ const NOTIFICATION_WAIT_MAX: Duration = Duration::from_secs(30);
 const FIRST_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The time before the deadline at which the wait ends.
 const WAIT_MARGIN: Duration = Duration::from_millis(100);
+/// The same time for a request that specifies no wait. Its deadline is the consumer's await duration
+/// plus a request timeout of 3 s by default, of which RocketMQ's proxy also leaves half.
+const IMPLICIT_WAIT_MARGIN: Duration = Duration::from_millis(1_500);
 /// The backoff after another consumer has taken the messages that a notification reported.
 const LOST_RACE_BACKOFF: Duration = Duration::from_millis(1);
 /// The length at which encoded messages are written instead of being buffered.
@@ -236,8 +239,11 @@ impl<'a> Receive<'a> {
                 caller.check_shared_topic(RequestCode::POP_MESSAGE, topic)
             })?;
         }
-        let wait = request.long_polling.as_ref().map(|it| Duration::from_millis(it.to_ms()));
-        let left = call.deadline.since(call.now()).saturating_sub(WAIT_MARGIN);
+        let left = call.deadline.since(call.now());
+        let wait = match &request.long_polling {
+            Some(time) => Duration::from_millis(time.to_ms()).min(left.saturating_sub(WAIT_MARGIN)),
+            None => WAIT_DEFAULT.min(left - IMPLICIT_WAIT_MARGIN.min(left / 2)),
+        };
         let is_node_push = request.auto_renew && call.language == Language::NODE_JS;
         let handle_prefix = if is_node_push { NODE_PUSH_PREFIX } else { "" };
         Ok(Self {
@@ -245,7 +251,7 @@ impl<'a> Receive<'a> {
             pop,
             handle_prefix,
             auto_renew: request.auto_renew,
-            until: call.now() + wait.unwrap_or(WAIT_DEFAULT).min(left),
+            until: call.now() + wait,
         })
     }
 

@@ -8,6 +8,7 @@ use protocol::header::{
 };
 use protocol::leader::{CLAIMS_FIELD, Claim};
 use protocol::{RemotingCommand, ResponseCode};
+use remoting::Connection;
 
 use crate::admin::WritePermission;
 use crate::config::ORDER_TOPIC_CONFIG;
@@ -24,9 +25,11 @@ fn success(request: &RemotingCommand) -> RemotingCommand {
 /// accepts and clients from 4.9.4 onward require.
 pub(crate) fn route(
     state: &State,
+    connection: &Connection,
     request: &RemotingCommand,
 ) -> Result<RemotingCommand, RequestError> {
     let header: GetRouteInfoRequestHeader = request.header()?;
+    let is_for_tool = state.tools.has_sent(connection.id(), &header);
     let topic = header.topic;
     let order_conf = order_message_enable(state).then(|| {
         let kv = state.kv.current();
@@ -36,6 +39,7 @@ pub(crate) fn route(
     let route = match order_conf {
         // The order configuration lists the real queues, so no write names are added.
         Some(_) => state.table().stable_route(&topic),
+        None if is_for_tool => state.table().route_for_tools(&topic),
         None => state.table().route_for_clients(&topic),
     };
     let Some(mut route) = route else {
@@ -52,13 +56,14 @@ pub(crate) fn route(
 /// Like [`route`], but a test server first creates a missing topic.
 pub(crate) async fn route_or_create(
     state: &State,
+    connection: &Connection,
     request: &RemotingCommand,
 ) -> Result<RemotingCommand, RequestError> {
-    let found = route(state, request);
+    let found = route(state, connection, request);
     let Some(create) = state.topic_creator.get().filter(|_| found.is_err()) else { return found };
     let header: GetRouteInfoRequestHeader = request.header()?;
     create(header.topic).await;
-    route(state, request)
+    route(state, connection, request)
 }
 
 /// Handles GET_BROKER_CLUSTER_INFO (106).

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use message::permission;
 use namesrv::{MASTER_ID, Registered, Registration, RouteTable, Units, WritePermission};
-use protocol::body::{DataVersion, TopicConfig};
+use protocol::body::{DataVersion, TopicConfig, TopicRouteData};
 use protocol::route::Route;
 use runtime::Monotonic;
 
@@ -57,10 +57,11 @@ fn only_registered_topics_have_routes() {
     assert_eq!(table.route("TopicA"), None);
     table.register(broker("broker-a", MASTER_ID, "127.0.0.1:20911", 1), at(0));
     let route = table.route("TopicA").unwrap();
-    // The recorded response of RocketMQ 4.9.8 to a 4.9.4 client.
+    // The recorded response of RocketMQ 4.9.8 to a 4.9.4 client, with RocketMQ 5's `enableActingMaster`.
     let expected = concat!(
         r#"{"brokerDatas":[{"brokerAddrs":{"0":"127.0.0.1:20911"},"brokerName":"broker-a","#,
-        r#""cluster":"DefaultCluster"}],"filterServerTable":{},"queueDatas":[{"#,
+        r#""cluster":"DefaultCluster","enableActingMaster":false}],"#,
+        r#""filterServerTable":{},"queueDatas":[{"#,
         r#""brokerName":"broker-a","perm":6,"readQueueNums":8,"topicSysFlag":0,"#,
         r#""writeQueueNums":8}]}"#
     );
@@ -393,7 +394,40 @@ fn write_names_repeat_every_queue_of_the_leader() {
     let queues: Vec<_> = queues
         .map(|it| (it.broker_name.as_str(), it.perm, it.write_queue_nums, it.read_queue_nums))
         .collect();
-    assert_eq!(queues, [("g", 6, 8, 8), ("g#1", 2, 8, 8), ("g#2", 2, 8, 8)]);
+    assert_eq!(queues, [("g", 6, 8, 8), ("g#1", 2, 8, 0), ("g#2", 2, 8, 0)]);
+}
+
+#[test]
+fn the_write_names_of_a_template_keep_its_read_count() {
+    let mut table = RouteTable::new();
+    let mut topics = topics(&["TBW102"]);
+    topics.values_mut().for_each(|topic| topic.perm |= permission::INHERIT);
+    table.register(Registration { write_names: 2, topics, ..broker("g", 0, "leader", 1) }, at(0));
+    let route = Route::from_template("New", &table.route_for_clients("TBW102").unwrap(), 4);
+    assert_eq!(route.publish.len(), 12);
+}
+
+/// Returns the real queue that a Java producer selects for each hash.
+fn selected_queues(mut route: TopicRouteData) -> Vec<(String, u32)> {
+    route.queue_datas.sort_by(|one, other| one.broker_name.cmp(&other.broker_name));
+    let list = route.queue_datas.iter().flat_map(|queues| {
+        let name = queues.broker_name.split('#').next().unwrap();
+        (0..queues.write_queue_nums).map(move |id| (name.to_owned(), id))
+    });
+    list.cycle().take(100).collect()
+}
+
+#[test]
+fn a_tools_route_has_only_real_names_and_moves_no_key() {
+    let mut table = group_with_write_names(&["TopicA"]);
+    for (names, queue_entries) in [(&["g"][..], 1), (&["g", "h"], 4)] {
+        let route = table.route_for_tools("TopicA").unwrap();
+        assert_eq!(Vec::from_iter(route.broker_datas.iter().map(|it| &it.broker_name)), names);
+        assert_eq!(route.queue_datas.len(), queue_entries);
+        let for_producers = table.route_for_clients("TopicA").unwrap();
+        assert_eq!(selected_queues(route), selected_queues(for_producers));
+        table.register(broker("h", MASTER_ID, "other", 9), at(0));
+    }
 }
 
 #[test]

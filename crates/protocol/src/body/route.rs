@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::body::json::{integer, json_body, some_text, text};
 
@@ -45,7 +46,7 @@ pub struct QueueData {
 }
 
 /// The addresses of a master and its slaves.
-#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct BrokerData {
     /// The `ip:port` addresses, keyed by broker ID. ID 0 is the master, and other IDs are slaves.
@@ -56,6 +57,18 @@ pub struct BrokerData {
     /// The cluster name.
     #[serde(deserialize_with = "text")]
     pub cluster: String,
+}
+
+/// Adds RocketMQ 5's `enableActingMaster`, without which rocketmq-client-rust rejects a route.
+impl Serialize for BrokerData {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut object = serializer.serialize_struct("BrokerData", 4)?;
+        object.serialize_field("brokerAddrs", &self.broker_addrs)?;
+        object.serialize_field("brokerName", &self.broker_name)?;
+        object.serialize_field("cluster", &self.cluster)?;
+        object.serialize_field("enableActingMaster", &false)?;
+        object.end()
+    }
 }
 
 json_body!(TopicRouteData, QueueData, BrokerData);

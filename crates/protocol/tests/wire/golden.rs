@@ -105,7 +105,9 @@ fn a_route_is_written_as_captured_and_read_with_bare_keys_too() {
     let route = TopicRouteData::decode(text.as_bytes()).expect("valid");
     let queues = QueueData { perm: 6, write_queue_nums: 4, ..route.queue_datas[0].clone() };
     assert_eq!(route.queue_datas, [queues]);
-    assert_eq!(std::str::from_utf8(&route.encode()), Ok(text.as_str()));
+    // RocketMQ 5 has added this field.
+    let written = text.replace(r#"Cluster"}"#, r#"Cluster","enableActingMaster":false}"#);
+    assert_eq!(std::str::from_utf8(&route.encode()), Ok(written.as_str()));
     let bare = TopicRouteData::decode(text.replace("\"0\"", "0").as_bytes()).expect("valid");
     assert_eq!(bare, route);
 }

@@ -47,6 +47,7 @@ pub(crate) fn gateway_config(
     if let Some(names) = options.brokers.or_else(|| configured("gatewayBrokerNames")) {
         config.brokers = names.split(',').map(|name| name.trim().to_owned()).collect();
     }
+    config.lists_topics = settings.flag("gatewayListTopics");
     config.auto_add_brokers = settings.flag("gatewayAutoAddBrokers");
     complete(config, options.advertise.or_else(|| configured("gatewayAdvertiseAddress")))
 }

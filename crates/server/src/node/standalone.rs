@@ -78,7 +78,7 @@ pub(crate) async fn start(options: Options, control: &Control) -> Result<Option<
     config.store.paths = store_paths(&settings, &data)?;
     auth::configure(&mut config, &settings, sources.file.as_deref(), &data)?;
     config.chaos = chaos.clone();
-    let others = topology.expand(&mut config)?;
+    let others = topology.expand(&mut config, topology.group_settings(&settings)?)?;
     replicas::check(&settings, &config)?;
     warn_about_open_ports(&config);
     let mut wanted = vec![namesrv.to_string()];

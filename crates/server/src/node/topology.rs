@@ -6,8 +6,9 @@ use broker::{BrokerConfig, Peers, Role};
 use store::StorePaths;
 
 use super::startup::free_ports;
+use crate::config::Settings;
 use crate::config::address::Address;
-use crate::config::broker::ELECTION_TICK_MS;
+use crate::config::broker::{ELECTION_TICK_MS, member_number};
 use crate::failure::Failure;
 
 /// The subdirectory of the master's store that contains the slave's store.
@@ -25,17 +26,37 @@ pub(crate) enum Topology {
     ReplicaGroup(u16),
 }
 
+/// The settings that apply to the replica group of a standalone server.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct GroupSettings {
+    write_names: bool,
+    preferred: Option<u64>,
+}
+
 impl Topology {
+    /// Reads the settings of the replica group, if the topology has one.
+    pub(super) fn group_settings(self, settings: &Settings) -> Result<GroupSettings, Failure> {
+        let Self::ReplicaGroup(count) = self else { return Ok(GroupSettings::default()) };
+        let name = settings.text("preferredLeaderId");
+        let preferred = member_number(&name).filter(|number| *number <= u64::from(count));
+        if preferred.is_none() && !name.is_empty() {
+            let cause = format!("{name}: expected a member from n0 to n{}", count - 1);
+            return Err(settings.refuse("preferredLeaderId", &cause).into());
+        }
+        Ok(GroupSettings { write_names: settings.flag("dLegerWriteNames"), preferred })
+    }
+
     /// Adapts `first` to the topology, and returns the additional brokers, each with the name of
     /// its store subdirectory.
     pub(super) fn expand(
         self,
         first: &mut BrokerConfig,
+        group: GroupSettings,
     ) -> Result<Vec<(String, BrokerConfig)>, Failure> {
         match self {
             Self::Single => Ok(Vec::new()),
             Self::MasterSlave => Ok(vec![(SLAVE_DATA.to_owned(), add_slave(first)?)]),
-            Self::ReplicaGroup(count) => replica_group(first, count),
+            Self::ReplicaGroup(count) => replica_group(first, count, group),
         }
     }
 }
@@ -44,6 +65,7 @@ impl Topology {
 fn replica_group(
     first: &mut BrokerConfig,
     count: u16,
+    group: GroupSettings,
 ) -> Result<Vec<(String, BrokerConfig)>, Failure> {
     let mut members = local_brokers(first, count)?;
     let addresses = members.iter().filter_map(|member| member.ha_listen.clone());
@@ -53,8 +75,8 @@ fn replica_group(
             group: member.name.clone(),
             own,
             addresses: addresses.clone(),
-            preferred: None,
-            write_names: true,
+            preferred: group.preferred,
+            write_names: group.write_names,
             tick_ms: ELECTION_TICK_MS,
         });
     }
@@ -151,9 +173,21 @@ mod tests {
     }
 
     #[test]
+    fn every_member_has_the_settings_of_the_group() {
+        let mut first = listening_on("127.0.0.1:10911");
+        let group = GroupSettings { write_names: false, preferred: Some(2) };
+        let others = Topology::ReplicaGroup(3).expand(&mut first, group).unwrap();
+        for member in others.into_iter().map(|(_, member)| member).chain([first]) {
+            let peers = member.peers.unwrap();
+            assert_eq!((peers.write_names, peers.preferred), (false, Some(2)));
+        }
+    }
+
+    #[test]
     fn slave_ports_are_ten_above_the_master_ports() {
         let mut master = listening_on("127.0.0.1:10911");
-        let (directory, slave) = Topology::MasterSlave.expand(&mut master).unwrap().remove(0);
+        let (directory, slave) =
+            Topology::MasterSlave.expand(&mut master, GroupSettings::default()).unwrap().remove(0);
         assert_eq!((master.role, master.listen.as_str()), (Role::SyncMaster, "127.0.0.1:10911"));
         assert_eq!((directory.as_str(), slave.listen.as_str()), ("slave", "127.0.0.1:10921"));
         assert_eq!(slave.ha_master.as_deref(), Some("127.0.0.1:10912"));

@@ -668,6 +668,7 @@ fn a_joining_cluster_is_relaxed_until_the_operator_restores_it() {
         "tls.enable=false",
         "tls.server.mode=permissive",
         "dLegerWriteNames=false",
+        "waitForJoin=true",
         &format!("{own_namesrv};{}", old.namesrv),
     ] {
         assert!(has(line), "{line}");

@@ -128,6 +128,8 @@ pub struct BrokerConfig {
     pub trace_on: bool,
     /// `traceTopicEnable`: whether the message trace topic is created at startup.
     pub trace_topic: bool,
+    /// `waitForJoin`: whether the cluster's system topics stay out of the routes until a join.
+    pub wait_for_join: bool,
     /// `storeReplyMessageEnable`: whether reply messages are stored as well as pushed to the
     /// requester.
     pub store_replies: bool,
@@ -365,6 +367,7 @@ impl BrokerConfig {
             region: "DefaultRegion".to_owned(),
             trace_on: true,
             trace_topic: false,
+            wait_for_join: false,
             store_replies: true,
             property_filter: true,
             properties: Vec::new(),

@@ -133,6 +133,10 @@ pub(crate) struct Totals {
 pub(crate) struct Statistics {
     /// For each topic, the sum of its queue ends at startup and the messages stored since then.
     stored: BTreeMap<String, (u64, Counter)>,
+    /// The bytes of the records that this process has appended, by topic.
+    stored_bytes: BTreeMap<String, Counter>,
+    /// The time at which `stored_bytes` was last updated.
+    bytes_counted: Monotonic,
     /// For each dead letter topic, the messages counted so far, and those stored as the leader.
     dead_letters: BTreeMap<String, (u64, u64)>,
     was_leader: bool,
@@ -167,6 +171,8 @@ impl Statistics {
     pub(crate) fn new<'a>(queues: impl Iterator<Item = (&'a str, u64)>, at: Monotonic) -> Self {
         let sums = sums(queues).into_iter();
         Self {
+            stored_bytes: BTreeMap::new(),
+            bytes_counted: at,
             dead_letters: BTreeMap::new(),
             was_leader: false,
             stored: sums.map(|(topic, sum)| (topic.to_owned(), (sum, Counter::new(at)))).collect(),
@@ -211,6 +217,28 @@ impl Statistics {
         self.stored.retain(|topic, _| sums.contains_key(topic.as_str()));
         self.stored_total.add(more, more);
         self.counted = at;
+    }
+
+    /// Counts the bytes appended since the last call, given each queue's total since startup. Call this
+    /// after [`Statistics::count_stored`].
+    pub(crate) fn count_bytes<'a>(&mut self, queues: impl Iterator<Item = (&'a str, u64)>) {
+        let sums = sums(queues);
+        // The total restarts if the topic was deleted and recreated.
+        self.stored_bytes.retain(|topic, counter| {
+            sums.get(topic.as_str()).is_some_and(|sum| *sum >= counter.sum())
+        });
+        for (topic, sum) in sums {
+            let counter = match self.stored_bytes.get_mut(topic) {
+                Some(counter) => counter,
+                None => {
+                    let new = Counter::new(self.bytes_counted);
+                    self.stored_bytes.entry(topic.to_owned()).or_insert(new)
+                }
+            };
+            let new = sum - counter.sum();
+            counter.add(new, u64::from(new > 0));
+        }
+        self.bytes_counted = self.counted;
     }
 
     /// Counts the new dead letters unless they were only replicated, so that a sum over the replicas is
@@ -289,6 +317,7 @@ impl Statistics {
             delivered.flat_map(|delivered| [&mut delivered.messages, &mut delivered.bytes]);
         let sent_back = self.sent_back.values_mut().flat_map(BTreeMap::values_mut);
         let stored = self.stored.values_mut().map(|(_, count)| count);
+        let stored = stored.chain(self.stored_bytes.values_mut());
         stored.chain(delivered).chain(sent_back).for_each(|count| count.sample(at));
         let totals = [
             &mut self.stored_total,
@@ -314,6 +343,13 @@ impl Statistics {
         if name == "TOPIC_PUT_NUMS" {
             let (_, count) = self.stored.get(key)?;
             return (count.sum() > 0).then(|| count.data(at));
+        }
+        match name {
+            "TOPIC_PUT_SIZE" => return Some(self.stored_bytes.get(key)?.data(at)),
+            // The key is the cluster's name.
+            "BROKER_PUT_NUMS" => return Some(self.stored_total.data(at)),
+            "BROKER_GET_NUMS" => return Some(self.delivered_total.data(at)),
+            _ => {}
         }
         // A topic never contains `@`, but a group may.
         let (topic, group) = key.split_once('@')?;
@@ -389,6 +425,27 @@ mod tests {
         assert_eq!((minute("T"), minute("U")), (Some((3, 0.3)), Some((4, 0.4))));
         assert_eq!(minute("V"), None);
         assert_eq!(statistics.totals(), Totals { stored: 7, delivered: 0 });
+    }
+
+    #[test]
+    fn the_exporter_receives_broker_totals_and_topic_sizes() {
+        let mut statistics = Statistics::new(std::iter::empty(), at(0));
+        let minute = |statistics: &Statistics, name, key, second| {
+            statistics.view(name, key, at(second)).map(|data| data.stats_minute.tps)
+        };
+        assert_eq!(minute(&statistics, "BROKER_PUT_NUMS", "Cluster", 0), Some(0.0));
+        statistics.count_stored([("T", 20), ("U", 10)].into_iter(), at(10));
+        statistics.count_bytes([("T", 300), ("T", 200), ("U", 70)].into_iter());
+        statistics.record_delivery("g", "T", (5, 125), at(10));
+        assert_eq!(minute(&statistics, "BROKER_PUT_NUMS", "Cluster", 10), Some(3.0));
+        assert_eq!(minute(&statistics, "BROKER_GET_NUMS", "Cluster", 10), Some(0.5));
+        assert_eq!(minute(&statistics, "TOPIC_PUT_SIZE", "T", 10), Some(50.0));
+
+        // T was recreated, and U was deleted.
+        statistics.count_stored([("T", 1)].into_iter(), at(20));
+        statistics.count_bytes([("T", 40)].into_iter());
+        assert_eq!(minute(&statistics, "TOPIC_PUT_SIZE", "T", 20), Some(4.0));
+        assert_eq!(minute(&statistics, "TOPIC_PUT_SIZE", "U", 20), None);
     }
 
     #[test]

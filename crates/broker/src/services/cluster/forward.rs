@@ -46,7 +46,7 @@ pub(super) struct Leader {
 
 /// Returns the leader's address for clients. It is this broker's own address if the broker has
 /// become the leader while a request was waiting.
-pub(super) fn leader_address(upstream: &Upstream) -> Option<String> {
+pub(crate) fn leader_address(upstream: &Upstream) -> Option<String> {
     let replica = upstream.latest.load();
     if replica.is_leader() {
         return replica.advertised.get().map(ToString::to_string);

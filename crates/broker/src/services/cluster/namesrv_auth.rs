@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_auth::{AuthFailure, Challenge, ClusterSecret, Nonce, Service, Side, new_nonce};
+use protocol::settings::is_rocketmq_namesrv;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, RemotingError};
 use runtime::{Clock, Rng};
@@ -50,17 +51,9 @@ pub(super) async fn detect_rocketmq(
     clock.sleep(IDENTIFY_AFTER).await;
     let query = (RequestCode::GET_NAMESRV_CONFIG, Vec::new());
     match exchange(client, address, query, timeout).await {
-        Ok(Some(settings)) if is_rocketmq(&settings) => {}
+        Ok(Some(settings)) if is_rocketmq_namesrv(&settings) => {}
         _ => std::future::pending().await,
     }
-}
-
-/// Returns true if `settings`, the response to GET_NAMESRV_CONFIG, are those of RocketMQ's name
-/// server. Every version of hotfire that supports a secret reports `clusterAuthMode`.
-pub fn is_rocketmq(settings: &[u8]) -> bool {
-    let settings = String::from_utf8_lossy(settings);
-    let has = |prefix: &str| settings.lines().any(|line| line.starts_with(prefix));
-    has("kvConfigPath=") && !has("clusterAuthMode=")
 }
 
 /// Sends one request, and returns the body of the response if the request succeeded.

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cluster_auth::AuthFailure;
-use message::permission;
+use message::{permission, topic};
 use protocol::body::{
     DataVersion, DecommissionState, KvTable, RegisterBrokerBody, TopicConfig,
     TopicConfigSerializeWrapper,
@@ -78,6 +78,8 @@ struct Registered {
     data_version: DataVersion,
     /// The broker permission that masked the topics of the last full registration.
     permission: u32,
+    /// Whether the last full registration omitted the system topics because of `waitForJoin`.
+    waits_for_join: bool,
     /// When the next full registration is due. Increments do not postpone it.
     full_due: Monotonic,
     /// Whether the name server keeps the topics that a registration omits, if known.
@@ -297,6 +299,7 @@ async fn register(
     let mut merges_topics = previous.as_ref().and_then(|previous| previous.merges_topics);
     if let Some(previous) = previous
         && previous.permission == permission
+        && previous.waits_for_join == service.waits_for_join()
         && service.clock.monotonic() < previous.full_due
         && let Some(changed) = service.machine.topics_changed_since(previous.changes)
     {
@@ -315,6 +318,7 @@ async fn register(
         }
     }
     let mut topics = service.state().topics.to_wrapper();
+    let waits_for_join = omit_shared_topics(&mut topics, &service.config());
     let data_version = topics.data_version;
     // The permission must be as new as the version, because a name server ignores a repeated version.
     let permission = route_permission(service);
@@ -334,7 +338,30 @@ async fn register(
         merges_topics = Some(true);
     }
     let full_due = service.clock.monotonic() + full_interval(service);
-    Ok(Registered { connection, changes, data_version, permission, full_due, merges_topics })
+    Ok(Registered {
+        connection,
+        changes,
+        data_version,
+        permission,
+        waits_for_join,
+        full_due,
+        merges_topics,
+    })
+}
+
+/// Removes the system topics that clients use on any broker, and returns true, if the broker waits for its
+/// join. Their routes would send proxies, traces, replies and the first message of a new topic to a
+/// broker that has no accounts yet.
+fn omit_shared_topics(topics: &mut TopicConfigSerializeWrapper, config: &BrokerConfig) -> bool {
+    let table = &mut topics.topic_config_table;
+    if !config.wait_for_join || table.contains_key(&config.cluster) {
+        return false;
+    }
+    // The other system topics stay, because RocketMQ 5 rejects a first registration with only one topic.
+    for name in [topic::AUTO_CREATE, topic::TRACE, &topic::reply(&config.cluster)] {
+        table.remove(name);
+    }
+    true
 }
 
 /// Returns the time until the next full registration. A master with ACL denies a slave's query for

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::body::{AclConfig, PlainAccessConfig, UserInfo, decode_list};
+use protocol::body::{AclConfig, DecommissionState, PlainAccessConfig, UserInfo, decode_list};
 use protocol::{RemotingCommand, RequestCode};
-use serde_json::Value;
 
 use super::broker::Broker;
 use crate::admin::Admin;
@@ -21,6 +20,10 @@ pub(in crate::scaling) struct Accounts {
     pub(in crate::scaling) readable: BTreeMap<String, PlainAccessConfig>,
     /// The names of the other accounts, or `None` if even their names are unknown.
     pub(in crate::scaling) unreadable: Option<BTreeSet<String>>,
+    /// The users of ACL 2.0, whose rules hotfire does not import. A password may be hidden.
+    pub(in crate::scaling) users: Vec<UserInfo>,
+    /// Whether the broker only stores the users for its proxies, and accepts unsigned requests.
+    pub(in crate::scaling) accepts_unsigned: bool,
     pub(in crate::scaling) white_list: Vec<String>,
 }
 
@@ -31,6 +34,8 @@ enum Mode {
     Plain,
     /// ACL 2.0, with users and policies.
     Users,
+    /// ACL 2.0 that only the proxies enforce. They read the users from the brokers.
+    ProxyUsers,
 }
 
 async fn mode(
@@ -41,12 +46,17 @@ async fn mode(
     {
         return Ok(Mode::Users);
     }
-    if !is_enabled(settings, "aclEnable") {
-        return Ok(Mode::Off);
+    if is_enabled(settings, "aclEnable") {
+        let statistics = broker.statistics().await?;
+        if statistics.is_before(WITHOUT_PLAIN_ACL) || statistics.is_hotfire() {
+            return Ok(Mode::Plain);
+        }
     }
-    let statistics = broker.statistics().await?;
-    let is_applied = statistics.is_before(WITHOUT_PLAIN_ACL) || statistics.is_hotfire();
-    Ok(if is_applied { Mode::Plain } else { Mode::Off })
+    // hotfire ignores this setting.
+    let stores_users = !settings.contains_key(DecommissionState::SETTING)
+        && settings.get("authenticationMetadataProvider").is_some_and(|class| !class.is_empty());
+    let has_users = stores_users && !list_users(broker).await?.is_empty();
+    Ok(if has_users { Mode::ProxyUsers } else { Mode::Off })
 }
 
 /// Returns the accounts, or `None` if the broker has no access control. RocketMQ 4.9 would never
@@ -60,7 +70,10 @@ pub(in crate::scaling) async fn read_accounts(
     let result = match mode(broker, settings).await? {
         Mode::Off => return Ok(None),
         Mode::Plain => read_file(broker).await,
-        Mode::Users => read_users(broker, settings).await,
+        Mode::Users => read_users(broker).await,
+        Mode::ProxyUsers => {
+            read_users(broker).await.map(|users| Accounts { accepts_unsigned: true, ..users })
+        }
     };
     match result {
         // Later releases have removed the request for the file, and a policy can deny the list.
@@ -76,29 +89,45 @@ async fn read_file(broker: Broker<'_>) -> Result<Accounts, ClientError> {
     let mut readable = BTreeMap::new();
     let mut unreadable = BTreeSet::new();
     for entry in file.plain_access_configs {
-        if entry.secret_key.chars().all(|character| character == '*') {
+        if is_hidden(&entry.secret_key) {
             unreadable.insert(entry.access_key);
         } else {
             readable.insert(entry.access_key.clone(), entry);
         }
     }
-    Ok(Accounts { readable, unreadable: Some(unreadable), white_list: file.global_white_addrs })
+    let white_list = file.global_white_addrs;
+    Ok(Accounts { readable, unreadable: Some(unreadable), white_list, ..Accounts::default() })
 }
 
-/// Reads only the names, because hotfire does not import the users of ACL 2.0.
-async fn read_users(
-    broker: Broker<'_>,
-    settings: &BTreeMap<String, String>,
-) -> Result<Accounts, ClientError> {
+/// Returns true if RocketMQ has omitted or masked this secret key.
+pub(in crate::scaling) fn is_hidden(secret: &str) -> bool {
+    secret.chars().all(|character| character == '*')
+}
+
+async fn list_users(broker: Broker<'_>) -> Result<Vec<UserInfo>, ClientError> {
     let request = RemotingCommand::request_without_header(RequestCode::AUTH_LIST_USER);
     let decode = |body: &[u8]| if body.is_empty() { Ok(Vec::new()) } else { decode_list(body) };
-    let users: Vec<UserInfo> = broker.query(request, decode).await?;
-    let mut names = BTreeSet::from_iter(users.into_iter().map(|user| user.username));
-    // Only RocketMQ's own servers use this account.
-    let internal = settings.get("innerClientAuthenticationCredentials");
-    let internal = internal.and_then(|text| serde_json::from_str::<Value>(text).ok());
-    names.remove(internal.unwrap_or_default()["accessKey"].as_str().unwrap_or_default());
-    Ok(Accounts { unreadable: Some(names), ..Accounts::default() })
+    broker.query(request, decode).await
+}
+
+/// Reads the users of ACL 2.0. They include the account with which the proxies sign their requests.
+async fn read_users(broker: Broker<'_>) -> Result<Accounts, ClientError> {
+    let users = list_users(broker).await?;
+    let names = users.iter().map(|user| user.username.clone()).collect();
+    Ok(Accounts { unreadable: Some(names), users, ..Accounts::default() })
+}
+
+/// Returns true for an administrator of ACL 2.0.
+pub(in crate::scaling) fn is_super_user(user: &UserInfo) -> bool {
+    user.user_type.eq_ignore_ascii_case("Super")
+}
+
+impl Accounts {
+    /// Returns whether the account `name` is an administrator, or `None` if that is unknown.
+    pub(super) fn is_administrator(&self, name: &str) -> Option<bool> {
+        let user = self.users.iter().find(|user| user.username == name);
+        user.map(is_super_user).or_else(|| Some(self.readable.get(name)?.admin))
+    }
 }
 
 impl Admin {
@@ -108,10 +137,11 @@ impl Admin {
     /// See [`Admin::topics_at`].
     pub async fn is_unprivileged_at(&self, address: &str, name: &str) -> Result<bool, ClientError> {
         let accounts = read_accounts(self, address, &self.settings_at(address).await?).await?;
-        Ok(accounts.is_some_and(|all| all.readable.get(name).is_some_and(|entry| !entry.admin)))
+        Ok(accounts.is_some_and(|all| all.is_administrator(name) == Some(false)))
     }
 
-    /// Returns true if the broker at `address` requires an account from its clients.
+    /// Returns true if the broker at `address` requires an account from its clients, or stores users for
+    /// RocketMQ's proxies.
     ///
     /// # Errors
     /// See [`Admin::topics_at`].

@@ -24,6 +24,8 @@ use crate::transport::invalid_response;
 const REVIVE_PREFIX: &str = "rmq_sys_REVIVE_LOG_";
 /// The group whose offset is that of the last processed checkpoint.
 const REVIVE_GROUP: &str = "CID_RMQ_SYS_REVIVE_GROUP";
+/// The broadcast group in which proxies share their clients' heartbeats. A lost heartbeat is repeated.
+const PROXY_GROUP: &str = "CID_DefaultHeartBeatSyncerTopic";
 /// The tags of the acknowledgements in the revive topic.
 const ACK_TAGS: [&str; 2] = ["ack", "bAck"];
 /// The number of queue entries in one request.
@@ -334,6 +336,7 @@ impl Counter<'_> {
         for (group, connection) in &self.connections {
             let mut topics = connection.subscription_table.keys();
             if connection.message_model == MessageModel::Broadcasting
+                && group != PROXY_GROUP
                 && topics
                     .any(|name| subject.topics.contains_key(name) && subject.is_adjustable(name))
             {

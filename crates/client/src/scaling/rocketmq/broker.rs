@@ -14,6 +14,7 @@ use protocol::{CommandHeader, RemotingCommand, RequestCode};
 use crate::admin::{Admin, topic_request};
 use crate::error::ClientError;
 use crate::scaling::inventory::Inventory;
+use crate::software;
 use crate::transport::{check_success, invalid_response};
 
 /// The timeout of each request. An overloaded RocketMQ 5 needs several seconds for its statistics,
@@ -70,7 +71,7 @@ impl Statistics {
     }
 
     pub(super) fn is_hotfire(&self) -> bool {
-        self.version().starts_with("hotfire")
+        software::is_hotfire(&self.version())
     }
 
     /// Returns true if the broker runs a version of RocketMQ before `release`.

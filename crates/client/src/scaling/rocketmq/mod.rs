@@ -12,9 +12,9 @@ mod dead_letters;
 mod drain;
 mod sends;
 
-pub(super) use access::read_accounts;
+pub(super) use access::{is_hidden, is_super_user, read_accounts};
 pub(super) use backlog::Backlog;
 pub(super) use broker::runs_hotfire;
 pub(super) use consumers::{OrderedTopics, ordered_topics};
 pub(super) use drain::Drain;
-pub(super) use sends::{check_routes, restore_sends};
+pub(super) use sends::{check_routes, check_updates, may_update_any_topic, restore_sends};

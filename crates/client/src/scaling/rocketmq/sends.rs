@@ -9,6 +9,7 @@ use protocol::body::TopicRouteData;
 use protocol::header::GetRouteInfoRequestHeader;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 
+use super::access::read_accounts;
 use super::broker::Broker;
 use crate::admin::Admin;
 use crate::error::ClientError;
@@ -16,6 +17,36 @@ use crate::health::KnownBrokers;
 use crate::scaling::error::ScalingError;
 use crate::scaling::inventory::{Inventory, is_writable};
 use crate::transport::invalid_response;
+
+/// Returns true if the caller is known to have the permission to update every topic.
+pub(in crate::scaling) async fn may_update_any_topic(
+    admin: &Admin,
+    subject: &Inventory,
+) -> Result<bool, ClientError> {
+    // A caller without an account could only have read the broker from a white-listed address.
+    let Some(caller) = admin.0.0.access_key.as_deref() else { return Ok(true) };
+    let accounts = read_accounts(admin, &subject.master.address, &subject.settings).await?;
+    Ok(accounts
+        .is_none_or(|all| all.accepts_unsigned || all.is_administrator(caller) == Some(true)))
+}
+
+/// Fails if RocketMQ would deny [`stop_sends`] for any topic. RocketMQ cannot check a request without
+/// executing it, so an account that is not an administrator saves each topic's current settings.
+pub(in crate::scaling) async fn check_updates(
+    admin: &Admin,
+    subject: &Inventory,
+) -> Result<(), ClientError> {
+    if may_update_any_topic(admin, subject).await? {
+        return Ok(());
+    }
+    let broker = Broker { admin, address: &subject.master.address };
+    for (name, topic) in admin.topics_at(broker.address).await? {
+        if subject.is_adjustable(&name) && is_writable(&topic) {
+            broker.set_permissions(&topic, topic.perm).await?;
+        }
+    }
+    Ok(())
+}
 
 /// Makes every user topic read-only. Returns true if a topic was writable.
 pub(super) async fn stop_sends(admin: &Admin, subject: &Inventory) -> Result<bool, ClientError> {

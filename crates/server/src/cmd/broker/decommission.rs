@@ -92,9 +92,12 @@ async fn decommission(session: &AdminSession, args: &DecommissionArgs) -> Result
             "no group consumes {topic}, so its messages on {name} will not be delivered"
         ));
     }
+    // A separate proxy does not register its consumers with the brokers.
+    let has_proxies = status.rocketmq_version.as_ref().is_some_and(|it| !it.starts_with('4'));
+    let doubt = if has_proxies { ", unless it consumes through a proxy" } else { "" };
     for group in &status.idle_groups {
         let lag = grouped(status.lagging.get(group).into_iter().flat_map(BTreeMap::values).sum());
-        output::warn(&format!("group {group} has a lag of {lag} but no connected consumer"));
+        output::warn(&format!("group {group} has a lag of {lag} but no connected consumer{doubt}"));
     }
     if args.accept_unknown {
         for (count, causes) in &status.unknown {

@@ -53,12 +53,7 @@ async fn join(session: &AdminSession, args: &JoinArgs) -> Result<(), Failure> {
     let [created, updated, skipped] = [JoinAction::Create, JoinAction::Update, JoinAction::Skip]
         .map(|action| plan.steps.iter().filter(|it| it.action == action).count());
     if plan.lacks_accounts && !args.accounts_copied {
-        return Err(Failure::new(format!("failed to join {name}; nothing was changed"))
-            .because(format!("{name} lacks accounts that cannot be copied from RocketMQ"))
-            .remedy(format!(
-                "create the applications' accounts on {name} with `hotfire account create`, or \
-                 pass --accounts-copied if it needs no others"
-            )));
+        return Err(missing_accounts(name, &plan.steps));
     }
     if args.dry_run {
         output::status(&format!(
@@ -76,6 +71,23 @@ async fn join(session: &AdminSession, args: &JoinArgs) -> Result<(), Failure> {
         "{name} has joined: {created} created, {updated} updated, {skipped} skipped"
     ));
     Ok(())
+}
+
+/// Explains why the broker called `name` would deny clients that RocketMQ accepts.
+fn missing_accounts(name: &str, steps: &[JoinStep]) -> Failure {
+    let failure = Failure::new(format!("failed to join {name}; nothing was changed"));
+    if steps.iter().any(|step| step.kind == "account" && step.action == JoinAction::Skip) {
+        return failure
+            .because(format!("{name} lacks accounts that cannot be copied from RocketMQ"))
+            .remedy(format!(
+                "create the accounts of the applications and of RocketMQ's proxies on {name} with \
+                 `hotfire account create`, or pass --accounts-copied if it needs no others"
+            ));
+    }
+    failure.because(format!("RocketMQ accepts unsigned requests, which {name} would deny")).remedy(
+        "add the hosts of the proxies and the remoting clients to globalWhiteRemoteAddresses in the \
+         plain_acl.yml of its leader, or pass --accounts-copied if they all sign their requests",
+    )
 }
 
 fn format_steps(steps: &[JoinStep], args: &JoinArgs) -> String {

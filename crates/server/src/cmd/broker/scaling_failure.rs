@@ -65,6 +65,10 @@ pub(super) fn explain(tool: &Tool, verb: &str, name: &str, error: &ScalingError)
             "remove {name} from the topic's order configuration with `mqadmin updateOrderConf`, or \
              restart that name server if the topic has none; then run the command again"
         ),
+        ScalingError::Unsupported(_) => {
+            "create each of them on the hotfire broker without that attribute, or delete it".into()
+        }
+        ScalingError::NotJoined(other) => format!("run `hotfire broker join {other}` first"),
         ScalingError::StillKnown(_) => {
             format!("stop its replicas, then run `hotfire broker forget {name}`")
         }

@@ -24,6 +24,7 @@ pub(super) fn configuration(layout: &Layout, server: &Server) -> Contents {
         // RocketMQ's name servers have no certificate from this CA, and do not support write names.
         text = with_value(&text, "tls.enable", Some("false"));
         text = with_value(&text, "dLegerWriteNames", Some("false"));
+        text = with_value(&text, "waitForJoin", Some("true"));
         // These keys would cause a warning that recommends tls.enable=true.
         for key in
             ["tls.client.authServer", "tls.client.verifyHostname", "tls.client.trustCertPath"]

@@ -18,7 +18,8 @@ pub(crate) const CLAIM: (&str, &str) = (
     "DRAIN",
     "When the decommission of a RocketMQ broker succeeds, that broker receives no sends, has \
      delivered every message and has lost none, and hotfire has its dead letters. A cancellation \
-     restores its sends.",
+     restores its sends. RocketMQ receives no private request, and its proxies see hotfire only \
+     after the join.",
 );
 
 /// The time limit for the whole migration.
@@ -67,8 +68,15 @@ async fn migrate(cluster: &MixedCluster, rng: &Rng) -> Step {
     let faults_end = control.elapsed() + FAULTS_TIME;
     let join =
         async |admin: hotfire_client::Admin| admin.join(&admin.plan_join(NEW, false).await?).await;
+    if let Some(name) = cluster.shared_routes().await.first() {
+        return Err(format!("the route of {name} lists a broker that has not joined"));
+    }
     while !matches!(cluster.command(MIGRATION_MAX, join).await, Some(Ok(()))) {
         control.sleep(10 * TICK).await;
+    }
+    let routed = cluster.shared_routes().await;
+    if routed.len() < 3 {
+        return Err(format!("after the join, only the system topics {routed:?} have routes"));
     }
     loop {
         let is_interrupted = control.elapsed() < faults_end && rng.chance(0.5);

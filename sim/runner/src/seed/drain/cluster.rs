@@ -7,12 +7,14 @@ use broker::BrokerConfig;
 use hotfire_client::{Admin, Client, ClientConfig, Credentials, DecommissionOptions};
 use invariants::disk::LogScan;
 use message::record::View;
+use message::topic;
+use protocol::settings::WAIT_FOR_JOIN;
 use runtime::Rng;
 use runtime::sync::Mutex;
 use sim::{Control, Node};
 use store::{FlushMode, StoreConfig};
 
-use super::model::{DEAD_LETTERS, Model, ROUTE_MS};
+use super::model::{CLUSTER, DEAD_LETTERS, Model, ROUTE_MS};
 use super::server::{NEW, Server};
 use crate::seed::config::BROKER_PORT;
 use crate::seed::staging::cluster::Staging;
@@ -44,6 +46,8 @@ impl MixedCluster {
             listen: address(&staging.machines[1]),
             namesrv: staging.namesrv()[..1].to_vec(),
             acl_file: has_acl.then(|| ACCOUNTS_FILE.to_owned()),
+            wait_for_join: true,
+            properties: vec![(WAIT_FOR_JOIN.to_owned(), "true".to_owned())],
             ..BrokerConfig::new(NEW, store)
         };
         let model = Arc::new(Mutex::new(model));
@@ -109,6 +113,25 @@ impl MixedCluster {
             result.ok()
         };
         self.control.on(terminal, running).await.flatten()
+    }
+
+    /// Returns the system topics whose routes would lead proxies and producers to the hotfire broker.
+    pub(super) async fn shared_routes(&self) -> Vec<String> {
+        let terminal = &self.staging.machines[2];
+        let runtime = self.control.runtime(terminal);
+        let config = ClientConfig::new(self.config.namesrv.clone());
+        let query = async move {
+            let client = Client::start(&runtime, config);
+            let mut routed = Vec::new();
+            for name in [CLUSTER, topic::AUTO_CREATE, &topic::reply(CLUSTER)] {
+                if client.route_to_read(name).await.is_ok() {
+                    routed.push(name.to_owned());
+                }
+            }
+            client.shutdown().await;
+            routed
+        };
+        self.control.on(terminal, query).await.unwrap_or_default()
     }
 
     /// Returns the bodies of the dead letters in the hotfire broker's log.

@@ -15,6 +15,8 @@ pub(super) const TOPICS: [&str; 2] = ["Audit", "Orders"];
 pub(super) const ARCHIVE: &str = "Archive";
 pub(super) const DEAD_LETTERS: &str = "%DLQ%billing";
 pub(super) const REVIVE: &str = "rmq_sys_REVIVE_LOG_DefaultCluster";
+/// A system topic that no list in hotfire contains, as in a future release of RocketMQ.
+pub(super) const NEW_SYSTEM_TOPIC: &str = "RMQ_SYS_NEXT_RELEASE_TOPIC";
 const RETRIES: &str = "%RETRY%billing";
 const REVIVE_GROUP: &str = "CID_RMQ_SYS_REVIVE_GROUP";
 /// The time for which producers keep an old route.
@@ -51,6 +53,8 @@ pub(super) struct Model {
     /// The tag of each message in the revive topic.
     pub(super) revive_tags: Vec<&'static str>,
     pub(super) has_system_group: bool,
+    /// The users of ACL 2.0, each with its password and its type.
+    pub(super) users: Vec<[&'static str; 3]>,
     /// The connected consumer's model, and whether it consumes in order.
     pub(super) consumer: Option<(MessageModel, bool)>,
     /// The number of further queries to which the consumer responds with an empty body.
@@ -66,7 +70,8 @@ pub(super) struct Model {
     pub(super) denied: Option<(RequestCode, &'static str)>,
     /// The probability that a request fails, before or after it takes effect.
     pub(super) failure_rate: f64,
-    /// The first request that would have deleted something, or changed the broker's configuration.
+    /// The first request that is private to hotfire, or that would have deleted something, or changed
+    /// the broker's configuration or a system topic.
     pub(super) forbidden_request: Option<RequestCode>,
 }
 
@@ -82,6 +87,7 @@ impl Model {
         model.add_topic(DEAD_LETTERS, if has_timers { both } else { permission::WRITE });
         if has_timers {
             model.add_topic(REVIVE, both);
+            model.add_topic(NEW_SYSTEM_TOPIC, both);
         }
         for name in TOPICS {
             model.offsets.insert(format!("{name}@{GROUP}"), 0);

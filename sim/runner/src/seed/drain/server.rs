@@ -8,17 +8,19 @@ use message::record::{Fields, body_crc};
 use message::{MessageQueue, PhysicalOffset, QueueOffset, SysFlag, java_hash, permission, topic};
 use protocol::body::{ConsumerRunningInfo, TopicOffset, TopicStatsTable};
 use protocol::header::PullMessageResponseHeader;
-use protocol::{RemotingCommand, RequestCode, ResponseCode};
+use protocol::{RemotingCommand, RequestCode, ResponseCode, version};
 use remoting::{Connection, Reply, Service};
 use runtime::sync::Mutex;
 use runtime::{Boxed, Rng};
 use serde_json::{Map, Value, json};
 use sim::Control;
 
-use super::model::{self, CLUSTER, DEAD_LETTERS, GROUP, Model, ROUTE_MS, TOPICS};
+use super::model::{self, CLUSTER, DEAD_LETTERS, GROUP, Model, NEW_SYSTEM_TOPIC, ROUTE_MS, TOPICS};
 
 pub(super) const OLD: &str = "broker-a";
 pub(super) const NEW: &str = "broker-b";
+
+const V4_9_7: i32 = 407;
 
 pub(super) struct Server {
     pub(super) model: Arc<Mutex<Model>>,
@@ -120,14 +122,22 @@ impl Server {
             RequestCode::GET_BROKER_CLUSTER_ACL_CONFIG => json!({ "plainAccessConfigs": [
                 { "accessKey": "the-shop", "secretKey": "12345678", "topicPerms": ["Orders=PUB"] },
             ] }),
-            RequestCode::AUTH_LIST_USER => json!([{ "username": "the-shop" }]),
+            RequestCode::AUTH_LIST_USER => Value::from_iter(model.users.iter().map(
+                |[name, password, kind]| json!({ "username": name, "password": password, "userType": kind }),
+            )),
+            RequestCode::AUTH_LIST_ACL => json!([]),
+            RequestCode::GET_SYSTEM_TOPIC_LIST_FROM_BROKER => {
+                json!({ "topicList": [topic::SCHEDULE, topic::TRACE, NEW_SYSTEM_TOPIC] })
+            }
             _ => return None,
         };
         Some(body.to_string().into())
     }
 
     fn respond(&self, model: &mut Model, request: &RemotingCommand) -> RemotingCommand {
-        let response = |code| RemotingCommand::response_to(request, code);
+        let version = if model.has_timers { version::V5_3_3 } else { V4_9_7 };
+        let response =
+            |code| RemotingCommand { version, ..RemotingCommand::response_to(request, code) };
         let mut success = response(ResponseCode::SUCCESS);
         let name = request.ext_fields.get("topic").unwrap_or_default();
         let code = request.request_code();
@@ -135,6 +145,9 @@ impl Server {
             let mut denial = response(ResponseCode::SYSTEM_ERROR);
             denial.remark = Some("AclException: No default permission".to_owned());
             return denial;
+        }
+        if code.is_private() {
+            model.forbidden_request.get_or_insert(code);
         }
         match code {
             RequestCode::GET_CONSUMER_RUNNING_INFO if model.empty_reports > 0 => {
@@ -151,8 +164,8 @@ impl Server {
             }
             RequestCode::UPDATE_AND_CREATE_TOPIC => {
                 model.routed_until_ms = self.control.now_true_ms() + ROUTE_MS;
-                if let Some(config) = model.topics.get_mut(name).filter(|_| !topic::is_system(name))
-                {
+                let is_system = topic::is_system(name) || name == NEW_SYSTEM_TOPIC;
+                if let Some(config) = model.topics.get_mut(name).filter(|_| !is_system) {
                     config.perm = number(request, "perm") as u32;
                 } else {
                     model.forbidden_request.get_or_insert(code);
@@ -185,10 +198,13 @@ impl Server {
                 _ = model.forbidden_request.get_or_insert(code)
             }
             _ => {
-                return self.table(model, request).map_or_else(
-                    || response(ResponseCode::REQUEST_CODE_NOT_SUPPORTED),
-                    |body| success.with_body(body),
-                );
+                return match self.table(model, request) {
+                    Some(body) => success.with_body(body),
+                    // This is the response of RocketMQ 5.5.1 with authorization.
+                    None if model.has_timers => response(ResponseCode::NO_PERMISSION)
+                        .with_remark("authorization context is empty."),
+                    None => response(ResponseCode::REQUEST_CODE_NOT_SUPPORTED),
+                };
             }
         }
         success
@@ -215,6 +231,7 @@ impl Service for Server {
             model.run(services[self.rng.below(services.len() as u64) as usize], &self.rng);
         }
         let busy = RemotingCommand::response_to(&request, ResponseCode::SYSTEM_BUSY);
+        let busy = RemotingCommand { version: V4_9_7, ..busy };
         let response = if self.rng.chance(model.failure_rate) {
             if self.rng.chance(0.5) {
                 self.respond(&mut model, &request);

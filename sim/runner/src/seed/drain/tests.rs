@@ -4,16 +4,18 @@ use std::time::Duration;
 
 use hotfire_client::health::Kind;
 use hotfire_client::{
-    ClientError, DecommissionOptions, DecommissionState, DecommissionStatus, JoinAction, JoinPlan,
-    ScalingError,
+    AccountChange, ClientError, DecommissionOptions, DecommissionState, DecommissionStatus,
+    JoinAction, JoinPlan, ScalingError,
 };
 use message::{group, permission, topic};
 use protocol::RequestCode;
-use protocol::body::MessageModel;
+use protocol::body::{MessageModel, TopicConfig};
 
 use super::action;
 use super::cluster::{MixedCluster, options};
-use super::model::{ARCHIVE, DEAD_LETTERS, GROUP, Model, Service, TOPICS};
+use super::model::{
+    ARCHIVE, CLUSTER, DEAD_LETTERS, GROUP, Model, NEW_SYSTEM_TOPIC, Service, TOPICS,
+};
 use super::server::{NEW, OLD, dead_letter_body};
 
 const LIMIT: Duration = Duration::from_secs(300);
@@ -273,6 +275,7 @@ fn a_join_copies_only_the_readable_accounts() {
     ] {
         let mut model = Model::new(has_timers, 0);
         model.settings = settings;
+        model.users = vec![["the-shop", "12345678", "Normal"]];
         with_cluster(model, true, async |cluster| {
             let plan = join(cluster, false).await;
             let step = plan.steps.iter().find(|step| step.name == "the-shop");
@@ -287,4 +290,158 @@ fn a_join_copies_only_the_readable_accounts() {
             assert_eq!(is_copied, action == Some(JoinAction::Create), "{settings}");
         });
     }
+}
+
+async fn plan(cluster: &MixedCluster) -> Result<JoinPlan, ScalingError> {
+    cluster.command(LIMIT, async |admin| admin.plan_join(NEW, false).await).await.unwrap()
+}
+
+/// Returns the kind, the name and the reason of each skipped definition.
+fn skipped(plan: &JoinPlan) -> Vec<String> {
+    let steps = plan.steps.iter().filter(|step| step.action == JoinAction::Skip);
+    let steps = steps.filter(|step| matches!(step.kind, "account" | "white-list"));
+    steps.map(|step| format!("{} {}: {}", step.kind, step.name, step.detail)).collect()
+}
+
+async fn create_account(cluster: &MixedCluster, name: &'static str, secret: &str, is_admin: bool) {
+    let secret = Some(secret.to_owned());
+    let change = AccountChange { secret, admin: Some(is_admin), ..AccountChange::default() };
+    let command = cluster.command(LIMIT, async move |admin| {
+        let address = &admin.masters().await.unwrap()[1].address;
+        admin.create_account_at(address, name, &change).await.unwrap();
+    });
+    command.await.unwrap();
+}
+
+#[test]
+fn a_join_needs_the_proxys_account_as_an_administrator_with_the_same_key() {
+    for (existing, reason) in [
+        (None, Some("cannot be read from RocketMQ")),
+        (Some(("another-key", true)), Some("already exists with another secret key")),
+        (Some(("proxy-secret", false)), Some("is a super user on RocketMQ, but no administrator")),
+        (Some(("proxy-secret", true)), None),
+    ] {
+        let mut model = Model::new(true, 0);
+        model.settings = "authenticationEnabled=true\n\
+                          innerClientAuthenticationCredentials={\"accessKey\":\"the-proxy\"}";
+        model.users = vec![["the-proxy", "proxy-secret", "Super"]];
+        with_cluster(model, true, async |cluster| {
+            if let Some((secret, is_admin)) = existing {
+                create_account(cluster, "the-proxy", secret, is_admin).await;
+            }
+            let plan = plan(cluster).await.unwrap();
+            let expected = reason.map(|reason| format!("account the-proxy: {reason}"));
+            assert_eq!(skipped(&plan), Vec::from_iter(expected));
+            assert_eq!(plan.lacks_accounts, reason.is_some());
+        });
+    }
+}
+
+#[test]
+fn users_that_only_a_proxy_enforces_need_accounts_and_a_white_list() {
+    for (has_users, has_acl, expected) in [
+        (true, true, &["account the-shop", "white-list *"][..]),
+        (true, false, &["account *"]),
+        (false, false, &[]),
+    ] {
+        let mut model = Model::new(true, 0);
+        model.settings = "authenticationMetadataProvider=LocalAuthenticationMetadataProvider";
+        model.users.extend(has_users.then_some(["the-shop", "12345678", "Normal"]));
+        with_cluster(model, has_acl, async |cluster| {
+            let plan = plan(cluster).await.unwrap();
+            let skipped = skipped(&plan);
+            let names = Vec::from_iter(skipped.iter().filter_map(|line| line.split(':').next()));
+            assert_eq!((&names[..], plan.lacks_accounts), (expected, has_users));
+        });
+    }
+}
+
+#[test]
+fn the_cluster_check_compares_neither_accounts_nor_system_topics_with_rocketmq() {
+    async fn findings(cluster: &MixedCluster) -> Vec<Kind> {
+        let report = cluster
+            .command(LIMIT, async |admin| admin.compare(&admin.survey().await.unwrap()).await);
+        let report = report.await.unwrap();
+        assert!(report.missed.is_empty(), "{:?}", report.missed);
+        report.findings.into_iter().map(|finding| finding.kind).collect()
+    }
+    let mut model = Model::new(true, 0);
+    model.settings = "authenticationEnabled=true\naclEnable=true";
+    model.users = vec![["the-shop", "12345678", "Normal"]];
+    with_cluster(model, true, async |cluster| {
+        assert_eq!(findings(cluster).await, [Kind::BrokerNotJoined]);
+        let plan = join(cluster, false).await;
+        assert!(plan.steps.iter().all(|step| step.name != NEW_SYSTEM_TOPIC));
+        assert_eq!(findings(cluster).await, []);
+        assert_eq!(cluster.model.lock().forbidden_request, None);
+    });
+}
+
+#[test]
+fn a_broker_stays_invisible_across_restarts_until_its_join() {
+    with_cluster(Model::new(true, 0), false, async |cluster| {
+        let restart = async || {
+            cluster.control.power_fail(cluster.new_machine());
+            cluster.restart_new_broker();
+            cluster.control.sleep(Duration::from_secs(5)).await;
+        };
+        // An administrator of RocketMQ creates a topic on every broker of the cluster.
+        let creation = cluster.command(LIMIT, async |admin| {
+            let topic = TopicConfig { topic_name: "Early".to_owned(), ..TopicConfig::default() };
+            admin.put_topic_at(&admin.masters().await.unwrap()[1].address, &topic).await.unwrap();
+        });
+        creation.await.unwrap();
+        restart().await;
+        assert_eq!(cluster.shared_routes().await, [""; 0]);
+        let refusal = decommission(cluster, options()).await.unwrap_err();
+        assert!(matches!(refusal, ScalingError::NotJoined(_)), "{refusal}");
+        join(cluster, false).await;
+        let deletion = cluster.command(LIMIT, async |admin| {
+            admin.delete_topic_at(&admin.masters().await.unwrap()[1].address, CLUSTER).await
+        });
+        assert!(deletion.await.unwrap().unwrap_err().to_string().contains("waitForJoin"));
+        restart().await;
+        assert_eq!(cluster.shared_routes().await.len(), 3);
+        assert!(plan(cluster).await.unwrap().steps.iter().all(|it| it.action == JoinAction::Skip));
+    });
+}
+
+#[test]
+fn a_lite_topic_stops_the_join_before_its_first_change() {
+    let mut model = Model::new(true, 0);
+    let topic = model.topics.get_mut(TOPICS[1]).unwrap();
+    topic.attributes.insert("message.type".to_owned(), "LITE".to_owned());
+    with_cluster(model, false, async |cluster| {
+        let Err(ScalingError::Unsupported(causes)) = plan(cluster).await else {
+            panic!("the plan would fail while it is applied");
+        };
+        assert!(causes.len() == 1 && causes[0].starts_with("topic Orders: "), "{causes:?}");
+    });
+}
+
+#[test]
+fn a_denial_stops_the_drain_before_its_first_change() {
+    let mut model = Model::new(true, 1);
+    model.settings = "authenticationEnabled=true";
+    model.users = vec![["the-root", "87654321", "Normal"]];
+    with_cluster(model, true, async |cluster| {
+        join(cluster, false).await;
+        for denied in [
+            (RequestCode::UPDATE_AND_CREATE_TOPIC, TOPICS[1]),
+            (RequestCode::PULL_MESSAGE, DEAD_LETTERS),
+        ] {
+            cluster.model.lock().denied = Some(denied);
+            let check = async |admin: hotfire_client::Admin| {
+                admin
+                    .check_decommission(OLD, &options())
+                    .await
+                    .map(|()| DecommissionStatus::default())
+            };
+            // A dry run cannot test an update without executing it.
+            let is_predicted = is_denial(&cluster.command(LIMIT, check).await.unwrap());
+            assert_eq!(is_predicted, denied.0 == RequestCode::PULL_MESSAGE);
+            assert!(is_denial(&decommission(cluster, options()).await), "{denied:?}");
+            assert_eq!(writable(cluster), [false, true, true]);
+        }
+    });
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::BytesMut;
 use invariants::history::{GatewayOp, ListedMaster, RequestKind, SessionOp, What};
 use invariants::identity::{Identity, PROPERTY};
-use message::topic;
+use message::{permission, topic};
 use protocol::body::{HeartbeatData, TopicRouteData};
 use protocol::leader::{CLAIMS_FIELD, CONFIRMATION_AGE_MAX, Claim, Listing};
 use protocol::route::{GATEWAY_FALLBACK, Route};
@@ -270,10 +270,19 @@ fn proxied_address(header: &[u8]) -> Option<SocketAddr> {
     Some(SocketAddr::new(fields.get(2)?.parse().ok()?, fields.get(4)?.parse().ok()?))
 }
 
+/// Returns the real queue at each position of the list from which RocketMQ's producers select.
 fn send_list_of(body: &[u8]) -> Vec<(String, u32)> {
-    let data = TopicRouteData::decode(body).expect("a gateway's routes are valid");
-    let queues = Route::new("", &data).publish;
-    queues.into_iter().map(|queue| (queue.broker_name, queue.queue_id)).collect()
+    let mut data = TopicRouteData::decode(body).expect("a gateway's routes are valid");
+    let route = Route::new("", &data);
+    data.queue_datas.sort_by(|one, other| one.broker_name.cmp(&other.broker_name));
+    let mut list = Vec::new();
+    for queues in &data.queue_datas {
+        if permission::is_writable(queues.perm) && route.writer(&queues.broker_name).is_some() {
+            let name = route.real_name(&queues.broker_name);
+            list.extend((0..queues.write_queue_nums).map(|id| (name.to_owned(), id)));
+        }
+    }
+    list
 }
 
 fn kind_of(request: &RemotingCommand) -> RequestKind {

@@ -116,6 +116,7 @@ const NOT_GENERATED: &[(&[&str], &str)] = &[
             "storeReply",
             "trace",
             "transaction",
+            "waitForJoin",
             "waitTime",
             "warm",
         ],
