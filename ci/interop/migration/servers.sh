@@ -118,10 +118,9 @@ kill_proxy() { kill -KILL "$(cat "$SCRATCH/proxy/broker.pid")"; wait "${pid_of[p
 
 kill_rocketmq_namesrv() { stop "${pid_of[namesrv]}"; }
 
-# start_node HOST: starts the node. The settings tolerate a nearly full disk and a busy machine.
+# start_node HOST: starts the node. The two settings tolerate a nearly full disk.
 start_node() {
-  hotfire node "$SCRATCH/$1" diskSpaceWarningLevelRatio=0.99 cleanFileForciblyEnable=false waitTimeMillsInSendQueue=20000 \
-    >>"$SCRATCH/$1.log" 2>&1 &
+  hotfire node "$SCRATCH/$1" diskSpaceWarningLevelRatio=0.99 cleanFileForciblyEnable=false >>"$SCRATCH/$1.log" 2>&1 &
   pid_of[$1]=$!
 }
 
