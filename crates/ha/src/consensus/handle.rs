@@ -95,6 +95,8 @@ pub(super) struct State {
     pub(super) is_leaving: bool,
     pub(super) is_impaired: bool,
     pub(super) is_preferred_blocked: bool,
+    /// See [`Election::record_slow_leadership`].
+    pub(super) led_slowly_at: Option<Monotonic>,
     /// When the latest write of the election file ended, if that write was slow.
     pub(super) saved_slowly_at: Option<Monotonic>,
     pub(super) may_lack_tail: bool,
@@ -244,6 +246,17 @@ impl Election {
     /// [`BrokerStatus::is_preferred_blocked`].
     pub fn set_preferred_blocked(&self, is_blocked: bool) {
         self.state().is_preferred_blocked = is_blocked;
+    }
+
+    /// Records that this member leads with a slow disk. The time is kept here, because a slow member
+    /// often has to reopen its store, and only the election continues meanwhile.
+    pub fn record_slow_leadership(&self, now: Monotonic) {
+        self.state().led_slowly_at = Some(now);
+    }
+
+    /// Returns the last time at which this member led with a slow disk.
+    pub fn led_slowly_at(&self) -> Option<Monotonic> {
+        self.state().led_slowly_at
     }
 
     /// Announces a shutdown. From now on, this member leads only if no other voter can.

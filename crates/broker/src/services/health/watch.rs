@@ -45,8 +45,6 @@ pub(super) struct Samples {
     /// Rises while no name server is reachable, and falls afterwards, so that the leader can register first.
     isolation: u32,
     blocked_at: Option<Monotonic>,
-    /// The last time at which this member led with a slow disk, which can look fast without that load.
-    slow_leader_at: Option<Monotonic>,
 }
 
 impl Health {
@@ -68,7 +66,7 @@ impl Health {
         registrar.machine.retention_inputs.lock().blocked_leader = None;
         registrar.machine.blocked_followers.lock().clear();
         if let Some(election) = group.and_then(ha::Ha::election) {
-            election.set_preferred_blocked(self.suspends_preference(registrar));
+            election.set_preferred_blocked(suspends_preference(registrar, election));
         }
         // An operator may have chosen this member after a repair, and the probes begin again.
         self.0.lock().blocked_at.take_if(|_| registrar.is_leader());
@@ -78,7 +76,7 @@ impl Health {
                 self.sample(registrar);
                 let Some(ha) = group else { continue };
                 if let Some(election) = ha.election().filter(|_| !registrar.is_leader()) {
-                    election.set_preferred_blocked(self.suspends_preference(registrar));
+                    election.set_preferred_blocked(suspends_preference(registrar, election));
                 }
                 let lacks_tier = registrar.missing_tier_url().is_some();
                 ha.set_prefers_to_follow(lacks_tier || lacks_space_to_lead(registrar));
@@ -123,8 +121,11 @@ impl Health {
         if len > BULK_LEN && registrar.config().store.flush != FlushMode::Sync {
             samples.speed.forget();
         }
-        if registrar.is_leader() && samples.speed.slow_mean().is_some() {
-            samples.slow_leader_at = Some(registrar.clock.monotonic());
+        if registrar.is_leader()
+            && samples.speed.slow_mean().is_some()
+            && let Some(election) = registrar.ha.as_ref().and_then(ha::Ha::election)
+        {
+            election.record_slow_leadership(registrar.clock.monotonic());
         }
         let earlier = std::mem::take(&mut samples.unregistered);
         for server in registrar.servers.current() {
@@ -140,16 +141,6 @@ impl Health {
             Some(count @ 2..) => UNREGISTERED_SAMPLES.min(*count),
             _ => samples.isolation.saturating_sub(1),
         };
-    }
-
-    /// Returns true if this follower is the preferred member, and has recently led with a slow disk.
-    fn suspends_preference(&self, replica: &Replica) -> bool {
-        let now = replica.clock.monotonic();
-        let was_slow =
-            self.0.lock().slow_leader_at.is_some_and(|at| now.since(at) < SLOW_LEADER_TIME);
-        let is_preferred =
-            replica.config().peers.as_ref().is_some_and(|peers| peers.preferred == Some(peers.own));
-        was_slow && is_preferred && !replica.is_leader()
     }
 
     /// Returns the problem because of which another member would serve the clients better.
@@ -169,4 +160,14 @@ impl Health {
         ];
         problems.into_iter().find_map(|(is_present, cause)| is_present.then_some(cause))
     }
+}
+
+/// Returns true if this follower is the preferred member, and has recently led with a slow disk. That
+/// disk can look fast without a leader's load.
+fn suspends_preference(replica: &Replica, election: &ha::Election) -> bool {
+    let now = replica.clock.monotonic();
+    let was_slow = election.led_slowly_at().is_some_and(|at| now.since(at) < SLOW_LEADER_TIME);
+    let is_preferred =
+        replica.config().peers.as_ref().is_some_and(|peers| peers.preferred == Some(peers.own));
+    was_slow && is_preferred && !replica.is_leader()
 }
