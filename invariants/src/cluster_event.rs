@@ -71,7 +71,8 @@ pub enum ClusterOp {
         item: &'static str,
         /// The number of times that the tool saw one item of that broker.
         times: usize,
-        /// Whether the number depends on the followers' connections to their leader.
-        needs_followers: bool,
+        /// False if the tool has queried replicas, and the route did not match their roles before or
+        /// after the queries.
+        is_current: bool,
     },
 }

@@ -166,14 +166,15 @@ const TOOLS: Claim = Claim {
     sentence: "A tool that visits every name of a route sees each broker, queue and result once.",
     source: "Found in hotfire: RocketMQ's dashboard, exporter and replicator took write names for \
         brokers",
-    limits: "After a recent fault, a follower may repeat a result. No fault excuses a missing result.",
+    limits: "A result may repeat if the route is outdated, or if a fault occurs during the visit. No \
+        fault excuses a missing result.",
 };
 
 fn tools_see_each_item_once(model: &Model<'_>, found: &mut Found) {
-    for (event, op, (from_ms, to_ms)) in model.history.cluster_ops() {
-        let ClusterOp::Counted { broker, item, times, needs_followers } = op else { continue };
-        let period = (from_ms.saturating_sub(RECOVERY_MS), to_ms);
-        let may_repeat = || *needs_followers && !model.is_fault_free(Faults::All, period);
+    for (event, op, period) in model.history.cluster_ops() {
+        let ClusterOp::Counted { broker, item, times, is_current } = op else { continue };
+        let may_repeat =
+            || !is_current || *item == "result" && !model.is_fault_free(Faults::All, period);
         found.check(*times == 1 || *times > 1 && may_repeat(), [event.index], || {
             format!("a tool saw each {item} of {broker} {times} times")
         });

@@ -350,20 +350,18 @@ fn a_group_keeps_its_writable_queues_while_one_member_is_down() {
 }
 
 #[test]
-fn a_fault_may_repeat_a_tools_result_but_may_not_omit_it() {
-    let counted = |times, needs_followers| ClusterOp::Counted {
+fn an_outdated_route_may_repeat_a_tools_result_but_may_not_omit_it() {
+    let counted = |times, is_current| ClusterOp::Counted {
         broker: "b".into(),
         item: "result",
         times,
-        needs_followers,
+        is_current,
     };
-    detects("K9", Run::elected, |run, has_bug| {
-        operate(run, counted(if has_bug { 3 } else { 1 }, true));
-    });
-    for wrong in [counted(0, true), counted(3, false)] {
+    for (right, wrong) in
+        [(counted(1, true), counted(3, true)), (counted(3, false), counted(0, false))]
+    {
         detects("K9", Run::elected, |run, has_bug| {
-            run.fault(Fault::ProcessKill);
-            operate(run, if has_bug { wrong.clone() } else { counted(3, true) });
+            operate(run, if has_bug { wrong.clone() } else { right.clone() });
         });
     }
 }

@@ -1,10 +1,11 @@
 //! Visits every broker name of a route, as RocketMQ's admin tools do, and counts what it sees.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use invariants::history::ClusterOp;
 use protocol::body::{QueryConsumeTimeSpanBody, TopicRouteData};
+use protocol::replication::Status;
 use protocol::route::MASTER_ID;
 use protocol::{RemotingCommand, RequestCode, ResponseCode, version};
 use serde_json::json;
@@ -21,21 +22,16 @@ impl Operator {
         let connect =
             || remoting::Client::new((&self.stage.runtime).into(), None, Default::default());
         let (mqadmin, dashboard) = (connect(), connect());
-        // A follower registers before it has connected to its leader.
-        let mut previous = None;
         loop {
             self.sleep(VISIT_INTERVAL_MS).await;
-            let namesrv =
-                &self.stage.namesrv[self.rng.below(self.stage.namesrv.len() as u64) as usize];
+            let index = self.rng.below(self.stage.namesrv.len() as u64) as usize;
+            let namesrv = &self.stage.namesrv[index];
             self.visit_as_dashboard(&dashboard, namesrv).await;
             let started_ms = self.now_ms();
-            let route = self.route(&mqadmin, namesrv).await;
-            if let Some(route) = route.as_ref().filter(|_| route == previous) {
-                let readable = route.queue_datas.iter().filter(|it| it.read_queue_nums > 0);
-                self.record_names(started_ms, "readable queue", readable.map(|it| &it.broker_name));
-                self.visit_as_mqadmin(&mqadmin, route, started_ms).await;
-            }
-            previous = route;
+            let Some(route) = self.route(&mqadmin, namesrv).await else { continue };
+            let readable = route.queue_datas.iter().filter(|it| it.read_queue_nums > 0);
+            self.record_names(started_ms, "readable queue", readable.map(|it| &it.broker_name));
+            self.visit_as_mqadmin(&mqadmin, &route, started_ms).await;
         }
     }
 
@@ -67,25 +63,42 @@ impl Operator {
         let fields = json!({ "topic": self.plan.topics[0], "group": "Tools", "visit": started_ms });
         let query = request(RequestCode::QUERY_CONSUME_TIME_SPAN, fields);
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        let mut addresses = BTreeSet::new();
+        let was_current = self.is_current(client, route).await;
         for broker in &route.broker_datas {
             let address = broker.broker_addrs.get(&MASTER_ID)?;
-            // A write name leads to the leader itself while no follower is available.
-            if !addresses.insert(address) {
-                continue;
-            }
             let response = self.call(client, address, query.clone()).await?;
             let spans =
                 QueryConsumeTimeSpanBody::decode(&response.body).ok()?.consume_time_span_set;
             let first = spans.iter().filter(|span| span.message_queue.queue_id == 0);
             *counts.entry(real_name(&broker.broker_name)).or_default() += first.count();
         }
+        let is_current = was_current && self.is_current(client, route).await;
         for (broker, times) in counts {
             let broker = broker.to_owned();
-            let op = ClusterOp::Counted { broker, item: "result", times, needs_followers: true };
-            self.record(started_ms, op);
+            self.record(
+                started_ms,
+                ClusterOp::Counted { broker, item: "result", times, is_current },
+            );
         }
         Some(())
+    }
+
+    /// Returns true if each real name of `route` points to a leader, and each write name to a follower
+    /// that is connected to its leader.
+    async fn is_current(&self, client: &remoting::Client, route: &TopicRouteData) -> bool {
+        for broker in &route.broker_datas {
+            let Some(address) = broker.broker_addrs.get(&MASTER_ID) else { return false };
+            let query = request(RequestCode::GET_BROKER_HA_STATUS, json!({}));
+            let Some(response) = self.call(client, address, query).await else { return false };
+            let Ok(status) = Status::read(&response.body) else { return false };
+            let follows =
+                !status.leads && status.master.is_some_and(|(_, is_connected)| is_connected);
+            let is_write_name = broker.broker_name.contains('#');
+            if !(if is_write_name { follows } else { status.leads }) {
+                return false;
+            }
+        }
+        true
     }
 
     fn record_names<'a>(
@@ -100,10 +113,7 @@ impl Operator {
         }
         for (broker, times) in counts {
             let broker = broker.to_owned();
-            self.record(
-                started_ms,
-                ClusterOp::Counted { broker, item, times, needs_followers: false },
-            );
+            self.record(started_ms, ClusterOp::Counted { broker, item, times, is_current: true });
         }
     }
 
