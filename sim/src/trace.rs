@@ -1,8 +1,10 @@
 //! The trace of a run: a rolling hash of all events and, on request, a stream of the events.
 //!
-//! The hash covers each event's time, node, kind and two numbers, so two runs with the same hash
-//! had the same history. A sink receives complete events. It must not use randomness or change the
-//! world, so the hash is the same with and without it. Without a sink, events are never formatted.
+//! The hash covers each event's time, node, kind and two numbers, and a checksum of the bytes that
+//! it sends. Two runs with the same hash therefore had the same history and the same responses.
+//!
+//! A sink receives complete events. It must not use randomness or change the world, so the hash is
+//! the same with and without it. Without a sink, events are never formatted.
 //!
 //! Observers can add *notes*, such as client operations and violations. Notes go to the sink
 //! between the events and are not hashed.
@@ -47,6 +49,18 @@ pub enum Aspect<'a> {
     Note,
 }
 
+impl Aspect<'_> {
+    /// Returns the checksum of the bytes that the event carries, if there are any.
+    fn checksum(&self) -> Option<u32> {
+        match self {
+            Self::Passage(Passage { bytes, .. }) if !bytes.is_empty() => {
+                Some(crc32fast::hash(bytes))
+            }
+            _ => None,
+        }
+    }
+}
+
 /// Bytes written or read at one end of a connection.
 #[derive(Clone, Copy)]
 pub struct Passage<'a> {
@@ -65,7 +79,11 @@ impl fmt::Display for TraceEvent<'_> {
         let name = self.node.map_or("world", Node::name);
         let (secs, micros) = (self.at.as_secs(), self.at.subsec_micros());
         let (what, [first, second], detail) = (self.what, self.numbers, self.detail);
-        write!(to, "{secs:>6}.{micros:06} {name:<12} {what} {first} {second} {detail}")
+        write!(to, "{secs:>6}.{micros:06} {name:<12} {what} {first} {second} {detail}")?;
+        match self.aspect.checksum() {
+            Some(checksum) => write!(to, " crc {checksum:08x}"),
+            None => Ok(()),
+        }
     }
 }
 
@@ -150,6 +168,9 @@ impl Trace {
         }
         state.mix(event.numbers[0]);
         state.mix(event.numbers[1]);
+        if let Some(checksum) = event.aspect.checksum() {
+            state.mix(u64::from(checksum));
+        }
         if state.events.is_multiple_of(EVENTS_PER_MARK) {
             let [high, low] = state.lanes;
             state.marks.push(high ^ low.rotate_left(32));
@@ -196,6 +217,6 @@ pub(crate) struct Event<'a> {
     pub(crate) numbers: [u64; 2],
     /// Details for display, which are not hashed.
     pub(crate) detail: fmt::Arguments<'a>,
-    /// Additional data for the sink, which is not hashed.
+    /// Additional data for the sink. Only the bytes of a passage are hashed.
     pub(crate) aspect: Aspect<'a>,
 }

@@ -123,6 +123,21 @@ fn a_trace_sink_sees_every_byte_and_every_note_and_changes_nothing() {
 }
 
 #[test]
+fn hash_distinguishes_responses_of_equal_length() {
+    let hash_with = |response: &'static [u8]| {
+        let world = World::new(1);
+        let (client, server) = (world.node("client"), world.node("server"));
+        world.block_on(async {
+            let (_connected, mut accepted) = pair(&world, &client, &server).await;
+            accepted.write_all(response).await.unwrap();
+        });
+        world.trace().hash()
+    };
+    assert_eq!(hash_with(b"code 10"), hash_with(b"code 10"));
+    assert_ne!(hash_with(b"code 10"), hash_with(b"code 12"));
+}
+
+#[test]
 fn a_reader_that_does_not_read_stops_the_writer() {
     let (world, client, server) = two(1);
     world.block_on(async {

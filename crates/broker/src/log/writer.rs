@@ -65,7 +65,7 @@ impl Writer {
             ResponseCode::SUCCESS => Ok(()),
             code => {
                 let remark =
-                    "the result is stored only on this broker, because no slave is in sync";
+                    "the change is stored only on this broker, because no slave is in sync";
                 Err(Refusal::new(code, remark))
             }
         }
