@@ -91,6 +91,7 @@ mod tiered;
 mod topic_retention;
 mod transactions;
 mod truncated_deletion;
+mod unreplicated_table;
 mod unset_settings;
 mod whole_replicas;
 mod write_names;
