@@ -8,6 +8,7 @@
 //! `log::ack::is_reached` is true. Every queue is bounded.
 
 mod base;
+mod commit;
 mod handlers;
 mod log;
 mod node;

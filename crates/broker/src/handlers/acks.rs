@@ -12,6 +12,7 @@ use protocol::{RemotingCommand, ResponseCode};
 use state::{Lease, Phase};
 
 use crate::base::{HandlerResult, Refusal, success};
+use crate::commit::{Committed, Exemption};
 use crate::services::pop::acks::{
     AckOutcome, ReceiptHandle, acknowledge, change_lease, move_to_dead_letters,
 };
@@ -160,8 +161,14 @@ pub(crate) async fn change_time(pops: &Pops, request: &RemotingCommand) -> Handl
         Some(Lease { handle_ms, since_ms, invisible_ms, is_suspended, holder, ..lease })
     };
     let (ticket, lease) = change_lease(pops, &queue, (offset, popped_ms), renew).await?;
-    // A push consumer repeats a failed retry request forever, and its loss only causes a redelivery.
-    let check = |()| if was_renewed { Ok(()) } else { pops.log.check_replicated(ticket) };
+    let check = |committed: Committed| {
+        if !was_renewed {
+            return committed.confirm(pops);
+        }
+        // A push consumer would repeat a failed retry request forever.
+        committed.accept_unreplicated(Exemption::PopLease);
+        Ok(())
+    };
     if let Err(refusal) = pops.log.wait(ticket).await.and_then(check) {
         // The consumer does not receive the new handle, so its old handle must remain valid.
         let restore = |lease| Some(Lease { handle_ms: popped_ms, ..lease });

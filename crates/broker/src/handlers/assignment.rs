@@ -93,7 +93,7 @@ pub(crate) async fn set_mode(
         return Err(Refusal::system(remark));
     }
     let log = &leader.log;
-    log.check_replicated(log.submit(vec![Change::SetMode(body)]).await?)?;
+    log.submit(vec![Change::SetMode(body)]).await?.confirm(log)?;
     Ok(success(request).into())
 }
 

@@ -70,8 +70,7 @@ pub(crate) async fn unused_topics(
             ends: QueueEnds::new(),
             is_partial: false,
         };
-        let ticket = leader.log.submit(unused.into_iter().map(delete).collect()).await?;
-        leader.log.check_replicated(ticket)?;
+        leader.log.submit(unused.into_iter().map(delete).collect()).await?.confirm(leader)?;
     }
     Ok(success(request).into())
 }

@@ -29,7 +29,7 @@ pub(crate) async fn update(
     let config = SubscriptionGroupConfig::decode(&request.body)?;
     check(&config)?;
     let list = resolve_attributes(&cx.tables, vec![config]).await?;
-    leader.log.check_replicated(cx.tables.put_groups(&leader.log, list).await?)?;
+    cx.tables.put_groups(&leader.log, list).await?.confirm(leader)?;
     Ok(success(request).into())
 }
 
@@ -42,7 +42,7 @@ pub(crate) async fn update_list(
     let list = SubscriptionGroupList::decode(&request.body)?.group_config_list;
     list.iter().try_for_each(check)?;
     let list = resolve_attributes(&cx.tables, list).await?;
-    leader.log.check_replicated(cx.tables.put_groups(&leader.log, list).await?)?;
+    cx.tables.put_groups(&leader.log, list).await?.confirm(leader)?;
     Ok(success(request).into())
 }
 
@@ -131,9 +131,9 @@ pub(crate) async fn delete(
         }
     }
     changes.push(Change::DeleteGroup { group: group.clone(), with_offsets });
-    let ticket = leader.log.submit(changes).await?;
+    let committed = leader.log.submit(changes).await?;
     tracing::info!(group, "deleted the group");
-    leader.log.check_replicated(ticket)?;
+    committed.confirm(leader)?;
     Ok(success(request).into())
 }
 

@@ -6,8 +6,8 @@ use protocol::limits::{self, LimitError};
 use state::Change;
 
 use crate::base::{HandlerResult, success};
+use crate::commit::{Exemption, Ticket};
 use crate::handlers::context::Leader;
-use crate::log::Ticket;
 
 /// The maximum length of the topic and of the broker name of a locked queue, in bytes.
 const QUEUE_NAME_LEN_MAX: usize = 255;
@@ -39,7 +39,9 @@ pub(crate) async fn lock(leader: &Leader, request: &RemotingCommand) -> HandlerR
         last = proof;
     }
     // If a master's new grant is stuck, the response still renews the client's other locks.
-    let _ = log.wait(last).await;
+    if let Ok(grants) = log.wait(last).await {
+        grants.accept_unreplicated(Exemption::QueueLock);
+    }
     let committed = acquired.into_iter().filter(|(_, granted)| log.is_applied(proof.max(*granted)));
     let lock_ok_mq_set = committed.map(|(queue, _)| queue).collect();
     Ok(success(request).with_body(LockBatchResponseBody { lock_ok_mq_set }.encode()).into())
@@ -51,6 +53,6 @@ pub(crate) async fn unlock(leader: &Leader, request: &RemotingCommand) -> Handle
     let body = UnlockBatchRequestBody::decode(&request.body)?;
     let owner = (&*body.consumer_group, &*body.client_id);
     queue_locks.lock().loaded(log).release(owner, &body.mq_set, &|change| log.queue(change));
-    log.wait(log.last()).await?;
+    log.wait(log.last()).await?.accept_unreplicated(Exemption::QueueLock);
     Ok(success(request).into())
 }

@@ -11,6 +11,7 @@ use remoting::Connection;
 use store::{GetResult, GetStatus};
 
 use crate::base::{Permit, Refusal};
+use crate::commit::Exemption;
 use crate::handlers::context::Context;
 use crate::services::consume::deferral_log::ReadQueue;
 use crate::services::consume::pull::{Pull, admit, delay_redirect, has_leader, hold, sender_of};
@@ -126,7 +127,7 @@ impl Read<'_> {
             let queue = ReadQueue::new(&header.consumer_group, &pull.queue);
             let ticket =
                 cx.pulls.filters.deferrals.add(log, &queue, range, self.has_filtered(result))?;
-            log.wait(ticket).await?;
+            log.wait(ticket).await?.accept_unreplicated(Exemption::PullProgress);
         }
         let group = cx.pulls.tables.group_for_reading(&header.consumer_group).await?;
         let Some(group) = group.filter(|_| self.needs_routing(result)) else { return Ok(0) };

@@ -56,7 +56,7 @@ pub(crate) async fn query(
             log.unapplied_commit(&header.topic, &header.consumer_group, header.queue_id)
     {
         // If the commit is stuck, the older offset is correct.
-        let _ = log.wait_until(ticket, deadline).await;
+        let _ = log.catch_up_to(ticket, deadline).await;
     }
     let committed = cx.machine.offset(&header.topic, &header.consumer_group, header.queue_id);
     let queue = (header.topic.as_str(), header.consumer_group.as_str(), header.queue_id);
@@ -140,8 +140,7 @@ pub(crate) fn begin_commit(
             return Err(Refusal::system(remark.to_owned()));
         }
         if let Some((log, ticket)) = log.zip(ticket) {
-            log.wait_until(ticket, deadline).await?;
-            log.check_replicated(ticket)?;
+            log.wait_until(ticket, deadline).await?.confirm(&log)?;
         }
         // As in RocketMQ 5, a discarded commit is not an error. mqadmin commits before each reset
         // of a single queue, and an error would abort the command.

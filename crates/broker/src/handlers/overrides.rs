@@ -102,7 +102,7 @@ pub(crate) async fn change_accounts(
     // An edit builds on the result of the previous edit, even if that outcome was unknown.
     let _editing = cx.shared.account_edits.lock().await;
     if let Route::Commit(leader) = route {
-        leader.log.wait(leader.log.last()).await.map_err(|_| {
+        leader.log.catch_up().await.map_err(|_| {
             Refusal::unavailable(
                 "the leader has not committed its earlier changes; nothing changed",
             )
@@ -194,7 +194,7 @@ async fn commit(
     let changes = together
         .map(|values| Change::Override { values: values.into(), via: via.clone() })
         .collect();
-    let ticket = leader.log.submit(changes).await?;
+    let committed = leader.log.submit(changes).await?;
     let failures = cx.reconciler.reconcile().await.failures;
     if let Some(cause) = keys.iter().find_map(|key| failures.get(key)) {
         let remark =
@@ -205,7 +205,7 @@ async fn commit(
     let offset = keys.iter().filter_map(|key| Some(latest.get(key)?.stamp.offset)).max();
 
     let response = success_at(request, offset.unwrap_or(0));
-    Ok(leader.log.check_replicated(ticket).map(|()| response.into()))
+    Ok(committed.confirm(leader).map(|()| response.into()))
 }
 
 /// Forwards a request to the leader. Returns the response, and true if the leader has replicated

@@ -20,7 +20,7 @@ pub(crate) async fn set(leader: &Leader, request: &RemotingCommand) -> HandlerRe
     if quotas.len() >= QUOTAS_MAX && quotas.get(quota.kind, &quota.name).is_none() {
         return Err(invalid(format!("the broker already has {QUOTAS_MAX} quotas; use the name *")));
     }
-    leader.log.check_replicated(leader.log.submit(vec![Change::PutQuota(quota)]).await?)?;
+    leader.log.submit(vec![Change::PutQuota(quota)]).await?.confirm(leader)?;
     Ok(success(request).into())
 }
 
@@ -34,7 +34,7 @@ pub(crate) async fn delete(leader: &Leader, request: &RemotingCommand) -> Handle
     // The record is also needed for a missing quota, whose creation may still be in flight.
     if name.len() <= Quota::NAME_LEN_MAX {
         let change = Change::DeleteQuota { kind, name };
-        leader.log.check_replicated(leader.log.submit(vec![change]).await?)?;
+        leader.log.submit(vec![change]).await?.confirm(leader)?;
     }
     Ok(success(request).into())
 }

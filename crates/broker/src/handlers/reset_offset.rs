@@ -16,8 +16,8 @@ use state::{Change, GroupOffset, queue_key};
 use store::Boundary;
 
 use crate::base::{HandlerResult, Refusal, success};
+use crate::commit::Committed;
 use crate::handlers::context::{Context, Leader};
-use crate::log::Ticket;
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::consume::lost_tail::consumed_offset;
 use crate::services::queues::{self, find_current};
@@ -45,12 +45,12 @@ pub(crate) async fn reset(
         offset_table.insert(queue, target_offset(cx, &header, id as i32).await?);
     }
     let body = ResetOffsetBody { offset_table };
-    let ticket = move_offsets(cx, leader, &header, &body).await?;
+    let committed = move_offsets(cx, leader, &header, &body).await?;
     if notice == Notice::Send {
         notify_consumers(&cx.clients, header, &body);
         leader.originals.add_reset(&cx.clock, request);
     }
-    leader.log.check_replicated(ticket)?;
+    committed.confirm(leader)?;
     Ok(success(request).with_body(body.encode()).into())
 }
 
@@ -112,7 +112,7 @@ async fn move_offsets(
     leader: &Leader,
     header: &ResetOffsetRequestHeader,
     body: &ResetOffsetBody,
-) -> Result<Ticket, Refusal> {
+) -> Result<Committed, Refusal> {
     let ResetOffsetRequestHeader { topic, group, .. } = header;
     let mut changes = Vec::new();
     let mut replayed = Vec::new();
@@ -182,7 +182,7 @@ pub(crate) async fn clone(
     let header: CloneGroupOffsetRequestHeader = request.header()?;
     let CloneGroupOffsetRequestHeader { src_group, dest_group, topic, offline } = &header;
     // Include the commits that are still queued.
-    leader.log.wait(leader.log.last()).await?;
+    leader.log.catch_up().await?;
     let mut changes = Vec::new();
     let topics = match topic.clone().filter(|topic| !topic.trim().is_empty()) {
         Some(topic) => vec![topic],
@@ -204,6 +204,6 @@ pub(crate) async fn clone(
             }
         }
     }
-    leader.log.check_replicated(leader.log.submit(changes).await?)?;
+    leader.log.submit(changes).await?.confirm(leader)?;
     Ok(success(request).into())
 }

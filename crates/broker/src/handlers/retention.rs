@@ -12,8 +12,9 @@ use state::{Change, HoldEnd};
 
 use crate::base::Refusal;
 use crate::base::config::settings;
+use crate::commit::{Exemption, StateLog};
+use crate::log::Replica;
 use crate::log::retention::rules::{RECORD_VERSION, UNEVALUATED};
-use crate::log::{Replica, StateLog};
 use crate::services::holds::change::{Consent, Proposal, undo_value};
 use crate::services::holds::plan::lock_with_plan;
 
@@ -67,11 +68,11 @@ pub(crate) async fn with_holds<T>(
                  {remark}, or confirm the deletion with --yes"
             ))
         })?;
-        log.submit(added).await?;
+        log.submit(added).await?.accept_unreplicated(Exemption::PrecedesRecord);
     }
     let committed = commit.await?;
     if !removed.is_empty() {
-        log.submit(removed).await?;
+        log.submit(removed).await?.accept_unreplicated(Exemption::NoClientWaits);
     }
     Ok(committed)
 }

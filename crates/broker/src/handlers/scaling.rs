@@ -23,7 +23,7 @@ pub(crate) async fn prepare_queues(leader: &Leader, request: &RemotingCommand) -
         |(group, topic, queue)| Change::Raise(GroupOffset { topic, group, queue, offset: 0 });
     let changes =
         offsets.into_iter().map(start).chain(modes.into_iter().map(Change::SetMode)).collect();
-    leader.log.check_replicated(leader.log.submit(changes).await?)?;
+    leader.log.submit(changes).await?.confirm(leader)?;
     Ok(success(request).into())
 }
 

@@ -19,11 +19,11 @@ use remoting::Reply;
 use state::{Change, QueueEnds, Topics};
 
 use crate::base::{HandlerResult, Refusal, success};
+use crate::commit::Committed;
 use crate::handlers::attributes;
 use crate::handlers::context::{Context, Leader};
 use crate::handlers::paging;
 use crate::handlers::retention::{self, Target};
-use crate::log::Ticket;
 use crate::services::cluster::registration::wait_until_registered;
 use crate::services::metadata::Tables;
 use crate::services::pop::retry_topic;
@@ -48,9 +48,9 @@ pub(crate) async fn serve(
     let current = known.map(|known| known.attributes.clone()).unwrap_or_default();
     let config = wanted(header, &current)?;
     expiry::check_retention(cx, &config)?;
-    let ticket = put(cx, leader, request, vec![config]).await?;
+    let committed = put(cx, leader, request, vec![config]).await?;
     wait_until_registered(&cx.registrar).await;
-    leader.log.check_replicated(ticket)?;
+    committed.confirm(leader)?;
     Ok(success(request).into())
 }
 
@@ -73,9 +73,9 @@ pub(crate) async fn serve_list(
         expiry::check_retention(cx, &config)?;
         updated.insert(name, config);
     }
-    let ticket = put(cx, leader, request, updated.into_values().collect()).await?;
+    let committed = put(cx, leader, request, updated.into_values().collect()).await?;
     wait_until_registered(&cx.registrar).await;
-    leader.log.check_replicated(ticket)?;
+    committed.confirm(leader)?;
     Ok(success(request).into())
 }
 
@@ -85,7 +85,7 @@ async fn put(
     leader: &Leader,
     request: &RemotingCommand,
     configs: Vec<TopicConfig>,
-) -> Result<Ticket, Refusal> {
+) -> Result<Committed, Refusal> {
     let targets: Vec<_> = configs
         .iter()
         .map(|config| Target::Topic(&config.topic_name, config.retention()))
@@ -213,14 +213,14 @@ pub(crate) async fn delete(
     let delete = Change::DeleteTopic { topic: topic.clone(), ends: QueueEnds::new() };
     let retries = retry_topic::find_exclusive(&cx.tables, &topic).into_iter();
     let retries = retries.map(|topic| Change::DeleteTopic { topic, ends: QueueEnds::new() });
-    let ticket = leader.log.submit([delete].into_iter().chain(retries).collect()).await?;
+    let committed = leader.log.submit([delete].into_iter().chain(retries).collect()).await?;
     // The messages are already hidden, so a slow removal is no error.
     let _ = cx.clock.timeout(REMOVAL_WAIT_MAX, cx.store.deletions_completed()).await;
     // Tools delete the topic from the name servers next, so no registration that contains it may
     // arrive later.
     wait_until_registered(&cx.registrar).await;
     tracing::info!(topic, "deleted the topic");
-    leader.log.check_replicated(ticket)?;
+    committed.confirm(leader)?;
     Ok(success(request).into())
 }
 
@@ -257,9 +257,9 @@ pub(crate) async fn purge(
     };
     let is_partial = offset.is_some();
     let purge = Change::DeleteMessages { topic: topic.clone(), if_absent: false, ends, is_partial };
-    let ticket = leader.log.submit(vec![purge]).await?;
+    let committed = leader.log.submit(vec![purge]).await?;
     tracing::info!(topic, queue_id, offset, "purged the topic");
-    leader.log.check_replicated(ticket)?;
+    committed.confirm(leader)?;
     Ok(success(request).into())
 }
 

@@ -12,7 +12,7 @@ const LEN_MAX: usize = 1 << 20;
 
 /// The contents of the leader's unapplied records, in log order.
 #[derive(Default)]
-pub(super) struct AppendedChanges {
+pub(crate) struct AppendedChanges {
     records: VecDeque<Appended>,
     /// The total length of the bodies.
     len: usize,
@@ -26,7 +26,7 @@ struct Appended {
 
 impl AppendedChanges {
     /// Keeps the `changes` of the record with this `body` that ends at `end`.
-    pub(super) fn push(&mut self, end: u64, body: Vec<u8>, changes: Vec<Change>) {
+    pub(crate) fn push(&mut self, end: u64, body: Vec<u8>, changes: Vec<Change>) {
         // Other changes are rare, and some have fields that their encoding omits.
         let is_exact = |change: &Change| matches!(change, Change::Pop(_) | Change::Commit(_));
         if self.len + body.len() <= LEN_MAX && changes.iter().all(is_exact) {

@@ -36,7 +36,7 @@ pub(crate) struct Cursor {
     /// The end of the log when the cursor was created.
     replay_end: u64,
     /// This replica's result for the last digest request.
-    pub(super) digest: Option<Digest>,
+    pub(crate) digest: Option<Digest>,
 }
 
 impl Cursor {

@@ -81,7 +81,7 @@ pub(crate) struct Machine {
     pub(crate) retired_topics: Vec<TopicConfig>,
     lineage: Mutex<Lineage>,
     pub(super) digests: Mutex<DigestCounts>,
-    pub(super) appended_changes: Mutex<AppendedChanges>,
+    pub(crate) appended_changes: Mutex<AppendedChanges>,
     pop_state_drops: AtomicU64,
     /// The version of the topic table, for the caches of connections and for registration.
     pub(crate) topics_changed: Watermark,

@@ -11,14 +11,13 @@
 
 pub(crate) mod ack;
 pub(crate) mod append;
-mod appended_changes;
+pub(crate) mod appended_changes;
 pub(crate) mod applier;
 pub(crate) mod checks;
 pub(crate) mod compat_files;
 pub(crate) mod consumer_filters;
 pub(crate) mod deduplication;
 pub(crate) mod digest;
-pub(crate) mod digest_writer;
 pub(crate) mod fingerprint_table;
 pub(crate) mod history;
 pub(crate) mod last_run;
@@ -26,21 +25,16 @@ pub(crate) mod lineage;
 pub(crate) mod local_offsets;
 pub(crate) mod machine;
 pub(crate) mod mark;
-pub(crate) mod pending_work;
-mod queued_progress;
 pub(crate) mod replica;
 pub(crate) mod retention;
-pub(crate) mod state_log;
 pub(crate) mod system_topics;
 pub(crate) mod tier;
 pub(crate) mod tier_location;
 pub(crate) mod tier_role;
 pub(crate) mod verify;
-pub(crate) mod version_writer;
 pub(crate) mod versions;
 pub(crate) mod writer;
 
 pub(crate) use machine::Machine;
 pub(crate) use replica::{Replica, deref_to_replica};
-pub(crate) use state_log::{StateLog, Ticket};
 pub(crate) use writer::Writer;

@@ -116,6 +116,6 @@ async fn complete_writes(leader: &Leader) {
         }
     }
     // A failure also reaches the requests, and must not prevent the transfer.
-    let _ = leader.log.wait(leader.log.last()).await;
+    let _ = leader.log.catch_up().await;
     let _ = leader.store.acknowledgeable().wait(leader.store.appended().reached()).await;
 }

@@ -9,11 +9,11 @@ use state::Change;
 
 use crate::base::counters::statistics::SAMPLE_INTERVAL;
 use crate::handlers::context::{Context, Leader};
-use crate::log::{digest_writer, version_writer};
 use crate::services::cluster::registration;
 use crate::services::consume::lost_tail_lifetime;
 use crate::services::foreign::catch_up::CatchUp;
 use crate::services::retention::Retention;
+use crate::services::{digest_writer, version_writer};
 use crate::services::{expiry, holds, transactions};
 use crate::snapshot::gaps;
 
@@ -136,7 +136,7 @@ pub(crate) async fn write_snapshots(cx: Arc<Context>) {
             if log.last() > before && cx.tables.topic(message::topic::TRANS_HALF).is_some() {
                 // Include the progress, because RocketMQ reads only the snapshot. After a timeout,
                 // the next snapshot includes it.
-                let applied = race(cx.draining.stopped(), log.wait(log.last()));
+                let applied = race(cx.draining.stopped(), log.catch_up());
                 let Either::Right(_) = applied.await else { return };
             }
         }
@@ -163,7 +163,7 @@ pub(crate) async fn commit_final_changes(leader: &Leader) {
     record_progress(leader);
     queue_delay_progress(leader).await;
     let deadline = leader.clock.monotonic() + FINAL_COMMIT_WAIT_MAX;
-    if let Err(refusal) = leader.log.wait_until(leader.log.last(), deadline).await {
+    if let Err(refusal) = leader.log.catch_up_to(leader.log.last(), deadline).await {
         tracing::warn!(cause = refusal.remark, "failed to commit the last offsets before shutdown");
     }
 }

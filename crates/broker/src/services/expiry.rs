@@ -15,9 +15,10 @@ use state::Change;
 
 use crate::base::Refusal;
 use crate::base::trusted_time::JUMP_WAIT;
+use crate::commit::{Exemption, StateLog};
+use crate::log::Replica;
 use crate::log::history::is_tiered_topic;
 use crate::log::retention::rules::CHECKS_PER_RETENTION;
-use crate::log::{Replica, StateLog};
 
 /// The first record version with `expire`.
 const EXPIRY_SINCE: u32 = 3;
@@ -154,7 +155,7 @@ async fn expire<'a>(log: &StateLog, topics: &'a [String]) -> Result<Vec<&'a str>
         changes.extend(raise_starts(log, topic, &starts));
         unconsumed.extend(count_unconsumed(log, topic, expired));
     }
-    log.submit(changes).await?;
+    log.submit(changes).await?.accept_unreplicated(Exemption::NoClientWaits);
     runtime::sometimes!("broker: messages expired by their topic's retention");
     log.store.report_unconsumed(unconsumed);
     Ok(done)

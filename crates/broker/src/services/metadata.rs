@@ -12,7 +12,8 @@ use protocol::body::{ConsumerData, KvTable, SubscriptionGroupConfig, TopicConfig
 use state::{Change, QueueEnds, Topics, groups, topics};
 
 use crate::base::Refusal;
-use crate::log::{Replica, StateLog, Ticket, deref_to_replica};
+use crate::commit::{Committed, Exemption, StateLog};
+use crate::log::{Replica, deref_to_replica};
 use crate::services::later_names::LaterNames;
 
 /// The topic table and the subscription group table.
@@ -63,12 +64,12 @@ impl Tables {
         &self,
         log: &StateLog,
         configs: Vec<TopicConfig>,
-    ) -> Result<Ticket, Refusal> {
+    ) -> Result<Committed, Refusal> {
         self.submit(log, configs.into_iter().map(|it| put_topic(it, false)).collect()).await
     }
 
     /// Submits changes that may create topics.
-    async fn submit(&self, log: &StateLog, changes: Vec<Change>) -> Result<Ticket, Refusal> {
+    async fn submit(&self, log: &StateLog, changes: Vec<Change>) -> Result<Committed, Refusal> {
         let changes = self.later_names.annotate(changes);
         let Some(lock) = &self.case_check else { return log.submit(changes).await };
         let _checking = lock.lock().await;
@@ -113,7 +114,8 @@ impl Tables {
         log.wait_until_ready().await?;
         let missing = self.topic(topic).is_none().then(|| make(&self.state().topics));
         if let Some(config) = missing.flatten() {
-            self.submit(log, vec![put_topic(config, true)]).await?;
+            let committed = self.submit(log, vec![put_topic(config, true)]).await?;
+            committed.accept_unreplicated(Exemption::AutomaticCreation);
         }
         Ok(self.topic(topic))
     }
@@ -156,7 +158,7 @@ impl Tables {
         &self,
         log: &StateLog,
         configs: Vec<SubscriptionGroupConfig>,
-    ) -> Result<Ticket, Refusal> {
+    ) -> Result<Committed, Refusal> {
         for config in configs.iter().filter(|it| self.group(&it.group_name).is_none()) {
             check_group(&config.group_name)?;
         }
@@ -188,7 +190,7 @@ impl Tables {
             changes.extend(missing.map(|config| put_topic(config, true)));
         }
         if let Some(log) = self.log.as_ref().filter(|_| !changes.is_empty()) {
-            self.submit(log, changes).await?;
+            self.submit(log, changes).await?.accept_unreplicated(Exemption::AutomaticCreation);
         }
         Ok(())
     }
@@ -227,8 +229,9 @@ impl Tables {
             ..groups::plain(name)
         };
         if let Some(log) = &self.log {
+            let changes = self.later_names.annotate(vec![create_group(new())]);
             // Without the box, this rare step would enlarge the future of every pull.
-            Box::pin(log.submit(self.later_names.annotate(vec![create_group(new())]))).await?;
+            Box::pin(log.submit(changes)).await?.accept_unreplicated(Exemption::AutomaticCreation);
         }
         Ok(Some(self.group(name).unwrap_or_else(|| Arc::new(new()))))
     }

@@ -15,8 +15,9 @@ use store::RetentionLeader;
 
 use crate::base::Refusal;
 use crate::base::finding::Finding;
+use crate::commit::{Exemption, StateLog};
 use crate::log::history::is_tiered_topic;
-use crate::log::{Replica, StateLog, deref_to_replica};
+use crate::log::{Replica, deref_to_replica};
 use crate::services::tier::{Packer, keep_collecting};
 use crate::services::transactions::service::Transactions;
 use crate::services::transactions::set_aside::set_aside_before;
@@ -93,7 +94,8 @@ impl RetentionLeader for Retention {
             self.log.pending_work()?.prepare_release(to).await?;
             if self.is_replicated() {
                 let was_trimmed = self.store.is_trimmed();
-                self.log.submit(vec![Change::Release { to }]).await?;
+                let committed = self.log.submit(vec![Change::Release { to }]).await?;
+                committed.accept_unreplicated(Exemption::NoClientWaits);
                 if was_trimmed {
                     self.store.report_trimmed_messages(self).await;
                 }

@@ -116,7 +116,7 @@ impl OffsetResponses {
             // The previous owner of the queue may just have committed. If that commit is stuck,
             // the older offset is correct.
             if let Some((log, ticket)) = log.zip(ticket)
-                && log.wait_until(ticket, deadline).await.is_ok()
+                && log.catch_up_to(ticket, deadline).await.is_ok()
             {
                 offset = log.machine.offset(&topic, &consumer_group, queue_id).unwrap_or(known);
             }

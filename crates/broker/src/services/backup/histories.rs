@@ -10,8 +10,9 @@ use tier::{Bucket, ChunkKey, ForkKey, HeadKey, SegmentKey, StoreId, TierError, c
 
 use super::catalog;
 use crate::base::Refusal;
+use crate::commit::{Exemption, StateLog};
+use crate::log::Replica;
 use crate::log::tier::Tier;
-use crate::log::{Replica, StateLog};
 use crate::services::tier::deletion::{Claims, Deleter, Reason};
 
 /// How long `hotfire tier new-history` waits for the backup task, and how often it checks.
@@ -115,7 +116,7 @@ pub(crate) async fn delete(log: &StateLog, store: StoreId, force: bool) -> Resul
     // A broker that still uses the history then keeps its local log.
     bucket.put_marker(&store.superseded()).await.map_err(Refusal::system)?;
     if let Some(adoption) = adoption {
-        log.submit(vec![adoption]).await?;
+        log.submit(vec![adoption]).await?.accept_unreplicated(Exemption::Unchecked);
     }
     // Its heads and markers keep an incompletely deleted history listed, so they are deleted last.
     let stores = bucket.list_stores().await.map_err(Refusal::system)?;

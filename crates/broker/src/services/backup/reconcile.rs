@@ -23,7 +23,7 @@ use tier::{ForkKey, HeadKey, StoreId, TierError, WriterId, keys};
 use super::catalog;
 use super::policy::{list_interval, new_store_id};
 use crate::base::Refusal;
-use crate::log::StateLog;
+use crate::commit::{Exemption, StateLog};
 use crate::log::tier::{Fence, SendGate, Tier};
 use crate::services::tier::comparison::{Comparison, compare};
 
@@ -158,7 +158,7 @@ impl<'a> Reconciler<'a> {
         }
         if !self.has_begun || self.next_id.is_some() {
             // The record of an earlier attempt may still be committed.
-            log.wait(log.last()).await?;
+            log.catch_up().await?;
         }
         let is_requested = self.tier.status.lock().wants_new_history;
         if log.is_new_store() && !is_requested {
@@ -219,7 +219,8 @@ impl<'a> Reconciler<'a> {
     async fn record_directory(&mut self) -> Result<(), ReconcileError> {
         let directory = self.tier.bucket.directory();
         if self.can_record_directory() {
-            self.log.submit(vec![Change::TierDirectory { directory: directory.clone() }]).await?;
+            let change = Change::TierDirectory { directory: directory.clone() };
+            self.log.submit(vec![change]).await?.accept_unreplicated(Exemption::NoClientWaits);
         }
         let configured = keys::directory(&self.log.cluster, &self.log.name);
         if configured != directory && !self.is_linked {
@@ -243,7 +244,8 @@ impl<'a> Reconciler<'a> {
     async fn record_id(&self, store: StoreId) -> Result<(), Refusal> {
         let url = self.tier.config.url.clone();
         let change = Change::TierStart { store_id: store.0, url, takes_over: false };
-        self.log.submit(vec![change]).await.map(drop)
+        self.log.submit(vec![change]).await?.accept_unreplicated(Exemption::NoClientWaits);
+        Ok(())
     }
 
     /// Returns true if `newer` was promoted in place of this master, which will then step down.

@@ -21,8 +21,8 @@ use super::policy::new_store_id;
 use super::replay::Replay;
 use super::source::{Backup, Source};
 use crate::base::{BrokerConfig, StartError};
+use crate::commit::state_log::NO_HOST;
 use crate::log::last_run::LastRun;
-use crate::log::state_log::NO_HOST;
 use crate::log::tier::RESTORE_MARKER;
 use crate::snapshot::received::Received;
 

@@ -9,7 +9,7 @@ use super::policy::{BACKOFF, BACKOFF_MAX, list_interval};
 use super::reconcile::Reconciler;
 use super::upload::Uploader;
 use super::{cleanup, histories};
-use crate::log::StateLog;
+use crate::commit::StateLog;
 use crate::log::tier::Tier;
 use crate::snapshot::Snapshots;
 

@@ -17,7 +17,7 @@ use runtime::sync::Mutex;
 use state::{Change, Hashed};
 
 use crate::base::Refusal;
-use crate::log::{StateLog, Ticket};
+use crate::commit::{Exemption, StateLog, Ticket};
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::consume::deferral_log::{DEFERRAL_VERSION, DeferralLog};
 use crate::services::consume::mixed::{FilterSet, Mixed, Policy};
@@ -163,7 +163,7 @@ impl ActiveFilters {
         Box::pin(async {
             log.wait_until_ready().await?;
             while let Some(ticket) = self.queue_missing(log, name, topic)? {
-                log.wait(ticket).await?;
+                log.wait(ticket).await?.accept_unreplicated(Exemption::PullProgress);
             }
             if !self.deferrals.is_empty(log) {
                 self.deferrals.returned.notify_one();

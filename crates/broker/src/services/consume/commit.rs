@@ -6,7 +6,7 @@ use remoting::Connection;
 use state::{Change, GroupOffset, queue_key};
 
 use crate::base::Refusal;
-use crate::log::Ticket;
+use crate::commit::Ticket;
 use crate::services::consume::Pulls;
 
 /// The maximum time that an offset query waits for earlier commits to be applied.
@@ -20,7 +20,7 @@ const REPORT_WAIT_MAX: Duration = Duration::from_millis(500);
 pub(crate) async fn wait_for_received(pulls: &Pulls) {
     if let Some(log) = &pulls.tables.log {
         // If the log is stalled, the older offsets are correct.
-        let _ = log.wait_until(log.last(), log.clock.monotonic() + REPORT_WAIT_MAX).await;
+        let _ = log.catch_up_to(log.last(), log.clock.monotonic() + REPORT_WAIT_MAX).await;
     }
 }
 

@@ -13,7 +13,7 @@ use store::QueueHandle;
 use tokio::sync::Notify;
 
 use crate::base::Refusal;
-use crate::log::{StateLog, Ticket};
+use crate::commit::{StateLog, Ticket};
 use crate::services::consume::filtered_read::matches;
 use crate::services::subscription::Filter;
 

@@ -9,7 +9,8 @@ use state::{Change, Progress, QueueTable, State, TailChange, TailNote, queue_key
 use store::FlushMode;
 
 use crate::base::Refusal;
-use crate::log::{Replica, StateLog};
+use crate::commit::{Exemption, StateLog};
+use crate::log::Replica;
 
 /// The backoff after a record was rejected.
 pub(super) const BACKOFF: Duration = Duration::from_secs(1);
@@ -108,7 +109,7 @@ impl LostTail {
             tracing::debug!(cause = refusal.remark, "failed to record the queue ends; retrying");
             log.clock.sleep(BACKOFF).await;
             // The outcome may be unknown, and a stalled log must not grow with every attempt.
-            while log.wait(log.last()).await.is_err() {
+            while log.catch_up().await.is_err() {
                 log.clock.sleep(BACKOFF).await;
             }
         }
@@ -130,7 +131,7 @@ impl LostTail {
         }
         changes.push(add);
         changes.push(Change::LostTail(TailNote::Recorded.change(loss, log.clock.now_ms())));
-        log.submit(changes).await?;
+        log.submit(changes).await?.accept_unreplicated(Exemption::NoClientWaits);
         if self.commits.is_empty() {
             return Ok(());
         }
@@ -138,6 +139,8 @@ impl LostTail {
             log.queue_progress(consumer, Progress::new(loss, *offset));
         }
         let note = TailNote::ForeignOffsets.change(loss, log.clock.now_ms());
-        log.submit(vec![Change::LostTail(note)]).await.map(drop)
+        let committed = log.submit(vec![Change::LostTail(note)]).await?;
+        committed.accept_unreplicated(Exemption::NoClientWaits);
+        Ok(())
     }
 }

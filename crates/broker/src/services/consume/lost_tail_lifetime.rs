@@ -9,7 +9,8 @@ use super::lost_tail::{BACKOFF, LostTail, consumed_offset};
 use super::rewinds::Rewinds;
 use crate::base::Refusal;
 use crate::base::finding::Finding;
-use crate::log::{Replica, StateLog};
+use crate::commit::{Exemption, StateLog};
+use crate::log::Replica;
 use crate::services::cluster::log_reports::{LogReports, Replacement};
 use crate::services::later_names::RECONNECT_TIME;
 
@@ -94,7 +95,7 @@ fn time_left(replica: &Replica, now_ms: u64) -> Duration {
 /// Lowers the committed offsets that may be stale, so that a stopped group skips nothing, and forgets
 /// all losses. Returns the number of lowered offsets, or `None` if there was no loss.
 pub(crate) async fn end(rewinds: &Rewinds, log: &StateLog) -> Result<Option<usize>, Refusal> {
-    log.wait(log.last()).await?;
+    log.catch_up().await?;
     if rewinds.has_unrecorded_loss() {
         return Err(Refusal::system(
             "the lost tail is not recorded yet; repeat the command when `hotfire cluster check` shows it",
@@ -104,7 +105,9 @@ pub(crate) async fn end(rewinds: &Rewinds, log: &StateLog) -> Result<Option<usiz
         return Ok(None);
     }
     let lowered = lower_stale_commits(log)?;
-    log.submit(vec![Change::LostTail(TailChange::Clear)]).await?;
+    log.submit(vec![Change::LostTail(TailChange::Clear)])
+        .await?
+        .accept_unreplicated(Exemption::Unchecked);
     tracing::info!(lowered, "the lost tail has ended; consumers are no longer moved back");
     Ok(Some(lowered))
 }

@@ -14,7 +14,7 @@ use runtime::Monotonic;
 use state::{Change, LockOwners, LockedQueue};
 
 use crate::base::Refusal;
-use crate::log::{StateLog, Ticket};
+use crate::commit::{StateLog, Ticket};
 
 /// The maximum number of leases on a broker.
 const LEASES_MAX: usize = 1_000_000;

@@ -21,7 +21,8 @@ use store::QueueHandle;
 
 use super::lost_tail::LostTail;
 use super::positions::COMMIT_OFFSET;
-use crate::log::{Replica, StateLog};
+use crate::commit::StateLog;
+use crate::log::Replica;
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::queues::deleted_before;
 

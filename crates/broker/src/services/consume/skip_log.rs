@@ -12,7 +12,7 @@ use state::{Change, QueueKey, Skip, queue_key};
 use store::QueueHandle;
 
 use crate::base::Refusal;
-use crate::log::{StateLog, Ticket};
+use crate::commit::{Exemption, StateLog, Ticket};
 
 /// The time for which skipped messages are reported, unless a reset recovers them.
 pub(crate) const SKIPPED_TIME: Duration = Duration::from_secs(24 * 3_600);
@@ -82,7 +82,8 @@ impl SkipLog {
         let key = queue_key(queue.topic(), group, queue.queue_id() as i32);
         let ticket = self.0.lock().get(&key).map(|entry| entry.ticket);
         let Some(ticket) = ticket else { return Ok(()) };
-        log.wait(ticket).await
+        log.wait(ticket).await?.accept_unreplicated(Exemption::PullProgress);
+        Ok(())
     }
 
     /// Removes the entries that have had no skip for [`SKIPPED_TIME`] in this role, and the entries

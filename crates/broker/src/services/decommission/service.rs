@@ -12,7 +12,8 @@ use store::QueueHandle;
 
 use super::owner::Owner;
 use crate::base::Refusal;
-use crate::log::{StateLog, Writer, deref_to_replica};
+use crate::commit::StateLog;
+use crate::log::{Writer, deref_to_replica};
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::consume::lost_tail::consumed_offset;
 use crate::services::metadata::Tables;
@@ -60,7 +61,7 @@ impl Decommission {
 
     /// Waits until the state, the queues and the delay index include everything written so far.
     pub(super) async fn wait_until_current(&self) -> Result<(), Refusal> {
-        self.log.wait(self.log.last()).await?;
+        self.log.catch_up().await?;
         if self.store.is_trimmed() {
             // No count includes the delayed messages and the transactions in those segments.
             return Err(busy(

@@ -8,7 +8,7 @@ use state::{Change, Override};
 
 use super::service::{Consumers, Decommission, busy};
 use crate::base::Refusal;
-use crate::log::Ticket;
+use crate::commit::Committed;
 
 /// The first record version of the replicas that enforce the setting.
 const ENFORCED_SINCE: u32 = 2;
@@ -31,7 +31,7 @@ impl Decommission {
     ) -> Result<(), Refusal> {
         let _changing = self.changing.lock().await;
         // This resolves an earlier change whose outcome was unknown.
-        self.log.wait(self.log.last()).await?;
+        self.log.catch_up().await?;
         let current = self.decommission_state();
         self.writer.is_sealed.store(current == Done, Ordering::Release);
         let illegal = |remark: String| Err(Refusal::new(ResponseCode::ILLEGAL_OPERATION, remark));
@@ -55,12 +55,12 @@ impl Decommission {
                 ));
             }
         }
-        let ticket = self.submit(next).await?;
+        let committed = self.submit(next).await?;
         if next == Off {
             self.pull_offsets.lock().clear();
         }
         tracing::info!(state = next.name(), "changed the decommission state");
-        self.log.check_replicated(ticket)
+        committed.confirm(self)
     }
 
     /// Stops all appends by clients, and verifies that no message is pending.
@@ -69,7 +69,7 @@ impl Decommission {
         let seal = Seal(&self.writer.is_sealed);
         let before = self.appended_messages();
         // The record follows all those messages, even if their write is deferred.
-        self.log.check_replicated(self.submit(Closed).await?)?;
+        self.submit(Closed).await?.confirm(self)?;
         let status = self.status(consumers).await?;
         // A delivery or a commit can move a message to a part that has already been counted.
         if !status.is_drained() || self.appended_messages() != before {
@@ -87,7 +87,7 @@ impl Decommission {
         self.store.queues().iter().map(|queue| queue.appended_end().0).sum()
     }
 
-    async fn submit(&self, state: DecommissionState) -> Result<Ticket, Refusal> {
+    async fn submit(&self, state: DecommissionState) -> Result<Committed, Refusal> {
         let (name, value) = (DecommissionState::SETTING.to_owned(), state.name().to_owned());
         let via = self.advertised.get().map(ToString::to_string).unwrap_or_default();
         self.log

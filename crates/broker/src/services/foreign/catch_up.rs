@@ -10,6 +10,7 @@ use runtime::sync::{race, yield_now};
 use store::{GetRequest, GetResult, GetStatus, OnLoss, QueueHandle};
 
 use crate::base::Refusal;
+use crate::commit::Exemption;
 use crate::services::consume::deferral_log::{Deferral, ReadQueue};
 use crate::services::consume::filtered_read::{self, matches, records};
 use crate::services::consume::mixed::{record_dropped, record_skipped};
@@ -86,7 +87,8 @@ impl CatchUp<'_> {
             }
             None => range.absent.clone(),
         };
-        log.wait(filters.deferrals.complete(log, queue, range, &served)?).await?;
+        let ticket = filters.deferrals.complete(log, queue, range, &served)?;
+        log.wait(ticket).await?.accept_unreplicated(Exemption::PullProgress);
         Ok(true)
     }
 

@@ -17,6 +17,7 @@ use state::Update;
 use tokio::sync::Notify;
 
 use crate::base::Refusal;
+use crate::commit::Exemption;
 use crate::services::consume::active_filters::ACTIVE_TIME;
 use crate::services::consume::filtered_read::{matches, records};
 use crate::services::consume::mixed::record_dropped;
@@ -226,7 +227,7 @@ impl Dispatcher {
             return Ok(());
         };
         // A deposed leader must not deliver the messages that its successor delivers.
-        pops.log.wait(ticket).await?;
+        pops.log.wait(ticket).await?.accept_unreplicated(Exemption::PopLease);
         let mut waiting = Vec::new();
         let mut delay = BACKOFF_MAX;
         for (view, record) in &records(&found.records) {

@@ -11,7 +11,7 @@ use state::Change;
 use tokio::sync::MutexGuard;
 
 use crate::base::Refusal;
-use crate::log::StateLog;
+use crate::commit::StateLog;
 
 /// How long outdated plans are repeated. A later attempt could outlast its client's timeout.
 const REPEAT_TIME_MAX: Duration = Duration::from_millis(1_500);
@@ -27,7 +27,7 @@ pub(crate) async fn lock_with_plan<F: Future<Output = Vec<Change>>>(
     let deadline = log.clock.monotonic() + REPEAT_TIME_MAX;
     loop {
         // A request that timed out may have left a change that is not applied yet.
-        log.wait(log.last()).await.map_err(|_| {
+        log.catch_up().await.map_err(|_| {
             Refusal::unavailable(
                 "the leader has not committed its earlier changes; nothing changed",
             )

@@ -8,9 +8,10 @@ use super::change::{Consent, Proposal, WAIT_MS, set_hold};
 use super::impact;
 use super::plan::lock_with_plan;
 use crate::base::Refusal;
+use crate::commit::{Exemption, StateLog};
+use crate::log::Replica;
 use crate::log::retention::reports;
 use crate::log::retention::rules::{FOREVER_MS, RECORD_VERSION, UNEVALUATED, runtime_default_ms};
-use crate::log::{Replica, StateLog};
 
 /// The longest interval between two checks while a log with a backup has no recorded retention.
 const UNRECORDED_INTERVAL: Duration = Duration::from_millis(200);
@@ -56,7 +57,7 @@ async fn update(log: &StateLog) -> Result<(), Refusal> {
     let (changes, _changing) = lock_with_plan(log, move || plan_update(log)).await?;
     if !changes.is_empty() {
         tracing::info!(?changes, "updating the replicated retention");
-        log.submit(changes).await?;
+        log.submit(changes).await?.accept_unreplicated(Exemption::NoClientWaits);
     }
     Ok(())
 }

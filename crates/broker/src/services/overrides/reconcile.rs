@@ -19,8 +19,9 @@ use state::{Change, Latest, Override, Stamp, Table};
 
 use crate::base::config::settings;
 use crate::base::{BrokerConfig, Refusal};
+use crate::commit::StateLog;
 use crate::log::applier::Applier;
-use crate::log::{StateLog, deref_to_replica};
+use crate::log::deref_to_replica;
 use crate::services::overrides::edits::{
     Action, Fingerprint, Progress, Tracked, VIA_FILE, fingerprint,
 };
@@ -106,7 +107,7 @@ impl Reconciler {
             }
             if let Some(log) = self.log().filter(|_| has_queued) {
                 // Waiting appends the edits immediately. They remain queued after a failure.
-                race(self.draining.stopped(), log.wait(log.last())).await;
+                race(self.draining.stopped(), log.catch_up()).await;
             }
             let is_current = self.written.lock().await.has_caught_up && was_ready;
             if !is_current && !self.is_unused() {

@@ -9,7 +9,7 @@ use state::{Lease, Phase, Update};
 use store::GetResult;
 
 use crate::base::Refusal;
-use crate::log::Ticket;
+use crate::commit::{Exemption, Ticket};
 use crate::services::pop::delivery::{read_leased, store_dead_letter};
 use crate::services::pop::leases::{Handle, Mode};
 use crate::services::pop::request::ORDERED;
@@ -47,7 +47,8 @@ pub(crate) async fn move_to_dead_letters(
         break queue.update(pops, leases, update)?;
     };
     wake(pops, queue);
-    pops.log.wait(ticket).await
+    pops.log.wait(ticket).await?.accept_unreplicated(Exemption::PopLease);
+    Ok(())
 }
 
 /// The result of a request's acknowledgements.
@@ -62,7 +63,7 @@ impl AckOutcome {
     /// Waits until the acknowledgements are durable. Fails if a handle was stale.
     pub(crate) async fn confirm(self, pops: &Pops) -> Result<(), Refusal> {
         if let Some(ticket) = self.ticket {
-            pops.log.wait(ticket).await?;
+            pops.log.wait(ticket).await?.accept_unreplicated(Exemption::PopLease);
         }
         runtime::sim_assert!(
             !pops.log.is_leading() || self.ticket.is_none_or(|it| pops.log.is_applied(it)),

@@ -18,7 +18,7 @@ use tier::DeferredReads;
 
 use crate::base::response::RETRY_AFTER_OVERLOAD_MS;
 use crate::base::{Limits, Refusal};
-use crate::log::Ticket;
+use crate::commit::{Exemption, Ticket};
 use crate::log::history::{History, READ_WAIT_MAX};
 use crate::services::consume::deferral_log::ReadQueue;
 use crate::services::consume::filtered_read;
@@ -324,7 +324,7 @@ async fn create_states(
     let mut started_ms = None;
     if !missing.is_empty() {
         // The record of a lost tail, or a commit from that tail, may not be applied yet.
-        pops.log.wait(pops.log.last()).await?;
+        pops.log.catch_up().await?;
         started_ms = group_start_ms(pops, pop);
     }
     for id in &missing {
@@ -333,7 +333,7 @@ async fn create_states(
             Some(queue_of(pop, *id).queue_change(pops, pops.rng.below(GENERATION_END), action)?);
     }
     if let Some(ticket) = last {
-        pops.log.wait(ticket).await?;
+        pops.log.wait(ticket).await?.accept_unreplicated(Exemption::PopLease);
     }
     for id in missing {
         queue_of(pop, id).load(pops, all);

@@ -12,7 +12,8 @@ use runtime::sync::Stop;
 use state::PopState;
 
 use crate::base::{Limits, Permit, Refusal};
-use crate::log::{Replica, Ticket};
+use crate::commit::{Exemption, Ticket};
+use crate::log::Replica;
 use crate::services::metadata::Tables;
 use crate::services::pop::delivery::{Found, lease_messages, return_undelivered};
 use crate::services::pop::foreign::{Consumer, pool_of, with_reader};
@@ -214,6 +215,7 @@ async fn commit_leases(
         liveness::confirm(pops, poll.connection, received, until).await
     };
     let (committed, confirmed) = join(pops.log.wait_until(ticket, until), probe).await;
+    let committed = committed.map(|leases| leases.accept_unreplicated(Exemption::PopLease));
     let (refusal, delay) = match committed.and(confirmed) {
         Err(refusal) => (refusal, Duration::ZERO),
         Ok(()) if poll.is_cancelled() => (

@@ -17,7 +17,7 @@ use super::delivery::{read_leased, redelivered_record};
 use super::expiring::Scope;
 use super::service::{GroupQueue, Pops};
 use crate::base::Refusal;
-use crate::log::pending_work::PendingWork;
+use crate::commit::pending_work::PendingWork;
 use crate::services::retry;
 
 /// The time for which a message must be visible again before its group is assumed to have stopped.
@@ -153,7 +153,7 @@ impl Pops {
             }
             drop(ended);
             if self.state().offsets.get(topic, group, queue_id as i32) < Some(end as i64) {
-                self.log.wait(self.log.last()).await?;
+                self.log.catch_up().await?;
             }
         }
         Ok(())

@@ -169,7 +169,7 @@ async fn relay(
         warn(refusal);
         return_undelivered(pops, source, name, &found, BACKOFF).await;
     }
-    if !moved_to.is_empty() && pops.log.wait(pops.log.last()).await.is_ok() {
+    if !moved_to.is_empty() && pops.log.catch_up().await.is_ok() {
         runtime::sometimes!("broker: retries were moved to the topic that their group reads");
         moved_to.dedup();
         for destination in moved_to {

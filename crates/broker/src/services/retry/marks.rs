@@ -5,7 +5,8 @@ use protocol::body::{DeadLetterMark, DeadLetterMarks};
 use state::Change;
 
 use crate::base::Refusal;
-use crate::log::{Replica, StateLog};
+use crate::commit::StateLog;
+use crate::log::Replica;
 use crate::services::queues::deleted_before;
 
 const RECORD_VERSION: u32 = 4;
@@ -43,6 +44,5 @@ pub(crate) async fn commit(
         )));
     }
     let change = Change::MarkDeadLetter { topic: name.to_owned(), queue, offset, mark, first };
-    let ticket = log.submit(vec![change]).await?;
-    log.check_replicated(ticket)
+    log.submit(vec![change]).await?.confirm(log)
 }

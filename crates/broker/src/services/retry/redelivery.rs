@@ -13,7 +13,7 @@ use state::{Change, GroupOffset, topics};
 use store::QueueHandle;
 
 use crate::base::{Refusal, properties};
-use crate::log::StateLog;
+use crate::commit::{Exemption, StateLog};
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::metadata::Tables;
 use crate::services::queues::deleted_before;
@@ -73,7 +73,8 @@ pub(crate) async fn tracked_queue(
     if committed.is_none() {
         let first = deleted_before(log, &queue) as i64;
         let first = GroupOffset::new(queue.topic(), group, 0, first);
-        log.wait(log.queue(Change::Raise(first))?).await?;
+        let ticket = log.queue(Change::Raise(first))?;
+        log.wait(ticket).await?.accept_unreplicated(Exemption::PrecedesRecord);
     }
     Ok(queue)
 }

@@ -16,6 +16,7 @@ use super::deletion::{Deleter, Reason};
 use super::packer::{BACKOFF, Packer};
 use super::summary::objects_of;
 use super::unused::Witnesses;
+use crate::commit::Exemption;
 use crate::log::history::upload_of;
 
 /// The maximum number of deletions after one fencing check.
@@ -99,7 +100,9 @@ impl Collector<'_> {
                 upload: segment.upload,
                 packs: packs.clone(),
             });
-            packer.log.submit(changes.collect()).await.map_err(|refusal| refusal.remark)?;
+            let submitted = packer.log.submit(changes.collect()).await;
+            let committed = submitted.map_err(|refusal| refusal.remark)?;
+            committed.accept_unreplicated(Exemption::NoClientWaits);
             runtime::sometimes!("broker: an unused pack was dropped");
             self.observe(found.iter().flat_map(|(segment, _)| objects_of(segment)));
         }

@@ -15,9 +15,10 @@ use state::{Change, TIER_SEGMENTS_MAX, TierSegment};
 use tier::{Pace, Packing, SegmentKey, TierError};
 
 use super::upload::{Attempt, QueuePart, find_parts, start_of};
+use crate::commit::{Exemption, StateLog};
+use crate::log::deref_to_replica;
 use crate::log::history::upload_of;
 use crate::log::tier::Tier;
-use crate::log::{StateLog, deref_to_replica};
 use crate::services::expiry;
 
 /// The longest interval between two checks for a closed segment.
@@ -289,7 +290,8 @@ impl Packer {
                 let submitted = self.log.submit(changes).await;
                 // A record with an unknown outcome can still be committed.
                 self.recorded_at.lock().insert(segment.start, self.store.appended().reached());
-                submitted.map_err(|refusal| refusal.remark)?;
+                let committed = submitted.map_err(|refusal| refusal.remark)?;
+                committed.accept_unreplicated(Exemption::NoClientWaits);
                 runtime::sometimes!("broker: a segment was packed");
             }
             Ok(packed)

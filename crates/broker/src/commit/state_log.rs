@@ -20,10 +20,11 @@ use tokio::sync::Notify;
 
 use crate::base::response::RETRY_AFTER_OVERLOAD_MS;
 use crate::base::{Limits, Refusal};
+use crate::commit::pending_work::PendingWork;
+use crate::commit::queued_progress::QueuedProgress;
+use crate::commit::receipt::Committed;
 use crate::log::appended_changes::AppendedChanges;
 use crate::log::local_offsets::PendingCommits;
-use crate::log::pending_work::PendingWork;
-use crate::log::queued_progress::QueuedProgress;
 use crate::log::replica::{Replica, deref_to_replica};
 
 /// The maximum time that a change is queued if no request waits for it.
@@ -210,7 +211,7 @@ impl StateLog {
         if self.is_ready() {
             return Ok(());
         }
-        self.wait(Ticket(0)).await.map_err(|_| {
+        self.catch_up_to(Ticket(0), self.deadline()).await.map_err(|_| {
             let remark = "the broker has just become the leader and has not applied its log yet";
             Refusal::unavailable(remark)
         })
@@ -346,14 +347,18 @@ impl StateLog {
     ///
     /// # Errors
     /// Returns SYSTEM_ERROR if the outcome is unknown. The change may still take effect.
-    pub(crate) async fn wait(&self, ticket: Ticket) -> Result<(), Refusal> {
+    pub(crate) async fn wait(&self, ticket: Ticket) -> Result<Committed, Refusal> {
         self.wait_until(ticket, self.deadline()).await
     }
 
     /// Like [`StateLog::wait`], with an explicit deadline.
-    pub(crate) async fn wait_until(&self, ticket: Ticket, until: Monotonic) -> Result<(), Refusal> {
-        if self.is_applied(ticket) {
-            return Ok(());
+    pub(crate) async fn wait_until(
+        &self,
+        ticket: Ticket,
+        until: Monotonic,
+    ) -> Result<Committed, Refusal> {
+        if let Some(end) = self.applied_end(ticket) {
+            return Ok(Committed::new(end));
         }
         let applied = async {
             if let Some(batch) = self.join_batch(ticket) {
@@ -362,9 +367,27 @@ impl StateLog {
             self.commit_through(ticket).await
         };
         match self.clock.timeout_at(until, applied).await {
-            Ok(applied) => applied,
+            Ok(applied) => applied.map(Committed::new),
             Err(_) => Err(timed_out("it was not committed in time")),
         }
+    }
+
+    /// Waits until the state includes all changes that are queued now. This brings a read up to
+    /// date, and must not acknowledge a change.
+    ///
+    /// # Errors
+    /// See [`StateLog::wait`].
+    pub(crate) async fn catch_up(&self) -> Result<(), Refusal> {
+        self.catch_up_to(self.last(), self.deadline()).await
+    }
+
+    /// Like [`StateLog::catch_up`], for the changes up to `ticket` and with an explicit deadline.
+    pub(crate) async fn catch_up_to(
+        &self,
+        ticket: Ticket,
+        until: Monotonic,
+    ) -> Result<(), Refusal> {
+        self.wait_until(ticket, until).await.map(drop)
     }
 
     /// Returns the signal for the end of the batch that appends a change, unless it is in the log.
@@ -410,21 +433,29 @@ impl StateLog {
         }
     }
 
-    /// Appends a change if necessary, and waits until it is committed and applied.
-    async fn commit_through(&self, ticket: Ticket) -> Result<(), Refusal> {
+    /// Appends a change if necessary, and waits until it is committed and applied. Returns a log
+    /// offset at or after its end.
+    async fn commit_through(&self, ticket: Ticket) -> Result<u64, Refusal> {
         self.append_through(ticket).await.map_err(|error| unknown(&error.to_string()))?;
         let end = self.backlog.lock().end_of(ticket);
         self.store.expedite(end);
         self.store.acknowledgeable().wait(end).await.map_err(|closed| unknown(&closed.reason))?;
-        self.machine.applied.wait(end).await.map_err(|closed| unknown(&closed.reason))
+        self.machine.applied.wait(end).await.map_err(|closed| unknown(&closed.reason))?;
+        Ok(end)
     }
 
     /// Returns true if a change is committed and applied.
     pub(crate) fn is_applied(&self, ticket: Ticket) -> bool {
+        self.applied_end(ticket).is_some()
+    }
+
+    /// Returns a log offset at or after the end of a change, if it is committed and applied.
+    fn applied_end(&self, ticket: Ticket) -> Option<u64> {
         let backlog = self.backlog.lock();
         // A later role may have applied other records at the same offsets.
         let reached = self.machine.applied.reached().min(self.store.acknowledgeable().reached());
-        ticket.0 <= backlog.appended && backlog.end_of(ticket) <= reached
+        let end = (ticket.0 <= backlog.appended).then(|| backlog.end_of(ticket));
+        end.filter(|end| *end <= reached)
     }
 
     /// Returns true if this role has not ended.
@@ -438,29 +469,11 @@ impl StateLog {
         self.is_leading() && self.is_applied(self.last())
     }
 
-    /// Checks that an applied change survives the promotion of a slave.
-    ///
-    /// # Errors
-    /// Returns SLAVE_NOT_AVAILABLE if a synchronous master has no slave with the change.
-    pub(crate) fn check_replicated(&self, ticket: Ticket) -> Result<(), Refusal> {
-        runtime::sim_assert!(
-            !self.is_leading() || self.is_applied(ticket),
-            "a change was confirmed before it was applied"
-        );
-        let end = self.backlog.lock().end_of(ticket);
-        if self.ha.as_ref().is_none_or(|ha| ha.is_replicated(end)) {
-            return Ok(());
-        }
-        let remark = "the change is stored only on this broker, because no slave is in sync";
-        Err(Refusal::new(ResponseCode::SLAVE_NOT_AVAILABLE, remark))
-    }
-
     /// Appends administrative changes and waits until they are committed, applied and fsynced.
-    /// Returns the ticket for [`StateLog::check_replicated`].
     ///
     /// # Errors
     /// Returns an error that states whether the changes were rejected or their outcome is unknown.
-    pub(crate) async fn submit(&self, changes: Vec<Change>) -> Result<Ticket, Refusal> {
+    pub(crate) async fn submit(&self, changes: Vec<Change>) -> Result<Committed, Refusal> {
         self.check_version(changes.iter().map(Change::version).max().unwrap_or(0))?;
         let (deadline, mut changes) = (self.deadline(), VecDeque::from(changes));
         let count = changes.len();
@@ -483,7 +496,7 @@ impl StateLog {
             Err(_) => return Err(timed_out("it was not flushed in time")),
         }
         runtime::sim_assert!(changes.is_empty(), "a submitted change was not appended");
-        self.wait_until(ticket, deadline).await.map(|()| ticket)
+        self.wait_until(ticket, deadline).await
     }
 
     /// Appends the queued changes periodically until the role ends. Sets no timer while idle.

@@ -5,8 +5,8 @@ use std::time::Duration;
 use ha::Ha;
 use state::{Change, Digest};
 
+use crate::commit::{Exemption, StateLog};
 use crate::log::applier::Applier;
-use crate::log::state_log::StateLog;
 
 /// The interval between two digests while the log grows.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -54,10 +54,13 @@ fn can_verify(ha: &Ha, log: &StateLog) -> bool {
 
 /// Appends one digest. Returns `None` if a record is not committed in time.
 async fn append(log: &StateLog, applier: &Applier, next_queue: &mut usize) -> Option<()> {
-    log.wait(log.queue(Change::DigestRequest).ok()?).await.ok()?;
+    let request = log.queue(Change::DigestRequest).ok()?;
+    log.wait(request).await.ok()?.accept_unreplicated(Exemption::NoClientWaits);
     let mut digest = applier.cursor.lock().await.digest.clone()?;
     add_queue_ends(log, &mut digest, next_queue);
-    log.wait(log.queue(Change::Digest(digest)).ok()?).await.ok()
+    let result = log.queue(Change::Digest(digest)).ok()?;
+    log.wait(result).await.ok()?.accept_unreplicated(Exemption::NoClientWaits);
+    Some(())
 }
 
 /// Adds the ends of as many queues as fit, without taking the append lock.

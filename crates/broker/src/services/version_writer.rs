@@ -7,7 +7,7 @@ use ha::Ha;
 use runtime::sync::race;
 use state::Change;
 
-use crate::log::state_log::StateLog;
+use crate::commit::{Exemption, StateLog};
 
 /// The interval between checks without a new report, which detect the removal of a replica.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,7 +28,9 @@ pub(crate) async fn record(ha: &Ha, log: &StateLog) {
             && let Ok(ticket) = log.queue(Change::version_marker())
         {
             // After a timeout, the change stays queued until the role ends.
-            let _ = log.wait(ticket).await;
+            if let Ok(committed) = log.wait(ticket).await {
+                committed.accept_unreplicated(Exemption::NoClientWaits);
+            }
             return;
         }
         race(reports.wait(next_report), log.clock.sleep(CHECK_INTERVAL)).await;
