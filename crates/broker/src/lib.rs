@@ -1,11 +1,12 @@
 //! The broker, which serves RocketMQ's remoting requests from the message store.
 //!
-//! Each layer imports only the layers after it: `node`, `handlers`, `services`, `log` and `base`.
+//! Each layer imports only the layers after it: `node`, `handlers`, `services`, `snapshot`, `commit`,
+//! `log` and `base`.
 //! [`Broker::run`] drives startup, role changes and shutdown.
 //!
 //! *Invariants:* this crate defines neither the wire format nor the log format. Every change, such
-//! as a new topic, is a record in the log; see the `state` crate. A send returns SEND_OK only after
-//! `log::ack::is_reached` is true. Every queue is bounded.
+//! as a new topic, is a record in the log; see the `state` crate. Only `commit` appends records
+//! and acknowledges them. Every queue is bounded.
 
 mod base;
 mod commit;

@@ -1,9 +1,75 @@
 //! The receipts that a caller must use before it responds.
 
 use protocol::ResponseCode;
+use runtime::sync::{Either, race};
 
 use crate::base::Refusal;
+use crate::commit::ack;
 use crate::log::Replica;
+
+/// The receipt for messages that are in the log, but may not be durable yet.
+#[derive(Debug)]
+#[must_use = "a crash can lose the messages; wait for their commit"]
+pub(crate) struct Written {
+    end: u64,
+}
+
+impl Written {
+    /// Returns the receipt for all records that end at or before log offset `end`, such as those of an
+    /// earlier request. It proves nothing until its wait has returned.
+    pub(crate) fn up_to(end: u64) -> Self {
+        Self { end }
+    }
+
+    /// Returns the log offset at which the last record ends.
+    pub(crate) fn end(&self) -> u64 {
+        self.end
+    }
+
+    /// Waits for the commit without a timeout. Used for requests that have no response code for
+    /// "stored, but not yet durable".
+    ///
+    /// # Errors
+    /// Returns SYSTEM_ERROR if the store failed or the role ended. The outcome is then unknown.
+    pub(crate) async fn wait(self, replica: &Replica) -> Result<Committed, Refusal> {
+        let reached = replica.store.acknowledgeable().wait(self.end).await;
+        reached.map_err(|closed| ack::store_failed(&closed.reason))?;
+        Ok(self.into_committed(replica))
+    }
+
+    /// Waits for the commit up to the configured timeout, and returns the response code of a send:
+    /// SUCCESS, or a code that names the unmet guarantee. The messages are stored in either case.
+    ///
+    /// # Errors
+    /// Returns SYSTEM_ERROR if the store failed or no quorum confirmed the messages. They may or may
+    /// not survive, so they are neither acknowledged nor reported as rejected.
+    pub(crate) async fn wait_for_code(self, replica: &Replica) -> Result<ResponseCode, Refusal> {
+        let acknowledgeable = replica.store.acknowledgeable();
+        if ack::is_reached(self.end, acknowledgeable) {
+            return Ok(self.into_committed(replica).send_code(replica));
+        }
+        let reached = acknowledgeable.wait(self.end);
+        match race(reached, replica.clock.sleep(replica.ack_timeout())).await {
+            Either::Left(Ok(())) => Ok(self.into_committed(replica).send_code(replica)),
+            Either::Left(Err(closed)) => Err(ack::store_failed(&closed.reason)),
+            Either::Right(()) => {
+                runtime::sometimes!("broker: an ordinary send was not flushed in time");
+                match ack::timeout_code(replica, self.end) {
+                    ResponseCode::SYSTEM_ERROR => Err(ack::unconfirmed(&replica.store)),
+                    code => Ok(code),
+                }
+            }
+        }
+    }
+
+    /// Continues without waiting for the commit.
+    pub(crate) fn accept_uncommitted(self, _why: Exemption) {}
+
+    fn into_committed(self, replica: &Replica) -> Committed {
+        ack::assert_durable(&replica.store, replica.config().store.flush, self.end);
+        Committed::new(self.end)
+    }
+}
 
 /// The receipt for a record that has reached the commit point. Only this folder can create it.
 ///
@@ -18,8 +84,14 @@ pub(crate) struct Committed {
 
 impl Committed {
     /// Creates the receipt once [`store::Store::acknowledgeable`] has reached `end`.
-    pub(super) fn new(end: u64) -> Self {
+    pub(crate) fn new(end: u64) -> Self {
         Self { end }
+    }
+
+    /// Returns the receipt for all records that are committed now. It lets a repeated request confirm
+    /// a change that it finds in the committed state.
+    pub(crate) fn so_far(replica: &Replica) -> Self {
+        Self::new(replica.store.acknowledgeable().reached())
     }
 
     /// Checks that the record survives the promotion of a slave.
@@ -33,6 +105,15 @@ impl Committed {
         }
         let remark = "the change is stored only on this broker, because no slave is in sync";
         Err(Refusal::new(ResponseCode::SLAVE_NOT_AVAILABLE, remark))
+    }
+
+    /// Like [`Committed::confirm`] for a send, whose response has the offsets with either code.
+    pub(crate) fn send_code(self, replica: &Replica) -> ResponseCode {
+        if self.is_replicated(replica) {
+            return ResponseCode::SUCCESS;
+        }
+        runtime::sometimes!("broker: no slave was there for a send");
+        ResponseCode::SLAVE_NOT_AVAILABLE
     }
 
     /// Continues although a promotion may lose the record.
@@ -62,9 +143,9 @@ pub(crate) enum Exemption {
     /// in the retry topic. The consumer's next commit follows it in the log, so both are lost
     /// together, and the consumer resumes before those messages.
     PullProgress,
-    /// A record that prepares a later record of the same request. The log is replicated in order, so
-    /// the receipt of the later record covers both.
-    PrecedesRecord,
+    /// A record that the same request covers with a later receipt, such as a dead letter before the
+    /// removal of its lease. The log is committed and replicated in order, so nothing more is lost.
+    LaterReceipt,
     /// The broker's own maintenance, such as a digest or an expiry. No response depends on it, and a
     /// new leader repeats it from its own state.
     NoClientWaits,

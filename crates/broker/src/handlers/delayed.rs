@@ -11,6 +11,7 @@ use store::Waiting;
 
 use crate::base::properties::text_of;
 use crate::base::{BrokerConfig, HandlerResult, Refusal, success};
+use crate::commit::Committed;
 use crate::handlers::authorize::{Grant, sender};
 use crate::handlers::context::Context;
 use crate::services::admission;
@@ -63,8 +64,8 @@ pub(crate) async fn recall(cx: &Context, request: &RemotingCommand) -> HandlerRe
             "the outcome is unknown: the message may have moved to another broker",
         ));
     }
-    let stored = cx.store.acknowledgeable().reached();
-    cx.as_leader().map_or(Ok(()), |leader| leader.sends.writer.check_replicated(stored))?;
+    // This also covers the record of a repeated recall, whose offset is unknown.
+    Committed::so_far(cx).confirm(cx)?;
     let header = RecallMessageResponseHeader { msg_id: handle.message_id };
     let mut response = success(request).with_header(&header);
     // The Java client traces a recall only if the response has a region.

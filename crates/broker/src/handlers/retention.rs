@@ -68,7 +68,7 @@ pub(crate) async fn with_holds<T>(
                  {remark}, or confirm the deletion with --yes"
             ))
         })?;
-        log.submit(added).await?.accept_unreplicated(Exemption::PrecedesRecord);
+        log.submit(added).await?.accept_unreplicated(Exemption::LaterReceipt);
     }
     let committed = commit.await?;
     if !removed.is_empty() {

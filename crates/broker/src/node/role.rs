@@ -16,13 +16,13 @@ use store::{ReplicationMode, Store, StoreConfig};
 
 use crate::base::pause::Pause;
 use crate::base::{BrokerConfig, Role, StartError};
-use crate::commit::StateLog;
+use crate::commit::deduplication::Deduplicator;
+use crate::commit::{StateLog, Writer};
 use crate::handlers::context::{ActiveRole, Context, Leader, Shared};
+use crate::log::Replica;
 use crate::log::applier::{Applier, Cursor};
-use crate::log::deduplication::Deduplicator;
 use crate::log::replica::ResolvedRole;
 use crate::log::retention::file_history;
-use crate::log::{Replica, Writer};
 use crate::node::replication::{self, ReplicatedTables};
 use crate::node::{drain, jobs};
 use crate::services::cluster::discovery;

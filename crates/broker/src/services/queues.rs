@@ -9,7 +9,8 @@ use runtime::sync::{Either, race};
 use store::{QueueHandle, Store};
 
 use crate::base::Refusal;
-use crate::log::{Replica, ack};
+use crate::commit::ack;
+use crate::log::Replica;
 
 /// Maximum time that a request waits for the recovered or acknowledged messages of a queue to become
 /// visible.

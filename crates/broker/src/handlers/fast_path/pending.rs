@@ -21,7 +21,7 @@ use store::Appended;
 use crate::base::counters::send_times::Stages;
 use crate::base::throttled_responses::ThrottledResponses;
 use crate::base::{BrokerConfig, Permit, Refusal};
-use crate::log::{Writer, ack, append};
+use crate::commit::{Committed, Writer, ack, append};
 
 /// The maximum number of responses encoded in one batch, so that the socket is written in between.
 const BATCH_MAX: usize = 1024;
@@ -272,8 +272,10 @@ impl PendingResponses {
             // later.
             let code = match (&pending.kind, code) {
                 (ResponseKind::Decision, code) => code,
-                (_, ResponseCode::SUCCESS) => self.writer.ack_code(pending.location.end),
-                _ => self.writer.timeout_code(pending.location.end),
+                (_, ResponseCode::SUCCESS) => {
+                    Committed::new(pending.location.end).send_code(&self.writer)
+                }
+                _ => ack::timeout_code(&self.writer, pending.location.end),
             };
             self.respond(config, pending, code, out);
             (count, last_code) = (count + 1, code);
@@ -352,7 +354,7 @@ impl PendingResponses {
             | ResponseKind::Delayed(queue, _) => *queue,
             ResponseKind::Decision if code == ResponseCode::SUCCESS => {
                 let request = pending.correlation.request(RequestCode::END_TRANSACTION);
-                let response = match self.writer.check_replicated(pending.location.end) {
+                let response = match Committed::new(pending.location.end).confirm(&self.writer) {
                     Ok(()) => RemotingCommand::response_to(&request, code),
                     Err(refusal) => refusal.reply_to(&request),
                 };

@@ -22,13 +22,13 @@ use store::{AppendError, Appended, QueueHandle};
 
 use crate::base::counters::send_times::Stages;
 use crate::base::{BrokerConfig, Refusal};
+use crate::commit::deduplication::Deduplicator;
+use crate::commit::{ack, append};
 use crate::handlers::fast_path::pending::{
     Correlation, PendingResponse, PendingResponses, ResponseKind, respond_refused,
 };
 use crate::handlers::fast_path::senders::{Charges, LastSender, SenderId, cached_meters};
 use crate::handlers::transactions::decision_of;
-use crate::log::deduplication::Deduplicator;
-use crate::log::{ack, append};
 use crate::services::delay::recall::recall_handle;
 use crate::services::quotas::meters::{Excess, Meters, Usage};
 use crate::services::retention::lacks_space_to_lead;

@@ -10,7 +10,7 @@ use store::{GetRequest, GetStatus, OnLoss, QueueHandle};
 
 use super::service::{Decommission, busy, is_copied};
 use crate::base::Refusal;
-use crate::log::append;
+use crate::commit::append;
 use crate::services::queues::explain_failed_read;
 
 /// The maximum number of messages in a batch.

@@ -12,8 +12,8 @@ use store::{Append, QueueHandle};
 use super::service::{Decommission, is_copied};
 use crate::base::Refusal;
 use crate::base::properties::text_of;
-use crate::log::ack;
-use crate::log::append::{self, copy_of};
+use crate::commit::append::{self, copy_of};
+use crate::commit::{Exemption, Written};
 use crate::services::admission;
 use crate::services::delay::{self, Due};
 
@@ -54,9 +54,9 @@ impl Decommission {
     }
 
     async fn wait_until_durable(&self) -> Result<(), Refusal> {
-        let end = self.store.appended().reached();
+        let written = Written::up_to(self.store.appended().reached());
         self.store.flush().await.map_err(Refusal::system)?;
-        match ack::wait(&self.writer, end).await? {
+        match written.wait_for_code(self).await? {
             ResponseCode::SUCCESS => Ok(()),
             code => Err(Refusal::new(code, "no slave has confirmed the broker's latest messages")),
         }
@@ -86,7 +86,10 @@ impl Decommission {
         };
         let properties = [&properties[..]];
         let copy = Append { store_host, ..copy_of(&view, &queue, &properties) };
-        append::write(&self.writer, &[copy], |_| ()).await.map(drop)
+        append::write(&self.writer, &[copy], |_| ())
+            .await?
+            .accept_uncommitted(Exemption::LaterReceipt);
+        Ok(())
     }
 
     /// Returns the readable queue that corresponds to another broker's queue. Creates a missing

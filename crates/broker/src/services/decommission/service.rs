@@ -12,8 +12,8 @@ use store::QueueHandle;
 
 use super::owner::Owner;
 use crate::base::Refusal;
-use crate::commit::StateLog;
-use crate::log::{Writer, deref_to_replica};
+use crate::commit::{StateLog, Writer};
+use crate::log::deref_to_replica;
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::consume::lost_tail::consumed_offset;
 use crate::services::metadata::Tables;

@@ -10,7 +10,8 @@ use store::{Appended, QueueHandle, Store, Waiting};
 
 use crate::base::properties::text_of;
 use crate::base::{BrokerConfig, Refusal};
-use crate::log::{Replica, ack, append};
+use crate::commit::{Exemption, Written, append};
+use crate::log::Replica;
 
 /// The interval at which a recall repeats its lookup while the delay index is changing.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
@@ -37,7 +38,10 @@ pub(crate) async fn cancel(
         for waiting in &pending {
             match replica.store.recall(waiting).await.map_err(|error| append::refuse(&error))? {
                 Some(end) => {
-                    ack::wait_indefinitely(end, replica.store.acknowledgeable()).await?;
+                    Written::up_to(end)
+                        .wait(replica)
+                        .await?
+                        .accept_unreplicated(Exemption::LaterReceipt);
                     has_recalled = true;
                 }
                 // A delivery, another recall or retention is appending a record for the message.

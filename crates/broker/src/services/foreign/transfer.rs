@@ -15,8 +15,8 @@ use runtime::sync::Mutex;
 use state::queue_key;
 
 use crate::base::{Refusal, properties};
-use crate::log::ack;
-use crate::log::append::{self, copy_of};
+use crate::commit::append::{self, copy_of};
+use crate::commit::{Exemption, Written, ack};
 use crate::services::consume::deferral_log::ReadQueue;
 use crate::services::delay::{self, Due};
 use crate::services::foreign::receivers::{accepts, origin_of, retry_owner};
@@ -68,7 +68,7 @@ impl Transfers {
         for (view, needs_copy) in messages {
             let offset = view.queue_offset.0;
             if *needs_copy && !copied.offsets.contains(&offset) {
-                copied.end = copy(pops, group, view).await?;
+                copied.end = copy(pops, group, view).await?.end();
                 copied.at = pops.clock.monotonic();
                 copied.offsets.insert(offset);
             }
@@ -80,9 +80,10 @@ impl Transfers {
         let end = copied.end;
         drop(copied);
         if have_copies.contains(&true) {
-            let committed = ack::wait_indefinitely(end, pops.store.acknowledgeable());
+            let committed = Written::up_to(end).wait(pops);
             let committed = pops.clock.timeout(pops.ack_timeout(), committed).await;
-            committed.map_err(|_| ack::quorum_timeout())??;
+            let committed = committed.map_err(|_| ack::quorum_timeout())??;
+            committed.accept_unreplicated(Exemption::PullProgress);
         }
         Ok(have_copies)
     }
@@ -106,12 +107,12 @@ fn suits_retry_queue(pops: &Pops, group: &str, view: &View<'_>) -> bool {
     })
 }
 
-/// Returns the end of the copy in the log.
+/// Appends a copy of a message to a retry topic of `group`.
 async fn copy(
     pops: &Pops,
     group: &SubscriptionGroupConfig,
     view: &View<'_>,
-) -> Result<u64, Refusal> {
+) -> Result<Written, Refusal> {
     let name = group.group_name.as_str();
     let origin = origin_of(view);
     let is_retry = topic::is_retry(view.topic);
@@ -138,10 +139,10 @@ async fn copy(
             queue = pops.store.queue(schedule, id);
         }
     }
-    let end = append::write(&pops.writer, &[copy_of(view, &queue, &[&marked])], |_| ()).await?;
+    let written = append::write(&pops.writer, &[copy_of(view, &queue, &[&marked])], |_| ()).await?;
     runtime::sometimes!("broker: a foreign message was copied to the retry topic");
     if !is_retry {
         pops.machine.group_events.update(name, |events| events.transferred_count += 1);
     }
-    Ok(end)
+    Ok(written)
 }

@@ -16,7 +16,8 @@ use state::Update;
 
 use crate::base::Refusal;
 use crate::base::properties::{self, text_of};
-use crate::log::append::{self, copy_of};
+use crate::commit::Exemption;
+use crate::commit::append::{self, copy_of};
 use crate::services::pop::delivery::{Found, lease_messages, return_undelivered};
 use crate::services::pop::leases::Mode;
 use crate::services::pop::priority::Scan;
@@ -204,7 +205,9 @@ pub(crate) async fn move_one(
         destination
     };
     let queue = redelivery::tracked_queue(&pops.log, &destination, name).await?;
-    append::write(&pops.writer, &[copy_of(view, &queue, &[&properties])], |_| ()).await?;
+    let copy =
+        append::write(&pops.writer, &[copy_of(view, &queue, &[&properties])], |_| ()).await?;
+    copy.accept_uncommitted(Exemption::LaterReceipt);
     let source = GroupQueue { topic: view.topic, group: name, queue_id: view.queue_id };
     let acknowledge = |offset, _, update: &mut Update| update.remove.push(offset);
     source.update_leased(pops, &[view.queue_offset.0], handle_ms, acknowledge).await?;

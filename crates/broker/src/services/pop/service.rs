@@ -8,8 +8,8 @@ use runtime::Monotonic;
 use state::{Action, Change, Lease, PopChange, Update};
 
 use crate::base::Refusal;
-use crate::commit::{StateLog, Ticket};
-use crate::log::{Writer, deref_to_replica};
+use crate::commit::{StateLog, Ticket, Writer};
+use crate::log::deref_to_replica;
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::consume::active_filters::ActiveFilters;
 use crate::services::consume::new_groups::NewGroups;

@@ -13,8 +13,8 @@ use state::topics;
 
 use crate::base::Refusal;
 use crate::base::properties::{self, text_of};
-use crate::log::Writer;
-use crate::log::append::{self, copy_of};
+use crate::commit::append::{self, copy_of};
+use crate::commit::{Exemption, Writer};
 use crate::services::admission;
 use crate::services::delay::{self, DELAY_MAX_MS};
 use crate::services::metadata::Tables;
@@ -97,8 +97,8 @@ pub(crate) fn retry_properties(view: &View<'_>, is_dead: bool) -> Vec<u8> {
     properties
 }
 
-/// Appends a copy of a popped message to the group's dead letter topic. Does not wait for the
-/// durability guarantee.
+/// Appends a copy of a popped message to the group's dead letter topic. Does not wait for its
+/// commit, because the caller removes the lease with a later record.
 pub(crate) async fn store_popped(
     writer: &Writer,
     tables: &Tables,
@@ -111,7 +111,9 @@ pub(crate) async fn store_popped(
     properties::set(&mut properties, redelivery::POPPED, "true");
     let queue = writer.store.queue(&topic.topic_name, 0);
     // The caller has already counted the last failure.
-    append::write(writer, &[copy_of(view, &queue, &[&properties])], |_| ()).await.map(drop)
+    let letter = append::write(writer, &[copy_of(view, &queue, &[&properties])], |_| ()).await?;
+    letter.accept_uncommitted(Exemption::LaterReceipt);
+    Ok(())
 }
 
 /// Like [`store_popped`] for a message whose retention ends. Neither a full disk nor a read-only
@@ -125,7 +127,10 @@ pub(crate) async fn store_expired(
     let queue = writer.store.queue(&dead_letters(tables, group).await?.topic_name, 0);
     let mut marked = retry_properties(view, true);
     properties::set(&mut marked, redelivery::POPPED, "true");
-    append::write_for_retention(writer, &[copy_of(view, &queue, &[&marked])], |_| ()).await
+    let letter =
+        append::write_for_retention(writer, &[copy_of(view, &queue, &[&marked])], |_| ()).await?;
+    letter.accept_uncommitted(Exemption::LaterReceipt);
+    Ok(())
 }
 
 #[cfg(test)]

@@ -74,7 +74,7 @@ pub(crate) async fn tracked_queue(
         let first = deleted_before(log, &queue) as i64;
         let first = GroupOffset::new(queue.topic(), group, 0, first);
         let ticket = log.queue(Change::Raise(first))?;
-        log.wait(ticket).await?.accept_unreplicated(Exemption::PrecedesRecord);
+        log.wait(ticket).await?.accept_unreplicated(Exemption::LaterReceipt);
     }
     Ok(queue)
 }

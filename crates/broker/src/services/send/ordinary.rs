@@ -11,8 +11,9 @@ use runtime::{Monotonic, Rng};
 use state::topics;
 
 use crate::base::{Limiter, Refusal, properties};
-use crate::log::append::{self, Stored};
-use crate::log::{Writer, deref_to_replica};
+use crate::commit::Writer;
+use crate::commit::append::{self, Stored};
+use crate::log::deref_to_replica;
 use crate::services::delay::recall;
 use crate::services::metadata::Tables;
 use crate::services::quotas::throttle::{Tenant, Throttle};

@@ -16,8 +16,8 @@ use store::{Append, AppendError, QueueHandle};
 
 use crate::base::properties::{self, SendOptions};
 use crate::base::{BrokerConfig, Refusal};
-use crate::log::fingerprint_table::Fingerprint;
-use crate::log::{Writer, append};
+use crate::commit::fingerprint_table::Fingerprint;
+use crate::commit::{Writer, append};
 use crate::services::admission;
 use crate::services::delay::{self, Due};
 use crate::services::quotas::meters::Usage;

@@ -15,8 +15,9 @@ use protocol::header::ConsumerSendMsgBackRequestHeader;
 use store::Append;
 
 use crate::base::{Refusal, properties};
-use crate::log::append::{self, copy_of};
-use crate::log::{Writer, ack, deref_to_replica};
+use crate::commit::append::{self, copy_of};
+use crate::commit::{Writer, Written};
+use crate::log::deref_to_replica;
 use crate::services::admission;
 use crate::services::delay::{self, Due};
 use crate::services::metadata::Tables;
@@ -58,7 +59,7 @@ pub(crate) async fn store(
     let sender =
         if allows_any { format!("{}@operator", header.group) } else { header.group.clone() };
     let mut is_repeated = true;
-    let end = loop {
+    let written = loop {
         match service.recent.claim(&sender, offset, service.clock.monotonic()) {
             Claimed::Granted(claim) => {
                 is_repeated = false;
@@ -68,20 +69,19 @@ pub(crate) async fn store(
                     true => store_redelivery(service, &group, &view, allows_any).await?,
                     false => store_retry(service, &header, &group, &view).await?,
                 };
-                let Some(end) = stored else { return Ok(false) };
-                claim.stored(end);
-                break end;
+                let Some(written) = stored else { return Ok(false) };
+                claim.stored(written.end());
+                break written;
             }
             // If the earlier request fails, loop and claim the send-back.
             Claimed::Duplicate(end) => {
                 if end.wait(1).await.is_ok() {
-                    break end.reached();
+                    break Written::up_to(end.reached());
                 }
             }
         }
     };
-    ack::wait_indefinitely(end, service.store.acknowledgeable()).await?;
-    service.writer.check_replicated(end)?;
+    written.wait(service).await?.confirm(service)?;
     Ok(is_repeated)
 }
 
@@ -101,14 +101,14 @@ pub(crate) async fn mark(
         .await
 }
 
-/// Stores the retry message or dead letter, and returns the end of its record. Returns `None` if
-/// the message is dropped because the group has no retry queue.
+/// Stores the retry message or dead letter. Returns `None` if the message is dropped because the group
+/// has no retry queue.
 async fn store_retry(
     service: &SendBacks,
     header: &ConsumerSendMsgBackRequestHeader,
     group: &Arc<SubscriptionGroupConfig>,
     view: &View<'_>,
-) -> Result<Option<u64>, Refusal> {
+) -> Result<Option<Written>, Refusal> {
     let failures = i32::try_from(view.reconsume_times).unwrap_or(i32::MAX);
     let limit = header.max_reconsume_times.map(|limit| retry::attempts_max(Some(limit), group));
     service
@@ -152,7 +152,7 @@ async fn store_retry(
     let queue = service.store.queue(name, queue_id);
     let (properties, reconsume_times) = ([&properties[..]], view.reconsume_times.saturating_add(1));
     let copy = Append { reconsume_times, ..copy_of(view, &queue, &properties) };
-    let end = append::write(&service.writer, &[copy], |_| ()).await?;
+    let written = append::write(&service.writer, &[copy], |_| ()).await?;
     let wait_ms = due.wait_ms(levels, service.clock.now_ms()).unwrap_or(0);
     let retry_at = service.clock.monotonic() + Duration::from_millis(wait_ms);
     service.statistics.lock().record_failure(&group.group_name, retry_at);
@@ -161,17 +161,17 @@ async fn store_retry(
         view.topic,
         service.clock.monotonic(),
     );
-    Ok(Some(end))
+    Ok(Some(written))
 }
 
-/// Stores a copy of a dead letter in a retry topic of its group, and returns the end of the new
-/// record. The copy is due immediately and has a retry count of zero.
+/// Stores a copy of a dead letter in a retry topic of its group. The copy is due immediately and
+/// has a retry count of zero.
 async fn store_redelivery(
     service: &SendBacks,
     group: &SubscriptionGroupConfig,
     letter: &View<'_>,
     allows_any: bool,
-) -> Result<Option<u64>, Refusal> {
+) -> Result<Option<Written>, Refusal> {
     let name = group.group_name.as_str();
     let origin = if allows_any && redelivery::is_original(letter) {
         letter.topic
@@ -193,10 +193,10 @@ async fn store_redelivery(
     let queue = redelivery::tracked_queue(&service.pops.log, &topic, name).await?;
     let properties = [&properties[..]];
     let copy = Append { reconsume_times: 0, ..copy_of(letter, &queue, &properties) };
-    let end = append::write(&service.writer, &[copy], |_| ()).await?;
+    let written = append::write(&service.writer, &[copy], |_| ()).await?;
     // Pop requests do not wait on a retry queue that did not exist or had no retries.
     service.pops.table.wake(origin, name);
-    Ok(Some(end))
+    Ok(Some(written))
 }
 
 /// Returns the record at `offset`. Fails unless the record is the message that the request names.

@@ -7,7 +7,8 @@ use state::topics;
 use store::{Append, QueueHandle};
 
 use crate::base::{Refusal, properties};
-use crate::log::append::{self, Stored, copy_of};
+use crate::commit::Exemption;
+use crate::commit::append::{self, Stored, copy_of};
 use crate::services::transactions::half_messages::HalfMessage;
 use crate::services::transactions::resolve::HALF_MESSAGE_PROPERTIES;
 use crate::services::transactions::service::{QUEUE, Transactions, age_ms_max, monotonic_ms};
@@ -60,7 +61,7 @@ pub(crate) async fn system_queue(
 /// Stores a message from `TRANS_CHECK_MAX_TIME_TOPIC` as a new half message.
 ///
 /// # Errors
-/// Returns an error if [`append::write_durably`] fails.
+/// Returns an error if the message was not stored, or its outcome is unknown.
 pub(crate) async fn resume(service: &Transactions, record: &Bytes) -> Result<(), Refusal> {
     let Ok(view) = View::parse(record) else { return Ok(()) };
     let mut properties = view.properties.to_vec();
@@ -72,8 +73,9 @@ pub(crate) async fn resume(service: &Transactions, record: &Bytes) -> Result<(),
         register_half(service, &locations[0], service.config().first_check_ms());
         service.wake();
     };
-    append::write_durably(&service.writer, &[copy_of(&view, &queue, &[&properties])], known)
-        .await?;
+    let written =
+        append::write(&service.writer, &[copy_of(&view, &queue, &[&properties])], known).await?;
+    written.wait(service).await?.accept_unreplicated(Exemption::Unchecked);
     // Check immediately, because an operator resumes a transaction once its producer knows the
     // outcome.
     service.half_messages().postpone(queue_offset, monotonic_ms(&service.clock));

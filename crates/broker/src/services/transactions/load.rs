@@ -10,7 +10,7 @@ use runtime::sync::{Either, race};
 use store::{GetRequest, GetStatus, Quarantined};
 
 use crate::base::Refusal;
-use crate::log::append;
+use crate::commit::{Exemption, append};
 use crate::services::transactions::half_messages::HalfMessage;
 use crate::services::transactions::resolve::op_record;
 use crate::services::transactions::service::{
@@ -271,7 +271,9 @@ async fn store_op(
         let op = locations[0];
         service.half_messages().mark_resolved(queue_offset, op.queue_offset.0, op.end);
     };
-    append::write_for_retention(&service.writer, &[op], decided).await
+    let written = append::write_for_retention(&service.writer, &[op], decided).await?;
+    written.accept_uncommitted(Exemption::NoClientWaits);
+    Ok(())
 }
 
 /// The copies that RocketMQ makes of a half message on each check. After a RocketMQ crash, stale

@@ -11,8 +11,8 @@ use store::{Append, Appended, QueueHandle, Store};
 use crate::base::Refusal;
 use crate::base::counters::activity::Activity;
 use crate::base::properties::{self, SendOptions};
-use crate::log::ack;
-use crate::log::append::{self, copy_of};
+use crate::commit::Written;
+use crate::commit::append::{self, copy_of};
 use crate::services::delay::{self, Due};
 use crate::services::transactions::half_messages::Claim;
 use crate::services::transactions::service::{QUEUE, Transactions};
@@ -76,9 +76,9 @@ pub(crate) async fn resolve(
         Claim::Granted => {}
         Claim::Resolved => {
             let end = service.half_messages().decision_end(half.queue_offset);
-            ack::wait_indefinitely(end, service.store.acknowledgeable()).await?;
             // An earlier process may have stored the decision without a slave.
-            service.writer.check_replicated(end.max(service.role_start))?;
+            let decision = Written::up_to(end.max(service.role_start));
+            decision.wait(service).await?.confirm(service)?;
             return Ok(Resolution::AlreadyResolved);
         }
         Claim::Busy => {
@@ -96,9 +96,10 @@ pub(crate) async fn resolve(
     let records = Records::new(service, &ops, half, decision, view)?;
     let properties = records.properties();
     let appends = records.appends(&properties);
-    let end = append::write_durably(&service.writer, &appends, claim.mark_resolved()).await?;
+    let written = append::write(&service.writer, &appends, claim.mark_resolved()).await?;
+    let committed = written.wait(service).await?;
     records.count(&mut service.activity.lock(), service.clock.now_ms());
-    service.writer.check_replicated(end)?;
+    committed.confirm(service)?;
     Ok(Resolution::Applied)
 }
 

@@ -8,8 +8,8 @@ use runtime::sync::{Mutex, Watermark};
 use state::Change;
 
 use crate::base::{BrokerConfig, Refusal};
-use crate::commit::StateLog;
-use crate::log::{Writer, deref_to_replica};
+use crate::commit::{StateLog, Writer};
+use crate::log::deref_to_replica;
 use crate::services::clients::registry::ClientRegistry;
 use crate::services::metadata::Tables;
 use crate::services::security::access::Access;

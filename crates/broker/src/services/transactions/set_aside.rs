@@ -5,8 +5,8 @@ use message::{PhysicalOffset, topic};
 use store::ReadError;
 
 use crate::base::Refusal;
-use crate::log::ack;
-use crate::log::append::{self, copy_of};
+use crate::commit::append::{self, copy_of};
+use crate::commit::{Exemption, Written};
 use crate::services::transactions::begin::system_queue;
 use crate::services::transactions::half_messages::{Claim, HalfMessage};
 use crate::services::transactions::resolve::{ClaimGuard, op_record};
@@ -31,7 +31,9 @@ pub(super) async fn set_aside(
     let ops = service.store.queue(topic::TRANS_OP_HALF, QUEUE);
     let op_body = queue_offset.to_string();
     let op = op_record(view, &ops, op_body.as_bytes());
-    append::write_for_retention(&service.writer, &[aside, op], claim.mark_resolved()).await?;
+    let written =
+        append::write_for_retention(&service.writer, &[aside, op], claim.mark_resolved()).await?;
+    written.accept_uncommitted(Exemption::NoClientWaits);
     runtime::sometimes!("broker: a half message was set aside");
     tracing::warn!(
         offset = half.physical,
@@ -81,5 +83,6 @@ pub(crate) async fn set_aside_before(service: &Transactions, end: u64) -> Result
     let decided = service.half_messages().decisions_end(end);
     let decided = decided.ok_or_else(|| Refusal::system("a transaction is being resolved"))?;
     store.flush().await.map_err(Refusal::system)?;
-    ack::wait_indefinitely(decided, store.acknowledgeable()).await
+    Written::up_to(decided).wait(service).await?.accept_unreplicated(Exemption::NoClientWaits);
+    Ok(())
 }

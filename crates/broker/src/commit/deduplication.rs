@@ -23,7 +23,7 @@ use runtime::{Clock, Monotonic, Rng};
 use store::{Append, Appended, Store};
 use twox_hash::XxHash64;
 
-use crate::log::fingerprint_table::{Fingerprint, FingerprintTable};
+use crate::commit::fingerprint_table::{Fingerprint, FingerprintTable};
 
 /// The maximum number of log bytes that are scanned at startup, before any request is served.
 const READ_LEN_MAX: u64 = 256 << 20;

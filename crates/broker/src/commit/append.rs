@@ -10,10 +10,11 @@ use store::{Append, AppendError, Appended, Appender, Busy, QueueHandle};
 
 use crate::base::Refusal;
 use crate::base::counters::send_times::Stages;
-use crate::log::ack;
-use crate::log::deduplication::{self, Deduplicator};
-use crate::log::fingerprint_table::Fingerprint;
-use crate::log::writer::Writer;
+use crate::commit::ack;
+use crate::commit::deduplication::{self, Deduplicator};
+use crate::commit::fingerprint_table::Fingerprint;
+use crate::commit::receipt::Written;
+use crate::commit::writer::Writer;
 
 /// Maximum time that a send waits for the next segment to be allocated. By default producers time
 /// out and resend after 3 s, so a later append would store the message twice.
@@ -91,12 +92,14 @@ pub(crate) async fn send(
     let end = locations.iter().map(|location| location.end).max().unwrap_or(0);
     let code = match no_wait {
         // Wait only until the message has been written or the store has failed.
-        true => ack::wait_indefinitely(end, writer.store.appended())
-            .await
-            .map(|()| ResponseCode::SUCCESS)?,
+        true => {
+            let written = writer.store.appended().wait(end).await;
+            written.map_err(|closed| ack::store_failed(&closed.reason))?;
+            ResponseCode::SUCCESS
+        }
         false => {
             let stages = Stages { read: None, decoded, appended: writer.clock.monotonic() };
-            let code = ack::wait(writer, end).await;
+            let code = Written::up_to(end).wait_for_code(writer).await;
             writer.send_times.record(stages, writer.clock.monotonic(), 1);
             code?
         }
@@ -151,13 +154,14 @@ async fn append_once(
     }
 }
 
-/// Like [`send`], but waits only until the messages are written. Returns the end of the last one.
+/// Like [`send`], but waits only until the messages are written.
 pub(crate) async fn write(
     writer: &Writer,
     messages: &[Append<'_>],
     then: impl FnMut(&[Appended]) + Send,
-) -> Result<u64, Refusal> {
-    Ok(send(writer, messages, None, true, then).await?.locations.last().map_or(0, |last| last.end))
+) -> Result<Written, Refusal> {
+    let stored = send(writer, messages, None, true, then).await?;
+    Ok(Written::up_to(stored.locations.last().map_or(0, |last| last.end)))
 }
 
 /// Appends messages that retention waits for. Bypasses flow control, which rejects all other
@@ -166,27 +170,18 @@ pub(crate) async fn write_for_retention(
     writer: &Writer,
     messages: &[Append<'_>],
     mut then: impl FnMut(&[Appended]) + Send,
-) -> Result<(), Refusal> {
+) -> Result<Written, Refusal> {
     let deadline = writer.clock.monotonic() + SEGMENT_WAIT_MAX;
-    while append_all(&mut writer.store.state_appender(), messages, &mut then)?.is_none() {
+    loop {
+        let appended = append_all(&mut writer.store.state_appender(), messages, &mut then)?;
+        if let Some(locations) = appended {
+            return Ok(Written::up_to(locations.last().map_or(0, |last| last.end)));
+        }
         let ready = writer.clock.timeout_at(deadline, writer.store.segment_ready()).await;
         if !matches!(ready, Ok(Ok(()))) {
             return Err(refuse(&AppendError::SegmentNotReady));
         }
     }
-    Ok(())
-}
-
-/// Like [`write()`], but waits for the durability guarantee without a timeout.
-pub(crate) async fn write_durably(
-    writer: &Writer,
-    messages: &[Append<'_>],
-    then: impl FnMut(&[Appended]) + Send,
-) -> Result<u64, Refusal> {
-    let end = write(writer, messages, then).await?;
-    ack::wait_indefinitely(end, writer.store.acknowledgeable()).await?;
-    ack::assert_durable(&writer.store, writer.config().store.flush, end);
-    Ok(end)
 }
 
 /// Calls `attempt` under the append lock, and retries whenever it needs a segment that is not ready

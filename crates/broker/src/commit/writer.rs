@@ -1,0 +1,48 @@
+//! The state that appending a message needs.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use protocol::Cause;
+use protocol::body::DecommissionState;
+
+use crate::base::Refusal;
+use crate::commit::deduplication::Deduplicator;
+use crate::log::replica::{Replica, deref_to_replica};
+
+/// The leader's writer of messages.
+pub(crate) struct Writer {
+    pub(crate) replica: Replica,
+    /// The index of recent sends, if deduplication is enabled.
+    pub(crate) deduplicator: Option<Deduplicator>,
+    /// Set while the last step of a decommission runs or has an unknown outcome. Appends read it
+    /// under the append lock.
+    pub(crate) is_sealed: AtomicBool,
+}
+
+deref_to_replica!(Writer.replica);
+
+impl Writer {
+    /// Returns an error if a decommission has closed the broker to producers, or if its backup must
+    /// be restored first.
+    pub(crate) fn check_open(&self) -> Result<(), Refusal> {
+        if self.decommission_state() >= DecommissionState::Closed {
+            return Err(self.decommissioned());
+        }
+        self.check_send_gate()
+    }
+
+    /// Returns an error if a decommission forbids all further messages.
+    pub(crate) fn check_unsealed(&self) -> Result<(), Refusal> {
+        if self.is_sealed.load(Ordering::Acquire)
+            || self.decommission_state() == DecommissionState::Done
+        {
+            return Err(self.decommissioned());
+        }
+        Ok(())
+    }
+
+    fn decommissioned(&self) -> Refusal {
+        let remark = format!("{} is being decommissioned; use another broker", self.name);
+        Refusal { cause: Some(Cause::Decommissioned), ..Refusal::unavailable(remark) }
+    }
+}
