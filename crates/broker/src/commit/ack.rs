@@ -14,13 +14,13 @@ pub(crate) fn is_reached(end: u64, acknowledgeable: &Watermark) -> bool {
 
 /// Asserts that the record that ends at `end` is as durable as its flush mode requires. Call it
 /// before every response that acknowledges a record.
-pub(crate) fn assert_durable(store: &Store, flush: FlushMode, end: u64) {
+pub(super) fn assert_durable(store: &Store, flush: FlushMode, end: u64) {
     let durable = if flush == FlushMode::Sync { store.flushed() } else { store.appended() };
     runtime::always!(end <= durable.reached(), "a record was acknowledged before it was durable");
 }
 
 /// Returns the response code for a message that did not meet the durability guarantee in time.
-pub(crate) fn timeout_code(replica: &Replica, end: u64) -> ResponseCode {
+pub(super) fn timeout_code(replica: &Replica, end: u64) -> ResponseCode {
     if replica.config().peers.is_some() {
         // A new leader may lack the message, and clients treat the timeout codes as success.
         return ResponseCode::SYSTEM_ERROR;

@@ -193,7 +193,7 @@ async fn append(
     let deadline = writer.clock.monotonic() + SEGMENT_WAIT_MAX;
     loop {
         let appended = {
-            let mut appender = writer.store.admit().map_err(|busy| refuse(&busy))?;
+            let mut appender = writer.lock_log().map_err(|busy| refuse(&busy))?;
             writer.check_unsealed()?;
             attempt(&mut appender)?
         };

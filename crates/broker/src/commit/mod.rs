@@ -4,6 +4,7 @@ pub(crate) mod ack;
 pub(crate) mod append;
 pub(crate) mod deduplication;
 pub(crate) mod fingerprint_table;
+pub(crate) mod pending;
 pub(crate) mod pending_work;
 mod queued_progress;
 mod receipt;

@@ -84,7 +84,7 @@ pub(crate) struct Committed {
 
 impl Committed {
     /// Creates the receipt once [`store::Store::acknowledgeable`] has reached `end`.
-    pub(crate) fn new(end: u64) -> Self {
+    pub(super) fn new(end: u64) -> Self {
         Self { end }
     }
 
@@ -108,7 +108,7 @@ impl Committed {
     }
 
     /// Like [`Committed::confirm`] for a send, whose response has the offsets with either code.
-    pub(crate) fn send_code(self, replica: &Replica) -> ResponseCode {
+    pub(super) fn send_code(self, replica: &Replica) -> ResponseCode {
         if self.is_replicated(replica) {
             return ResponseCode::SUCCESS;
         }

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use protocol::Cause;
 use protocol::body::DecommissionState;
+use store::{AppendError, Appender};
 
 use crate::base::Refusal;
 use crate::commit::deduplication::Deduplicator;
@@ -22,6 +23,15 @@ pub(crate) struct Writer {
 deref_to_replica!(Writer.replica);
 
 impl Writer {
+    /// Acquires the append lock for a client's messages. The call blocks, and the guard must be
+    /// dropped before any await.
+    ///
+    /// # Errors
+    /// Returns [`AppendError::Busy`] if the holder of the lock is stalled.
+    pub(crate) fn lock_log(&self) -> Result<Appender<'_>, AppendError> {
+        self.store.admit()
+    }
+
     /// Returns an error if a decommission has closed the broker to producers, or if its backup must
     /// be restored first.
     pub(crate) fn check_open(&self) -> Result<(), Refusal> {

@@ -3,7 +3,6 @@
 pub(crate) mod commits;
 pub(crate) mod connection;
 pub(crate) mod envelopes;
-pub(crate) mod pending;
 pub(crate) mod permissions;
 pub(crate) mod senders;
 pub(crate) mod sends;

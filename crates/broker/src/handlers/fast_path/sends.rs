@@ -23,10 +23,10 @@ use store::{AppendError, Appended, QueueHandle};
 use crate::base::counters::send_times::Stages;
 use crate::base::{BrokerConfig, Refusal};
 use crate::commit::deduplication::Deduplicator;
-use crate::commit::{ack, append};
-use crate::handlers::fast_path::pending::{
+use crate::commit::pending::{
     Correlation, PendingResponse, PendingResponses, ResponseKind, respond_refused,
 };
+use crate::commit::{ack, append};
 use crate::handlers::fast_path::senders::{Charges, LastSender, SenderId, cached_meters};
 use crate::handlers::transactions::decision_of;
 use crate::services::delay::recall::recall_handle;
@@ -421,7 +421,7 @@ impl FastSendPath {
             let messages = sends.iter().flat_map(|send| buffer.messages(&send.prepared));
             deduplicator.prefetch(messages.filter_map(|message| message.fingerprint));
         }
-        let admitted = service.store.admit();
+        let admitted = service.writer.lock_log();
         let mut appender = match admitted.and_then(|it| it.has_room(0).map(|()| it)) {
             Ok(appender) => appender,
             Err(busy @ AppendError::Busy { .. }) => return Err(append::refuse(&busy)),

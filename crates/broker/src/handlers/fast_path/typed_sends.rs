@@ -18,8 +18,8 @@ use remoting::Outbox;
 use runtime::{Boxed, Monotonic};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::commit::pending::{Confirmed, Correlation};
 use crate::handlers::context::Context;
-use crate::handlers::fast_path::pending::{Confirmed, Correlation};
 use crate::handlers::fast_path::sends::{DecodedSend, FastSendPath};
 use crate::services::send::prepare::Hosts;
 

@@ -149,7 +149,7 @@ pub(crate) fn try_resolve_all(
             prepare(service, &ops, *half, *decision, record.as_ref()?)
         })
         .collect();
-    let mut appender = service.store.admit().ok();
+    let mut appender = service.writer.lock_log().ok();
     let append = |ready: &mut Option<Ready<'_>>| {
         let Ready { records, claim } = ready.as_mut()?;
         let properties = records.properties();

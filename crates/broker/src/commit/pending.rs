@@ -21,7 +21,9 @@ use store::Appended;
 use crate::base::counters::send_times::Stages;
 use crate::base::throttled_responses::ThrottledResponses;
 use crate::base::{BrokerConfig, Permit, Refusal};
-use crate::commit::{Committed, Writer, ack, append};
+use crate::commit::receipt::Committed;
+use crate::commit::writer::Writer;
+use crate::commit::{ack, append};
 
 /// The maximum number of responses encoded in one batch, so that the socket is written in between.
 const BATCH_MAX: usize = 1024;
@@ -35,7 +37,7 @@ pub(crate) struct Correlation {
 
 impl Correlation {
     /// Returns the fields of a request with this `flag`, or `None` if the request is oneway.
-    pub(super) fn of(frame: &Frame, opaque: i32, flag: i32) -> Option<Self> {
+    pub(crate) fn of(frame: &Frame, opaque: i32, flag: i32) -> Option<Self> {
         let serialize_type = frame.serialize_type;
         (flag & RemotingCommand::ONEWAY_FLAG == 0).then_some(Self { opaque, serialize_type })
     }
@@ -78,10 +80,10 @@ pub(crate) struct PendingResponse {
 }
 
 /// The successful response to a plain message, before its encoding.
-pub(super) struct Confirmed {
-    pub(super) opaque: i32,
-    pub(super) queue_id: u32,
-    pub(super) location: Appended,
+pub(crate) struct Confirmed {
+    pub(crate) opaque: i32,
+    pub(crate) queue_id: u32,
+    pub(crate) location: Appended,
 }
 
 /// The pending responses of one connection.
@@ -100,9 +102,9 @@ pub(crate) struct PendingResponses {
     /// Fires at the deadline of the response that was at the front when the timer was set.
     timer: Option<Boxed<'static, ()>>,
     /// The complete responses that a quota holds. [`PendingResponses::len`] omits them.
-    pub(super) throttled: ThrottledResponses,
+    pub(crate) throttled: ThrottledResponses,
     /// If set, receives the successful responses to plain messages, unless a quota holds them.
-    pub(super) confirmed: Option<Vec<Confirmed>>,
+    pub(crate) confirmed: Option<Vec<Confirmed>>,
 }
 
 impl PendingResponses {
