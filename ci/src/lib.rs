@@ -5,6 +5,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "the checks read the source tree from disk")]
 
+pub mod acknowledgements;
 pub mod cycles;
 pub mod files;
 pub mod folders;

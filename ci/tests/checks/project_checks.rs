@@ -90,6 +90,7 @@ fn sources_pass_the_checks_of_imports_folders_selects_and_files() {
         files::violations(&sources),
         object_deletions::violations(&sources),
         ci::log_removal::violations(&sources),
+        ci::acknowledgements::violations(&sources),
         local_files::violations(&sources),
     ];
     assert_none(violations.concat());
@@ -199,6 +200,44 @@ fn second_module_that_removes_log_records_is_detected() {
     let planted = file("clean", "async fn tidy() { disk.remove_file(segment).await; }");
     let found = ci::log_removal::violations(&[Source { package: "store".into(), ..planted }]);
     assert_eq!(found.len(), 1, "{found:?}");
+}
+
+#[test]
+fn acknowledgement_outside_the_commit_folder_is_detected() {
+    let count = |path: &str, statement: &str| {
+        let path = format!("crates/broker/src/{path}");
+        let planted = file("planted", &format!("async fn serve() {{ {statement} }}"));
+        ci::acknowledgements::violations(&[Source { path, ..planted }]).len()
+    };
+    for statement in [
+        "service.store.admit();",
+        "store.state_appender();",
+        "store.acknowledgeable().wait(end).await?;",
+        "select! { biased; _ = store.acknowledgeable().wait(end) => {} }",
+        "ha.is_replicated(end);",
+        "let _ = log.submit(changes).await?;",
+        "let _unused = leader.log.wait(ticket).await?;",
+        "_ = log.submit(changes).await?;",
+        "drop(log.submit(changes).await?);",
+        "append::write(writer, messages, then).await.map(drop)",
+        "Written::up_to(end).wait(replica).await.map(|_| ())",
+        "clock.timeout(limit, log.wait(ticket)).await.is_ok()",
+        "if let Err(refusal) = log.submit(changes).await {}",
+        "match log.submit(changes).await { Ok(_) => {} Err(refusal) => {} }",
+    ] {
+        assert_eq!(count("services/planted.rs", statement), 1, "{statement}");
+        assert_eq!(count("commit/planted.rs", statement), 0, "{statement}");
+    }
+    for statement in [
+        "connection.admit()?;",
+        "log.submit(changes).await?.confirm(log).is_ok()",
+        "let _ = log.catch_up().await;",
+        "if let Ok(committed) = log.wait(ticket).await {}",
+    ] {
+        assert_eq!(count("services/planted.rs", statement), 0, "{statement}");
+    }
+    // An exception covers only its own method.
+    assert_eq!(count("node/jobs.rs", "store.acknowledgeable(); store.admit();"), 1);
 }
 
 #[test]

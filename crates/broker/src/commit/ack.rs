@@ -1,7 +1,7 @@
 //! Tests the commit point, and builds the responses for records that have not reached it.
 
 use protocol::ResponseCode;
-use runtime::sync::Watermark;
+use runtime::sync::{Wait, Watermark};
 use store::{FlushMode, Store};
 
 use crate::base::{Refusal, Role};
@@ -17,6 +17,17 @@ pub(crate) fn is_reached(end: u64, acknowledgeable: &Watermark) -> bool {
 pub(super) fn assert_durable(store: &Store, flush: FlushMode, end: u64) {
     let durable = if flush == FlushMode::Sync { store.flushed() } else { store.appended() };
     runtime::always!(end <= durable.reached(), "a record was acknowledged before it was durable");
+}
+
+/// Returns true if the record at `offset` is acknowledged, but is still in the write buffer of
+/// `transientStorePoolEnable`.
+pub(crate) fn is_buffered(store: &Store, offset: u64) -> bool {
+    (store.visible().reached()..store.acknowledgeable().reached()).contains(&offset)
+}
+
+/// Waits until readers find all messages that are acknowledged now.
+pub(crate) fn wait_until_published(store: &Store) -> Wait {
+    store.published().wait(store.acknowledgeable().reached())
 }
 
 /// Returns the response code for a message that did not meet the durability guarantee in time.

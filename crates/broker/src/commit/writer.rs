@@ -51,6 +51,12 @@ impl Writer {
         Ok(())
     }
 
+    /// Returns a number that increases with every appended message.
+    pub(crate) fn appended_messages(&self) -> u64 {
+        let _appending = self.store.state_appender();
+        self.store.queues().iter().map(|queue| queue.appended_end().0).sum()
+    }
+
     fn decommissioned(&self) -> Refusal {
         let remark = format!("{} is being decommissioned; use another broker", self.name);
         Refusal { cause: Some(Cause::Decommissioned), ..Refusal::unavailable(remark) }

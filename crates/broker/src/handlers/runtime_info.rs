@@ -182,7 +182,7 @@ fn since(time: Duration) -> String {
 }
 
 /// Returns the number of acknowledged log bytes that have not been dispatched to their queues.
-fn dispatch_behind(cx: &Context) -> u64 {
+pub(crate) fn dispatch_behind(cx: &Context) -> u64 {
     let acknowledgeable = cx.store.acknowledgeable().reached();
     acknowledgeable.saturating_sub(cx.store.published().reached())
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use ha::{Election, Ha};
 use runtime::sync::{Either, race};
 
+use crate::commit::{Exemption, Written};
 use crate::handlers::context::{Context, Leader};
 
 /// The maximum time that a shutdown waits for another voter to take over.
@@ -117,5 +118,7 @@ async fn complete_writes(leader: &Leader) {
     }
     // A failure also reaches the requests, and must not prevent the transfer.
     let _ = leader.log.catch_up().await;
-    let _ = leader.store.acknowledgeable().wait(leader.store.appended().reached()).await;
+    if let Ok(messages) = Written::up_to(leader.store.appended().reached()).wait(leader).await {
+        messages.accept_unreplicated(Exemption::NoClientWaits);
+    }
 }

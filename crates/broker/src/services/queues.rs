@@ -44,7 +44,7 @@ pub(crate) async fn await_acknowledged(
         return Ok(());
     }
     // The queue's last messages may never be acknowledged. The store's progress excludes them.
-    let acknowledged = replica.store.published().wait(replica.store.acknowledgeable().reached());
+    let acknowledged = ack::wait_until_published(&replica.store);
     let visible = race(queue.dispatched().wait(appended), acknowledged);
     if let Ok(Either::Left(Ok(())) | Either::Right(Ok(()))) =
         replica.clock.timeout(CATCH_UP_WAIT_MAX, visible).await

@@ -13,7 +13,7 @@ use web::monitoring::TextBody;
 use crate::base::counters::send_times::{SEND_TIMES, Sample};
 use crate::handlers::context::Context;
 use crate::handlers::ha_admin::defect;
-use crate::handlers::runtime_info::runtime_stats;
+use crate::handlers::runtime_info::{dispatch_behind, runtime_stats};
 use crate::node::metrics::page::{Page, flag, node_labels};
 use crate::node::metrics::{consumers, names, tier, timers, traffic};
 use crate::services::consume::commit;
@@ -148,8 +148,7 @@ fn broker_metrics(cx: &Context, page: &mut Page) {
             [&labels[..], &[("topic", topic.as_str()), ("group", group.as_str())]].concat();
         page.put("hotfire_unconsumed_deleted_total", &labels, *count as f64);
     }
-    let acknowledgeable = store.acknowledgeable().reached();
-    let behind = acknowledgeable.saturating_sub(store.published().reached());
+    let behind = dispatch_behind(cx);
     let stored = store.appended().reached().saturating_sub(store.min_offset().0);
     let connections = cx.clients.connection_count();
     for (name, value) in [

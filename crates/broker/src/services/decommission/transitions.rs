@@ -67,24 +67,18 @@ impl Decommission {
     async fn seal_if_drained(&self, consumers: &Consumers) -> Result<Seal<'_>, Refusal> {
         self.writer.is_sealed.store(true, Ordering::Release);
         let seal = Seal(&self.writer.is_sealed);
-        let before = self.appended_messages();
+        let before = self.writer.appended_messages();
         // The record follows all those messages, even if their write is deferred.
         self.submit(Closed).await?.confirm(self)?;
         let status = self.status(consumers).await?;
         // A delivery or a commit can move a message to a part that has already been counted.
-        if !status.is_drained() || self.appended_messages() != before {
+        if !status.is_drained() || self.writer.appended_messages() != before {
             return Err(busy("the broker still has pending messages"));
         }
         if self.store.awaits_repair(0..u64::MAX) {
             return Err(busy("a corrupt range that may contain pending messages awaits a repair"));
         }
         Ok(seal)
-    }
-
-    /// Returns a number that increases with every appended message.
-    fn appended_messages(&self) -> u64 {
-        let _appending = self.store.state_appender();
-        self.store.queues().iter().map(|queue| queue.appended_end().0).sum()
     }
 
     async fn submit(&self, state: DecommissionState) -> Result<Committed, Refusal> {

@@ -11,8 +11,8 @@ use store::{Append, Appended, QueueHandle, Store};
 use crate::base::Refusal;
 use crate::base::counters::activity::Activity;
 use crate::base::properties::{self, SendOptions};
-use crate::commit::Written;
 use crate::commit::append::{self, copy_of};
+use crate::commit::{Written, ack};
 use crate::services::delay::{self, Due};
 use crate::services::transactions::half_messages::Claim;
 use crate::services::transactions::service::{QUEUE, Transactions};
@@ -329,7 +329,7 @@ impl<'a> HalfProperties<'a> {
 /// Waits for an acknowledged record that is still in the write buffer of `transientStorePoolEnable`.
 async fn wait_until_readable(service: &Transactions, physical: u64) -> Result<(), Refusal> {
     let store = &service.store;
-    if !(store.visible().reached()..store.acknowledgeable().reached()).contains(&physical) {
+    if !ack::is_buffered(store, physical) {
         return Ok(());
     }
     store.expedite(physical + 1);
