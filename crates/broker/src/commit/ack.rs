@@ -2,7 +2,7 @@
 
 use protocol::ResponseCode;
 use runtime::sync::{Wait, Watermark};
-use store::{FlushMode, Store};
+use store::Store;
 
 use crate::base::{Refusal, Role};
 use crate::log::Replica;
@@ -10,13 +10,6 @@ use crate::log::Replica;
 /// Returns true if the record that ends at `end` may be acknowledged.
 pub(crate) fn is_reached(end: u64, acknowledgeable: &Watermark) -> bool {
     end <= acknowledgeable.reached()
-}
-
-/// Asserts that the record that ends at `end` is as durable as its flush mode requires. Call it
-/// before every response that acknowledges a record.
-pub(super) fn assert_durable(store: &Store, flush: FlushMode, end: u64) {
-    let durable = if flush == FlushMode::Sync { store.flushed() } else { store.appended() };
-    runtime::always!(end <= durable.reached(), "a record was acknowledged before it was durable");
 }
 
 /// Returns true if the record at `offset` is acknowledged, but is still in the write buffer of

@@ -180,11 +180,7 @@ impl PendingResponses {
         }
         let config = &self.writer.config();
         let is_reached = |writer: &Writer, pending: &PendingResponse| {
-            let is_reached = ack::is_reached(pending.location.end, writer.store.acknowledgeable());
-            if is_reached {
-                ack::assert_durable(&writer.store, config.store.flush, pending.location.end);
-            }
-            is_reached
+            ack::is_reached(pending.location.end, writer.store.acknowledgeable())
         };
         let late = self.late.len();
         while let Some(pending) = self.late.pop_front_if(|it| is_reached(&self.writer, it)) {
@@ -275,7 +271,7 @@ impl PendingResponses {
             let code = match (&pending.kind, code) {
                 (ResponseKind::Decision, code) => code,
                 (_, ResponseCode::SUCCESS) => {
-                    Committed::new(pending.location.end).send_code(&self.writer)
+                    self.receipt(config, &pending).send_code(&self.writer)
                 }
                 _ => ack::timeout_code(&self.writer, pending.location.end),
             };
@@ -290,6 +286,11 @@ impl PendingResponses {
             self.writer.activity.lock().record_requests(request, Some(last_code), took, count);
         }
         count > 0
+    }
+
+    /// Returns the receipt for a response whose record has reached the commit point.
+    fn receipt(&self, config: &BrokerConfig, pending: &PendingResponse) -> Committed {
+        Committed::with_flush_mode(&self.writer.store, config.store.flush, pending.location.end)
     }
 
     /// Fails every pending response, because the store has failed and can no longer confirm
@@ -356,7 +357,7 @@ impl PendingResponses {
             | ResponseKind::Delayed(queue, _) => *queue,
             ResponseKind::Decision if code == ResponseCode::SUCCESS => {
                 let request = pending.correlation.request(RequestCode::END_TRANSACTION);
-                let response = match Committed::new(pending.location.end).confirm(&self.writer) {
+                let response = match self.receipt(config, &pending).confirm(&self.writer) {
                     Ok(()) => RemotingCommand::response_to(&request, code),
                     Err(refusal) => refusal.reply_to(&request),
                 };

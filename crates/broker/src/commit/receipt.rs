@@ -2,6 +2,7 @@
 
 use protocol::ResponseCode;
 use runtime::sync::{Either, race};
+use store::{FlushMode, Store};
 
 use crate::base::Refusal;
 use crate::commit::ack;
@@ -34,7 +35,7 @@ impl Written {
     pub(crate) async fn wait(self, replica: &Replica) -> Result<Committed, Refusal> {
         let reached = replica.store.acknowledgeable().wait(self.end).await;
         reached.map_err(|closed| ack::store_failed(&closed.reason))?;
-        Ok(self.into_committed(replica))
+        Ok(Committed::new(replica, self.end))
     }
 
     /// Waits for the commit up to the configured timeout, and returns the response code of a send:
@@ -46,11 +47,11 @@ impl Written {
     pub(crate) async fn wait_for_code(self, replica: &Replica) -> Result<ResponseCode, Refusal> {
         let acknowledgeable = replica.store.acknowledgeable();
         if ack::is_reached(self.end, acknowledgeable) {
-            return Ok(self.into_committed(replica).send_code(replica));
+            return Ok(Committed::new(replica, self.end).send_code(replica));
         }
         let reached = acknowledgeable.wait(self.end);
         match race(reached, replica.clock.sleep(replica.ack_timeout())).await {
-            Either::Left(Ok(())) => Ok(self.into_committed(replica).send_code(replica)),
+            Either::Left(Ok(())) => Ok(Committed::new(replica, self.end).send_code(replica)),
             Either::Left(Err(closed)) => Err(ack::store_failed(&closed.reason)),
             Either::Right(()) => {
                 runtime::sometimes!("broker: an ordinary send was not flushed in time");
@@ -64,11 +65,6 @@ impl Written {
 
     /// Continues without waiting for the commit.
     pub(crate) fn accept_uncommitted(self, _why: Exemption) {}
-
-    fn into_committed(self, replica: &Replica) -> Committed {
-        ack::assert_durable(&replica.store, replica.config().store.flush, self.end);
-        Committed::new(self.end)
-    }
 }
 
 /// The receipt for a record that has reached the commit point. Only this folder can create it.
@@ -83,15 +79,21 @@ pub(crate) struct Committed {
 }
 
 impl Committed {
-    /// Creates the receipt once [`store::Store::acknowledgeable`] has reached `end`.
-    pub(super) fn new(end: u64) -> Self {
+    /// Creates the receipt once [`Store::acknowledgeable`] has reached `end`.
+    pub(super) fn new(replica: &Replica, end: u64) -> Self {
+        Self::with_flush_mode(&replica.store, replica.config().store.flush, end)
+    }
+
+    /// Like [`Committed::new`], for a caller that has already loaded the configuration.
+    pub(super) fn with_flush_mode(store: &Store, flush: FlushMode, end: u64) -> Self {
+        assert_durable(store, flush, end);
         Self { end }
     }
 
     /// Returns the receipt for all records that are committed now. It lets a repeated request confirm
     /// a change that it finds in the committed state.
     pub(crate) fn so_far(replica: &Replica) -> Self {
-        Self::new(replica.store.acknowledgeable().reached())
+        Self::new(replica, replica.store.acknowledgeable().reached())
     }
 
     /// Checks that the record survives the promotion of a slave.
@@ -124,6 +126,13 @@ impl Committed {
     fn is_replicated(&self, replica: &Replica) -> bool {
         replica.ha.as_ref().is_none_or(|ha| ha.is_replicated(self.end))
     }
+}
+
+/// Aborts the process, also in production, unless this replica has stored the record that ends at
+/// `end` as its flush mode requires. A commit point never exceeds that offset.
+fn assert_durable(store: &Store, flush: FlushMode, end: u64) {
+    let durable = if flush == FlushMode::Sync { store.flushed() } else { store.appended() };
+    store::guard!(end <= durable.reached(), "a record was acknowledged before it was durable");
 }
 
 /// A reason to continue on a `SYNC_MASTER` without a slave. Each variant states what a promotion can

@@ -358,7 +358,7 @@ impl StateLog {
         until: Monotonic,
     ) -> Result<Committed, Refusal> {
         if let Some(end) = self.applied_end(ticket) {
-            return Ok(Committed::new(end));
+            return Ok(Committed::new(self, end));
         }
         let applied = async {
             if let Some(batch) = self.join_batch(ticket) {
@@ -367,7 +367,7 @@ impl StateLog {
             self.commit_through(ticket).await
         };
         match self.clock.timeout_at(until, applied).await {
-            Ok(applied) => applied.map(Committed::new),
+            Ok(applied) => applied.map(|end| Committed::new(self, end)),
             Err(_) => Err(timed_out("it was not committed in time")),
         }
     }
