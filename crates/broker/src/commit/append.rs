@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use message::record::View;
 use message::{PhysicalOffset, TransactionType, message_id};
-use protocol::{Cause, ResponseCode};
-use store::{Append, AppendError, Appended, Appender, Busy, QueueHandle};
+use protocol::ResponseCode;
+use store::{Append, AppendError, Appended, Appender, QueueHandle};
 
 use crate::base::Refusal;
 use crate::base::counters::send_times::Stages;
-use crate::commit::ack;
+use crate::commit::ack::{self, refuse};
 use crate::commit::deduplication::{self, Deduplicator};
 use crate::commit::fingerprint_table::Fingerprint;
 use crate::commit::receipt::Written;
@@ -193,8 +193,7 @@ async fn append(
     let deadline = writer.clock.monotonic() + SEGMENT_WAIT_MAX;
     loop {
         let appended = {
-            let mut appender = writer.lock_log().map_err(|busy| refuse(&busy))?;
-            writer.check_unsealed()?;
+            let mut appender = writer.lock_log()?;
             attempt(&mut appender)?
         };
         match appended {
@@ -260,35 +259,6 @@ pub(crate) fn append_all(
     Ok(Some(locations))
 }
 
-/// Converts an append error to the error that the client receives.
-///
-/// The code determines whether a producer tries another broker. Java clients before 5.0 and the Go
-/// and Node clients do so after SERVICE_NOT_AVAILABLE and SYSTEM_ERROR, but not after SYSTEM_BUSY.
-/// A full disk affects only this broker, so it is never reported as SYSTEM_BUSY.
-pub(crate) fn refuse(error: &AppendError) -> Refusal {
-    let code = match error {
-        AppendError::Busy { cause: cause @ Busy::Disk, .. } => {
-            runtime::sometimes!("broker: a full disk refused a send");
-            return Refusal {
-                code: ResponseCode::SERVICE_NOT_AVAILABLE,
-                cause: Some(Cause::DiskFull),
-                ..Refusal::busy(error.to_string(), cause.retry_after_ms())
-            };
-        }
-        AppendError::Busy { cause, .. } => {
-            runtime::sometimes!("broker: flow control refused a send");
-            return Refusal::busy(error.to_string(), cause.retry_after_ms());
-        }
-        AppendError::SegmentNotReady => ResponseCode::SYSTEM_ERROR,
-        AppendError::TooLarge { .. } | AppendError::ZeroByte | AppendError::Topic { .. } => {
-            ResponseCode::MESSAGE_ILLEGAL
-        }
-        AppendError::Poisoned(_) | AppendError::IsCopy => ResponseCode::SERVICE_NOT_AVAILABLE,
-    };
-    let is_timeout = matches!(error, AppendError::SegmentNotReady);
-    Refusal { is_timeout, ..Refusal::new(code, format!("the message was not stored: {error}")) }
-}
-
 /// Returns the comma-separated offset message IDs of the stored messages.
 pub(crate) fn message_ids(store_host: SocketAddr, locations: &[Appended]) -> String {
     let mut ids = String::with_capacity(locations.len() * (message_id::LEN_MAX + 1));
@@ -300,49 +270,4 @@ pub(crate) fn message_ids(store_host: SocketAddr, locations: &[Appended]) -> Str
         ids.push_str(message_id::write(store_host, location.physical, id));
     }
     ids
-}
-
-#[cfg(test)]
-mod tests {
-    use runtime::sync::Closed;
-
-    use super::*;
-
-    #[test]
-    fn append_errors_map_to_response_codes() {
-        let closed = Closed { reason: "a sync failed".into() };
-        let cases = [
-            (AppendError::TooLarge { part: "body", len: 9, max: 8 }, ResponseCode::MESSAGE_ILLEGAL),
-            (AppendError::ZeroByte, ResponseCode::MESSAGE_ILLEGAL),
-            (AppendError::Poisoned(closed), ResponseCode::SERVICE_NOT_AVAILABLE),
-        ];
-        for (error, code) in cases {
-            assert_eq!(refuse(&error).code, code);
-            assert!(refuse(&error).remark.contains(&error.to_string()));
-            assert_eq!(refuse(&error).retry_after_ms, None);
-        }
-    }
-
-    #[test]
-    fn flow_control_reports_cause_and_retry_delay() {
-        let why = "9 bytes wait for their flush".into();
-        let refused = refuse(&AppendError::Busy { cause: Busy::Flush, why });
-        assert_eq!(refused.code, ResponseCode::SYSTEM_BUSY);
-        assert_eq!(refused.remark, "[FLUSH] 9 bytes wait for their flush; retry after 200 ms");
-        let request = protocol::RemotingCommand::request_without_header(
-            protocol::RequestCode::SEND_MESSAGE_V2,
-        );
-        assert_eq!(refused.reply_to(&request).ext_fields.get("retryAfterMs"), Some("200"));
-    }
-
-    #[test]
-    fn a_full_disk_sends_producers_to_another_broker() {
-        let why = "store is 99 % full".into();
-        let full = refuse(&AppendError::Busy { cause: Busy::Disk, why });
-        assert_eq!(full.code, ResponseCode::SERVICE_NOT_AVAILABLE);
-        assert_eq!(full.retry_after_ms, Some(1_000));
-        assert!(full.remark.starts_with("[DISK] "), "{}", full.remark);
-        let waited = refuse(&AppendError::SegmentNotReady);
-        assert_eq!(waited.code, ResponseCode::SYSTEM_ERROR);
-    }
 }

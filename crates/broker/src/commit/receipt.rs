@@ -158,6 +158,4 @@ pub(crate) enum Exemption {
     /// The broker's own maintenance, such as a digest or an expiry. No response depends on it, and a
     /// new leader repeats it from its own state.
     NoClientWaits,
-    /// An operator's command that does not check for a slave.
-    Unchecked,
 }

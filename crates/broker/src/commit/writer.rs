@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use protocol::Cause;
 use protocol::body::DecommissionState;
-use store::{AppendError, Appender};
+use store::Appender;
 
 use crate::base::Refusal;
+use crate::commit::ack;
 use crate::commit::deduplication::Deduplicator;
 use crate::log::replica::{Replica, deref_to_replica};
 
@@ -27,9 +28,16 @@ impl Writer {
     /// dropped before any await.
     ///
     /// # Errors
-    /// Returns [`AppendError::Busy`] if the holder of the lock is stalled.
-    pub(crate) fn lock_log(&self) -> Result<Appender<'_>, AppendError> {
-        self.store.admit()
+    /// Returns an error if the holder of the lock is stalled, or if a decommission forbids all further
+    /// messages. Nothing is appended in either case.
+    pub(crate) fn lock_log(&self) -> Result<Appender<'_>, Refusal> {
+        let appender = self.store.admit().map_err(|busy| ack::refuse(&busy))?;
+        if self.is_sealed.load(Ordering::Acquire)
+            || self.decommission_state() == DecommissionState::Done
+        {
+            return Err(self.decommissioned());
+        }
+        Ok(appender)
     }
 
     /// Returns an error if a decommission has closed the broker to producers, or if its backup must
@@ -39,16 +47,6 @@ impl Writer {
             return Err(self.decommissioned());
         }
         self.check_send_gate()
-    }
-
-    /// Returns an error if a decommission forbids all further messages.
-    pub(crate) fn check_unsealed(&self) -> Result<(), Refusal> {
-        if self.is_sealed.load(Ordering::Acquire)
-            || self.decommission_state() == DecommissionState::Done
-        {
-            return Err(self.decommissioned());
-        }
-        Ok(())
     }
 
     /// Returns a number that increases with every appended message.

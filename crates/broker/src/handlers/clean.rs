@@ -8,6 +8,7 @@ use state::{Change, QueueEnds};
 use store::Store;
 
 use crate::base::{HandlerResult, Refusal, success};
+use crate::commit::Committed;
 use crate::handlers::context::{Context, Leader};
 
 /// Triggers the deletion of expired segments regardless of the time of day. As in RocketMQ, the
@@ -62,7 +63,10 @@ pub(crate) async fn unused_topics(
     unused.retain(has_messages);
     // The deletion below skips a topic that exists again.
     cx.tables.restore_retired_topics().await?;
-    if !unused.is_empty() {
+    if unused.is_empty() {
+        // An earlier request may have deleted the messages without a slave.
+        Committed::so_far(leader).confirm(leader)?;
+    } else {
         tracing::info!(?unused, "deleting the messages of unused topics");
         let delete = |topic| Change::DeleteMessages {
             topic,

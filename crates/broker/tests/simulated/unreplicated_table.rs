@@ -31,7 +31,7 @@ const CHANGES: [(Status, &str); 6] = [
          SET_QUOTA DELETE_QUOTA PREPARE_QUEUES SET_DECOMMISSION_STATE IMPORT_MESSAGES \
          UPDATE_AND_CREATE_ACL_CONFIG DELETE_ACL_CONFIG UPDATE_GLOBAL_WHITE_ADDRS_CONFIG \
          AUTH_CREATE_USER AUTH_UPDATE_USER AUTH_DELETE_USER AUTH_CREATE_ACL AUTH_UPDATE_ACL \
-         AUTH_DELETE_ACL",
+         AUTH_DELETE_ACL RESUME_CHECK_HALF_MESSAGE END_LOST_TAIL CLEAN_UNUSED_TOPIC CONFIRM_EXPORT",
     ),
     // `Exemption::QueueLock`
     (Status::SUCCESS, "LOCK_BATCH_MQ UNLOCK_BATCH_MQ"),
@@ -39,12 +39,9 @@ const CHANGES: [(Status, &str); 6] = [
     (Status::SUCCESS, "POP_MESSAGE ACK_MESSAGE BATCH_ACK_MESSAGE RENEW_LEASES DEAD_LETTER_POPPED"),
     // `Exemption::AutomaticCreation`, and the commit of a pull, which has no response of its own
     (Status::SUCCESS, "AUTO_CREATE_TOPIC HEART_BEAT PULL_MESSAGE LITE_PULL_MESSAGE"),
-    // These requests do not check for a slave.
-    (
-        Status::SUCCESS,
-        "RESUME_CHECK_HALF_MESSAGE END_LOST_TAIL CLEAN_UNUSED_TOPIC EXPORT_MESSAGES CONFIRM_EXPORT",
-    ),
-    // This broker has no bucket, so the tests in `backup/` cover these requests.
+    // An export only reads, and can queue its progress without waiting for it.
+    (Status::SUCCESS, "EXPORT_MESSAGES"),
+    // This broker has no bucket, so `backup/histories.rs` covers these requests.
     (Status::SYSTEM_ERROR, "START_TIER_HISTORY DELETE_TIER_HISTORY"),
 ];
 

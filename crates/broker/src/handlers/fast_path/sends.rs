@@ -9,7 +9,6 @@
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use message::{property, topic};
 use protocol::body::{Quota, QuotaKind, TopicConfig};
@@ -404,7 +403,7 @@ impl FastSendPath {
     /// left to the ordinary path.
     ///
     /// # Errors
-    /// Returns the response for all sends if flow control rejects them.
+    /// Returns the response for all sends if flow control or a decommission rejects them.
     fn append<'a>(
         &mut self,
         scratch: &mut Scratch,
@@ -421,15 +420,12 @@ impl FastSendPath {
             let messages = sends.iter().flat_map(|send| buffer.messages(&send.prepared));
             deduplicator.prefetch(messages.filter_map(|message| message.fingerprint));
         }
-        let admitted = service.writer.lock_log();
-        let mut appender = match admitted.and_then(|it| it.has_room(0).map(|()| it)) {
-            Ok(appender) => appender,
-            Err(busy @ AppendError::Busy { .. }) => return Err(append::refuse(&busy)),
+        let mut appender = service.writer.lock_log()?;
+        match appender.has_room(0) {
+            Ok(()) => {}
+            Err(busy @ AppendError::Busy { .. }) => return Err(ack::refuse(&busy)),
             // The ordinary path reports a store that has already failed.
             Err(_) => return Ok(()),
-        };
-        if service.writer.is_sealed.load(Ordering::Acquire) {
-            return Ok(());
         }
         let (mut must_wake, mut unwaited, mut rejected) = (false, Vec::new(), Vec::new());
         let mut locked_index = service.writer.deduplicator.as_ref().map(Deduplicator::lock);

@@ -10,7 +10,7 @@ use tier::{Bucket, ChunkKey, ForkKey, HeadKey, SegmentKey, StoreId, TierError, c
 
 use super::catalog;
 use crate::base::Refusal;
-use crate::commit::{Exemption, StateLog};
+use crate::commit::{Committed, StateLog};
 use crate::log::Replica;
 use crate::log::tier::Tier;
 use crate::services::tier::deletion::{Claims, Deleter, Reason};
@@ -62,7 +62,8 @@ fn tier_of(replica: &Replica) -> Result<&Tier, Refusal> {
 /// Makes a leader that conflicts with the bucket continue under a new store id.
 ///
 /// # Errors
-/// Returns an error if there is no conflict, or if the id was not recorded in time.
+/// Returns an error if there is no conflict, if the id was not recorded in time, or if no slave
+/// has its record.
 pub(crate) async fn start(replica: &Replica) -> Result<(), Refusal> {
     let tier = tier_of(replica)?;
     if tier.status.lock().is_reconciled {
@@ -86,7 +87,7 @@ pub(crate) async fn start(replica: &Replica) -> Result<(), Refusal> {
             return Err(Refusal::system(format!("the outcome is unknown: {cause}")));
         }
     }
-    Ok(())
+    Committed::so_far(replica).confirm(replica)
 }
 
 /// Deletes another history. This store takes over the packs that it has inherited from that history.
@@ -113,10 +114,18 @@ pub(crate) async fn delete(log: &StateLog, store: StoreId, force: bool) -> Resul
     let adoption = (!store_ids.is_empty()).then_some(Change::TierAdopt { store_ids });
     log.check_version(adoption.as_ref().map_or(0, Change::version))?;
 
+    // A promoted slave could still refer to the history.
+    let confirm = |committed: Committed| {
+        committed.confirm(log).map_err(|refusal| {
+            Refusal::new(refusal.code, "nothing was deleted, because no slave is in sync")
+        })
+    };
+    confirm(Committed::so_far(log))?;
+
     // A broker that still uses the history then keeps its local log.
     bucket.put_marker(&store.superseded()).await.map_err(Refusal::system)?;
     if let Some(adoption) = adoption {
-        log.submit(vec![adoption]).await?.accept_unreplicated(Exemption::Unchecked);
+        confirm(log.submit(vec![adoption]).await?)?;
     }
     // Its heads and markers keep an incompletely deleted history listed, so they are deleted last.
     let stores = bucket.list_stores().await.map_err(Refusal::system)?;

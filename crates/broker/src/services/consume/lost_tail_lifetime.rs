@@ -9,7 +9,7 @@ use super::lost_tail::{BACKOFF, LostTail, consumed_offset};
 use super::rewinds::Rewinds;
 use crate::base::Refusal;
 use crate::base::finding::Finding;
-use crate::commit::{Exemption, StateLog};
+use crate::commit::{Committed, StateLog};
 use crate::log::Replica;
 use crate::services::cluster::log_reports::{LogReports, Replacement};
 use crate::services::later_names::RECONNECT_TIME;
@@ -102,13 +102,14 @@ pub(crate) async fn end(rewinds: &Rewinds, log: &StateLog) -> Result<Option<usiz
         ));
     }
     if log.state().lost_tails.latest().is_none() {
+        // An earlier request may have ended the tail without a slave.
+        Committed::so_far(log).confirm(log)?;
         return Ok(None);
     }
     let lowered = lower_stale_commits(log)?;
-    log.submit(vec![Change::LostTail(TailChange::Clear)])
-        .await?
-        .accept_unreplicated(Exemption::Unchecked);
+    let committed = log.submit(vec![Change::LostTail(TailChange::Clear)]).await?;
     tracing::info!(lowered, "the lost tail has ended; consumers are no longer moved back");
+    committed.confirm(log)?;
     Ok(Some(lowered))
 }
 

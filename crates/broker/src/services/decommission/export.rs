@@ -10,7 +10,7 @@ use store::{GetRequest, GetStatus, OnLoss, QueueHandle};
 
 use super::service::{Decommission, busy, is_copied};
 use crate::base::Refusal;
-use crate::commit::append;
+use crate::commit::{Committed, ack};
 use crate::services::queues::explain_failed_read;
 
 /// The maximum number of messages in a batch.
@@ -110,7 +110,9 @@ impl Decommission {
             }
         }
         self.wait_until_current().await?;
-        self.store.flush().await.map_err(|closed| busy(&closed.reason))
+        self.store.flush().await.map_err(|closed| busy(&closed.reason))?;
+        // After a promotion, the next master would export the batch again.
+        Committed::so_far(self).confirm(self)
     }
 
     async fn cancel_delayed(&self, batch: &[MovedMessage]) -> Result<(), Refusal> {
@@ -132,7 +134,7 @@ impl Decommission {
         });
         scan.await?;
         for waiting in &pending {
-            self.store.cancel_moved(waiting).await.map_err(|error| append::refuse(&error))?;
+            self.store.cancel_moved(waiting).await.map_err(|error| ack::refuse(&error))?;
         }
         Ok(())
     }

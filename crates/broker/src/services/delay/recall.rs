@@ -10,7 +10,7 @@ use store::{Appended, QueueHandle, Store, Waiting};
 
 use crate::base::properties::text_of;
 use crate::base::{BrokerConfig, Refusal};
-use crate::commit::{Exemption, Written, append};
+use crate::commit::{Exemption, Written, ack};
 use crate::log::Replica;
 
 /// The interval at which a recall repeats its lookup while the delay index is changing.
@@ -36,7 +36,7 @@ pub(crate) async fn cancel(
         let pending = find_pending(&replica.store, handle).await?;
         let mut is_busy = false;
         for waiting in &pending {
-            match replica.store.recall(waiting).await.map_err(|error| append::refuse(&error))? {
+            match replica.store.recall(waiting).await.map_err(|error| ack::refuse(&error))? {
                 Some(end) => {
                     Written::up_to(end)
                         .wait(replica)

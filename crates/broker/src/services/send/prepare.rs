@@ -17,7 +17,7 @@ use store::{Append, AppendError, QueueHandle};
 use crate::base::properties::{self, SendOptions};
 use crate::base::{BrokerConfig, Refusal};
 use crate::commit::fingerprint_table::Fingerprint;
-use crate::commit::{Writer, append};
+use crate::commit::{Writer, ack};
 use crate::services::admission;
 use crate::services::delay::{self, Due};
 use crate::services::quotas::meters::Usage;
@@ -268,7 +268,7 @@ impl SendBuffer {
             self.push(request, item.flag, item.body, start, delay_queue)?;
             // The store would reject this message only after appending the earlier ones.
             if property::has_zero(&self.properties[start..]) {
-                return Err(append::refuse(&AppendError::ZeroByte));
+                return Err(ack::refuse(&AppendError::ZeroByte));
             }
             if start > self.properties_max {
                 let mib = self.properties_max >> 20;

@@ -7,7 +7,6 @@ use state::topics;
 use store::{Append, QueueHandle};
 
 use crate::base::{Refusal, properties};
-use crate::commit::Exemption;
 use crate::commit::append::{self, Stored, copy_of};
 use crate::services::transactions::half_messages::HalfMessage;
 use crate::services::transactions::resolve::HALF_MESSAGE_PROPERTIES;
@@ -61,7 +60,7 @@ pub(crate) async fn system_queue(
 /// Stores a message from `TRANS_CHECK_MAX_TIME_TOPIC` as a new half message.
 ///
 /// # Errors
-/// Returns an error if the message was not stored, or its outcome is unknown.
+/// Returns an error if the message was not stored, its outcome is unknown, or no slave has it.
 pub(crate) async fn resume(service: &Transactions, record: &Bytes) -> Result<(), Refusal> {
     let Ok(view) = View::parse(record) else { return Ok(()) };
     let mut properties = view.properties.to_vec();
@@ -75,10 +74,10 @@ pub(crate) async fn resume(service: &Transactions, record: &Bytes) -> Result<(),
     };
     let written =
         append::write(&service.writer, &[copy_of(&view, &queue, &[&properties])], known).await?;
-    written.wait(service).await?.accept_unreplicated(Exemption::Unchecked);
+    let committed = written.wait(service).await?;
     // Check immediately, because an operator resumes a transaction once its producer knows the
     // outcome.
     service.half_messages().postpone(queue_offset, monotonic_ms(&service.clock));
     service.wake();
-    Ok(())
+    committed.confirm(service)
 }

@@ -272,6 +272,24 @@ fn new_store_rejects_sends_until_an_operator_starts_a_new_history() {
 }
 
 #[test]
+fn synchronous_master_confirms_no_new_history_and_deletes_none_without_a_slave() {
+    run(25, async |site| {
+        let lost = site.start_production().await;
+        site.wipe(0);
+        let ha_listen = site.replica(0).ha_listen;
+        site.launch(0, BrokerConfig { role: Role::SyncMaster, ha_listen, ..site.single(0) }).await;
+        let remark = site.command(0, RequestCode::START_TIER_HISTORY).await.unwrap_err();
+        assert!(remark.contains("stored only on this broker"), "{remark}");
+        assert_ne!(site.store_id(0).await, lost);
+
+        let objects = site.keys(&lost);
+        let remark = site.delete_history(0, &lost, true).await.unwrap_err();
+        assert!(remark.contains("no slave is in sync"), "{remark}");
+        assert_eq!(site.keys(&lost), objects);
+    });
+}
+
+#[test]
 fn new_store_accepts_sends_while_the_bucket_hangs() {
     run(26, async |site| {
         site.bucket.inject(BucketFault::Hang, 1.0);
