@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use protocol::ResponseCode;
 use protocol::leader::{self, Listing};
 use runtime::Clock;
 use runtime::sync::{Either, Stop, race};
@@ -57,17 +56,6 @@ pub(crate) async fn best_namesrv(
         let query = remoting.request(server, Listing::request(), timeout);
         queries.push(unless_late(clock, &responded, query));
     }
-    let results = join_all(queries).await;
-    let mut listings = Vec::new();
-    for (server, result) in servers.iter().zip(results) {
-        if let Some(Ok(response)) = result
-            && response.response_code() == ResponseCode::SUCCESS
-            && let Ok(listing) = Listing::decode(&response)
-        {
-            listings.push((server, listing));
-        }
-    }
-    let all: Vec<&Listing> = listings.iter().map(|(_, listing)| listing).collect();
-    let (best, _) = listings.iter().rev().max_by_key(|(_, listing)| listing.count_leaders(&all))?;
-    Some(String::clone(best))
+    let results = servers.iter().zip(join_all(queries).await);
+    leader::best_namesrv(results.filter_map(|(server, result)| Some((server, result?.ok()?))))
 }

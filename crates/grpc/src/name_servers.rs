@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use protocol::ResponseCode;
-use protocol::leader::Listing;
+use protocol::leader::{self, Listing};
 use runtime::Monotonic;
 use runtime::sync::Mutex;
 
@@ -47,21 +46,11 @@ impl NameServers {
         for address in &addresses {
             queries.push(client.request(address, Listing::request(), QUERY_TIMEOUT));
         }
-        let responses = join_all(queries).await;
-        let mut listings = Vec::new();
-        for (address, response) in addresses.iter().zip(responses) {
-            if let Ok(response) = response
-                && response.response_code() == ResponseCode::SUCCESS
-                && let Ok(listing) = Listing::decode(&response)
-            {
-                listings.push((address, listing));
-            }
-        }
-        let all: Vec<&Listing> = listings.iter().map(|(_, listing)| listing).collect();
-        let best = listings.iter().rev().max_by_key(|(_, listing)| listing.count_leaders(&all));
-        let Some(&(best, _)) = best else { return false };
+        let results = addresses.iter().zip(join_all(queries).await);
+        let responses = results.filter_map(|(address, result)| Some((address, result.ok()?)));
+        let Some(best) = leader::best_namesrv(responses) else { return false };
         *self.preferred.lock() = Some(best.clone());
-        *best != addresses[0]
+        best != addresses[0]
     }
 
     fn start_comparison(&self, now: Monotonic) -> bool {

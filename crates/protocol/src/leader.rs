@@ -13,6 +13,7 @@ use crate::body::{BodyError, ClusterInfo};
 use crate::command::RemotingCommand;
 use crate::replication::Status;
 use crate::request_code::RequestCode;
+use crate::response_code::ResponseCode;
 use crate::route::MASTER_ID;
 
 /// The field of `GET_BROKER_CLUSTER_INFO` that requests the [claims](Claim), and returns them.
@@ -182,6 +183,24 @@ enum ReportedRole {
     Leader {
         epoch: u64,
     },
+}
+
+/// Returns the first name server that lists the most leaders, given each server's response to
+/// [`Listing::request`]. Ignores the servers whose response is an error or malformed.
+pub fn best_namesrv<'a>(
+    responses: impl IntoIterator<Item = (&'a String, RemotingCommand)>,
+) -> Option<String> {
+    let mut listings = Vec::new();
+    for (server, response) in responses {
+        if response.response_code() == ResponseCode::SUCCESS
+            && let Ok(listing) = Listing::decode(&response)
+        {
+            listings.push((server, listing));
+        }
+    }
+    let all: Vec<&Listing> = listings.iter().map(|(_, listing)| listing).collect();
+    let (best, _) = listings.iter().rev().max_by_key(|(_, listing)| listing.count_leaders(&all))?;
+    Some(String::clone(best))
 }
 
 /// Builds the request whose responses [`break_tie`] compares.

@@ -148,8 +148,8 @@ pub(crate) enum Exemption {
     PopLease,
     /// A topic or group that a client creates by using it. The next use creates it again.
     AutomaticCreation,
-    /// What a pull records before it skips messages: a filter, a skipped or deferred range, or a copy
-    /// in the retry topic. The consumer's next commit follows it in the log, so both are lost
+    /// A filter, a skipped or deferred range, or a copy in the retry topic, which a pull records before
+    /// it skips messages. The consumer's next commit follows it in the log, so both are lost
     /// together, and the consumer resumes before those messages.
     PullProgress,
     /// A record that the same request covers with a later receipt, such as a dead letter before the
