@@ -15,15 +15,15 @@ use runtime::sync::{Either, Stop, race};
 use runtime::{Clock, Disk, Rng, Runtime, Task, Tasks};
 use tokio::sync::Notify;
 
+use crate::applications::inbound::Inbound;
+use crate::applications::registry::Registry;
+use crate::applications::replies::Replies;
+use crate::applications::trace_buffer::TraceBuffer;
 use crate::config::ClientConfig;
 use crate::error::ClientError;
 use crate::first_request_gate::FirstRequestGate;
-use crate::inbound::Inbound;
-use crate::registry::Registry;
-use crate::replies::Replies;
 use crate::route::Route;
 use crate::route_cache::RouteCache;
-use crate::trace_buffer::TraceBuffer;
 use crate::transport::Transport;
 
 /// The minimum interval between route refreshes that are triggered on demand.

@@ -7,9 +7,9 @@ use std::time::Duration;
 use acl::Credentials;
 use message::Compression;
 
-use crate::attempt::AttemptHook;
-use crate::consumer::observer::GroupObserver;
-use crate::rebalance::Allocation;
+use crate::applications::attempt::AttemptHook;
+use crate::applications::consumer::observer::GroupObserver;
+use crate::applications::rebalance::Allocation;
 
 /// Configuration for a [`Client`](crate::Client).
 #[derive(Clone, Debug)]

@@ -3,7 +3,7 @@
 use protocol::ResponseCode;
 use remoting::RemotingError;
 
-use crate::attempt::Attempt;
+use crate::applications::attempt::Attempt;
 
 /// An error from a client operation other than sending.
 #[derive(Debug, thiserror::Error)]

@@ -30,64 +30,20 @@
 //! assignment), [`route`] (topic routes), [`fault`] (broker avoidance), [`consumer::progress`]
 //! (committable offsets) and [`consumer::reaction`] (pull response handling).
 
-mod accounts;
-mod admin;
-mod attempt;
-mod builder;
+mod applications;
 mod client;
 mod compress;
 mod config;
-pub mod consumer;
-pub mod copy;
-mod create;
-mod dead_letter_marks;
-mod dead_letters;
 mod decompress;
-pub mod definitions;
-mod delayed;
-mod denial;
 mod error;
-pub mod fault;
 mod first_request_gate;
 mod group;
-mod group_settings;
-pub mod health;
-mod inbound;
-mod inspector;
-mod lag;
-mod leadership;
 mod listings;
-mod locate;
-pub mod lookup;
-mod lost_tail;
-mod members;
-mod owned_topics;
-mod paging;
-pub mod pipeline;
-pub mod plan;
-mod producer;
-mod purge;
-mod query;
-mod quotas;
-pub mod rebalance;
-mod redeliver;
-mod registry;
-mod replies;
-mod reset_preview;
-mod retention;
-pub mod retry_policy;
+mod operators;
 mod route_cache;
-mod scaling;
 #[cfg(feature = "tls")]
 mod secure;
 mod software;
-mod subscription;
-mod suggestions;
-mod tier;
-mod trace;
-mod trace_buffer;
-mod transaction;
-mod transaction_check;
 mod transport;
 
 pub use message::{self, Compression, Message, MessageExt, MessageQueue, QueueOffset};
@@ -95,28 +51,42 @@ pub use runtime::{self, Boxed, Runtime};
 #[cfg(feature = "tls")]
 pub use tls;
 
-pub use accounts::{AccessRule, Account, AccountChange};
 pub use acl::{Action, Cause as AccessCause, Credentials, Explanation};
-pub use admin::{Admin, Master, Move, ResetTo};
-pub use attempt::{Attempt, AttemptHook, AttemptOutcome, Stored};
-pub use builder::{ConsumerBuilder, ProducerBuilder};
-pub use client::Client;
-pub use config::{ClientConfig, ConsumeFrom, ProducerConfig, PushConfig};
-pub use consumer::{
+pub use applications::attempt::{Attempt, AttemptHook, AttemptOutcome, Stored};
+pub use applications::builder::{ConsumerBuilder, ProducerBuilder};
+pub use applications::consumer::{
     Boundary, ConsumeStatus, Delivery, GroupObserver, LitePullConsumer, MessageListener,
     MessageStream, PopConsumer, PopOptions, Popped, PullConsumer, PullOptions, PullResult,
     PullStatus, PushConsumer, Received,
 };
-pub use dead_letters::{DeadLetter, Resent, Retried};
-pub use delayed::DelayedQuery;
+pub use applications::producer::{Producer, SendAllError, SendResult, SendStatus};
+pub use applications::rebalance::{Allocation, MachineRooms};
+pub use applications::subscription::{Subscription, TagFilter};
+pub use applications::transaction::{TransactionProducer, TransactionResult};
+pub use applications::transaction_check::{TransactionListener, TransactionState};
+pub use applications::{consumer, fault, pipeline, rebalance};
+pub use client::Client;
+pub use config::{ClientConfig, ConsumeFrom, ProducerConfig, PushConfig};
 pub use error::{ClientError, RequestError, SendError};
-pub use group_settings::{ConsumeMode, GroupChange, effective_retry_limit};
-pub use inspector::Inspector;
-pub use lag::{Lag, PopLags};
-pub use leadership::choose_successor;
-pub use members::{Member, MemberChange};
-pub use owned_topics::owned_topics;
-pub use producer::{Producer, SendAllError, SendResult, SendStatus};
+pub use operators::accounts::{AccessRule, Account, AccountChange};
+pub use operators::admin::{Admin, Master, Move, ResetTo};
+pub use operators::dead_letters::{DeadLetter, Resent, Retried};
+pub use operators::delayed::DelayedQuery;
+pub use operators::group_settings::{ConsumeMode, GroupChange, effective_retry_limit};
+pub use operators::inspector::Inspector;
+pub use operators::lag::{Lag, PopLags};
+pub use operators::leadership::choose_successor;
+pub use operators::members::{Member, MemberChange};
+pub use operators::owned_topics::owned_topics;
+pub use operators::query::{KeyAnswer, KeyQuery};
+pub use operators::quotas::distinct_quotas;
+pub use operators::retention::{PendingRetention, RetentionPreview};
+pub use operators::scaling::{
+    DecommissionOptions, DecommissionState, DecommissionStatus, JoinAction, JoinPlan, JoinStep,
+    ScalingError,
+};
+pub use operators::suggestions::similar_names;
+pub use operators::{copy, definitions, health, lookup, plan, retry_policy};
 pub use protocol::body::{
     ConsumerLeases, GroupRetryPolicy, OnMismatch, PopEvent, PopEventKind, PopHistory, PopLag,
     PopLagList, PopStatus, Quota, QuotaKind, RetryCounts, TierReport, UndecidedTransaction,
@@ -125,15 +95,3 @@ pub use protocol::body::{DeadLetterMark, DeadLetterMarks};
 pub use protocol::decompress::{BodyPrefix, body_prefix};
 #[doc(inline)]
 pub use protocol::route;
-pub use query::{KeyAnswer, KeyQuery};
-pub use quotas::distinct_quotas;
-pub use rebalance::{Allocation, MachineRooms};
-pub use retention::{PendingRetention, RetentionPreview};
-pub use scaling::{
-    DecommissionOptions, DecommissionState, DecommissionStatus, JoinAction, JoinPlan, JoinStep,
-    ScalingError,
-};
-pub use subscription::{Subscription, TagFilter};
-pub use suggestions::similar_names;
-pub use transaction::{TransactionProducer, TransactionResult};
-pub use transaction_check::{TransactionListener, TransactionState};

@@ -66,7 +66,7 @@ fn run(mut cli: Cli) -> Result<(), Failure> {
         // Replicas disconnect in every run with failovers, which is not the application's problem.
         Command::Chaos(_) => "warn,ha=error,gateway::leader=error",
         // The command reports the denial that stops its consumer.
-        Command::Consume(_) => "warn,hotfire_client::consumer::assignment=off",
+        Command::Consume(_) => "warn,hotfire_client::applications::consumer::assignment=off",
         _ if is_server => "info",
         _ => "warn",
     });

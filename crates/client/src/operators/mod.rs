@@ -1,0 +1,32 @@
+//! The administration, inspection and planning that the command line and the console use.
+
+pub(crate) mod accounts;
+pub(crate) mod admin;
+pub mod copy;
+pub(crate) mod create;
+pub(crate) mod dead_letter_marks;
+pub(crate) mod dead_letters;
+pub mod definitions;
+pub(crate) mod delayed;
+pub(crate) mod group_settings;
+pub mod health;
+pub(crate) mod inspector;
+pub(crate) mod lag;
+pub(crate) mod leadership;
+pub(crate) mod locate;
+pub mod lookup;
+pub(crate) mod lost_tail;
+pub(crate) mod members;
+pub(crate) mod owned_topics;
+pub(crate) mod paging;
+pub mod plan;
+pub(crate) mod purge;
+pub(crate) mod query;
+pub(crate) mod quotas;
+pub(crate) mod redeliver;
+pub(crate) mod reset_preview;
+pub(crate) mod retention;
+pub mod retry_policy;
+pub(crate) mod scaling;
+pub(crate) mod suggestions;
+pub(crate) mod tier;
