@@ -19,8 +19,6 @@ class Bucket(ThreadingHTTPServer):
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.objects: dict[str, bytes] = {}
-        self.puts = 0
-        self.delay = DELAY_SECONDS
         # While this is true, every response has status 503.
         self.is_down = False
 
@@ -52,7 +50,6 @@ class Handler(BaseHTTPRequestHandler):
         length = int(self.headers["content-length"])
         if len(body := self.rfile.read(length)) == length:
             self.server.objects[self.key()] = body
-            self.server.puts += 1
             self.respond(200)
 
     def do_DELETE(self) -> None:
@@ -71,7 +68,7 @@ class Handler(BaseHTTPRequestHandler):
             self.respond(200, body)
 
     def respond(self, status: int, body: bytes | memoryview = b"") -> None:
-        time.sleep(self.server.delay)
+        time.sleep(DELAY_SECONDS)
         self.send_response_only(503 if self.server.is_down else status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()

@@ -1,4 +1,4 @@
-"""The loads of the main results, their reference measurements, and the latency curve."""
+"""The loads of the main results, and their reference measurements."""
 
 import mmap
 import os
@@ -23,8 +23,6 @@ LOADS: dict[str, list[object]] = {
     TRANSACTIONS: ["transactions", "--topic", "transactions", "--connections", 16, "--in-flight", 64],
     BATCHES: ["produce", "--topic", "batches", "--batch", 32, "--connections", 8, "--in-flight", 16],
 }
-# The offered rates of the latency curve, in messages per second.
-RATES = [5_000, 10_000, 20_000, 30_000, 40_000, 60_000, 80_000, 120_000, 160_000, 240_000, 320_000]
 
 
 def measure(table: Table, name: str, server: Server, size: Size) -> None:
@@ -127,27 +125,3 @@ def measure_writes(scratch: Path, size: Size, flags: int) -> tuple[float, float]
             return total / (time.monotonic() - began), (time.process_time() - cpu_began) / total
         finally:
             os.close(file)
-
-
-def curve(table: Table, name: str, server: Server, size: Size) -> None:
-    """Measures send latency at increasing rates, until the server falls behind the offered rate."""
-    warm_up(server, ["produce", "--topic"], size)
-    for rate in RATES:
-        os.sync()
-        figures = bench(server, "produce", "--topic", "curve", "--rate", rate, "--duration", f"{min(2, size['send'])}s")
-        values = {"messages/s": figures["messagesPerSecond"], "P99 ms": figures["latencyMicros"]["p99"] / 1000}
-        table.add(name, offered(rate), **values)
-        if figures["messagesPerSecond"] < 0.95 * rate:
-            return
-
-
-def offered(rate: int) -> str:
-    return f"sends offered at {rate:,}/s"
-
-
-def points(table: Table, name: str) -> list[tuple[float, float]]:
-    """Returns the median rate and P99 latency for each offered rate that the server reached in most rounds."""
-    rounds = [table.rows.get((offered(rate), "P99 ms"), {}).get(name, []) for rate in RATES]
-    reached = [rate for rate, values in zip(RATES, rounds, strict=True) if 2 * len(values) > len(rounds[0])]
-    medians = ([table.median(name, offered(rate), it) or 0 for it in ("messages/s", "P99 ms")] for rate in reached)
-    return [(rate, latency) for rate, latency in medians]

@@ -94,8 +94,6 @@ class Server:
         self.log = directory.with_suffix(".log")
         names, listen, self.grpc, self.metrics = free_ports(4)
         self.port = listen
-        # Both brokers use this port for replication.
-        self.ha = listen + 1
         self.is_warm = False
         # Other processes whose CPU time counts as this server's.
         self.replicas: list[Server] = []
@@ -123,7 +121,7 @@ class Server:
                 settings.append(f"namesrvAddr={master.namesrv}")
             command = [str(ROOT / "ci/interop/rocketmq"), str(directory), str(names), str(listen), *settings]
             # The replication benchmarks run several brokers at once, so each gets a smaller heap.
-            heap = "2g" if any(it.startswith(("brokerRole", "dLeger")) for it in more) else "4g"
+            heap = "2g" if any(it.startswith("dLeger") for it in more) else "4g"
             environment.update(VERSION=version, HEAP=environment.get("HEAP", heap), JVM=JVM)
             if kind == PROXY:
                 environment["PROXY_PORT"] = str(self.grpc)
@@ -136,9 +134,9 @@ class Server:
         pid_file = directory / "broker.pid"
         self.pid = self.process.pid if self.is_ours else int(pid_file.read_text())
 
-    def wait_until_writable(self, *flags: str) -> None:
+    def wait_until_writable(self) -> None:
         """Waits until a send succeeds. A broker listens before it has registered with the name server."""
-        command = [hotfire(), "produce", "-n", self.namesrv, "--topic", "ready", *flags]
+        command = [hotfire(), "produce", "-n", self.namesrv, "--topic", "ready"]
         for _ in range(START_SECONDS_MAX):
             done = subprocess.run(command, input="ready\n", capture_output=True, text=True, timeout=60, check=False)
             if done.returncode == 0:

@@ -43,7 +43,7 @@ class Table:
             theirs = self.median(rocketmq, work, name)
             cells = [shown(theirs)]
             for own in (self.median(it, work, name) for it in ours):
-                better = (own / theirs if name.endswith(("/s", "ratio")) else theirs / own) if own and theirs else None
+                better = (own / theirs if name.endswith("/s") else theirs / own) if own and theirs else None
                 cells += [shown(own), shown(better)]
             by_server = self.rows[work, name]
             rounds = " | ".join(" ".join(map(shown, by_server[it])) for it in (rocketmq, *ours) if it in by_server)

@@ -60,7 +60,6 @@ Tests with real processes:
   rolling-restart [ROUNDS]
                         Drain and restart each member of a replica group while CLIENTS send by key
                         [1 round]
-  store-size [GB]       Compare failover times with a small and a large store [10 GB]
   upgrade OLD_BINARY    Upgrade a pair and a replica group one broker at a time under traffic
   tutorial FILE...      Run the `sh` code blocks of Markdown pages
 
@@ -118,8 +117,6 @@ fn run(arguments: &[&str]) -> Result<()> {
         ["kill9", rounds] => kill9::run(positive(rounds)?),
         ["failover"] => failover::run(10),
         ["failover", rounds] => failover::run(positive(rounds)?),
-        ["store-size"] => election::size::run(10),
-        ["store-size", gb] => election::size::run(positive(gb)?),
         ["election"] => election::run(6),
         ["election", rounds] => election::run(positive(rounds)?),
         ["rolling-restart"] => election::rolling::run(1),

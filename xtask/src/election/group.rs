@@ -125,7 +125,7 @@ impl<'a> Group<'a> {
     }
 
     /// Returns a broker's address, with `offset` added to its client port.
-    pub(super) fn address(&self, broker: usize, offset: u16) -> String {
+    fn address(&self, broker: usize, offset: u16) -> String {
         format!("{}:{}", self.network.broker_address(broker), self.ports[broker] + offset)
     }
 

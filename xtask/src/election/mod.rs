@@ -8,7 +8,6 @@ mod client;
 mod group;
 mod network;
 pub(crate) mod rolling;
-pub(crate) mod size;
 
 use std::collections::BTreeMap;
 use std::thread::sleep;
