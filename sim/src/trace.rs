@@ -1,7 +1,7 @@
 //! The trace of a run: a rolling hash of all events and, on request, a stream of the events.
 //!
-//! The hash covers each event's time, node, kind and two numbers, and a checksum of the bytes that
-//! it sends. Two runs with the same hash therefore had the same history and the same responses.
+//! The hash covers each event's time, node, kind and two numbers, so two runs with the same hash had
+//! the same history. After [`Trace::hash_sent_bytes`], they also had the same responses.
 //!
 //! A sink receives complete events. It must not use randomness or change the world, so the hash is
 //! the same with and without it. Without a sink, events are never formatted.
@@ -98,6 +98,7 @@ struct State {
     marks: Vec<u64>,
     /// The event count at which the run fails.
     events_max: u64,
+    hashes_sent_bytes: bool,
     sink: Option<Sink>,
 }
 
@@ -111,6 +112,7 @@ impl Default for State {
             events: 0,
             marks: Vec::new(),
             events_max: u64::MAX,
+            hashes_sent_bytes: false,
             sink: None,
         }
     }
@@ -141,6 +143,12 @@ impl Trace {
         state.events_max = state.events.saturating_add(events);
     }
 
+    /// Adds a checksum of every later packet to the hash. The run must not use TLS, whose ciphertext
+    /// differs between replays.
+    pub fn hash_sent_bytes(&self) {
+        self.state().hashes_sent_bytes = true;
+    }
+
     /// Sends every later event to `sink`, which must not access the world.
     pub fn watch(&self, sink: impl FnMut(&TraceEvent<'_>) + Send + 'static) {
         self.state().sink = Some(Box::new(sink));
@@ -168,7 +176,9 @@ impl Trace {
         }
         state.mix(event.numbers[0]);
         state.mix(event.numbers[1]);
-        if let Some(checksum) = event.aspect.checksum() {
+        if state.hashes_sent_bytes
+            && let Some(checksum) = event.aspect.checksum()
+        {
             state.mix(u64::from(checksum));
         }
         if state.events.is_multiple_of(EVENTS_PER_MARK) {
@@ -217,6 +227,6 @@ pub(crate) struct Event<'a> {
     pub(crate) numbers: [u64; 2],
     /// Details for display, which are not hashed.
     pub(crate) detail: fmt::Arguments<'a>,
-    /// Additional data for the sink. Only the bytes of a passage are hashed.
+    /// Additional data for the sink. Only the bytes of a passage can be hashed.
     pub(crate) aspect: Aspect<'a>,
 }

@@ -126,6 +126,7 @@ fn a_trace_sink_sees_every_byte_and_every_note_and_changes_nothing() {
 fn hash_distinguishes_responses_of_equal_length() {
     let hash_with = |response: &'static [u8]| {
         let world = World::new(1);
+        world.trace().hash_sent_bytes();
         let (client, server) = (world.node("client"), world.node("server"));
         world.block_on(async {
             let (_connected, mut accepted) = pair(&world, &client, &server).await;

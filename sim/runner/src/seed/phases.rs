@@ -57,6 +57,9 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
     world.probes().record_assertions();
     world.probes().expect_divergence(super::divergence::MARKER);
     world.trace().allow(EVENTS_MAX);
+    if !plan.has(sim_capsule::Feature::Tls) {
+        world.trace().hash_sent_bytes();
+    }
     runtime::sometimes!("runner: a goal that cannot hold", plan.seed != world.seed());
     let control = world.control();
     let log = Log::new(control.clone());
