@@ -70,7 +70,7 @@ struct Backlog {
     applied: (Ticket, u64),
     /// The latest unapplied commit of each queue, by `topic@group` and queue ID.
     commits: BTreeMap<QueueKey, (i64, Ticket)>,
-    /// The last change that [overrides commits](Change::overrides_commits).
+    /// The last change that [overrides commits](Change::overrides_commits) or creates a POP state.
     last_override: Ticket,
     /// The last change that resets or deletes offsets.
     last_fence: Ticket,
@@ -90,7 +90,10 @@ impl Backlog {
     }
 
     fn push(&mut self, change: Change) -> Ticket {
-        let overrides_commits = change.overrides_commits();
+        // `commit` finds the POP queues in the applied state, which lacks a queued creation.
+        let creates_pop_state =
+            matches!(&change, Change::Pop(PopChange { action: Action::Create(_), .. }));
+        let overrides_commits = change.overrides_commits() || creates_pop_state;
         if let Change::Pop(pop) = &change
             && !self.commits.is_empty()
         {

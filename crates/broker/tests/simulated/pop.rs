@@ -453,6 +453,37 @@ fn commit_of_the_current_offset_follows_an_uncommitted_pop_change() {
 }
 
 #[test]
+fn commit_of_the_current_offset_follows_the_uncommitted_first_pop() {
+    for last_commit_ms in (500..3_000).step_by(250) {
+        run(13, config(FlushMode::Sync), async |scene| {
+            for body in ["a", "b"] {
+                scene.send(body).await;
+            }
+            scene.commit("CG", 0).await;
+            create_group(&scene, 1, &[]).await;
+            slow_disk::files(&scene.control, &scene.broker, "commitlog", SECOND / 2);
+            let sleep = async |ms| scene.control.sleep(SECOND * ms / 1_000).await;
+            // The pop creates its state once offset 1 is applied, while offset 2 is being flushed.
+            let first_pop = async {
+                sleep(100).await;
+                let header = PopMessageRequestHeader { queue_id: 0, ..header() };
+                scene.another_client().request(RequestCode::POP_MESSAGE, &header).await
+            };
+            let commits = async {
+                scene.commit_oneway("CG", 1).await;
+                sleep(200).await;
+                scene.commit_oneway("CG", 2).await;
+                sleep(last_commit_ms).await;
+                scene.commit("CG", 1).await;
+            };
+            futures_util::future::join(first_pop, commits).await;
+            sleep(5_000).await;
+            assert_eq!(scene.committed("CG").await, Ok(1), "after {last_commit_ms} ms");
+        });
+    }
+}
+
+#[test]
 fn message_becomes_a_dead_letter_at_the_retry_limit_despite_a_restart() {
     run(13, config(FlushMode::Sync), async |scene| {
         create_group(&scene, 1, &[]).await;
