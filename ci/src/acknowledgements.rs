@@ -37,8 +37,15 @@ const RECEIPT_SOURCES: [&str; 7] = [
 ];
 
 /// The methods that consume a receipt properly.
-const RECEIPT_USES: [&str; 5] =
-    ["confirm", "accept_unreplicated", "accept_uncommitted", "wait_for_code", "end"];
+const RECEIPT_USES: [&str; 7] = [
+    "confirm",
+    "confirm_unchanged",
+    "confirm_passing",
+    "accept_unreplicated",
+    "accept_uncommitted",
+    "wait_for_code",
+    "end",
+];
 
 /// Returns one message for each restricted call and each discarded receipt outside `commit/`.
 pub fn violations(sources: &[Source]) -> Vec<String> {

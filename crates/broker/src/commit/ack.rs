@@ -13,6 +13,18 @@ pub(crate) fn is_reached(end: u64, acknowledgeable: &Watermark) -> bool {
     end <= acknowledgeable.reached()
 }
 
+/// Returns SLAVE_NOT_AVAILABLE on a synchronous master that could store a record but not confirm it.
+/// A request calls this first if its repetition would add duplicates. `refusal` follows the broker's
+/// name in the remark.
+pub(crate) fn require_slave(replica: &Replica, refusal: &str) -> Result<(), Refusal> {
+    let status = replica.ha.as_ref().filter(|ha| ha.election().is_none()).map(ha::Ha::status);
+    if status.is_some_and(|it| it.sync && !it.replicas.iter().any(|slave| slave.in_sync)) {
+        let remark = format!("{} {refusal} until a slave is in sync", replica.name);
+        return Err(Refusal::new(ResponseCode::SLAVE_NOT_AVAILABLE, remark));
+    }
+    Ok(())
+}
+
 /// Returns true if the record at `offset` is acknowledged, but is still in the write buffer of
 /// `transientStorePoolEnable`.
 pub(crate) fn is_buffered(store: &Store, offset: u64) -> bool {

@@ -69,7 +69,7 @@ pub(crate) enum ResponseKind {
 
 /// A response that is waiting for the durability guarantee.
 pub(crate) struct PendingResponse {
-    /// The location of the stored record.
+    /// The location of the stored record. For a batch or a decision, `end` is that of the last record.
     pub(crate) location: Appended,
     pub(crate) correlation: Correlation,
     pub(crate) kind: ResponseKind,
@@ -141,6 +141,10 @@ impl PendingResponses {
         let in_order =
             self.queue.back().is_none_or(|last| last.location.end < pending.location.end);
         assert!(in_order, "pending responses must be ordered by end offset");
+        if let ResponseKind::Batch(_, batch) = &pending.kind {
+            let end = pending.location.end;
+            runtime::always!(batch.0.iter().all(|it| it.end <= end), "a batch ends after {end}");
+        }
         self.queue.push_back(pending);
     }
 

@@ -63,8 +63,12 @@ impl Written {
         }
     }
 
-    /// Continues without waiting for the commit.
-    pub(crate) fn accept_uncommitted(self, _why: Exemption) {}
+    /// Continues without waiting for the commit. No response may depend on this receipt, so only
+    /// [`Exemption::LaterReceipt`] and [`Exemption::NoClientWaits`] apply.
+    pub(crate) fn accept_uncommitted(self, why: Exemption) {
+        let applies = matches!(why, Exemption::LaterReceipt | Exemption::NoClientWaits);
+        runtime::always!(applies, "{why:?} requires a commit");
+    }
 }
 
 /// The receipt for a record that has reached the commit point. Only this folder can create it.
@@ -90,8 +94,8 @@ impl Committed {
         Self { end }
     }
 
-    /// Returns the receipt for all records that are committed now. It lets a repeated request confirm
-    /// a change that it finds in the committed state.
+    /// Returns the receipt for all records that are committed now. It lets a request confirm a change
+    /// that it finds in the applied state. It does not cover a change that is only queued or appended.
     pub(crate) fn so_far(replica: &Replica) -> Self {
         Self::new(replica, replica.store.acknowledgeable().reached())
     }
@@ -102,16 +106,39 @@ impl Committed {
     /// Returns SLAVE_NOT_AVAILABLE if a synchronous master has no slave with the record. The record
     /// has taken effect in that case too.
     pub(crate) fn confirm(self, replica: &Replica) -> Result<(), Refusal> {
-        if self.is_replicated(replica) {
+        if is_replicated(replica, self.end) {
             return Ok(());
         }
-        let remark = "the change is stored only on this broker, because no slave is in sync";
+        let remark = "the change has taken effect, but is stored only on this broker, because no \
+                      slave is in sync";
         Err(Refusal::new(ResponseCode::SLAVE_NOT_AVAILABLE, remark))
+    }
+
+    /// Like [`Committed::confirm`], for a request that has changed nothing. `outcome` describes that.
+    pub(crate) fn confirm_unchanged(self, replica: &Replica, outcome: &str) -> Result<(), Refusal> {
+        self.confirm(replica).map_err(|refusal| {
+            let remark = format!("{outcome}, and no slave has confirmed the earlier changes");
+            Refusal::new(refusal.code, remark)
+        })
+    }
+
+    /// Like [`Committed::confirm`], for a record that lets a consumer pass the message at log offset
+    /// `message`. Succeeds if no slave has that message either, because a promotion then loses both,
+    /// and moves the consumer back. `message` is awaited only if no slave has the record.
+    pub(crate) async fn confirm_passing(
+        self,
+        replica: &Replica,
+        message: impl Future<Output = Result<u64, Refusal>>,
+    ) -> Result<(), Refusal> {
+        if is_replicated(replica, self.end) || !is_replicated(replica, message.await? + 1) {
+            return Ok(());
+        }
+        Err(Refusal::unavailable("a message for another filter must wait until a slave is in sync"))
     }
 
     /// Like [`Committed::confirm`] for a send, whose response has the offsets with either code.
     pub(super) fn send_code(self, replica: &Replica) -> ResponseCode {
-        if self.is_replicated(replica) {
+        if is_replicated(replica, self.end) {
             return ResponseCode::SUCCESS;
         }
         runtime::sometimes!("broker: no slave was there for a send");
@@ -120,19 +147,21 @@ impl Committed {
 
     /// Continues although a promotion may lose the record.
     pub(crate) fn accept_unreplicated(self, _why: Exemption) {}
-
-    /// Returns false only on a `SYNC_MASTER` whose slaves lack the record. The commit point of a
-    /// replica group already implies a quorum, and an asynchronous master guarantees no replica.
-    fn is_replicated(&self, replica: &Replica) -> bool {
-        replica.ha.as_ref().is_none_or(|ha| ha.is_replicated(self.end))
-    }
 }
 
-/// Aborts the process, also in production, unless this replica has stored the record that ends at
-/// `end` as its flush mode requires. A commit point never exceeds that offset.
+/// Returns false only on a `SYNC_MASTER` whose slaves lack the log up to `end`. The commit point of a
+/// replica group already implies a quorum, and an asynchronous master guarantees no replica.
+fn is_replicated(replica: &Replica, end: u64) -> bool {
+    replica.ha.as_ref().is_none_or(|ha| ha.is_replicated(end))
+}
+
+/// Aborts the process, also in production, unless the record that ends at `end` is committed, and this
+/// replica has stored it as its flush mode requires. Neither watermark ever falls below a commit point.
 fn assert_durable(store: &Store, flush: FlushMode, end: u64) {
     let durable = if flush == FlushMode::Sync { store.flushed() } else { store.appended() };
     store::guard!(end <= durable.reached(), "a record was acknowledged before it was durable");
+    let committed = store.acknowledgeable().reached();
+    store::guard!(end <= committed, "a record was acknowledged before it was committed");
 }
 
 /// A reason to continue on a `SYNC_MASTER` without a slave. Each variant states what a promotion can
@@ -148,9 +177,9 @@ pub(crate) enum Exemption {
     PopLease,
     /// A topic or group that a client creates by using it. The next use creates it again.
     AutomaticCreation,
-    /// A filter, a skipped or deferred range, or a copy in the retry topic, which a pull records before
-    /// it skips messages. The consumer's next commit follows it in the log, so both are lost
-    /// together, and the consumer resumes before those messages.
+    /// A group's new filter, the report of a skip, or the end of a deferred range. After its loss, the
+    /// consumer's next pull records the filter again, the skip has no finding, and the range is
+    /// delivered again.
     PullProgress,
     /// A record that the same request covers with a later receipt, such as a dead letter before the
     /// removal of its lease. The log is committed and replicated in order, so nothing more is lost.

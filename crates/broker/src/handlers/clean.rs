@@ -65,7 +65,7 @@ pub(crate) async fn unused_topics(
     cx.tables.restore_retired_topics().await?;
     if unused.is_empty() {
         // An earlier request may have deleted the messages without a slave.
-        Committed::so_far(leader).confirm(leader)?;
+        Committed::so_far(leader).confirm_unchanged(leader, "no topic is unused")?;
     } else {
         tracing::info!(?unused, "deleting the messages of unused topics");
         let delete = |topic| Change::DeleteMessages {

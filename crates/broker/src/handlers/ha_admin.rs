@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::base::config::settings;
 use crate::base::{HandlerResult, Refusal, success};
+use crate::commit::Committed;
 use crate::handlers::clean::accept_missing_segments;
 use crate::handlers::context::Context;
 use crate::services::cluster::registered_logs;
@@ -55,6 +56,11 @@ pub(crate) fn status(cx: &Context, request: &RemotingCommand) -> HandlerResult {
 /// Stops moving consumers back after a lost tail.
 pub(crate) async fn end_lost_tail(cx: &Context, request: &RemotingCommand) -> HandlerResult {
     let lowered = lost_tail_lifetime::end(&cx.pulls.rewinds, &cx.leader()?.log).await?;
+    match lowered {
+        Some(_) => Committed::so_far(cx).confirm(cx)?,
+        // An earlier request may have ended the tail without a slave.
+        None => Committed::so_far(cx).confirm_unchanged(cx, "the broker has no lost tail")?,
+    }
     let mut response = success(request);
     if let Some(count) = lowered {
         response.ext_fields.insert(LOWERED_OFFSETS_FIELD, count.to_string());

@@ -11,7 +11,6 @@ use remoting::Connection;
 use store::{GetResult, GetStatus};
 
 use crate::base::{Permit, Refusal};
-use crate::commit::Exemption;
 use crate::handlers::context::Context;
 use crate::services::consume::deferral_log::ReadQueue;
 use crate::services::consume::pull::{Pull, admit, delay_redirect, has_leader, hold, sender_of};
@@ -127,7 +126,13 @@ impl Read<'_> {
             let queue = ReadQueue::new(&header.consumer_group, &pull.queue);
             let ticket =
                 cx.pulls.filters.deferrals.add(log, &queue, range, self.has_filtered(result))?;
-            log.wait(ticket).await?.accept_unreplicated(Exemption::PullProgress);
+            let first_message = async {
+                // The read may begin with messages that retention has deleted since.
+                let from = self.from().max(QueueOffset(cx.history().first_offset(&pull.queue)));
+                let entries = cx.history().queue_entries(&pull.queue, from, 1).await?;
+                Ok(entries.first().map_or(0, |entry| entry.physical.0))
+            };
+            log.wait(ticket).await?.confirm_passing(log, first_message).await?;
         }
         let group = cx.pulls.tables.group_for_reading(&header.consumer_group).await?;
         let Some(group) = group.filter(|_| self.needs_routing(result)) else { return Ok(0) };

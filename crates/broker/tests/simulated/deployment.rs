@@ -15,7 +15,7 @@ const BROKERS: [&str; 5] = ["one", "two", "three", "four", "five"];
 /// The simulated machines. Brokers are identified by their index.
 pub(crate) struct Deployment {
     pub(crate) control: Control,
-    client: remoting::Client,
+    pub(crate) client: remoting::Client,
 }
 
 pub(crate) fn run(seed: u64, scenario: impl AsyncFnOnce(Deployment)) {

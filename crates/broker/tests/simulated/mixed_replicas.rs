@@ -109,6 +109,44 @@ fn readable_slave_leaves_a_foreign_message_to_its_master() {
     });
 }
 
+#[test]
+fn pull_passes_a_replicated_foreign_message_only_once_the_slave_has_its_copy_or_range() {
+    for is_filter_absent in [false, true] {
+        run(7_413, async |on| {
+            on.start_namesrv("namesrv", NamesrvConfig::default()).await;
+            (0..2).for_each(|at| on.start(at, on.replica(at)));
+            on.sleep(12).await;
+            send_tags(&on, "B").await;
+            let old = join(&on, 0, "A", ConsumeType::Passively).await;
+            let new = join(&on, 0, "B", ConsumeType::Passively).await;
+            on.sleep(2).await;
+            if is_filter_absent {
+                new.client.close_connection(&on.address(0, 10911));
+            }
+            on.control.kill(&on.node(1));
+            on.sleep(1).await;
+            let passes = async |from: i64| {
+                let response = try_pull(&old, 0, from).await;
+                response.ext_fields.get("nextBeginOffset") == Some(&(from + 1).to_string())
+            };
+            assert!(!passes(0).await && !passes(0).await, "absent: {is_filter_absent}");
+
+            on.control.restart(&on.node(1));
+            on.start(1, on.replica(1));
+            on.sleep(5).await;
+            assert!(passes(0).await, "absent: {is_filter_absent}");
+
+            // A promotion would also lose this message, so it does not stop the consumer.
+            on.control.kill(&on.node(1));
+            on.sleep(1).await;
+            let unreplicated = send_request(&send_header("TAGS\u{1}B"), "body");
+            on.request(&on.address(0, 10911), unreplicated).await;
+            on.sleep(1).await;
+            assert!(passes(1).await, "absent: {is_filter_absent}");
+        });
+    }
+}
+
 async fn reset_to(on: &Deployment, offset: i64) {
     let fields = json!({
         "topic": TOPIC, "group": "CG", "timestamp": 0, "isForce": true, "queueId": 0, "offset": offset

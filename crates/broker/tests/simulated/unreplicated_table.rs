@@ -19,7 +19,7 @@ use crate::scene::{SECOND, Scene, commit_header, pull_header, run_with_file, spa
 use crate::transactions::half_header;
 
 /// The response code of the space-separated requests that change replicated data.
-const CHANGES: [(Status, &str); 6] = [
+const CHANGES: [(Status, &str); 5] = [
     (
         Status::SLAVE_NOT_AVAILABLE,
         "SEND_MESSAGE SEND_MESSAGE_V2 SEND_BATCH_MESSAGE SEND_REPLY_MESSAGE SEND_REPLY_MESSAGE_V2 \
@@ -31,7 +31,8 @@ const CHANGES: [(Status, &str); 6] = [
          SET_QUOTA DELETE_QUOTA PREPARE_QUEUES SET_DECOMMISSION_STATE IMPORT_MESSAGES \
          UPDATE_AND_CREATE_ACL_CONFIG DELETE_ACL_CONFIG UPDATE_GLOBAL_WHITE_ADDRS_CONFIG \
          AUTH_CREATE_USER AUTH_UPDATE_USER AUTH_DELETE_USER AUTH_CREATE_ACL AUTH_UPDATE_ACL \
-         AUTH_DELETE_ACL RESUME_CHECK_HALF_MESSAGE END_LOST_TAIL CLEAN_UNUSED_TOPIC CONFIRM_EXPORT",
+         AUTH_DELETE_ACL RESUME_CHECK_HALF_MESSAGE END_LOST_TAIL CLEAN_UNUSED_TOPIC \
+         EXPORT_MESSAGES CONFIRM_EXPORT",
     ),
     // `Exemption::QueueLock`
     (Status::SUCCESS, "LOCK_BATCH_MQ UNLOCK_BATCH_MQ"),
@@ -39,8 +40,6 @@ const CHANGES: [(Status, &str); 6] = [
     (Status::SUCCESS, "POP_MESSAGE ACK_MESSAGE BATCH_ACK_MESSAGE RENEW_LEASES DEAD_LETTER_POPPED"),
     // `Exemption::AutomaticCreation`, and the commit of a pull, which has no response of its own
     (Status::SUCCESS, "AUTO_CREATE_TOPIC HEART_BEAT PULL_MESSAGE LITE_PULL_MESSAGE"),
-    // An export only reads, and can queue its progress without waiting for it.
-    (Status::SUCCESS, "EXPORT_MESSAGES"),
     // This broker has no bucket, so `backup/histories.rs` covers these requests.
     (Status::SYSTEM_ERROR, "START_TIER_HISTORY DELETE_TIER_HISTORY"),
 ];
@@ -188,6 +187,17 @@ fn every_change_has_the_response_code_of_its_row() {
         });
     }
     assert!(failures.is_empty(), "{failures:#?}");
+}
+
+#[test]
+fn rejected_resumption_stores_no_half_message() {
+    with_pair(async |root, fields, kill_slave| {
+        let resume = prepare(root, fields, request(Code::RESUME_CHECK_HALF_MESSAGE, fields)).await;
+        lose_slave(root, kill_slave).await;
+        let before = log_end(root).await;
+        assert_eq!(root.ask(resume).await.response_code(), Status::SLAVE_NOT_AVAILABLE);
+        assert_eq!(log_end(root).await, before, "each repetition would add a transaction");
+    });
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! `hotfire tx`: inspects, commits and rolls back pending transactions.
 
 use clap::{Args, Subcommand};
-use hotfire_client::TransactionState;
+use hotfire_client::{ClientError, TransactionState};
+use protocol::ResponseCode;
 use protocol::body::UndecidedTransaction;
 use serde_json::json;
 use text::{preview, utc};
@@ -224,6 +225,13 @@ async fn resume(tool: &Tool, args: &TxIdsArgs) -> Result<String, Failure> {
     for id in &args.ids {
         tool.client.resume_transaction(id).await.map_err(|error| {
             let failure = tool.failed(format!("failed to resume checks for {id}"), &error);
+            if matches!(error, ClientError::Refused { code: ResponseCode::SLAVE_NOT_AVAILABLE, .. })
+            {
+                return failure.remedy(
+                    "start the slave, and repeat the command only if `hotfire tx list` lacks the \
+                     transaction, because each run stores another copy",
+                );
+            }
             failure.or_remedy(
                 "use the message's offsetMsgId in TRANS_CHECK_MAX_TIME_TOPIC: \
                  hotfire consume --topic TRANS_CHECK_MAX_TIME_TOPIC --from first --json",

@@ -115,17 +115,12 @@ pub(crate) async fn delete(log: &StateLog, store: StoreId, force: bool) -> Resul
     log.check_version(adoption.as_ref().map_or(0, Change::version))?;
 
     // A promoted slave could still refer to the history.
-    let confirm = |committed: Committed| {
-        committed.confirm(log).map_err(|refusal| {
-            Refusal::new(refusal.code, "nothing was deleted, because no slave is in sync")
-        })
-    };
-    confirm(Committed::so_far(log))?;
+    Committed::so_far(log).confirm_unchanged(log, "nothing was deleted")?;
 
     // A broker that still uses the history then keeps its local log.
     bucket.put_marker(&store.superseded()).await.map_err(Refusal::system)?;
     if let Some(adoption) = adoption {
-        confirm(log.submit(vec![adoption]).await?)?;
+        log.submit(vec![adoption]).await?.confirm_unchanged(log, "nothing was deleted")?;
     }
     // Its heads and markers keep an incompletely deleted history listed, so they are deleted last.
     let stores = bucket.list_stores().await.map_err(Refusal::system)?;

@@ -9,7 +9,7 @@ use super::lost_tail::{BACKOFF, LostTail, consumed_offset};
 use super::rewinds::Rewinds;
 use crate::base::Refusal;
 use crate::base::finding::Finding;
-use crate::commit::{Committed, StateLog};
+use crate::commit::{Exemption, StateLog};
 use crate::log::Replica;
 use crate::services::cluster::log_reports::{LogReports, Replacement};
 use crate::services::later_names::RECONNECT_TIME;
@@ -93,7 +93,8 @@ fn time_left(replica: &Replica, now_ms: u64) -> Duration {
 }
 
 /// Lowers the committed offsets that may be stale, so that a stopped group skips nothing, and forgets
-/// all losses. Returns the number of lowered offsets, or `None` if there was no loss.
+/// all losses. Returns the number of lowered offsets, or `None` if there was no loss. A request must
+/// confirm the result.
 pub(crate) async fn end(rewinds: &Rewinds, log: &StateLog) -> Result<Option<usize>, Refusal> {
     log.catch_up().await?;
     if rewinds.has_unrecorded_loss() {
@@ -102,14 +103,12 @@ pub(crate) async fn end(rewinds: &Rewinds, log: &StateLog) -> Result<Option<usiz
         ));
     }
     if log.state().lost_tails.latest().is_none() {
-        // An earlier request may have ended the tail without a slave.
-        Committed::so_far(log).confirm(log)?;
         return Ok(None);
     }
     let lowered = lower_stale_commits(log)?;
     let committed = log.submit(vec![Change::LostTail(TailChange::Clear)]).await?;
+    committed.accept_unreplicated(Exemption::LaterReceipt);
     tracing::info!(lowered, "the lost tail has ended; consumers are no longer moved back");
-    committed.confirm(log)?;
     Ok(Some(lowered))
 }
 

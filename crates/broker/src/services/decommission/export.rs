@@ -23,6 +23,7 @@ const DUE_SOON_MS: u64 = 3_000;
 impl Decommission {
     /// Returns the first messages that have not been confirmed as moved.
     pub(crate) async fn export(&self) -> Result<Vec<MovedMessage>, Refusal> {
+        ack::require_slave(self, "moves no message")?;
         self.wait_until_current().await?;
         if self.decommission_state() != DecommissionState::Closed {
             return Ok(Vec::new());

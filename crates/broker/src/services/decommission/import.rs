@@ -13,7 +13,7 @@ use super::service::{Decommission, is_copied};
 use crate::base::Refusal;
 use crate::base::properties::text_of;
 use crate::commit::append::{self, copy_of};
-use crate::commit::{Exemption, Written};
+use crate::commit::{Exemption, Written, ack};
 use crate::services::admission;
 use crate::services::delay::{self, Due};
 
@@ -26,7 +26,7 @@ impl Decommission {
         store_host: SocketAddr,
     ) -> Result<usize, Refusal> {
         self.writer.check_open()?;
-        self.check_slave()?;
+        ack::require_slave(self, "accepts no moved message")?;
         if let Some(cause) = self.store.disk_full() {
             return Err(Refusal::unavailable(format!("the disk is full: {cause}")));
         }
@@ -41,16 +41,6 @@ impl Decommission {
             }
         }
         self.wait_until_durable().await.map(|()| stored)
-    }
-
-    /// Returns an error on a synchronous master that could store messages but not confirm them.
-    fn check_slave(&self) -> Result<(), Refusal> {
-        let status = self.ha.as_ref().filter(|ha| ha.election().is_none()).map(ha::Ha::status);
-        if status.is_some_and(|it| it.sync && !it.replicas.iter().any(|slave| slave.in_sync)) {
-            let remark = format!("{} accepts no moved message until a slave is in sync", self.name);
-            return Err(Refusal::new(ResponseCode::SLAVE_NOT_AVAILABLE, remark));
-        }
-        Ok(())
     }
 
     async fn wait_until_durable(&self) -> Result<(), Refusal> {

@@ -16,7 +16,7 @@ use state::queue_key;
 
 use crate::base::{Refusal, properties};
 use crate::commit::append::{self, copy_of};
-use crate::commit::{Exemption, Written, ack};
+use crate::commit::{Written, ack};
 use crate::services::consume::deferral_log::ReadQueue;
 use crate::services::delay::{self, Due};
 use crate::services::foreign::receivers::{accepts, origin_of, retry_owner};
@@ -46,7 +46,7 @@ pub(crate) struct Transfers(Mutex<BTreeMap<ReadQueue, Arc<tokio::sync::Mutex<Cop
 
 impl Transfers {
     /// Copies each message that is paired with true, unless it has a copy. Waits until the copies are
-    /// committed, and returns for each message whether it has one.
+    /// committed and confirmed, and returns for each message whether it has one.
     pub(super) async fn transfer(
         &self,
         pops: &Pops,
@@ -79,11 +79,12 @@ impl Transfers {
         }
         let end = copied.end;
         drop(copied);
-        if have_copies.contains(&true) {
+        if let Some(first) = have_copies.iter().position(|has_copy| *has_copy) {
             let committed = Written::up_to(end).wait(pops);
             let committed = pops.clock.timeout(pops.ack_timeout(), committed).await;
             let committed = committed.map_err(|_| ack::quorum_timeout())??;
-            committed.accept_unreplicated(Exemption::PullProgress);
+            let (original, _) = messages[first];
+            committed.confirm_passing(pops, async { Ok(original.physical_offset.0) }).await?;
         }
         Ok(have_copies)
     }

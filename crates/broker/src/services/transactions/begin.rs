@@ -7,6 +7,7 @@ use state::topics;
 use store::{Append, QueueHandle};
 
 use crate::base::{Refusal, properties};
+use crate::commit::ack;
 use crate::commit::append::{self, Stored, copy_of};
 use crate::services::transactions::half_messages::HalfMessage;
 use crate::services::transactions::resolve::HALF_MESSAGE_PROPERTIES;
@@ -63,6 +64,7 @@ pub(crate) async fn system_queue(
 /// Returns an error if the message was not stored, its outcome is unknown, or no slave has it.
 pub(crate) async fn resume(service: &Transactions, record: &Bytes) -> Result<(), Refusal> {
     let Ok(view) = View::parse(record) else { return Ok(()) };
+    ack::require_slave(service, "resumes no transaction")?;
     let mut properties = view.properties.to_vec();
     properties::remove(&mut properties, &HALF_MESSAGE_PROPERTIES);
     let queue = system_queue(service, topic::TRANS_HALF).await?;

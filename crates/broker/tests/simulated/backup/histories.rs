@@ -284,7 +284,7 @@ fn synchronous_master_confirms_no_new_history_and_deletes_none_without_a_slave()
 
         let objects = site.keys(&lost);
         let remark = site.delete_history(0, &lost, true).await.unwrap_err();
-        assert!(remark.contains("no slave is in sync"), "{remark}");
+        assert!(remark.contains("nothing was deleted"), "{remark}");
         assert_eq!(site.keys(&lost), objects);
     });
 }
