@@ -24,6 +24,8 @@ const SEND_INTERVAL: Duration = Duration::from_secs(1);
 const ROUTE_INTERVAL: Duration = Duration::from_secs(5);
 /// Longer than the interval of the sends, so the group always has a backlog, which is no problem.
 const LISTENER_TIME: Duration = Duration::from_secs(3);
+/// With the default of 5 s, the committed offset could lag by more than the simulated retention.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(crate) struct Canary {
@@ -62,6 +64,7 @@ impl Canary {
             .consumer(CANARY_GROUP)
             .subscribe(Subscription::all(TOPIC))
             .from(ConsumeFrom::First)
+            .set(|config| config.commit_interval = COMMIT_INTERVAL)
             .start(move |delivery: Delivery| listener.clone().consume(delivery))
             .expect("the name is valid");
         let hook = Arc::new(Attempts::new(stage.recorder.clone()));
