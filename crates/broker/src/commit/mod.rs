@@ -1,7 +1,8 @@
 //! Appends records, waits for their guarantee, and selects the response code.
 //!
 //! **The rule: a request that changes replicated data succeeds only after its record is committed and
-//! confirmed.** The exceptions are each [`Exemption`], `WAIT=false`, and an offset commit on a slave.
+//! confirmed.** The exceptions are each [`Exemption`], `WAIT=false`, an offset commit on a slave, and
+//! the automatic renewal of a POP lease, which does not wait for its record.
 //!
 //! Messages and state changes are records in one log, which is committed and replicated in order. A
 //! receipt for one record therefore covers all earlier records.
@@ -14,7 +15,8 @@
 //!
 //! A record is *committed* once the watermark `Store::acknowledgeable` has reached its end, and
 //! *confirmed* once `Ha::is_replicated` is true. `Replicas::advance_commit_point` in the `ha` crate
-//! computes both. A replica *has* a record once it has flushed it (SYNC_FLUSH) or appended it.
+//! computes both. A replica *has* a record once it has flushed it (SYNC_FLUSH) or appended it. A
+//! slave is *in sync* while it responds and has little lag, and `inSyncReplicas` is at least 2.
 //!
 //! | Role | Committed when | Confirmed when |
 //! |---|---|---|

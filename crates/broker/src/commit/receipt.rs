@@ -123,14 +123,20 @@ impl Committed {
     }
 
     /// Like [`Committed::confirm`], for a record that lets a consumer pass the message at log offset
-    /// `message`. Succeeds if no slave has that message either, because a promotion then loses both,
-    /// and moves the consumer back. `message` is awaited only if no slave has the record.
+    /// `message`. Also succeeds if that message was never confirmed, because its producer received no
+    /// guarantee. `message` is awaited only if no slave has the record.
     pub(crate) async fn confirm_passing(
         self,
         replica: &Replica,
         message: impl Future<Output = Result<u64, Refusal>>,
     ) -> Result<(), Refusal> {
-        if is_replicated(replica, self.end) || !is_replicated(replica, message.await? + 1) {
+        if is_replicated(replica, self.end) {
+            return Ok(());
+        }
+        let offset = message.await?;
+        // This role does not know which messages an earlier role has confirmed.
+        let may_be_confirmed = offset < replica.role_start || is_replicated(replica, offset + 1);
+        if !may_be_confirmed {
             return Ok(());
         }
         Err(Refusal::unavailable("a message for another filter must wait until a slave is in sync"))
@@ -172,15 +178,18 @@ pub(crate) enum Exemption {
     /// before the owner's next renewal, or must wait for the lock to expire. An error would instead
     /// stop all orderly consumers while the slave is down.
     QueueLock,
-    /// A POP lease, its renewal or acknowledgement, or its move to the dead letters. The loss causes
+    /// A POP lease, its automatic renewal or its acknowledgement, or its move to the dead letters. The loss causes
     /// a redelivery. An error would instead stop all POP consumers while the slave is down.
     PopLease,
     /// A topic or group that a client creates by using it. The next use creates it again.
     AutomaticCreation,
     /// A group's new filter, the report of a skip, or the end of a deferred range. After its loss, the
-    /// consumer's next pull records the filter again, the skip has no finding, and the range is
-    /// delivered again.
+    /// other consumers can skip the filter's messages until its consumer reconnects, the skip has no
+    /// finding, and the range is delivered again.
     PullProgress,
+    /// The removal of a hold after a confirmed change of a retention. Its loss only keeps messages
+    /// until the hold expires.
+    HoldRemoval,
     /// A record that the same request covers with a later receipt, such as a dead letter before the
     /// removal of its lease. The log is committed and replicated in order, so nothing more is lost.
     LaterReceipt,

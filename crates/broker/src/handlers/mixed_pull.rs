@@ -124,15 +124,19 @@ impl Read<'_> {
             && let Some(range) = mixed.deferral(self.from().0..result.next_begin.0)
         {
             let queue = ReadQueue::new(&header.consumer_group, &pull.queue);
-            let ticket =
-                cx.pulls.filters.deferrals.add(log, &queue, range, self.has_filtered(result))?;
+            let has_filtered = self.has_filtered(result);
+            let ticket = cx.pulls.filters.deferrals.add(log, &queue, range, has_filtered)?;
             let first_message = async {
                 // The read may begin with messages that retention has deleted since.
                 let from = self.from().max(QueueOffset(cx.history().first_offset(&pull.queue)));
                 let entries = cx.history().queue_entries(&pull.queue, from, 1).await?;
                 Ok(entries.first().map_or(0, |entry| entry.physical.0))
             };
-            log.wait(ticket).await?.confirm_passing(log, first_message).await?;
+            if has_filtered {
+                log.wait(ticket).await?.confirm_passing(log, first_message).await?;
+            } else {
+                log.catch_up_to(ticket, log.deadline()).await?;
+            }
         }
         let group = cx.pulls.tables.group_for_reading(&header.consumer_group).await?;
         let Some(group) = group.filter(|_| self.needs_routing(result)) else { return Ok(0) };

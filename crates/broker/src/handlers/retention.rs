@@ -72,7 +72,7 @@ pub(crate) async fn with_holds<T>(
     }
     let committed = commit.await?;
     if !removed.is_empty() {
-        log.submit(removed).await?.confirm(log)?;
+        log.submit(removed).await?.accept_unreplicated(Exemption::HoldRemoval);
     }
     Ok(committed)
 }

@@ -147,6 +147,29 @@ fn pull_passes_a_replicated_foreign_message_only_once_the_slave_has_its_copy_or_
     }
 }
 
+#[test]
+fn restarted_master_without_its_slave_serves_own_messages_and_passes_no_foreign_message() {
+    run(7_414, async |on| {
+        on.start_namesrv("namesrv", NamesrvConfig::default()).await;
+        (0..2).for_each(|at| on.start(at, on.replica(at)));
+        on.sleep(12).await;
+        send_tags(&on, "AAB").await;
+        let _new = join(&on, 0, "B", ConsumeType::Passively).await;
+        let old = join(&on, 0, "A", ConsumeType::Passively).await;
+        assert_eq!(pull(&old, 0, 0).await, 2);
+        on.sleep(2).await;
+        (0..2).for_each(|at| on.control.kill(&on.node(at)));
+        on.control.restart(&on.node(0));
+        on.start(0, on.replica(0));
+        on.sleep(12).await;
+        let old = join(&on, 0, "A", ConsumeType::Passively).await;
+        assert_eq!(pull(&old, 0, 0).await, 2);
+        let response = try_pull(&old, 0, 2).await;
+        let remark = response.remark.as_deref().unwrap_or_default();
+        assert!(remark.contains("until a slave is in sync"), "{response:?}");
+    });
+}
+
 async fn reset_to(on: &Deployment, offset: i64) {
     let fields = json!({
         "topic": TOPIC, "group": "CG", "timestamp": 0, "isForce": true, "queueId": 0, "offset": offset

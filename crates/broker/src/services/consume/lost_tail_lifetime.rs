@@ -94,7 +94,7 @@ fn time_left(replica: &Replica, now_ms: u64) -> Duration {
 
 /// Lowers the committed offsets that may be stale, so that a stopped group skips nothing, and forgets
 /// all losses. Returns the number of lowered offsets, or `None` if there was no loss. A request must
-/// confirm the result.
+/// confirm the result, whereas a new leader repeats the call of the timer.
 pub(crate) async fn end(rewinds: &Rewinds, log: &StateLog) -> Result<Option<usize>, Refusal> {
     log.catch_up().await?;
     if rewinds.has_unrecorded_loss() {
