@@ -337,3 +337,21 @@ fn edits_of_and_beside_a_generated_file_are_replicated() {
         });
     }
 }
+
+#[test]
+fn file_that_is_empty_while_it_is_saved_revokes_no_account() {
+    run_with_file(749, config_with_acl(), Some((FILE, ACCOUNTS)), async |scene| {
+        let (shop, _) = connect(&scene, "the-shop");
+        // The broker reads the file once a second, so one of these saves overlaps a read.
+        for _ in 0..5 {
+            scene.lay_file(FILE, "");
+            scene.control.sleep(SECOND * 3 / 10).await;
+            assert_eq!(shop.send("order").await.code, Status::SUCCESS);
+            scene.lay_file(FILE, ACCOUNTS);
+            scene.control.sleep(SECOND * 19 / 10).await;
+        }
+        scene.lay_file(FILE, "");
+        scene.control.sleep(3 * SECOND).await;
+        assert_eq!(shop.send("order").await.code, Status::NO_PERMISSION);
+    });
+}

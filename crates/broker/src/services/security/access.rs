@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use acl::{AclError, AclFile, AclFiles, Authorizer, EditError, Enforcement, GeneratedFile};
 use bytes::Bytes;
 use cluster_auth::ClusterSecret;
 use runtime::sync::{Mutex, Stop, Watermark};
-use runtime::{Clock, Disk, EntryKind};
+use runtime::{Clock, Disk, EntryKind, Monotonic};
 use state::Override;
 use tokio::sync::Notify;
 
@@ -20,6 +21,10 @@ pub(crate) const UNCONFIRMED: &str = "this replica has not caught up with a lead
 
 /// A new version of an ACL file is attributed to another broker if it is at most this old.
 const SHARED_WRITE_AGE_MS_MAX: u64 = 3_000;
+
+/// The time for which a file must stay empty before it applies. An editor that saves in place
+/// truncates the file first.
+const EMPTY_TIME_MIN: Duration = Duration::from_millis(500);
 
 /// The current accounts and the path of the main ACL file.
 pub(crate) struct Access {
@@ -59,6 +64,21 @@ struct LoadedAcl {
     /// The file contents at the last read. They are kept even if they failed to parse, so that each
     /// error is logged only once.
     texts: Option<AclSources>,
+    /// The time of the first consecutive read that has found a file truncated.
+    truncated_at: Option<Monotonic>,
+}
+
+impl LoadedAcl {
+    /// Returns true if a file in `texts` has only just lost its contents.
+    fn is_being_saved(&mut self, texts: &AclSources, now: Monotonic) -> bool {
+        let had_contents = |path: &String| {
+            let known = self.texts.as_ref().and_then(|known| known.get(path));
+            known.is_some_and(|text| !text.is_empty())
+        };
+        let is_truncated = texts.iter().any(|(path, text)| text.is_empty() && had_contents(path));
+        self.truncated_at = is_truncated.then(|| self.truncated_at.unwrap_or(now));
+        self.truncated_at.is_some_and(|truncated_at| now.since(truncated_at) < EMPTY_TIME_MIN)
+    }
 }
 
 /// The result of an edit that has not been written yet.
@@ -108,6 +128,7 @@ impl Access {
             is_unpublished: false,
             has_shared_write: false,
             texts: Some(texts),
+            truncated_at: None,
         };
         let (path, current) = (path.to_owned(), Mutex::new(current));
         let (changing, recipients, reloaded, version) = Default::default();
@@ -400,6 +421,11 @@ impl Access {
         // Without the lock, a read that started before an edit could temporarily undo that edit.
         let _one = self.changing.lock().await;
         let texts = read(&self.disk, &self.path).await;
+        if let Ok(texts) = &texts
+            && self.current.lock().is_being_saved(texts, self.clock.monotonic())
+        {
+            return;
+        }
         if texts.as_ref().ok() == self.current.lock().texts.as_ref() {
             // The file has not changed for an interval, so it is not a copy in progress.
             let main = texts.as_ref().ok().and_then(|texts| texts.get(&self.path));
