@@ -67,6 +67,11 @@ pub(crate) fn add_devices(plan: &mut Plan, rng: &Rng) {
     let at_ms = if load.is_some() { LOAD_MS + LOAD_RECOVERY_MS } else { 0 };
     let lasts_ms = pick(&FAILURE_MS, rng);
     let (device, role) = draw_device(plan, &broker, rng);
+    // A check can miss these failures. Only the longer one leaves time to lose another member then.
+    let may_be_missed =
+        matches!(device, Device::HungLink | Device::SlowLink | Device::ReplicationPort)
+            && broker.replication == Replication::Raft;
+    let lasts_ms = if may_be_missed { FAILURE_MS[1] } else { lasts_ms };
     if !rng.chance(OVERLAP_SHARE) {
         let servers = plan.brokers.iter().map(|other| &other.node).chain(&plan.namesrvs);
         let servers = Vec::from_iter(servers);
