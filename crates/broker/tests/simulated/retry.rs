@@ -115,6 +115,24 @@ fn client_and_group_settings_control_retries() {
 }
 
 #[test]
+fn acknowledged_send_backs_survive_power_failures() {
+    for seed in 0..10 {
+        run(40 + seed, config(FlushMode::Sync), async |scene| {
+            let bodies = ["a", "b", "c"];
+            for body in bodies {
+                scene.send(body).await;
+            }
+            for failed in all(&scene, TOPIC).await {
+                send_back(&scene, &header(&failed)).await;
+                scene.power_cycle().await;
+            }
+            scene.control.sleep(60 * SECOND).await;
+            assert_eq!(all(&scene, "%RETRY%CG").await.len(), bodies.len());
+        });
+    }
+}
+
+#[test]
 fn failed_send_back_from_go_client_gets_no_response() {
     run(3, config(FlushMode::Async), async |scene| {
         let gone = ConsumerSendMsgBackRequestHeader {
