@@ -4,11 +4,9 @@
 //! attributes. It ignores code and URLs with a scheme. Headings get the anchors that GitHub assigns.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-/// Directories that contain build output or third-party files.
-const SKIPPED: [&str; 3] = [".git", "target", "node_modules"];
+use crate::markdown::{self, Line, Page, is_markdown, read};
 
 /// Returns one message for each broken link in the Markdown files under `root`.
 ///
@@ -16,10 +14,10 @@ const SKIPPED: [&str; 3] = [".git", "target", "node_modules"];
 /// Panics if a directory or a Markdown file cannot be read.
 pub fn violations(root: &Path) -> Vec<String> {
     let mut violations = Vec::new();
-    for file in markdown_files(root) {
+    for file in markdown::files(root) {
         let name = file.strip_prefix(root).unwrap_or(&file).display();
-        for (number, line) in prose_lines(&read(&file)) {
-            for target in targets(&without_code_spans(line)) {
+        for Line { number, text } in Page::parse(&read(&file)).prose {
+            for target in targets(&without_code_spans(text)) {
                 if let Err(problem) = resolve(root, &file, target) {
                     violations.push(format!("{name}:{number}: {target}: {problem}"));
                 }
@@ -48,23 +46,6 @@ fn resolve(root: &Path, file: &Path, target: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Returns the lines outside fenced code blocks, with their line numbers.
-fn prose_lines(text: &str) -> Vec<(usize, &str)> {
-    let (mut lines, mut open_fence) = (Vec::new(), None);
-    for (number, line) in (1..).zip(text.lines()) {
-        let trimmed = line.trim();
-        let info = trimmed.trim_start_matches(['`', '~']);
-        let marker = &trimmed[..trimmed.len() - info.len()];
-        match open_fence {
-            Some(open) if marker.starts_with(open) && info.is_empty() => open_fence = None,
-            Some(_) => {}
-            None if marker.len() >= 3 && !info.contains('`') => open_fence = Some(marker),
-            None => lines.push((number, line)),
-        }
-    }
-    lines
-}
-
 /// Removes the code spans that open and close within `line`.
 fn without_code_spans(line: &str) -> String {
     let (mut prose, mut rest) = (String::new(), line);
@@ -88,7 +69,7 @@ fn targets(line: &str) -> Vec<&str> {
 
 fn anchors(text: &str) -> BTreeSet<String> {
     let mut anchors = BTreeSet::new();
-    for (_, line) in prose_lines(text) {
+    for Line { text: line, .. } in Page::parse(text).prose {
         let explicit = delimited(line, " id=\"", '"').chain(delimited(line, " name=\"", '"'));
         anchors.extend(explicit.map(str::to_owned));
         let title =
@@ -118,28 +99,4 @@ fn slug(title: &str) -> String {
 /// Returns each part of `line` that lies between `start` and the next `end`.
 fn delimited<'a>(line: &'a str, start: &'a str, end: char) -> impl Iterator<Item = &'a str> {
     line.split(start).skip(1).filter_map(move |rest| Some(rest.split_once(end)?.0))
-}
-
-fn markdown_files(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).unwrap_or_else(|error| panic!("{}: {error}", dir.display()));
-    let mut files = Vec::new();
-    for entry in entries.flatten().filter(|it| !SKIPPED.iter().any(|name| it.file_name() == *name))
-    {
-        let path = entry.path();
-        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            files.extend(markdown_files(&path));
-        } else if is_markdown(&path) {
-            files.push(path);
-        }
-    }
-    files.sort();
-    files
-}
-
-fn is_markdown(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "md")
-}
-
-fn read(path: &Path) -> String {
-    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }

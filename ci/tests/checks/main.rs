@@ -5,3 +5,4 @@ mod in_an_hour;
 mod invariants_table;
 mod project_checks;
 mod shared_build;
+mod translations;
