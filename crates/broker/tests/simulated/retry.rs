@@ -4,6 +4,7 @@ use message::MessageExt;
 use protocol::body::SubscriptionGroupConfig;
 use protocol::header::{ConsumerSendMsgBackRequestHeader, PullMessageRequestHeader};
 use protocol::{Language, RemotingCommand, RequestCode, ResponseCode};
+use sim::fault::slow_disk;
 use store::FlushMode;
 
 use crate::scene::{SECOND, Scene, TOPIC, config, pull_header, run};
@@ -122,6 +123,8 @@ fn acknowledged_send_backs_survive_power_failures() {
             for body in bodies {
                 scene.send(body).await;
             }
+            // A flush must take longer than a response needs to reach the client.
+            slow_disk::files(&scene.control, &scene.broker, "commitlog", SECOND / 10);
             for failed in all(&scene, TOPIC).await {
                 send_back(&scene, &header(&failed)).await;
                 scene.power_cycle().await;
