@@ -18,6 +18,8 @@ use crate::startup::{self, Evidence, FileState, StoreMode};
 /// A member is considered unreachable after this many ticks without a report. This is also the Raft
 /// election timeout.
 pub(crate) const SILENCE_TICKS: u32 = 10;
+/// How long a member may omit an unchanged report, in ticks. It is far below [`SILENCE_TICKS`].
+const UNCHANGED_TICKS: u32 = 3;
 /// How long an elected member may take to start as the leader without making progress, in ticks.
 pub(crate) const BEGIN_TICKS: u32 = 150;
 /// How long other members are preferred after a leader has lost its quorum, in ticks.
@@ -141,6 +143,8 @@ pub struct Election {
     pub(crate) jitter: Box<dyn Fn() -> u32 + Send + Sync>,
     pub(crate) tick_at: Duration,
     pub(crate) ticked: u32,
+    /// The last report that this member sent, the Raft leader of that time, and the time.
+    pub(crate) sent: Option<(Report, u64, Duration)>,
     /// The current tick length. It is randomized for each Raft election, so that two members rarely
     /// campaign at the same time.
     pub(crate) tick: Duration,
@@ -208,6 +212,7 @@ impl Election {
             jitter: Box::new(jitter),
             tick_at: Duration::ZERO,
             ticked: 0,
+            sent: None,
             raft_term: 0,
             campaign_at: None,
             coordinator: Coordinator::default(),
@@ -351,9 +356,16 @@ impl Election {
     }
 
     /// Sends this member's report to the Raft leader, or to every peer if `all` is true or there is
-    /// no Raft leader.
+    /// no Raft leader. An unchanged report to the Raft leader is repeated only after a few ticks.
     pub(crate) fn send_report(&mut self, all: bool) {
         let (report, leader) = (self.report(), self.raft.raft.leader_id);
+        let is_repeated = self.sent.is_some_and(|(sent, to, at)| {
+            (sent, to) == (report, leader) && self.is_within(at, UNCHANGED_TICKS)
+        });
+        if is_repeated && !all && leader != INVALID_ID {
+            return;
+        }
+        self.sent = Some((report, leader, self.now.time));
         let peers = self.links.iter().filter(|to| all || leader == INVALID_ID || **to == leader);
         for to in peers {
             let verdict = self.peers.get(to).and_then(|peer| peer.verdict);

@@ -12,8 +12,8 @@ use crate::peer_message::{PeerMessage, RaftMessage};
 use crate::raft_storage::PersistentState;
 use crate::waiting::waiting_for;
 
-/// The interval at which a member reports to all peers, in ticks. The Raft leader receives a report
-/// on every tick.
+/// The interval at which a member reports to all peers, in ticks. The Raft leader receives a
+/// changed report on every tick.
 const BROADCAST_TICKS: u32 = 5;
 
 /// An event that advances the election.

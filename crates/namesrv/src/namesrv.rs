@@ -132,6 +132,11 @@ impl Namesrv {
         self.server.local_addr()
     }
 
+    /// Returns the registered brokers, as a client's query does.
+    pub fn clusters(&self) -> protocol::body::ClusterInfo {
+        self.state.table().clusters()
+    }
+
     /// Stops serving requests and closes all connections. Idempotent.
     pub async fn shutdown(&self) {
         self.stop.stop();

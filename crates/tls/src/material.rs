@@ -142,7 +142,16 @@ impl Prepared {
         options: TlsOptions,
         shared_names: SharedNames,
     ) -> Result<Self, TlsError> {
-        let mut provider = crypto_provider();
+        Self::with_provider(server, client, options, shared_names, crypto_provider())
+    }
+
+    pub(crate) fn with_provider(
+        server: &ServerTls,
+        client: Option<&ClientTls>,
+        options: TlsOptions,
+        shared_names: SharedNames,
+        mut provider: Arc<CryptoProvider>,
+    ) -> Result<Self, TlsError> {
         if options.uses_only_x25519 {
             let groups = &mut Arc::make_mut(&mut provider).kx_groups;
             groups.retain(|group| group.name() == rustls::NamedGroup::X25519);

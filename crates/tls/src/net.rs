@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use runtime::sync::RwLock;
 use runtime::{Boxed, Listener, ListenerBackend, Net, NetBackend, Stream};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 
 use crate::error::TlsError;
@@ -45,6 +46,20 @@ impl Tls {
         options: TlsOptions,
     ) -> Result<Self, TlsError> {
         let ready = Prepared::new(server, client, options, SharedNames::default())?;
+        Ok(Self(Arc::new(RwLock::new(Arc::new(ready)))))
+    }
+
+    /// Creates the configuration like [`Tls::with_options`], with other cryptography. The simulator
+    /// uses this to save CPU time. A renewal returns to the default cryptography.
+    #[doc(hidden)]
+    pub fn with_provider(
+        server: &ServerTls,
+        client: Option<&ClientTls>,
+        options: TlsOptions,
+        provider: Arc<CryptoProvider>,
+    ) -> Result<Self, TlsError> {
+        let names = SharedNames::default();
+        let ready = Prepared::with_provider(server, client, options, names, provider)?;
         Ok(Self(Arc::new(RwLock::new(Arc::new(ready)))))
     }
 

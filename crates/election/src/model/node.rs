@@ -133,6 +133,7 @@ impl Running {
             jitter: _,
             tick_at: _,
             ticked: _,
+            sent: _,
             tick: _,
             raft_term: _,
             campaign_at: _,
