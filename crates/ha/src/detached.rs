@@ -111,7 +111,7 @@ pub async fn lead_unreplicated(
     if was_replica && !has_own_epoch {
         state.save_detachment(handles, &files, (store.min_offset().0, end), true).await?;
     }
-    let known = files.load_identity().await;
+    let known = files.load_and_repair_identity().await;
     let log_id = match &known {
         Some(identity) => identity.log_id.clone(),
         None => new_log_id(handles, &state.epochs),

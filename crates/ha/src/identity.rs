@@ -10,7 +10,7 @@ use crate::node::Ha;
 impl Ha {
     /// Loads the store's identity. Call it before [`Ha::listen`].
     pub async fn load_identity(&self) {
-        let identity = self.files().load_identity().await;
+        let identity = self.files().load_and_repair_identity().await;
         *self.0.identity.lock() = identity;
     }
 

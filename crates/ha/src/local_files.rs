@@ -2,13 +2,14 @@
 //!
 //! | File | Contents |
 //! |---|---|
-//! | `identity.json` | The log that the store contains |
+//! | `identity.json`, `identity.json.bak` | The log that the store contains |
 //! | `replication.json` | The [`ReplicaState`] |
 //! | `epochs.json` | A group member's copy of that state |
 //! | `config/lastRun.json` | The evidence that the log may have lost visible messages |
 //!
 //! The identity only adds to the evidence of the epochs. A store without it must share an epoch with
-//! its peers, so the loss of that file never admits a foreign store.
+//! its peers, so the loss of that file never admits a foreign store. A leader without its identity
+//! would register a new log id and record a lost tail, so the file has a copy.
 
 use std::io;
 
@@ -21,6 +22,7 @@ use store::checked_file::{self, Checked, Identified};
 use crate::replica_state::{ReplicaState, ReplicaStateError, UNKNOWN_END};
 
 const IDENTITY: &str = "identity.json";
+const IDENTITY_COPY: &str = "identity.json.bak";
 const STATE: &str = "replication.json";
 const STATE_COPY: &str = "epochs.json";
 const LAST_RUN: &str = "config/lastRun.json";
@@ -123,13 +125,33 @@ impl LocalFiles {
         Self::with_state_path(&self.disk, &self.path_of(STATE_COPY)).save_state(state).await
     }
 
-    /// Returns the identity of the store, unless it is missing or corrupt.
+    /// Returns the identity of the store, unless both the file and its copy are missing or corrupt.
     pub async fn load_identity(&self) -> Option<StoreIdentity> {
-        let path = self.path_of(IDENTITY);
+        match self.read_identity(IDENTITY).await {
+            None => self.read_identity(IDENTITY_COPY).await,
+            identity => identity,
+        }
+    }
+
+    /// Like [`LocalFiles::load_identity`], and rewrites a file that is lost or outdated. The store
+    /// must be locked.
+    pub(crate) async fn load_and_repair_identity(&self) -> Option<StoreIdentity> {
+        let original = self.read_identity(IDENTITY).await;
+        let copy = self.read_identity(IDENTITY_COPY).await;
+        let is_intact = original == copy;
+        let identity = original.or(copy)?;
+        if !is_intact {
+            self.save_identity(&identity).await;
+        }
+        Some(identity)
+    }
+
+    async fn read_identity(&self, name: &str) -> Option<StoreIdentity> {
+        let path = self.path_of(name);
         match checked_file::read(&self.disk, &path).await {
-            Ok(file) => file.or_rebuild(&path, "the store's epochs identify its log"),
+            Ok(file) => file.or_rebuild(&path, "its copy or the store's epochs identify the log"),
             Err(error) => {
-                tracing::error!(path, %error, "failed to read the store's identity; using its epochs");
+                tracing::error!(path, %error, "failed to read the store's identity; using its copy or the epochs");
                 None
             }
         }
@@ -137,13 +159,12 @@ impl LocalFiles {
 
     /// Saves the identity. A failure is only logged, because a full disk must not prevent a startup.
     pub(crate) async fn save_identity(&self, identity: &StoreIdentity) {
-        let path = self.path_of(IDENTITY);
-        match checked_file::write(&self.disk, &path, identity).await {
-            Ok(()) => tracing::info!("this store contains {identity}"),
-            Err(error) => {
-                tracing::warn!(path, %error, "failed to save the store's identity; retrying at the next startup");
+        for path in [IDENTITY, IDENTITY_COPY].map(|name| self.path_of(name)) {
+            if let Err(error) = checked_file::write(&self.disk, &path, identity).await {
+                return tracing::warn!(path, %error, "failed to save the store's identity; retrying at the next startup");
             }
         }
+        tracing::info!("this store contains {identity}");
     }
 
     /// Reads the origin of a store that is not open yet. A store without epochs counts as empty,

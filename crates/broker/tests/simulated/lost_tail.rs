@@ -8,6 +8,7 @@ use protocol::header::{
 };
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use serde_json::json;
+use sim::fault::lost_files;
 use store::FlushMode;
 
 use crate::failover::{self, Cluster};
@@ -566,4 +567,27 @@ fn leader_whose_clock_is_ahead_of_its_follower_keeps_the_lost_tail() {
         assert_eq!(cluster.code(1, commit).await, Some(ResponseCode::SUCCESS));
         assert_eq!(moved_to(pull(&cluster, 1, "CG", 3).await), Some(1));
     });
+}
+
+#[test]
+fn loss_of_one_identity_file_is_no_lost_tail() {
+    for count in [1, 2] {
+        failover::run(21, async |cluster| {
+            let single =
+                BrokerConfig { role: Role::AsyncMaster, ha_listen: None, ..cluster.replica(0) };
+            let config = |at| if count == 1 { single.clone() } else { cluster.replica(at) };
+            (0..count).for_each(|at| cluster.start(at, config(at)));
+            cluster.control.sleep(10 * SECOND).await;
+            cluster.send(0, "kept").await;
+            // Each startup must restore the file that the next startup needs.
+            for lost in ["store/identity.json", "store/identity.json.bak", "store/identity.json"] {
+                cluster.control.sleep(40 * SECOND).await;
+                cluster.control.kill(&cluster.node(0));
+                lost_files::remove(&cluster.control, &cluster.node(0), |path| path == lost);
+                cluster.reconfigure(0, config(0));
+                cluster.control.sleep(10 * SECOND).await;
+                assert!(!cluster.reports(Kind::LostTail).await, "{count} replicas, {lost}");
+            }
+        });
+    }
 }

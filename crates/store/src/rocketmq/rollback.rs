@@ -123,7 +123,7 @@ impl Store {
     async fn hand_over_timers(&self) -> Result<u64, RollbackError> {
         let (disk, layout) = self.files();
         // The log is about to diverge from its replicas without a new epoch.
-        for name in ["identity.json", "epochs.json", "replication.json"] {
+        for name in ["identity.json.bak", "identity.json", "epochs.json", "replication.json"] {
             if_exists(disk.remove_file(&join(layout.root(), name)).await)?;
         }
         disk.sync_dir(layout.root()).await?;
