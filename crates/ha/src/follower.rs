@@ -256,6 +256,10 @@ impl Ha {
         let store = &self.0.store;
         if let Some(leader) = &refused.store {
             self.check_leader(&hello.epochs, &leader.epochs)?;
+            if let Some(offsets) = &refused.expired {
+                // The leader can fail before the next handshake, which sends the offsets again.
+                store.save_offsets_of_next_log(offsets).await?;
+            }
             let is_doubtful = self.may_have_committed_tail(&leader.epochs);
             let committed = if is_doubtful { hello.end } else { store.visible().reached() };
             let common = hello.epochs.common(hello.end, &leader.epochs, u64::MAX);

@@ -144,11 +144,23 @@ pub(crate) struct Refused {
     /// The committed log start, if `begin_at` discards the slave's log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) log_start: Option<u64>,
+    /// The queue offsets at the start of the master's log, if the slave must give up its own log.
+    /// Older versions omit them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) expired: Option<Box<ExpiredOffsets>>,
 }
 
 impl Refused {
     pub(crate) fn new(cause: String) -> Self {
-        Self { cause, code: None, divergence: None, begin_at: None, store: None, log_start: None }
+        Self {
+            cause,
+            code: None,
+            divergence: None,
+            begin_at: None,
+            store: None,
+            log_start: None,
+            expired: None,
+        }
     }
 
     pub(crate) fn not_leader() -> Self {

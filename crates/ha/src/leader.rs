@@ -172,6 +172,10 @@ impl Ha {
             }
             let cause =
                 format!("the slave's empty log must start at the master's start offset, {first}");
+            if config.leads && !hello.epochs.is_empty() {
+                // A slave that has replicated can have queue offsets without any record.
+                return self.refuse_log(cause).await.map(Err);
+            }
             return Ok(Err(Refused { begin_at: Some(first), ..Refused::new(cause) }));
         }
         let common = epochs.common(end, &hello.epochs, hello.end);
@@ -183,12 +187,7 @@ impl Ha {
             common.is_some() || is_member == Some(true) && own.shares_id(&hello.provenance());
         if config.leads && is_related && hello.end <= first && common != Some(first) {
             let cause = format!("retention has deleted the master's log up to {first}");
-            return Ok(Err(Refused {
-                begin_at: Some(first),
-                store: Some(Box::new(own)),
-                log_start: self.0.store.log_start(),
-                ..Refused::new(cause)
-            }));
+            return self.refuse_log(cause).await.map(Err);
         }
         match common {
             Some(common) if common < first && !config.leads || common < hello.first => {
@@ -211,6 +210,18 @@ impl Ha {
                 config.name
             )),
         }
+    }
+
+    /// Returns the refusal that makes a follower begin a new log at the start of this log.
+    async fn refuse_log(&self, cause: String) -> io::Result<Refused> {
+        let expired = self.expired_offsets(0, true).await?;
+        Ok(Refused {
+            begin_at: Some(expired.position),
+            store: Some(Box::new(self.provenance())),
+            log_start: self.0.store.log_start(),
+            expired: Some(Box::new(expired)),
+            ..Refused::new(cause)
+        })
     }
 
     /// Accepts a follower and sends a snapshot if it needs one. Returns the timeout for the

@@ -16,6 +16,8 @@ use crate::checked_file::{self, CheckError, Checked};
 use crate::commit_log::CommitLog;
 use crate::consume_queue::{Queue, Queues};
 use crate::deleted::{QueueStarts, entries};
+use crate::error::if_exists;
+use crate::layout::parent;
 use crate::queue_boundary::{is_expired_before, verified_first_at};
 
 /// The queue offsets that the messages before a log offset have used.
@@ -101,7 +103,7 @@ struct File {
     /// The offsets that apply once the first segment is deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     next: Option<Box<File>>,
-    /// See [`ExpiredTable::is_rebuilt`].
+    /// See [`ExpiredTable::is_rebuilt`]. In `next`, it marks the offsets of a replacement log.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     rebuilt: bool,
 }
@@ -121,8 +123,15 @@ impl File {
     fn at(mut self, log_start: u64) -> Self {
         self.next
             .take()
-            .filter(|next| next.offsets.position <= log_start)
+            .filter(|next| !next.rebuilt && next.offsets.position <= log_start)
             .map_or(self, |next| *next)
+    }
+
+    /// Returns the offsets of a replacement log that starts at `log_start`. An interrupted startup
+    /// may already have moved them out of `next`.
+    fn into_replacement(mut self, log_start: u64) -> Option<ExpiredOffsets> {
+        let file = self.next.take().map_or(self, |next| *next);
+        (file.rebuilt && file.offsets.position == log_start).then_some(file.offsets)
     }
 }
 
@@ -139,6 +148,8 @@ struct State {
     offsets: ExpiredOffsets,
     /// The offsets after the segment that retention deletes next.
     next: Option<ExpiredOffsets>,
+    /// The offsets of the log that is about to replace this log. The file has them instead of `next`.
+    replacement: Option<ExpiredOffsets>,
     /// True if the file is outdated.
     is_dirty: bool,
     /// True if the file lacks offsets that the queue files cannot supply either.
@@ -175,6 +186,20 @@ impl ExpiredTable {
         is_rebuilt: bool,
     ) -> io::Result<()> {
         checked_file::write(disk, path, &File { rebuilt: is_rebuilt, ..File::of(offsets)? }).await
+    }
+
+    /// Prepares the file for a new log that starts at `log_start`. Keeps only the offsets from
+    /// [`ExpiredTable::save_replacement`], and marks the file as rebuilt like a missing file.
+    pub(crate) async fn begin_log(disk: &Disk, path: &str, log_start: u64) -> io::Result<()> {
+        let file = checked_file::read::<File>(disk, path).await?;
+        let file = file.or_rebuild(path, "the leader supplies the offsets").filter(File::is_valid);
+        match file.and_then(|file| file.into_replacement(log_start)) {
+            Some(offsets) => Self::replace(disk, path, &offsets, true).await,
+            None => {
+                if_exists(disk.remove_file(path).await)?;
+                disk.sync_dir(parent(path)).await
+            }
+        }
     }
 
     /// Continues the empty queues at the result of [`ExpiredTable::read`]. Recovery must have scanned
@@ -276,10 +301,19 @@ impl ExpiredTable {
         if state.has_adopted { self.write(&mut state).await } else { Ok(()) }
     }
 
+    /// Durably adds the offsets of a replacement log. Only [`ExpiredTable::begin_log`] applies them.
+    pub(crate) async fn save_replacement(&self, offsets: &ExpiredOffsets) -> io::Result<()> {
+        let mut state = self.state.lock().await;
+        (state.replacement, state.is_dirty) = (Some(offsets.clone()), true);
+        self.write(&mut state).await
+    }
+
     async fn write(&self, state: &mut State) -> io::Result<()> {
         if state.is_dirty {
             state.next.take_if(|next| next.position <= state.offsets.position);
-            let next = state.next.as_ref().map(File::of).transpose()?.map(Box::new);
+            let next = state.replacement.as_ref().or(state.next.as_ref());
+            let next = next.map(File::of).transpose()?;
+            let next = next.map(|it| Box::new(File { rebuilt: state.replacement.is_some(), ..it }));
             let file = File { next, rebuilt: state.is_rebuilt, ..File::of(&state.offsets)? };
             checked_file::write(&self.disk, &self.path, &file).await?;
             (state.is_dirty, state.has_adopted) = (false, false);

@@ -9,6 +9,7 @@ use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use sim::fault::{bandwidth, full_disk, lost_files, wiped_disk};
 
 use crate::failover::{Cluster, run};
+use crate::log_start::FIRST_SEGMENT;
 use crate::pop::{deliveries, header, popped};
 use crate::scene::{
     Pulled, SECOND, Sent, TOPIC, commit_header, pull_header, send_header, send_request,
@@ -59,6 +60,19 @@ impl Cluster {
         self.control.sleep(SECOND).await;
         let pull = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(from));
         Pulled::of(self.request(at, pull).await.expect("a response")).bodies()
+    }
+
+    /// Waits until a replica has the file `path`, or lacks that file if `exists` is false.
+    async fn wait_for_file(&self, at: usize, path: &'static str, exists: bool) {
+        let runtime = self.control.runtime(&self.node(at));
+        let waiting = async move {
+            let deadline = runtime.clock.monotonic() + 10 * SECOND;
+            while runtime.disk.read(path).await.is_ok() != exists {
+                assert!(runtime.clock.monotonic() < deadline, "{path} has not changed");
+                runtime.clock.sleep(SECOND / 5_000).await;
+            }
+        };
+        self.control.on(&self.node(at), waiting).await.expect("the node is up");
     }
 
     /// Lets the current messages expire on the running replicas.
@@ -152,6 +166,37 @@ fn slave_that_discarded_its_expired_log_refuses_a_promotion_during_its_catch_up(
         let promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
         assert_eq!(cluster.code(1, promote).await, Some(ResponseCode::SYSTEM_ERROR));
     });
+}
+
+#[test]
+fn queues_continue_on_a_slave_whose_master_is_lost_while_it_discards_its_expired_log() {
+    for loses_power in [false, true] {
+        run(1, async |cluster| {
+            let config = |at| short_lived(cluster.replica(at));
+            (0..2).for_each(|at| cluster.start(at, config(at)));
+            cluster.lead(0).await;
+            cluster.send(0, "old").await;
+            cluster.control.kill(&cluster.node(1));
+            cluster.try_send(0, 0, "missed").await;
+            cluster.age().await;
+            cluster.reconfigure(1, config(1));
+            cluster.wait_for_file(1, "store/cut-to", true).await;
+            cluster.control.kill(&cluster.node(0));
+            if loses_power {
+                cluster.wait_for_file(1, "store/checkpoint", false).await;
+                cluster.control.power_fail(&cluster.node(1));
+                cluster.reconfigure(1, config(1));
+            }
+            cluster.control.sleep(10 * SECOND).await;
+            let mut promote = RemotingCommand::request_without_header(RequestCode::PROMOTE_BROKER);
+            assert_eq!(cluster.code(1, promote.clone()).await, Some(ResponseCode::SYSTEM_ERROR));
+            promote.ext_fields.insert(protocol::replication::ACCEPT_LOSS_FIELD, "true");
+            assert_eq!(cluster.code(1, promote).await, Some(ResponseCode::SUCCESS));
+            cluster.lead(1).await;
+            assert!(!cluster.files(1).contains_key(FIRST_SEGMENT));
+            assert_eq!(cluster.try_send(1, 0, "new").await.queue_offset(), 2);
+        });
+    }
 }
 
 #[test]

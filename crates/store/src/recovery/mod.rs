@@ -245,8 +245,8 @@ async fn detect_shutdown(disk: &Disk, layout: &Layout) -> Result<Shutdown, OpenE
     let unclean = plan.is_some()
         || read(disk, &layout.abort()).await?.is_some()
         || read(disk, &layout.default_abort()).await?.is_some();
-    if let Some(Plan::BeginAt(_)) = plan {
-        plan::remove_derived(disk, layout).await?;
+    if let Some(Plan::BeginAt(at)) = plan {
+        plan::remove_derived(disk, layout, at).await?;
     }
     Ok(Shutdown { plan, note: note.flatten(), unclean })
 }

@@ -11,6 +11,7 @@ use crate::checked_file;
 use crate::commit_log::ALLOCATED_MIN;
 use crate::config::StoreConfig;
 use crate::error::{OpenError, if_exists};
+use crate::expired::ExpiredTable;
 use crate::layout::{Layout, join, parent};
 use crate::removal::{self, Removal};
 use crate::segment_set::SegmentSet;
@@ -81,8 +82,9 @@ impl Plan {
     }
 }
 
-/// Durably removes every file that describes the log which [`begin_at`] discards.
-pub(super) async fn remove_derived(disk: &Disk, layout: &Layout) -> Result<(), OpenError> {
+/// Durably removes every file that describes the log which [`begin_at`] discards. The queue offsets
+/// of the new log, which starts at `at`, remain.
+pub(super) async fn remove_derived(disk: &Disk, layout: &Layout, at: u64) -> Result<(), OpenError> {
     let paths = vec![
         layout.checkpoint(),
         layout.default_checkpoint(),
@@ -90,10 +92,11 @@ pub(super) async fn remove_derived(disk: &Disk, layout: &Layout) -> Result<(), O
         layout.quarantine(),
         layout.rebuild_queues(),
         layout.deleted(),
-        layout.expired(),
         layout.clock_steps(),
     ];
-    remove_indexes(disk, layout, paths).await
+    remove_indexes(disk, layout, paths).await?;
+    let begun = ExpiredTable::begin_log(disk, &layout.expired(), at).await;
+    begun.map_err(|error| OpenError::disk(&layout.expired(), error))
 }
 
 /// Durably removes `paths`, and then the queues, the key index and the delay index.

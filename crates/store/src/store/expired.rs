@@ -47,6 +47,15 @@ impl Store {
         self.0.cleaner.expired.adopt(&theirs.topics, &self.0.log, &self.0.queues).await
     }
 
+    /// Durably saves the leader's offsets for a new log that begins at their position. Call this
+    /// before that log is planned, so that the store never lacks the offsets of its queues.
+    ///
+    /// # Errors
+    /// Returns an error if the write fails.
+    pub async fn save_offsets_of_next_log(&self, theirs: &ExpiredOffsets) -> io::Result<()> {
+        self.0.cleaner.expired.save_replacement(theirs).await
+    }
+
     /// Returns the topic and id of each queue with messages that the other replica does not serve,
     /// because expired messages had the same offsets there.
     ///
