@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use election::commit_point::{catch_up_target, has_caught_up};
-use election::epochs::{Epochs, SKIPPED_TERMS_MIN};
+use election::epochs::{Epochs, PROMOTION, SKIPPED_TERMS_MIN};
 use runtime::Stream;
 use runtime::sync::yield_now;
-use store::{AppendError, Part, ReplicateError};
+use store::{AppendError, ExpiredOffsets, Part, ReplicateError};
 use tokio::io::{BufReader, split};
 
 use crate::frame::{self, Frame, Hello, Reader, Refused, WINDOW_LEN, Welcome, Writer};
@@ -218,6 +218,12 @@ impl Ha {
             self.discard_log(hello, &refused, at).await?;
             return Err(FollowError::Changed);
         }
+        if let (Some(leader), Some(offsets)) = (&refused.store, &refused.expired)
+            && !self.may_have_only_current_log(&leader.epochs)
+        {
+            self.replace_log(hello, &leader.epochs, offsets).await?;
+            return Err(FollowError::Changed);
+        }
         let Some((epochs, end)) = refused.divergence else {
             return Err(FollowError::Refused(refused.cause));
         };
@@ -275,6 +281,45 @@ impl Ha {
             return Ok(store.set_aside_log_at_next_open(at, released.unwrap_or(0)).await?);
         }
         Ok(store.begin_at_next_open(at).await?)
+    }
+
+    /// Makes the next startup set a log aside that diverged from the leader's before its first record,
+    /// and begin an empty log at the position of the leader's `offsets`.
+    async fn replace_log(
+        &self,
+        hello: &Hello,
+        leader: &Epochs,
+        offsets: &ExpiredOffsets,
+    ) -> Result<(), FollowError> {
+        self.check_leader(&hello.epochs, leader)?;
+        let common = hello.epochs.common(hello.end, leader, u64::MAX);
+        let Some(common) = common.filter(|common| *common < hello.first) else {
+            return Err(FollowError::Refused("the master reported a wrong divergence".into()));
+        };
+        self.check_truncation(common).map_err(FollowError::Refused)?;
+        tracing::warn!(
+            common,
+            first = hello.first,
+            "the log diverged from the master's before its first record; setting it aside and \
+             replicating again"
+        );
+        // The new log can end before records that this replica has acknowledged.
+        let marked = match self.election() {
+            Some(election) => election.mark_incomplete().await,
+            None => self.update_state(|it| it.catch_up_to = Some(UNKNOWN_END)).await.map(|()| true),
+        };
+        if marked.map_err(io::Error::other)? {
+            self.0.store.save_offsets_of_next_log(offsets).await?;
+            self.0.store.replace_log_at_next_open(offsets.position).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns true if this slave's log may be the only current one, because its `master` may have
+    /// started on an old backup. Neither a promotion nor this replica's own writes explain a divergence.
+    fn may_have_only_current_log(&self, master: &Epochs) -> bool {
+        let promotions = master.last().map_or(0, |epoch| epoch.number / PROMOTION);
+        self.was_slave() && self.detached_at().is_none() && promotions <= self.promotions()
     }
 
     /// Returns true if `leader` may lack acknowledged records that this replica does not know to be

@@ -145,7 +145,7 @@ pub(crate) struct Refused {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) log_start: Option<u64>,
     /// The queue offsets at the start of the master's log, if the slave must give up its own log.
-    /// Older versions omit them.
+    /// Without `begin_at`, that log diverged before its first record. Older versions omit the offsets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) expired: Option<Box<ExpiredOffsets>>,
 }

@@ -190,8 +190,13 @@ impl Ha {
             return self.refuse_log(cause).await.map(Err);
         }
         match common {
-            Some(common) if common < first && !config.leads || common < hello.first => {
-                refuse(describe_gap(config.leads, common, first, hello.first))
+            Some(common) if common < hello.first && config.leads => {
+                let cause = describe_gap(true, common, first, hello.first);
+                // An older follower cannot replace its log, so it must only report the cause.
+                Ok(Err(Refused { begin_at: None, ..self.refuse_log(cause).await? }))
+            }
+            Some(common) if !config.leads && common < first.max(hello.first) => {
+                refuse(describe_gap(false, common, first, hello.first))
             }
             Some(common) if common < hello.end => {
                 let cause =
@@ -462,8 +467,9 @@ fn describe_gap(leads: bool, common: u64, own_first: u64, peer_first: u64) -> St
     if leads {
         format!(
             "the slave's log diverges from the master's at offset {common}, and cannot be \
-             truncated there because it starts at {peer_first}; move the slave's store aside and \
-             restart it with an empty store"
+             truncated there because it starts at {peer_first}; if the master was restored, stop it \
+             and promote the slave. Otherwise, move the slave's store aside and restart it with an \
+             empty store"
         )
     } else {
         format!(
@@ -480,7 +486,10 @@ mod tests {
     #[test]
     fn only_a_master_advises_emptying_the_store_of_its_peer() {
         let master = describe_gap(true, 100, 0, 200);
-        assert!(master.contains("it starts at 200; move the slave's store aside"), "{master}");
+        assert!(
+            master.contains("it starts at 200;") && master.ends_with("empty store"),
+            "{master}"
+        );
         let slave = describe_gap(false, 100, 0, 200);
         assert!(slave.ends_with("the slave's starts at 0 and the master's at 200"), "{slave}");
     }

@@ -78,6 +78,23 @@ pub(crate) async fn remove_front(
     Ok(())
 }
 
+/// Removes the segments that start before `end`, oldest first, even if no segment remains. The log
+/// must not be open.
+pub(crate) async fn remove_before(
+    disk: &Disk,
+    segments: &SegmentSet,
+    end: u64,
+    reason: Removal<'_>,
+) -> io::Result<()> {
+    let destination = reason.destination(disk).await?;
+    while let Some(first) = segments.first().filter(|first| first.base < end) {
+        unlink(disk, segments, first.base, destination.as_deref()).await?;
+        sync_directories(disk, segments, destination.as_deref()).await?;
+        segments.forget(first.base);
+    }
+    Ok(())
+}
+
 /// Removes the segments after `offset` newest first, so that a crash leaves no gap. The segment that
 /// contains `offset` stays, and the caller must then [zero its tail](zero_after_recovery).
 pub(crate) async fn remove_after(

@@ -13,6 +13,7 @@ use sim::fault::{partition, slow_disk, wiped_disk};
 
 use crate::aged::short_lived;
 use crate::failover::{Cluster, run};
+use crate::log_start::FIRST_SEGMENT;
 use crate::scene::{Pulled, SECOND, TOPIC, pull_header, send_header, send_request};
 
 type Files = BTreeMap<String, Bytes>;
@@ -48,6 +49,18 @@ impl Cluster {
             path.starts_with("store/set-aside/")
                 && bytes.windows(body.len()).any(|text| text == body.as_bytes())
         })
+    }
+
+    /// Lets the current messages expire on one broker, and then sends it the message `stray`.
+    async fn age_alone(&self, at: usize) {
+        for _ in 0..16 {
+            self.try_send(at, 0, &"x".repeat(20_000)).await;
+        }
+        let code = RequestCode::DELETE_EXPIRED_COMMITLOG;
+        self.request(at, RemotingCommand::request_without_header(code)).await;
+        self.control.sleep(100 * SECOND).await;
+        assert!(!self.files(at).contains_key(FIRST_SEGMENT));
+        self.try_send(at, 0, "stray").await;
     }
 
     pub(crate) async fn reports(&self, kind: Kind) -> bool {
@@ -435,5 +448,59 @@ fn an_intact_quorum_ignores_a_member_from_a_restored_copy_of_the_group() {
         }
         cluster.lead(1).await;
         assert_eq!(cluster.read(1, 0).await, ["production"]);
+    });
+}
+
+#[test]
+fn a_replica_whose_divergence_has_expired_sets_its_log_aside_and_rejoins() {
+    // Without `is_detached`, the replica is a master that a promotion replaces.
+    for (count, is_detached) in [(3, true), (2, true), (2, false)] {
+        run(14, async |cluster| {
+            let config = |at| if count == 3 { cluster.member(at) } else { cluster.replica(at) };
+            (0..count).for_each(|at| cluster.start(at, config(at)));
+            cluster.lead(0).await;
+            cluster.send(0, "shared").await;
+            cluster.control.sleep(SECOND).await;
+            let (diverged, leader) = if is_detached { (1, 0) } else { (0, 1) };
+            if is_detached {
+                let alone = BrokerConfig { role: Role::AsyncMaster, id: 0, ..cluster.replica(1) };
+                cluster.reconfigure(1, short_lived(BrokerConfig { ha_listen: None, ..alone }));
+            } else {
+                cluster.control.kill(&cluster.node(1));
+                cluster.reconfigure(0, short_lived(config(0)));
+            }
+            cluster.control.sleep(30 * SECOND).await;
+            cluster.age_alone(diverged).await;
+            cluster.control.kill(&cluster.node(diverged));
+            cluster.reconfigure(leader, config(leader));
+            cluster.lead(leader).await;
+            cluster.try_send(leader, 0, "later").await;
+
+            cluster.reconfigure(diverged, config(diverged));
+            cluster.lead(diverged).await;
+            assert_eq!(cluster.try_send(diverged, 0, "last").await.queue_offset(), 2);
+            assert_eq!(cluster.read(diverged, 0).await, ["shared", "later", "last"]);
+            assert!(cluster.has_set_aside(diverged, "stray"));
+            assert!(cluster.reports(Kind::DataSetAside).await);
+        });
+    }
+}
+
+#[test]
+fn a_slave_keeps_its_log_if_its_master_starts_on_an_expired_backup() {
+    run(15, async |cluster| {
+        let config = |at| short_lived(cluster.replica(at));
+        (0..2).for_each(|at| cluster.start(at, config(at)));
+        cluster.lead(0).await;
+        cluster.send(0, "shared").await;
+        let backup = cluster.files(0);
+        cluster.age_alone(0).await;
+        cluster.restore(0, &backup, "nothing", config(0));
+        cluster.control.sleep(30 * SECOND).await;
+        let cause = cluster.status(1).await.trouble.unwrap_or_default();
+        assert!(cause.contains("stop it and promote the slave"), "{cause}");
+        cluster.control.kill(&cluster.node(0));
+        cluster.lead(1).await;
+        assert_eq!(cluster.read(1, 17).await, ["stray"]);
     });
 }

@@ -5,16 +5,17 @@
 //! implemented as a recovery with an upper bound, so it happens at startup. The file is removed
 //! only afterwards, so a crash in between repeats the operation.
 
+use message::record::RecordError;
 use runtime::{Disk, EntryKind};
 
 use crate::checked_file;
-use crate::commit_log::ALLOCATED_MIN;
+use crate::commit_log::{ALLOCATED_MIN, BadRecord, next_at};
 use crate::config::StoreConfig;
 use crate::error::{OpenError, if_exists};
 use crate::expired::ExpiredTable;
 use crate::layout::{Layout, join, parent};
 use crate::removal::{self, Removal};
-use crate::segment_set::SegmentSet;
+use crate::segment_set::{Segment, SegmentSet};
 use crate::set_aside::SetAside;
 
 use super::missing::read;
@@ -73,6 +74,11 @@ impl Plan {
         })
     }
 
+    /// Returns true if the plan begins a new log. A crash during that plan can leave no segment.
+    pub(crate) async fn begins_log(disk: &Disk, layout: &Layout) -> Result<bool, OpenError> {
+        Ok(matches!(Self::read(disk, layout).await?, Some((Self::BeginAt(_), _))))
+    }
+
     /// Durably removes the file after the plan has been carried out.
     pub(super) async fn done(disk: &Disk, layout: &Layout) -> Result<(), OpenError> {
         let path = layout.plan();
@@ -117,7 +123,8 @@ pub(super) async fn remove_indexes(
     disk.sync_all().await.map_err(|error| OpenError::disk(layout.root(), error))
 }
 
-/// Makes the log start at `at` and removes the earlier segments. Later segments must be empty.
+/// Makes the log start at `at` and removes the earlier segments. Later segments must be empty,
+/// unless `reason` sets them aside.
 pub(super) async fn begin_at(
     disk: &Disk,
     config: &StoreConfig,
@@ -126,6 +133,11 @@ pub(super) async fn begin_at(
     reason: Removal<'_>,
 ) -> Result<(), OpenError> {
     let failed = |error| OpenError::disk(segments.directory(), error);
+    // The new segment is unused, so a repeated call does not set it aside.
+    let last_used = segments.all().into_iter().rfind(|it| it.end() > at && !is_unused(it));
+    if let (Some(last), Removal::Doubtful(..)) = (last_used, reason) {
+        removal::remove_before(disk, segments, last.end(), reason).await.map_err(failed)?;
+    }
     if segments.find(at).is_none() {
         // An empty log can start after `at`, if an earlier leader had deleted more segments.
         removal::remove_after(disk, segments, at, Removal::Empty).await.map_err(failed)?;
@@ -134,6 +146,10 @@ pub(super) async fn begin_at(
         created.map_err(|error| failed(error.into()))?;
     }
     removal::remove_front(disk, segments, at, reason).await.map_err(|error| failed(error.into()))
+}
+
+fn is_unused(segment: &Segment) -> bool {
+    matches!(next_at(segment, segment.base), Err(BadRecord::Record(RecordError::Magic(0))))
 }
 
 #[cfg(test)]

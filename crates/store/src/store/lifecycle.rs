@@ -16,7 +16,7 @@ use crate::consume_queue::{EndsStamp, encode_ends};
 use crate::delay::SaveError;
 use crate::error::{OpenError, ShutdownError};
 use crate::layout::{Layout, parent};
-use crate::recovery::{Recovered, RecoveryContext, read, recover, refuse_missing_log};
+use crate::recovery::{Plan, Recovered, RecoveryContext, read, recover, refuse_missing_log};
 
 /// How long a shutdown waits for dispatch, which may stall on a full disk.
 const DISPATCH_WAIT_MAX: Duration = Duration::from_secs(5);
@@ -82,7 +82,11 @@ impl Store {
             made.map_err(|error| OpenError::disk(layout.root(), error))?;
         }
         let mut locks = vec![lock(&disk, layout.lock()).await?];
-        refuse_missing_log(&disk, &layout).await?;
+        if let Err(error) = refuse_missing_log(&disk, &layout).await
+            && !Plan::begins_log(&disk, &layout).await?
+        {
+            return Err(error);
+        }
         if layout.has_log_elsewhere() {
             // Lock the log's directory as well, because a store with another root may be configured
             // to use it.

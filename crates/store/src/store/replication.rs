@@ -216,6 +216,18 @@ impl Store {
         self.plan_beginning(at, None).await
     }
 
+    /// Makes the next startup set the whole log aside and begin a new log at `at`, even if this log
+    /// has records after that offset. The log must have diverged before its first record.
+    ///
+    /// # Errors
+    /// Returns an error if an I/O operation fails.
+    pub async fn replace_log_at_next_open(&self, at: u64) -> io::Result<()> {
+        self.0.truncation_pending.store(true, Ordering::Release);
+        self.0.log.drain_pool().await?;
+        let note = self.note(SetAsideReason::CommittedTail, self.0.log.min_offset());
+        self.plan_reopening(Plan::BeginAt(at), Some(note)).await
+    }
+
     async fn plan_beginning(&self, at: u64, note: Option<SetAside>) -> io::Result<()> {
         let log = &self.0.log;
         if log.appended.reached() > log.min_offset().max(at) {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use sim::{Node, World, fault};
-use store::{FlushMode, Store, StoreConfig, StoreHandles};
+use store::{ExpiredOffsets, FlushMode, Store, StoreConfig, StoreHandles};
 
 use crate::harness::{append, open, read_everything, small};
 
@@ -51,6 +51,49 @@ fn a_committed_tail_or_a_whole_log_survives_a_power_loss_while_it_is_set_aside()
             world.restart(&node);
             let store = open(&world, &node, config.clone()).await.unwrap();
             assert_eq!(read_everything(&store).await.len(), usize::from(is_tail), "seed {seed}");
+            let [(root, _)] = store.set_aside().try_into().expect("there is one directory");
+            let aside = open(&world, &node, StoreConfig { root, ..config }).await.unwrap();
+            assert_eq!(read_everything(&aside).await, before, "seed {seed}");
+        });
+    }
+}
+
+#[test]
+fn a_replaced_log_and_the_next_queue_offsets_survive_a_power_loss_at_any_step() {
+    for seed in 0..150 {
+        let world = World::new(seed);
+        let node = world.node("broker");
+        world.block_on(async {
+            let config = small(FlushMode::Sync);
+            let (store, _) = filled(&world, &node).await;
+            let before = read_everything(&store).await;
+            let at = seed % 2 * config.segment_size;
+            let offsets = ExpiredOffsets::new(at, [("Orders".into(), [(0, 7)].into())].into());
+            // Without a plan, the offsets have no effect.
+            let unused = ExpiredOffsets::new(0, [("Quiet".into(), [(0, 7)].into())].into());
+            store.save_offsets_of_next_log(&unused).await.unwrap();
+            world.restart(&node);
+            let store = open(&world, &node, config.clone()).await.unwrap();
+            assert_eq!(store.queue("Quiet", 0).appended_end().0, 0);
+            store.save_offsets_of_next_log(&offsets).await.unwrap();
+            store.replace_log_at_next_open(at).await.unwrap();
+            world.lay_file(&node, "store/config/consumerOffset.json", b"Orders@CG").unwrap();
+            world.restart(&node);
+            let runtime = world.runtime(&node);
+            let handles =
+                StoreHandles { disk: runtime.disk, clock: runtime.clock, tasks: runtime.tasks };
+            world.record_crashes(&node);
+            world.spawn_on(&node, async { _ = Store::open(handles, small(FlushMode::Sync)).await });
+            for _ in 0..10_000 {
+                if world.recorded_operations(&node) as u64 <= seed / 2 {
+                    world.sleep(Duration::from_micros(100)).await;
+                }
+            }
+            world.power_fail(&node);
+            world.restart(&node);
+            let store = open(&world, &node, config.clone()).await.unwrap();
+            assert_eq!((store.min_offset().0, store.replicated_to()), (at, at), "seed {seed}");
+            assert_eq!(store.queue("Orders", 0).appended_end().0, 7, "seed {seed}");
             let [(root, _)] = store.set_aside().try_into().expect("there is one directory");
             let aside = open(&world, &node, StoreConfig { root, ..config }).await.unwrap();
             assert_eq!(read_everything(&aside).await, before, "seed {seed}");
