@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use hotfire_client::health::Survey;
 use hotfire_client::{Client, MemberChange};
 use runtime::sync::Stop;
 use serde::Deserialize;
@@ -22,6 +23,7 @@ struct StatusResponse {
 
 #[derive(Debug, Deserialize)]
 struct Status {
+    address: String,
     leads: bool,
     epoch: u64,
     end: u64,
@@ -111,20 +113,52 @@ pub async fn leave_until(
     was_out
 }
 
-/// Promotes one of `members`, and repeats that until one of them is the master.
+/// Runs the promotion that `cluster check` prints for the pair of `members`, until the pair has a master.
 pub async fn ensure_master(stage: &Stage, members: &[String]) {
     let client = start(stage);
-    while promote(stage, members).await.is_none() {
+    loop {
         let found = query_status(&client, members).await;
         if found.iter().any(|(status, _)| status.leads) {
             break;
         }
-        // The master has lost its disk, so no whole replica is left if every slave has a defect.
-        if found.iter().filter(|(status, _)| status.defect.is_some()).count() == members.len() {
-            let _ = client.promote_accepting_loss(&members[0]).await;
+        if let Ok(survey) = client.admin().survey().await
+            && follow_promotion(&client, &survey, &found, members.len()).await
+        {
+            break;
         }
+        stage.runtime.clock.sleep(PAUSE).await;
     }
     client.shutdown().await;
+}
+
+/// Runs the promotion in the findings of `survey`, for a pair in which `found` of `count` slaves respond.
+/// Returns true if the pair has a master.
+async fn follow_promotion(
+    client: &Client,
+    survey: &Survey,
+    found: &[(Status, &String)],
+    count: usize,
+) -> bool {
+    let status_at = |address: &str| {
+        let replica = survey.replicas.iter().find(|it| it.address == address)?;
+        Some((&replica.broker, replica.status.as_ref()?))
+    };
+    // A slave that has just started must register before the finding can name it.
+    let listed: Option<Vec<_>> = found.iter().map(|(it, _)| status_at(&it.address)).collect();
+    let Some(&[(broker, _), ..]) = listed.as_deref() else { return false };
+    if survey.replicas_of(broker).iter().any(|it| it.status.as_ref().is_some_and(|it| it.leads)) {
+        return true;
+    }
+    let command = format!("`hotfire replica promote {broker} --replica ");
+    let findings = survey.findings();
+    let printed = findings.iter().find_map(|it| it.fix.split_once(&command)?.1.split_once('`'));
+    let Some((address, _)) = printed else { return false };
+    let Err(error) = client.promote(address).await else { return true };
+    // The error permits a loss only if no better replica is left, and a stopped slave may be better.
+    found.len() == count
+        && error.to_string().contains("--accept-loss")
+        && status_at(address).is_some_and(|(_, status)| status.defect.is_some())
+        && client.promote_accepting_loss(address).await.is_ok()
 }
 
 /// Adds member `number` at its new `address` to the replica group at `brokers`. Returns once the

@@ -14,11 +14,13 @@ pub const LOWERED_OFFSETS_FIELD: &str = "loweredOffsets";
 /// The prefix of [`Status::trouble`] on an elected leader that has no quorum.
 pub const NO_QUORUM: &str = "no quorum";
 
+/// A promotion advances a pair's epoch number to the next multiple of this value.
+pub const PROMOTION: u64 = 1_000_000;
+
 /// Formats an epoch number for operators: `term 2` in a replica group, and otherwise the number of
 /// promotions and the number of restarts since the last promotion, such as `1.4`.
 pub fn format_epoch(epoch: u64) -> String {
     const FIRST_TERM: u64 = 1 << 40;
-    const PROMOTION: u64 = 1_000_000;
     match epoch.checked_sub(FIRST_TERM) {
         Some(term) => format!("term {term}"),
         None => format!("{}.{}", epoch / PROMOTION, epoch % PROMOTION),

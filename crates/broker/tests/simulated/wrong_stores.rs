@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker::{Broker, BrokerConfig, Role};
 use bytes::Bytes;
-use hotfire_client::health::Kind;
+use hotfire_client::health::{Finding, Kind};
 use hotfire_client::{Client, ClientConfig};
 use protocol::header::{PullMessageRequestHeader, SendMessageRequestHeader};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
@@ -64,6 +64,10 @@ impl Cluster {
     }
 
     pub(crate) async fn reports(&self, kind: Kind) -> bool {
+        self.finding(kind).await.is_some()
+    }
+
+    async fn finding(&self, kind: Kind) -> Option<Finding> {
         let node = self.control.node("client");
         let runtime = self.control.runtime(&node);
         let checking = async move {
@@ -71,7 +75,7 @@ impl Cluster {
             client.admin().check_cluster().await.expect("the name server responds")
         };
         let report = self.control.on(&node, checking).await.expect("the node is up");
-        report.findings.iter().any(|finding| finding.kind == kind)
+        report.findings.into_iter().find(|finding| finding.kind == kind)
     }
 }
 
@@ -502,5 +506,33 @@ fn a_slave_keeps_its_log_if_its_master_starts_on_an_expired_backup() {
         cluster.control.kill(&cluster.node(0));
         cluster.lead(1).await;
         assert_eq!(cluster.read(1, 17).await, ["stray"]);
+    });
+}
+
+#[test]
+fn the_finding_of_a_pair_without_a_master_names_the_slave_to_promote() {
+    run(16, async |cluster| {
+        let assert_names = async |at| {
+            cluster.control.sleep(10 * SECOND).await;
+            let fix = cluster.finding(Kind::BrokerMissing).await.expect("no master runs").fix;
+            let host = cluster.node(at).ip();
+            let command = format!("`hotfire replica promote broker-a --replica {host}:10911`");
+            assert!(fix.contains(&command), "{fix}");
+        };
+        (0..3).for_each(|at| cluster.start(at, cluster.replica(at)));
+        cluster.lead(0).await;
+        // The reconnect makes this slave learn the address of the other slave.
+        cluster.reconfigure(2, cluster.replica(2));
+        cluster.lead(0).await;
+        cluster.control.kill(&cluster.node(2));
+        cluster.send(0, "acknowledged").await;
+        cluster.control.kill(&cluster.node(0));
+        cluster.restart(2);
+        assert_names(1).await;
+        // A slave with a copied store is not whole, but the other slave can fetch its log.
+        cluster.restore(1, &cluster.files(1), "nothing", cluster.replica(1));
+        assert_names(2).await;
+        cluster.lead(2).await;
+        assert_eq!(cluster.read(2, 0).await, ["acknowledged"]);
     });
 }

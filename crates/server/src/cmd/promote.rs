@@ -24,6 +24,9 @@ pub(crate) struct PromoteArgs {
     /// Broker name that the master and its slaves share
     #[arg(value_name = "BROKER")]
     pub(crate) name: String,
+    /// Promote the slave at this address [default: the slave with the longest log]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) replica: Option<String>,
     /// Promote even if the master is reachable. Outside a replica group, its unreplicated messages
     /// may be missing from the new master
     #[arg(long)]
@@ -42,7 +45,7 @@ pub(crate) struct PromoteArgs {
 /// Promotes the slave with the longest log to master, and waits until the new master accepts sends.
 pub(super) async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<String, Failure> {
     let found = fetch_statuses(tool, Some(&args.name)).await?;
-    let (chosen, status) = choose(&found, args.force)?;
+    let (chosen, status) = choose(&found, args.replica.as_deref(), args.force)?;
     for (member, status) in found.iter().filter(|(member, _)| member.id == MASTER_ID && !args.force)
     {
         // A RocketMQ master reports no replication status, but responds.
@@ -103,9 +106,13 @@ fn still_reachable(master: &Member) -> Failure {
         .remedy("stop the master first to avoid losing messages, or pass --force")
 }
 
-/// Selects the slave with the longest log in the latest epoch. Unless `force` is set, fails if a
-/// static master is reachable or a replica group has a leader with a quorum.
-fn choose(found: &[ReplicaStatus], force: bool) -> Result<(&Member, &FullStatus), Failure> {
+/// Selects the slave at `address`, or else the slave with the longest log in the latest epoch. Unless
+/// `force` is set, fails if a static master is reachable or a replica group has a leader with a quorum.
+fn choose<'a>(
+    found: &'a [ReplicaStatus],
+    address: Option<&str>,
+    force: bool,
+) -> Result<(&'a Member, &'a FullStatus), Failure> {
     let known = found.iter().filter_map(|(member, status)| Some((member, status.as_ref().ok()?)));
     for (master, status) in known.clone().filter(|(_, status)| status.leads && !force) {
         if status.members.is_empty() {
@@ -120,6 +127,12 @@ fn choose(found: &[ReplicaStatus], force: bool) -> Result<(&Member, &FullStatus)
         }
     }
     let slaves = known.filter(|(_, status)| !status.leads);
+    if let Some(address) = address {
+        return slaves.clone().find(|(member, _)| member.address == address).ok_or_else(|| {
+            Failure::new(format!("no slave responds at {address}"))
+                .remedy("choose an address from `hotfire replica status`")
+        });
+    }
     slaves.max_by_key(|(_, status)| (status.epoch, status.end, status.defect.is_none())).ok_or_else(
         || {
             let causes = found.iter().filter_map(|(member, status)| {
@@ -160,12 +173,22 @@ mod tests {
     fn picks_the_longest_log_and_protects_a_reachable_master() {
         let mut found =
             vec![member(1, false, (2, 90)), member(2, false, (3, 50)), member(3, false, (3, 60))];
-        assert_eq!(choose(&found, false).ok().map(|(member, _)| member.id), Some(3));
+        assert_eq!(choose(&found, None, false).ok().map(|(member, _)| member.id), Some(3));
         found.push(member(0, true, (3, 70)));
-        assert!(choose(&found, false).is_err());
-        assert_eq!(choose(&found, true).ok().map(|(member, _)| member.id), Some(3));
+        assert!(choose(&found, None, false).is_err());
+        assert_eq!(choose(&found, None, true).ok().map(|(member, _)| member.id), Some(3));
         found[3].1 = Err("timed out".into());
-        assert_eq!(choose(&found, false).ok().map(|(member, _)| member.id), Some(3));
-        assert!(choose(&found[3..], false).is_err());
+        assert_eq!(choose(&found, None, false).ok().map(|(member, _)| member.id), Some(3));
+        assert!(choose(&found[3..], None, false).is_err());
+    }
+
+    #[test]
+    fn picks_the_named_slave_and_protects_a_reachable_master() {
+        let found =
+            [member(1, false, (2, 50)), member(2, false, (2, 90)), member(0, true, (2, 90))];
+        let id = |found, address| choose(found, Some(address), false).ok().map(|(it, _)| it.id);
+        assert_eq!(id(&found[..2], "10.0.0.1:1"), Some(1));
+        assert_eq!(id(&found[..2], "10.0.0.9:1"), None);
+        assert_eq!(id(&found[..], "10.0.0.1:1"), None);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::replication::Standing;
+use protocol::replication::{PROMOTION, Standing};
 
 use super::finding::{Finding, Kind};
 use super::known::KnownBroker;
@@ -21,7 +21,7 @@ impl Survey {
         for broker in self.known.brokers.values() {
             let replicas = self.replicas_of(&broker.name);
             let leader = replicas.iter().copied().find(|it| it.is_leader());
-            findings.extend(missing(broker, leader));
+            findings.extend(missing(broker, leader).map(|it| with_promotion(it, &replicas)));
             findings.extend(replicas.iter().filter_map(|replica| {
                 deposed(broker, replica, &replicas)
                     .or_else(|| out_of_sync(replica, leader, &replicas))
@@ -59,6 +59,33 @@ fn missing(broker: &KnownBroker, leader: Option<&Replica>) -> Option<Finding> {
         (_, Some(status)) if leader.member.is_some() => status.trouble.as_deref().map(finding),
         _ => leader.stat("storePoisoned").map(finding),
     }
+}
+
+/// Adds the command that promotes one of `replicas` to the finding of a pair without a master.
+fn with_promotion(finding: Finding, replicas: &[&Replica]) -> Finding {
+    let Some(slave) = slave_to_promote(replicas) else { return finding };
+    let fix = format!(
+        "start the master, or make sure that no master is running and run `hotfire replica promote \
+         {} --replica {}`",
+        slave.broker, slave.address
+    );
+    Finding { fix, ..finding }
+}
+
+/// Returns the slave with the longest log, or a whole slave that can fetch that log when it is promoted.
+/// Returns `None` in a replica group, and if a master responds.
+fn slave_to_promote<'a>(replicas: &[&'a Replica]) -> Option<&'a Replica> {
+    let running = replicas.iter().filter_map(|it| Some((*it, it.status.as_ref()?)));
+    if running.clone().any(|(_, status)| status.leads || status.number.is_some()) {
+        return None;
+    }
+    let (longest, newest) = running.clone().max_by_key(|(_, it)| (it.epoch, it.end))?;
+    let first = longest.stat("commitLogMinOffset").and_then(|text| text.parse().ok());
+    let can_fetch = running.filter(|(_, it)| {
+        it.epoch / PROMOTION == newest.epoch / PROMOTION && it.end >= first.unwrap_or(newest.end)
+    });
+    let best = can_fetch.max_by_key(|(_, it)| (it.defect.is_none(), it.epoch, it.end));
+    Some(best.map_or(longest, |(replica, _)| replica))
 }
 
 /// Reports a former leader that only stale name servers list. Its peers know only its address for
