@@ -76,15 +76,19 @@ impl Epochs {
     /// lost, but that epoch's number is still not reused.
     ///
     /// The slave may know later epochs, for example when this store was restored from a backup.
-    /// They are adopted unless they follow a promotion, because a replaced master must not outrank
-    /// its successor.
+    /// The next epoch outranks them, so a [replaced](Self::lacks_promotion_of) master must neither
+    /// adopt them nor fetch the tail.
     pub fn adopt(&mut self, theirs: &Epochs) {
-        if let (Some(own), Some(last)) = (self.last(), theirs.last())
-            && own.number / PROMOTION >= last.number / PROMOTION
-        {
-            self.replace_with(theirs, 0);
-            self.0.extend((own.rank() > last.rank()).then_some(Epoch { start: u64::MAX, ..own }));
-        }
+        let Some(last) = theirs.last() else { return };
+        let lost = self.last().filter(|own| own.rank() > last.rank());
+        self.replace_with(theirs, 0);
+        self.0.extend(lost.map(|own| Epoch { start: u64::MAX, ..own }));
+    }
+
+    /// Returns true if the last epoch of `other` follows a later promotion than the last epoch here.
+    pub fn lacks_promotion_of(&self, other: &Epochs) -> bool {
+        let promotions = |epochs: &Epochs| epochs.last().map_or(0, |last| last.number / PROMOTION);
+        promotions(self) < promotions(other)
     }
 
     /// Replaces these epochs with `theirs`, but keeps the earlier epochs of a log that starts at
@@ -255,10 +259,23 @@ mod tests {
         restored.adopt(&slave);
         assert_eq!(restored.begin(5, (0, 250), false).number, 4);
         assert_eq!(restored.common(250, &slave, 250), Some(250));
-        let (mut replaced, mut promoted) = (slave.clone(), slave);
-        let successor = promoted.begin(6, (0, 250), true);
-        replaced.adopt(&promoted);
-        assert!(replaced.begin(4, (0, 250), false).rank() < successor.rank());
+        assert!(!slave.lacks_promotion_of(&restored));
+        let mut promoted = slave.clone();
+        promoted.begin(6, (0, 250), true);
+        assert!(restored.lacks_promotion_of(&promoted) && !promoted.lacks_promotion_of(&restored));
+    }
+
+    #[test]
+    fn a_promoted_slave_adopts_the_epochs_of_a_promotion_that_it_has_missed() {
+        let first_master = epochs(&[(7, 0)]);
+        let mut slave = first_master.clone();
+        slave.begin(8, (0, 100), true);
+        for mut promoted in [first_master.clone(), Epochs::default()] {
+            promoted.adopt(&slave);
+            assert_eq!(promoted.begin(9, (0, 200), true).number, 2 * PROMOTION);
+            assert_eq!(promoted.common(200, &slave, 200), Some(200));
+            assert_eq!(promoted.common(200, &first_master, 150), Some(100));
+        }
     }
 
     #[test]

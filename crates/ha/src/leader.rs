@@ -4,7 +4,7 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use election::epochs::Epochs;
+use election::epochs::{Epoch, Epochs};
 use runtime::Stream;
 use runtime::sync::{Either, Watermark, race, yield_now};
 use store::Part;
@@ -267,7 +267,7 @@ impl Ha {
         hello: &Hello,
         epochs: Epochs,
     ) -> io::Result<()> {
-        let epoch = epochs.last().map_or(0, |epoch| epoch.number);
+        let last_epoch = epochs.last();
         let base = self.0.tables.state_base();
         let first_ack_within = self.welcome(&mut stream, hello, epochs).await?;
         runtime::sim_assert!(
@@ -316,7 +316,7 @@ impl Ha {
                 }
             }
         };
-        let sending = self.stream_log(&mut to, connection, hello, epoch, &acked);
+        let sending = self.stream_log(&mut to, connection, hello, last_epoch, &acked);
         let (Either::Left(ended) | Either::Right(ended)) = race(receiving, sending).await;
         if !hello.recovers_tail {
             replicas.leave(connection);
@@ -326,16 +326,17 @@ impl Ha {
         ended
     }
 
-    /// Sends the log until the connection fails. `epoch` is the last epoch that the follower knows.
+    /// Sends the log until the connection fails. `last_epoch` is the last epoch that the follower knows.
     async fn stream_log(
         &self,
         to: &mut Writer,
         connection: u64,
         hello: &Hello,
-        epoch: u64,
+        last_epoch: Option<Epoch>,
         acked: &Watermark,
     ) -> io::Result<()> {
         let Self(shared) = self;
+        let epoch = last_epoch.map_or(0, |epoch| epoch.number);
         let (store, clock) = (&shared.store, &shared.handles.clock);
         let (from, mut at) = (hello.end, hello.end);
         let (mut sent_commit_point, mut heartbeat_at) = (None, clock.monotonic());
@@ -360,6 +361,10 @@ impl Ha {
             // slave must learn before it receives the records.
             if shared.mode.term().is_some_and(|term| Epochs::of_term(term) != epoch) {
                 return Err(io::Error::other("a new term has started"));
+            }
+            // A slave that sends its log tail can begin to follow another master meanwhile.
+            if hello.recovers_tail && self.state().epochs.last() != last_epoch {
+                return Err(io::Error::other("this slave has followed another master"));
             }
             let is_last = part.is_none();
             if let Some(legacy) = &mut legacy {

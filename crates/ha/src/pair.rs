@@ -386,10 +386,22 @@ impl Ha {
             true => FollowError::NotYetFollower,
             false => FollowError::Refused(refused.cause),
         })?;
+        // Records must not be appended without their epochs, and a replaced master would outrank its
+        // successor with those epochs.
+        let is_replaced = self.state().epochs.lacks_promotion_of(&welcome.epochs);
+        if is_replaced && !self.state().promoting {
+            return Err(FollowError::Refused("the slave has followed a later master".into()));
+        }
         if let Some(theirs) = &welcome.expired {
             self.0.store.adopt_expired_offsets(theirs).await?;
         }
-        let saved = self.update_state(|state| state.epochs.adopt(&welcome.epochs));
+        let saved = self.update_state(|state| {
+            if state.epochs.is_older_than(&welcome.epochs) {
+                // A master has run since the shutdown that this slave observed.
+                state.master_stopped_at = None;
+            }
+            state.epochs.adopt(&welcome.epochs);
+        });
         saved.await.map_err(io::Error::other)?;
         self.replicate_from(stream, &welcome, None).await
     }

@@ -459,6 +459,83 @@ fn a_slave_truncates_an_epoch_that_its_master_lost_and_replaced_with_older_data(
     });
 }
 
+/// Starts a master with two slaves, which replicate one message.
+async fn start_with_two_slaves(cluster: &Cluster) {
+    (0..3).for_each(|at| cluster.start(at, cluster.replica(at)));
+    cluster.control.sleep(10 * SECOND).await;
+    cluster.send(0, "shared").await;
+    cluster.control.sleep(10 * SECOND).await;
+}
+
+/// Replaces the master with the first slave, which stops after the second slave has replicated a
+/// message from it.
+async fn replace_master_briefly(cluster: &Cluster) {
+    start_with_two_slaves(cluster).await;
+    cluster.control.kill(&cluster.node(0));
+    cluster.promote(1).await;
+    cluster.control.sleep(40 * SECOND).await;
+    cluster.send(1, "<successor>").await;
+    cluster.control.kill(&cluster.node(1));
+}
+
+#[test]
+fn a_replaced_master_recovers_no_records_of_its_successor() {
+    run(1, async |cluster| {
+        replace_master_briefly(&cluster).await;
+        // The name server would report the successor's epoch.
+        cluster.control.kill(&cluster.control.node("namesrv"));
+        cluster.restart(0);
+        assert!(cluster.status(0).await.leads);
+        cluster.restart(1);
+        cluster.control.sleep(30 * SECOND).await;
+        assert!(!cluster.status(0).await.leads);
+        assert_eq!(cluster.status(0).await.end, cluster.status(1).await.end);
+        assert!(!cluster.has_set_aside(0, "<successor>"));
+    });
+}
+
+#[test]
+fn a_promoted_slave_recovers_the_records_of_a_missed_master_with_their_epoch() {
+    run(1, async |cluster| {
+        replace_master_briefly(&cluster).await;
+        cluster.restart(0);
+        assert!(!cluster.status(0).await.leads);
+        cluster.promote(0).await;
+        cluster.control.sleep(40 * SECOND).await;
+        cluster.send(0, "later").await;
+        assert_eq!(cluster.read(0, 0).await, ["shared", "<successor>", "later"]);
+        assert!(!cluster.has_set_aside(2, "<successor>"));
+    });
+}
+
+#[test]
+fn a_slave_stops_sending_its_log_tail_when_it_follows_another_master() {
+    run(1, async |cluster| {
+        let (control, master) = (&cluster.control, cluster.node(0));
+        start_with_two_slaves(&cluster).await;
+        let backup = cluster.files(0);
+        for _ in 0..200 {
+            cluster.send(0, &"x".repeat(20_000)).await;
+        }
+        control.sleep(SECOND).await;
+        // The master needs about a minute to recover 4 MB, and cannot detect its replacement.
+        partition::both_ways(control, &master, &cluster.node(1));
+        partition::both_ways(control, &master, &control.node("namesrv"));
+        bandwidth::one_way(control, &cluster.node(2), &master, Some(60_000));
+        cluster.restore(0, &backup, "nothing", cluster.replica(0));
+        control.sleep(10 * SECOND).await;
+        cluster.promote(1).await;
+        control.sleep(30 * SECOND).await;
+        cluster.send(1, "<successor>").await;
+        control.sleep(60 * SECOND).await;
+        bandwidth::one_way(control, &cluster.node(2), &master, None);
+        partition::heal_all(control);
+        control.sleep(40 * SECOND).await;
+        assert_eq!(cluster.status(0).await.end, cluster.status(1).await.end);
+        assert!(!cluster.has_set_aside(0, "<successor>"));
+    });
+}
+
 #[test]
 fn a_promotion_waits_for_free_disk_space() {
     run(8, async |cluster| {

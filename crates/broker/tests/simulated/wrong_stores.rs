@@ -43,7 +43,7 @@ impl Cluster {
         ended.expect("the broker stops").expect_err("the store is refused").to_string()
     }
 
-    fn has_set_aside(&self, at: usize, body: &str) -> bool {
+    pub(crate) fn has_set_aside(&self, at: usize, body: &str) -> bool {
         self.files(at).iter().any(|(path, bytes)| {
             path.starts_with("store/set-aside/")
                 && bytes.windows(body.len()).any(|text| text == body.as_bytes())
