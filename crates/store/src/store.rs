@@ -366,7 +366,8 @@ impl Store {
     }
 
     /// Calls `seen`, in log order, for each record that is no older than `age` and within the last
-    /// `len_max` bytes of the log. Includes records that are not visible yet.
+    /// `len_max` bytes of the log. Includes records that are not visible yet. Returns the corrupt
+    /// ranges that may contain such records, for [`Store::each_repaired`].
     ///
     /// # Errors
     /// Returns an error if the log cannot be read.
@@ -375,7 +376,7 @@ impl Store {
         age: Duration,
         len_max: u64,
         mut seen: impl FnMut(&View<'_>),
-    ) -> io::Result<()> {
+    ) -> io::Result<Vec<std::ops::Range<u64>>> {
         let since_ms = self.0.clock.now_ms().saturating_sub(age.as_millis() as u64);
         let seen = |view: &View<'_>| {
             if !is_state_record(view) {
@@ -383,6 +384,23 @@ impl Store {
             }
         };
         self.0.log.each_since(since_ms, len_max, seen).await
+    }
+
+    /// Calls `seen` for each repaired message in a `range` that [`Store::each_newest`] has skipped.
+    ///
+    /// # Errors
+    /// Returns an error if a record cannot be read now, or awaits a repair.
+    pub async fn each_repaired(
+        &self,
+        range: std::ops::Range<u64>,
+        mut seen: impl FnMut(&View<'_>),
+    ) -> io::Result<()> {
+        let seen = |view: &View<'_>| {
+            if !is_state_record(view) {
+                seen(view);
+            }
+        };
+        self.0.log.each_repaired(range, seen).await
     }
 
     /// Reads messages from a queue.

@@ -1,5 +1,6 @@
 //! Appends messages to the store and waits for the durability guarantee.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -116,6 +117,13 @@ async fn append_once(
     keys: &[Fingerprint],
     mut then: impl FnMut(&[Appended]) + Send,
 ) -> Result<(Vec<Appended>, Option<u32>), Refusal> {
+    if deduplicator.is_incomplete(writer.clock.monotonic()) {
+        let indexing = Box::pin(deduplicator.index_repaired(&writer.store, &writer.clock));
+        let indexed = writer.clock.timeout(writer.ack_timeout(), indexing).await;
+        indexed.unwrap_or_else(|_| Err(ErrorKind::TimedOut.into())).map_err(|error| {
+            Refusal::system(format!("failed to check for a resent message: {error}; try again"))
+        })?;
+    }
     let mut mismatched = Vec::new();
     loop {
         let mut candidates = None;

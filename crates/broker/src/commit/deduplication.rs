@@ -6,14 +6,17 @@
 //! the message and responds with the original offsets.
 //!
 //! *Invariant:* the index is searched and updated only under the append lock, and contains only
-//! messages that are in this broker's log.
+//! messages that are in this broker's log. Repaired messages are added without that lock, because no
+//! send is looked up while the index is [incomplete](Deduplicator::is_incomplete).
 //!
 //! *Invariant:* a send is dropped only after a comparison with the stored record, so a hash collision
 //! cannot lose a message.
 
 use std::io;
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::sync::MutexGuard;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use message::record::View;
@@ -33,6 +36,12 @@ pub(crate) struct Deduplicator {
     /// A random seed, so that a producer cannot choose the slots of its messages.
     seed: u64,
     table: Mutex<FingerprintTable>,
+    /// The corrupt ranges of the window at startup, which a repair may restore.
+    skipped: Vec<Range<u64>>,
+    /// The time at which the messages in `skipped` have left the window.
+    skipped_until: Monotonic,
+    /// True until each message in `skipped` is indexed or known to be lost.
+    has_skipped: AtomicBool,
 }
 
 /// The stored messages that a send repeats.
@@ -54,7 +63,13 @@ impl Deduplicator {
         window: Duration,
     ) -> io::Result<Self> {
         let seed = rng.stream("deduplication").next_u64();
-        let deduplicator = Self { seed, table: Mutex::new(FingerprintTable::new(window)) };
+        let deduplicator = Self {
+            seed,
+            table: Mutex::new(FingerprintTable::new(window)),
+            skipped: Vec::new(),
+            skipped_until: clock.monotonic() + window,
+            has_skipped: AtomicBool::new(false),
+        };
         let read = store.each_newest(window, READ_LEN_MAX, |record| {
             if let Some(key) =
                 deduplicator.fingerprint(record.topic, record.body_crc, record.properties)
@@ -62,8 +77,34 @@ impl Deduplicator {
                 deduplicator.table.lock().insert(key, record.physical_offset.0, clock.monotonic());
             }
         });
-        read.await?;
-        Ok(deduplicator)
+        let skipped = read.await?;
+        Ok(Self { has_skipped: AtomicBool::new(!skipped.is_empty()), skipped, ..deduplicator })
+    }
+
+    /// Returns true if the original of any send may be in a corrupt range. The caller must then
+    /// [index the repaired messages](Self::index_repaired) first.
+    pub(crate) fn is_incomplete(&self, now: Monotonic) -> bool {
+        self.has_skipped.load(Ordering::Acquire) && now < self.skipped_until
+    }
+
+    /// Completes the index with the messages that were corrupt at startup.
+    ///
+    /// # Errors
+    /// Returns an error if such a message cannot be read now, or awaits a repair.
+    pub(crate) async fn index_repaired(&self, store: &Store, clock: &Clock) -> io::Result<()> {
+        for range in &self.skipped {
+            let insert = |record: &View<'_>| {
+                let offset = record.physical_offset.0;
+                if let Some(key) =
+                    self.fingerprint(record.topic, record.body_crc, record.properties)
+                {
+                    self.table.lock().insert_earlier(key, offset, clock.monotonic());
+                }
+            };
+            store.each_repaired(range.clone(), insert).await?;
+        }
+        self.has_skipped.store(false, Ordering::Release);
+        Ok(())
     }
 
     /// Computes the fingerprint of a message in its stored form. Returns `None` if the message has

@@ -153,6 +153,15 @@ impl FingerprintTable {
         shard.insert(Slot { hash: key.0.get(), offset });
     }
 
+    /// Adds a message that may precede the last one. It expires with the newest step.
+    pub(super) fn insert_earlier(&mut self, key: Fingerprint, offset: u64, now: Monotonic) {
+        let last_offset = self.steps.back().map_or(self.start, |step| step.last_offset);
+        self.insert(key, offset, now);
+        if let Some(step) = self.steps.back_mut() {
+            step.last_offset = last_offset.max(offset);
+        }
+    }
+
     fn expire(&mut self, now: Monotonic) {
         while let Some(step) = self.steps.front()
             && (now.since(step.until) > self.window || self.entries - step.entries >= ENTRIES_MAX)

@@ -1,11 +1,12 @@
 //! A replica group repairs corruption before any reader skips it.
 
+use broker::BrokerConfig;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use sim::fault::{bit_rot, lost_files};
 
 use crate::failover::{Cluster, run};
 use crate::pop;
-use crate::scene::{SECOND, commit_header, pull_header};
+use crate::scene::{SECOND, Sent, commit_header, pull_header, send_header, send_request};
 use crate::snapshot::is_metadata;
 
 const LOG: &str = "store/commitlog/00000000000000000000";
@@ -45,6 +46,36 @@ fn corrupt_message_is_skipped_only_after_every_voter_has_responded() {
             restart(&cluster, 2);
             cluster.lead(0).await;
             assert_eq!(cluster.read(0, 0).await, expected);
+        });
+    }
+}
+
+#[test]
+fn resend_is_stored_once_if_a_new_leader_finds_its_original_corrupt() {
+    // The number of corrupt replicas, and the offset in the response to the resend.
+    for (corrupt_count, expected) in [(2, 0), (3, 2)] {
+        run(1, async |cluster| {
+            let config = |at| BrokerConfig { duplicate_window_ms: 600_000, ..cluster.member(at) };
+            let send = async |at| {
+                let request = send_request(&send_header("UNIQ_KEY\u{1}1"), "<first>");
+                Sent::of(cluster.request(at, request).await.expect("a response"))
+            };
+            (0..3).for_each(|at| cluster.start(at, config(at)));
+            cluster.lead(0).await;
+            assert_eq!(send(0).await.queue_offset(), 0);
+            cluster.send(0, "<second>").await;
+            cluster.control.sleep(70 * SECOND).await;
+            cluster.control.kill(&cluster.node(2));
+            (0..corrupt_count).for_each(|at| corrupt(&cluster, at, "<first>"));
+            // The pull quarantines the record, so the next leader cannot index it.
+            let pull = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(0));
+            assert_eq!(cluster.code(0, pull).await, Some(ResponseCode::SYSTEM_ERROR));
+            cluster.reconfigure(0, config(0));
+            cluster.lead(0).await;
+            assert_eq!(send(0).await.code, ResponseCode::SYSTEM_ERROR);
+            cluster.reconfigure(2, config(2));
+            cluster.lead(0).await;
+            assert_eq!(send(0).await.queue_offset(), expected);
         });
     }
 }

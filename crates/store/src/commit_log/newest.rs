@@ -1,6 +1,7 @@
 //! Finds the most recent records by searching backwards from the end of the log.
 
 use std::io;
+use std::ops::Range;
 
 use message::record::View;
 
@@ -14,23 +15,53 @@ const STEP_LEN: u64 = 256 << 10;
 
 impl CommitLog {
     /// Calls `seen`, in log order, for each record stored since `since_ms` within the last
-    /// `len_max` bytes. Includes records that are not visible yet.
+    /// `len_max` bytes. Includes records that are not visible yet. Returns the corrupt ranges that may
+    /// contain such records.
     pub(crate) async fn each_since(
         &self,
         since_ms: u64,
         len_max: u64,
         mut seen: impl FnMut(&View<'_>),
-    ) -> io::Result<()> {
+    ) -> io::Result<Vec<Range<u64>>> {
         self.drain_pool().await?;
         let mut at = self.offset_before(since_ms, len_max).await?;
+        let mut skipped = Vec::new();
         while let Some(part) = self.part(at, STEP_LEN).await? {
             for record in records(&part) {
                 at += u64::from(record.store_size);
                 if record.store_timestamp >= since_ms {
                     seen(&record);
+                } else {
+                    skipped.clear();
                 }
             }
-            at = self.resume_offset(&part, at)?;
+            let next = self.resume_offset(&part, at)?;
+            if matches!(part, Part::Damaged { .. }) || has_unparsed_record(&part, at) {
+                skipped.push(at..next);
+            }
+            at = next;
+        }
+        Ok(skipped)
+    }
+
+    /// Calls `seen` for each record of `range` that is valid now, and skips the lost records.
+    ///
+    /// # Errors
+    /// Returns an error if a record cannot be read now, or awaits a repair.
+    pub(crate) async fn each_repaired(
+        &self,
+        range: Range<u64>,
+        mut seen: impl FnMut(&View<'_>),
+    ) -> io::Result<()> {
+        let mut at = range.start.max(self.min_offset());
+        while at < range.end
+            && let Some(part) = self.read_part(at, STEP_LEN.min(range.end - at), false).await?
+        {
+            if matches!(part, Part::Damaged { .. }) && self.may_restore(at..part.next()) {
+                return Err(io::Error::other(format!("the corrupt range at {at} awaits a repair")));
+            }
+            records(&part).for_each(|record| seen(&record));
+            at = part.next();
         }
         Ok(())
     }
@@ -38,9 +69,7 @@ impl CommitLog {
     /// Returns the offset at which a scan continues after it has parsed `part` up to `parsed_to`. A
     /// recent part is not validated, so valid records can follow a corrupt record.
     fn resume_offset(&self, part: &Part, parsed_to: u64) -> io::Result<u64> {
-        if let Part::Records { from, bytes, .. } = part
-            && parsed_to + BLANK_HEAD_LEN < from + bytes.len() as u64
-        {
+        if has_unparsed_record(part, parsed_to) {
             return next_valid_offset(&self.segments, parsed_to + 1, part.next());
         }
         Ok(part.next())
@@ -62,6 +91,12 @@ impl CommitLog {
             back *= 2;
         }
     }
+}
+
+/// Returns true if `part` has more than a blank marker after `parsed_to`.
+fn has_unparsed_record(part: &Part, parsed_to: u64) -> bool {
+    let Part::Records { from, bytes, .. } = part else { return false };
+    parsed_to + BLANK_HEAD_LEN < from + bytes.len() as u64
 }
 
 fn records(part: &Part) -> impl Iterator<Item = View<'_>> {

@@ -429,6 +429,8 @@ impl FastSendPath {
         }
         let (mut must_wake, mut unwaited, mut rejected) = (false, Vec::new(), Vec::new());
         let mut locked_index = service.writer.deduplicator.as_ref().map(Deduplicator::lock);
+        let is_incomplete =
+            service.writer.deduplicator.as_ref().is_some_and(|index| index.is_incomplete(now));
         charges.begin(now);
         for send in &*sends {
             let Some(queue) = send.queue(&self.targets, &self.half_messages) else { continue };
@@ -440,7 +442,10 @@ impl FastSendPath {
             let single = if send.is_batch { None } else { appends(&first).next() };
             let keys = || messages.iter().filter_map(|message| message.fingerprint);
             let mut index = locked_index.as_mut().filter(|_| keys().count() == messages.len());
-            if index.as_mut().is_some_and(|index| index.find(keys(), now).is_some()) {
+            if index
+                .as_mut()
+                .is_some_and(|index| is_incomplete || index.find(keys(), now).is_some())
+            {
                 // The ordinary path compares the send with the original, and returns its offsets.
                 continue;
             }
