@@ -75,7 +75,7 @@ impl Ha {
         SnapshotReader { stream, handles, timeout }
     }
 
-    /// Requests the state of the slave at `peer`, for a master that has lost its own. Returns the
+    /// Requests the state of the slave at `peer`, for a replica that has lost its own. Returns the
     /// snapshot and the offset up to which both logs are identical, or `None` if the slave has no
     /// intact state of this log.
     ///
@@ -92,6 +92,10 @@ impl Ha {
             (Frame::Welcome(it), stream) if self.uses_chunks(it.record_version) => {
                 let common = hello.epochs.common(hello.end, &it.epochs, it.end.unwrap_or(0));
                 let common = common.filter(|_| it.snapshot_follows == Some(true));
+                // A peer that has missed an epoch may also have missed its base. Only a leader, which
+                // would otherwise adopt its own state, accepts that risk.
+                let is_current = self.0.config.leads || !it.epochs.is_older_than(&hello.epochs);
+                let common = common.filter(|_| is_current);
                 let expired = it.expired.filter(|it| it.position <= hello.end && common.is_some());
                 if let Some(theirs) = expired {
                     self.0.store.adopt_expired_offsets(&theirs).await?;

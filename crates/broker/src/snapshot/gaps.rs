@@ -4,11 +4,13 @@
 //! |---|---|
 //! | Without other replicas | Adopts its state, which it has rebuilt from the log as far as possible |
 //! | An elected leader | If the election allows it, fetches another member's state or adopts its own |
+//! | A member of a group that cannot elect a leader | Fetches the state of a whole member |
 //! | A master with slaves | Fetches the state of a slave, and adopts its own only if no slave's is better |
 
 use std::time::Duration;
 
 use ha::{Election, Ha};
+use runtime::sync::race;
 
 use super::Snapshots;
 use super::received::Received;
@@ -23,6 +25,8 @@ const SLAVE_WAIT_MAX: Duration = Duration::from_secs(10);
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(10);
 /// The number of checks without a leader after which a majority dismisses its digest mismatches.
 const DISMISSED_AFTER: u32 = 5;
+/// The number of checks without a leader after which a member with a gap requests another state.
+const FETCHED_AFTER: u32 = 2 * DISMISSED_AFTER;
 
 /// Resolves the gap of a leader that has not started to serve yet. `accepts_loss` is true if the
 /// operator has promoted this replica despite its gap.
@@ -146,7 +150,10 @@ async fn fetch_state(
 /// Resolves the gaps that remain after startup. Never returns. Cancel safe.
 pub(crate) async fn watch(snapshots: &Snapshots, ha: &Ha) {
     match ha.election() {
-        Some(election) => watch_mismatch(snapshots, ha, election).await,
+        Some(election) => {
+            let blocked = watch_blocked_election(snapshots, ha, election);
+            race(watch_mismatch(snapshots, ha, election), blocked).await;
+        }
         None if snapshots.is_leader() => watch_slaves(snapshots, ha).await,
         None => {}
     }
@@ -168,6 +175,38 @@ async fn watch_slaves(snapshots: &Snapshots, ha: &Ha) {
                  stop this broker and remove the address from \"peers\" in replication.json, \
                  together with the key \"fileChecksum\""
             ),
+        }
+    }
+}
+
+/// Fetches the state of a whole member if all voters run and still elect no leader. This member may
+/// have the only log that can win, and its gap keeps it from leading. Never returns.
+async fn watch_blocked_election(snapshots: &Snapshots, ha: &Ha, election: &Election) {
+    let blocking_gap = || {
+        let is_blocked = !snapshots.is_leader()
+            && election.leader_id().is_none()
+            && ha.voters().iter().all(|voter| voter.is_reachable);
+        snapshots.machine.lineage().gap.filter(|_| is_blocked)
+    };
+    let mut blocked_checks = 0;
+    loop {
+        snapshots.clock.sleep(INTERVAL).await;
+        blocked_checks = blocking_gap().map_or(0, |_| blocked_checks + 1);
+        let Some(gap) = blocking_gap().filter(|_| blocked_checks >= FETCHED_AFTER) else {
+            continue;
+        };
+        blocked_checks = 0;
+        let recovering = async {
+            let received = find_better_state(snapshots, ha, gap, u64::MAX).await?;
+            // A leader that was elected meanwhile sends its own snapshot.
+            if let Some(received) = received.filter(|_| blocking_gap().is_some()) {
+                snapshots.install(received).await?;
+                tracing::warn!("recovered the metadata from another member for an election");
+            }
+            Ok::<_, String>(())
+        };
+        if let Err(cause) = Box::pin(recovering).await {
+            tracing::warn!(cause, "failed to recover the metadata from another member; retrying");
         }
     }
 }

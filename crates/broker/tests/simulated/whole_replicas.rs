@@ -108,6 +108,27 @@ fn member_without_its_snapshot_waits_for_a_whole_member() {
 }
 
 #[test]
+fn member_with_the_only_complete_log_fetches_the_state_of_a_lagging_member() {
+    run(1, async |cluster| {
+        start(&cluster).await;
+        let without_snapshot = || {
+            let mut backup = snapshot(&cluster, 1);
+            backup.files.retain(|path, _| !is_metadata(path));
+            backup
+        };
+        leave_lagging_member_with(&cluster, without_snapshot).await;
+        assert_blocked(&cluster, 1, "n1 lacks part of the replicated state").await;
+        wiped_disk::wipe(&cluster.control, &cluster.node(0));
+        cluster.reconfigure(0, cluster.member(0));
+        assert_eq!(bodies(&cluster).await, ["first", "last"]);
+        // Adopting its own state would have given the member a random base.
+        let files = copy(&cluster, 1).files;
+        let manifest = String::from_utf8_lossy(&files["store/config/snapshot.json"]);
+        assert!(manifest.contains(r#""base":0,"hasGap":false"#), "{manifest}");
+    });
+}
+
+#[test]
 fn member_without_its_snapshot_is_not_whole_even_if_the_log_is_empty() {
     run(5, async |cluster| {
         (0..3).for_each(|at| cluster.start(at, cluster.member(at)));
