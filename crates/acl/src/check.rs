@@ -16,7 +16,7 @@ impl Acl {
     /// # Errors
     /// Returns the reason why the request is denied.
     pub fn check(&self, request: &RemotingCommand, peer: IpAddr) -> Result<(), Denied> {
-        self.check_permission(request, peer, Permission::for_code(request.request_code()))
+        self.check_permission(request, peer, Permission::for_request(request))
     }
 
     /// Checks that `request` from `peer` is allowed, given the permission class of its code.

@@ -95,7 +95,7 @@ pub(crate) fn requirements(request: &RemotingCommand, cluster: &str) -> Vec<Requ
     if let Some(requirement) = tool_requirement(request) {
         return vec![requirement];
     }
-    let permission = Permission::for_code(request.request_code());
+    let permission = Permission::for_request(request);
     match permission.wants(request) {
         Wants::Rights(rights) => {
             rights.into_iter().map(|(it, right)| Requirement::Access(it.into(), right)).collect()

@@ -12,6 +12,7 @@ use protocol::body::{
     BatchAck, BatchAckMessageRequestBody, HeartbeatData, LockBatchRequestBody,
     QueryAssignmentRequestBody, SetMessageRequestModeRequestBody, UnlockBatchRequestBody,
 };
+use protocol::header::QueryConsumerOffsetRequestHeader;
 use protocol::{RemotingCommand, RequestCode};
 
 use crate::rights::Right;
@@ -174,6 +175,14 @@ impl Permission {
         }
     }
 
+    /// Returns the class of a request. An offset query that can commit offsets is a consumer's request.
+    pub(crate) fn for_request(request: &RemotingCommand) -> Self {
+        let code = request.request_code();
+        let may_commit = code == RequestCode::QUERY_CONSUMER_OFFSET
+            && request.ext_fields.get(QueryConsumerOffsetRequestHeader::START_AT_END).is_some();
+        if may_commit { Self::Consume } else { Self::for_code(code) }
+    }
+
     /// Returns the class of a request code. This is the only table of permissions, and a code that
     /// it does not list requires an administrator.
     pub fn for_code(code: RequestCode) -> Self {
@@ -251,7 +260,7 @@ impl Permission {
 
 /// Returns the authorization that `request` requires, according to [`Permission::for_code`].
 pub fn wants(request: &RemotingCommand) -> Wants {
-    Permission::for_code(request.request_code()).wants(request)
+    Permission::for_request(request).wants(request)
 }
 
 /// Returns the permission needed to send to a resource. Sending to a retry topic requires SUB on

@@ -74,6 +74,8 @@ struct Backlog {
     last_override: Ticket,
     /// The last change that resets or deletes offsets.
     last_fence: Ticket,
+    /// The last change that must share a record with the changes before it.
+    last_undivided: Ticket,
     /// This is appended before `queued`, so that it is as durable as the commits that caused it.
     progress: QueuedProgress,
     /// The number of consecutive changes, up to the last, that a POP update may join or overtake.
@@ -236,6 +238,45 @@ impl StateLog {
         let mut backlog = self.backlog.lock();
         self.admit(&backlog)?;
         Ok(backlog.push_update(pop))
+    }
+
+    /// Queues the first POP states of a group for one record, so that a failover keeps all or none.
+    pub(crate) fn queue_first_states(&self, states: Vec<PopChange>) -> Result<Ticket, Refusal> {
+        let mut backlog = self.backlog.lock();
+        self.admit(&backlog)?;
+        for state in states {
+            backlog.last_undivided = backlog.push(Change::Pop(state));
+        }
+        Ok(backlog.last())
+    }
+
+    /// Queues the first offsets of a group in a topic for one record, so that a failover keeps all or
+    /// none. Returns false and queues nothing if the group has an offset there, or if an unapplied
+    /// change may create one.
+    pub(crate) fn commit_first(
+        &self,
+        (topic, group): (&str, &str),
+        offsets: &[(i32, i64)],
+    ) -> Result<bool, Refusal> {
+        let (name, mut backlog) = (queue_key(topic, group, 0).0, self.backlog.lock());
+        backlog.prune(self.machine.applied.reached());
+        let applied = backlog.applied.0;
+        let mut commits = backlog.commits.range((name.clone(), 0)..=(name.clone(), i32::MAX));
+        if commits.any(|(_, (_, ticket))| *ticket > applied)
+            || backlog.last_override > applied
+            || !self.is_ready()
+            || self.state().offsets.has_any(topic, group)
+        {
+            return Ok(false);
+        }
+        self.admit(&backlog)?;
+        for &(queue, offset) in offsets {
+            let ticket =
+                backlog.push(Change::Commit(GroupOffset::new(topic, group, queue, offset)));
+            backlog.commits.insert((name.clone(), queue), (offset, ticket));
+            backlog.last_undivided = ticket;
+        }
+        Ok(true)
     }
 
     /// Queues an offset commit, unless the queue will have that offset anyway.
@@ -556,6 +597,8 @@ impl StateLog {
             && !runtime::buggify!("broker: POP updates are encoded for an older replica");
         while !backlog.queued.is_empty() {
             let encode = if is_compact { change::encode_compact } else { change::encode };
+            let is_undivided = backlog.appended < backlog.last_undivided.0;
+            let len_max = if is_undivided { self.store.state_len_max() } else { len_max };
             let (body, count) = encode(&backlog.queued, len_max);
             let mut appender = self.store.state_appender();
             let is_flushed = self.store.flushed().reached() >= self.store.appended().reached();

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use protocol::body::ConsumeFromWhere;
+use protocol::body::{ConsumeFromWhere, ConsumeType, MessageModel};
 use protocol::header::{
     COMMIT_DISCARDED_REMARK, QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader,
     UpdateConsumerOffsetRequestHeader,
@@ -17,6 +17,7 @@ use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
 use crate::services::cluster::forward::forwarded_at;
 use crate::services::consume::commit::{self, QUERY_WAIT_MAX};
+use crate::services::consume::first_offsets::StartAtEnd;
 use crate::services::consume::new_groups::{is_first_message_recent, must_read_all};
 use crate::services::queues::{find_recovered_within, first_offset};
 
@@ -62,12 +63,63 @@ pub(crate) async fn query(
     let queue = (header.topic.as_str(), header.consumer_group.as_str(), header.queue_id);
     let offset = match committed {
         Some(offset) => offset.min(cx.pulls.rewinds.highest_start(queue)),
-        None => starting_offset(cx, connection, &header).await?.ok_or_else(|| {
+        None => start_queue(cx, connection, request, &header).await?.ok_or_else(|| {
             let remark = "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first";
             Refusal::new(ResponseCode::QUERY_NOT_FOUND, remark)
         })?,
     };
     Ok(success(request).with_header(&QueryConsumerOffsetResponseHeader { offset }).into())
+}
+
+/// Like [`starting_offset`], but first commits the offsets of a new group that starts at the end.
+async fn start_queue(
+    cx: &Context,
+    connection: &Connection,
+    request: &RemotingCommand,
+    header: &QueryConsumerOffsetRequestHeader,
+) -> Result<Option<i64>, Refusal> {
+    let (topic, group) = (header.topic.as_str(), header.consumer_group.as_str());
+    let is_first_query = !cx.pulls.new_groups.contains(topic, group);
+    let start = starting_offset(cx, connection, header).await?;
+    // A query for a recent queue commits nothing for that queue, so it must not visit all others again.
+    let is_due = is_first_query || start.is_none();
+    let at_end = start_at_end(cx, connection, request, header).filter(|_| is_due);
+    let mut committed = Ok(());
+    if let Some(at_end) = at_end.filter(|_| !cx.state().offsets.has_any(topic, group)) {
+        committed = at_end.commit(&cx.pulls).await;
+    }
+    // A stalled log does not delay a consumer that has a backlog to read.
+    let highest = cx.pulls.rewinds.highest_start((topic, group, header.queue_id));
+    match cx.machine.offset(topic, group, header.queue_id).map(|it| it.min(highest)).or(start) {
+        None => committed.map(|()| None),
+        start => Ok(start),
+    }
+}
+
+/// Returns the queues that the sender of a query is known to start at the end.
+fn start_at_end<'a>(
+    cx: &Context,
+    connection: &Connection,
+    request: &RemotingCommand,
+    header: &'a QueryConsumerOffsetRequestHeader,
+) -> Option<StartAtEnd<'a>> {
+    let (topic, group) = (header.topic.as_str(), header.consumer_group.as_str());
+    let is_exact = header.set_zero_if_not_found == Some(false);
+    let queue_count = match request.ext_fields.get(QueryConsumerOffsetRequestHeader::START_AT_END) {
+        Some(count) => count.parse().ok()?,
+        None => {
+            // Java's pull consumers report the last offset regardless of their configuration.
+            let consumers = cx.clients.consumers();
+            let mode = consumers.consume_mode(group)?;
+            let is_known = mode.consume_from_where == ConsumeFromWhere::LastOffset
+                && mode.consume_type == ConsumeType::Passively
+                && mode.message_model == MessageModel::Clustering
+                && consumers.client_on(group, connection.id()).is_some()
+                && consumers.subscription(group, topic).is_some();
+            (is_known && !is_exact && cx.is_leader()).then_some(u32::MAX)?
+        }
+    };
+    (!message::topic::is_retry(topic)).then_some(StartAtEnd { topic, group, queue_count, is_exact })
 }
 
 /// Returns the offset at which a group without a committed offset must start, or `None` if the

@@ -119,6 +119,29 @@ fn running_group_skips_nothing_on_a_broker_or_queue_that_it_reaches_late() {
 }
 
 #[test]
+fn running_group_skips_nothing_in_a_queue_that_was_recent_at_its_start() {
+    run(6, async |cluster| {
+        cluster.start_namesrv("namesrv", NamesrvConfig::default()).await;
+        let listen = cluster.address(0, 10911);
+        let config =
+            BrokerConfig { listen, young_queue_bytes_max: 20_000, ..config(FlushMode::Async) };
+        cluster.start(0, with_grpc(&cluster, 0, config));
+        cluster.sleep(2).await;
+        let sdk = Sdk::connect(&cluster.control, &cluster.address(0, 8081), None).await;
+        // Each round sends this many messages to each of the four queues, and then reads one queue.
+        for (id, count, body) in [(0, 1, "old".to_owned()), (1, 3, "x".repeat(3_000))] {
+            for _ in 0..4 * count {
+                sdk.send(message(&body, |_| ())).await;
+            }
+            cluster.sleep(5).await;
+            let mut request = push_request(1);
+            request.queue.as_mut().unwrap().id = id;
+            assert_eq!(sdk.try_receive(request).await.1.len(), count);
+        }
+    });
+}
+
+#[test]
 fn entry_node_enforces_the_acl_for_a_broker_that_trusts_its_address() {
     run(3, async |cluster| {
         let trust = format!("globalWhiteRemoteAddresses: [{}]\n", cluster.node(0).ip());

@@ -18,6 +18,12 @@ command_header! {
     }
 }
 
+impl QueryConsumerOffsetRequestHeader {
+    /// A field that is specific to hotfire: the number of this broker's queues that the consumer
+    /// starts at the end if its group is new to the topic. The leader then commits their ends.
+    pub const START_AT_END: &'static str = "hotfireStartAtEnd";
+}
+
 command_header! {
     /// The result of a `QUERY_CONSUMER_OFFSET` request.
     QueryConsumerOffsetResponseHeader {

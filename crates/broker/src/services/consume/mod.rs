@@ -4,6 +4,7 @@ pub(crate) mod active_filters;
 pub(crate) mod commit;
 pub(crate) mod deferral_log;
 pub(crate) mod filtered_read;
+pub(crate) mod first_offsets;
 pub(crate) mod lost_tail;
 pub(crate) mod lost_tail_lifetime;
 pub(crate) mod mixed;

@@ -2,7 +2,8 @@
 //!
 //! Only a group that is new to the topic may. Its consumers start and commit one queue at a time,
 //! so the group stays new for a while after its first commit. That is remembered only in memory,
-//! because forgetting it causes a replay and never a loss.
+//! because forgetting it causes a replay and never a loss. To avoid that replay, the leader commits
+//! the starts of all queues at once if it knows that the group starts at the end (`first_offsets`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,6 +40,11 @@ impl NewGroups {
             entries.insert(key, (replica.clock.monotonic(), replica.store.appended().reached()));
         }
         u64::MAX
+    }
+
+    /// Returns true if this broker has recently seen the group without an offset in the topic.
+    pub(crate) fn contains(&self, topic: &str, group: &str) -> bool {
+        self.0.lock().contains_key(&(topic.to_owned(), group.to_owned()))
     }
 
     /// Returns the time in ms since the group started to consume the topic, or `None` if it has no

@@ -3,6 +3,7 @@
 //! RocketMQ redelivers a message through a retry topic. This broker redelivers it from its original
 //! queue, and moves it to the dead letter topic when the group's retry limit is reached.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -327,10 +328,15 @@ async fn create_states(
         pops.log.catch_up().await?;
         started_ms = group_start_ms(pops, pop);
     }
-    for id in &missing {
-        let action = Action::Create(starting_offset(pops, pop, *id, started_ms).await?);
-        last =
-            Some(queue_of(pop, *id).queue_change(pops, pops.rng.below(GENERATION_END), action)?);
+    let may_skip = !missing.is_empty() && !pop.from_first;
+    if may_skip && !pops.state().offsets.has_any(pop.topic, pop.group) {
+        last = Some(create_first_states(pops, pop, &missing, started_ms).await?);
+    } else {
+        for id in &missing {
+            let action = Action::Create(starting_offset(pops, pop, *id, started_ms, true).await?);
+            let generation = pops.rng.below(GENERATION_END);
+            last = Some(queue_of(pop, *id).queue_change(pops, generation, action)?);
+        }
     }
     if let Some(ticket) = last {
         pops.log.wait(ticket).await?.accept_unreplicated(Exemption::PopLease);
@@ -339,6 +345,39 @@ async fn create_states(
         queue_of(pop, id).load(pops, all);
     }
     Ok(())
+}
+
+/// Queues the states of a new group in the `requested` queues, and in each other queue whose backlog
+/// it skips. After a restart or failover, the group would read that queue from its first message.
+async fn create_first_states(
+    pops: &Pops,
+    pop: &PopRequest<'_>,
+    requested: &[u32],
+    started_ms: Option<u64>,
+) -> Result<Ticket, Refusal> {
+    // A gRPC group receives the messages that are stored from now on in a queue that it reaches later.
+    let others_ms = started_ms.or(pop.auto_renew.map(|_| pops.clock.now_ms()));
+    let mut starts = BTreeMap::new();
+    for id in requested {
+        starts.insert(*id, starting_offset(pops, pop, *id, started_ms, true).await?);
+    }
+    for id in 0..pops.tables.topic(pop.topic).map_or(0, |config| config.read_queue_nums) {
+        let queue = pops.store.find_queue(pop.topic, id).filter(|_| !starts.contains_key(&id));
+        let Some(queue) = queue else { continue };
+        match starting_offset(pops, pop, id, others_ms, false).await {
+            Ok(start) if start > pops.history().first_offset(&queue) => {
+                starts.insert(id, start);
+            }
+            // The gRPC endpoint repeats the request with the group's age.
+            Err(refusal) if refusal.code == ResponseCode::QUERY_NOT_FOUND => return Err(refusal),
+            // The failure of another queue must not fail this request.
+            _ => {}
+        }
+    }
+    let create = |(id, start)| {
+        queue_of(pop, id).change(pops.rng.below(GENERATION_END), Action::Create(start))
+    };
+    pops.log.queue_first_states(starts.into_iter().map(create).collect())
 }
 
 /// Returns the time at which a gRPC group started to consume the topic on any broker.
@@ -350,12 +389,13 @@ fn group_start_ms(pops: &Pops, pop: &PopRequest<'_>) -> Option<u64> {
 }
 
 /// Returns the offset at which a group starts to pop a queue. The group skips no message that was
-/// stored at or after `started_ms`.
+/// stored at or after `started_ms`, nor the last message of a queue that `is_requested`.
 async fn starting_offset(
     pops: &Pops,
     pop: &PopRequest<'_>,
     queue_id: u32,
     started_ms: Option<u64>,
+    is_requested: bool,
 ) -> Result<u64, Refusal> {
     let id = queue_id as i32;
     let committed = pops.machine.offset(pop.topic, pop.group, id);
@@ -389,7 +429,8 @@ async fn starting_offset(
             }
             match started_ms.filter(|_| first < last) {
                 Some(ms) => {
-                    pops.history().search_offset(queue, ms, Boundary::Lower).await?.min(last)
+                    let found = pops.history().search_offset(queue, ms, Boundary::Lower).await?;
+                    if is_requested { found.min(last) } else { found }
                 }
                 None => last,
             }

@@ -158,7 +158,7 @@ impl GroupQueue<'_> {
         pops.log.queue(Change::Pop(self.change(generation, action)))
     }
 
-    fn change(&self, generation: u64, action: Action) -> PopChange {
+    pub(super) fn change(&self, generation: u64, action: Action) -> PopChange {
         let Self { topic, group, queue_id } = *self;
         PopChange { topic: topic.to_owned(), group: group.to_owned(), queue_id, generation, action }
     }

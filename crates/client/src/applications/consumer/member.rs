@@ -19,7 +19,7 @@ use crate::applications::denial::Denial;
 use crate::applications::subscription::{Subscription, TagFilter};
 use crate::applications::trace::{self, Call};
 use crate::client::Client;
-use crate::config::PushConfig;
+use crate::config::{ConsumeFrom, PushConfig};
 
 /// The state shared by the tasks of one group consumer.
 pub(crate) struct Member {
@@ -136,6 +136,18 @@ impl Member {
     pub(crate) fn is_new(&self, queue: &MessageQueue) -> bool {
         let seen = self.first_seen.lock();
         seen.get(&queue.topic).is_some_and(|queues| !queues.contains(queue))
+    }
+
+    /// Returns the number of queues on the broker of `queue` that a new group starts at the end, or
+    /// `None` if this consumer would start `queue` elsewhere.
+    pub(crate) fn count_at_end(&self, queue: &MessageQueue) -> Option<u32> {
+        if self.config.from != ConsumeFrom::Last || message::topic::is_retry(&queue.topic) {
+            return None;
+        }
+        let seen = self.first_seen.lock();
+        let initial = seen.get(&queue.topic).filter(|queues| queues.contains(queue))?;
+        let on_broker = initial.iter().filter(|other| other.broker_name == queue.broker_name);
+        on_broker.map(|other| other.queue_id + 1).max()
     }
 
     /// Returns the assigned queues, sorted, excluding queues that are being released.

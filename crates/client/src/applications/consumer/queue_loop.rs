@@ -87,7 +87,7 @@ async fn resolve_start_offset(
     let (group, exact) = (&member.config.group, member.config.from_is_exact);
     let committed = match &member.local {
         Some(local) => local.get(queue).await?,
-        None => client.start_offset(group, queue, exact).await?,
+        None => client.query_start(group, queue, exact, member.count_at_end(queue)).await?,
     };
     if let Some(offset) = committed {
         return Ok(offset);

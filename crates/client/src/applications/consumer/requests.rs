@@ -144,6 +144,18 @@ impl Client {
         queue: &MessageQueue,
         exact: bool,
     ) -> Result<Option<QueueOffset>, ClientError> {
+        self.query_start(group, queue, exact, None).await
+    }
+
+    /// Like [`Client::start_offset`]. If the group is new to the topic, hotfire first commits the ends
+    /// of the broker's first `count_at_end` queues.
+    pub(crate) async fn query_start(
+        &self,
+        group: &str,
+        queue: &MessageQueue,
+        exact: bool,
+        count_at_end: Option<u32>,
+    ) -> Result<Option<QueueOffset>, ClientError> {
         let header = QueryConsumerOffsetRequestHeader {
             consumer_group: group.to_owned(),
             topic: queue.topic.clone(),
@@ -151,7 +163,13 @@ impl Client {
             broker_name: Some(queue.broker_name.clone()),
             set_zero_if_not_found: exact.then_some(false),
         };
-        match self.request_offset(queue, RequestCode::QUERY_CONSUMER_OFFSET, &header).await {
+        let mut request = RemotingCommand::request(RequestCode::QUERY_CONSUMER_OFFSET, &header);
+        if let Some(count) = count_at_end {
+            request
+                .ext_fields
+                .insert(QueryConsumerOffsetRequestHeader::START_AT_END, count.to_string());
+        }
+        match self.send_offset_request(queue, request).await {
             Ok(offset) => Ok(Some(offset)),
             Err(ClientError::Refused { code: ResponseCode::QUERY_NOT_FOUND, .. }) => Ok(None),
             Err(error) => Err(error),
@@ -271,9 +289,16 @@ impl Client {
         code: RequestCode,
         header: &impl CommandHeader,
     ) -> Result<QueueOffset, ClientError> {
+        self.send_offset_request(queue, RemotingCommand::request(code, header)).await
+    }
+
+    async fn send_offset_request(
+        &self,
+        queue: &MessageQueue,
+        request: RemotingCommand,
+    ) -> Result<QueueOffset, ClientError> {
         let address = self.address_of(queue).await?;
-        let response =
-            self.0.transport.request(&address, RemotingCommand::request(code, header)).await?;
+        let response = self.0.transport.request(&address, request).await?;
         // All offset responses have the same single field, so one header type decodes them all.
         let header = response.header::<GetMaxOffsetResponseHeader>();
         let header = header.map_err(|error| invalid_response(&address, error))?;
