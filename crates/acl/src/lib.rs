@@ -50,6 +50,6 @@ pub use monitor::MONITOR_ACCOUNT;
 pub use policy::{ALL_POLICIES, PLAIN_POLICY, PolicyRule, STRICT_FIELD, STRICT_POLICY};
 pub use principal::{Denial, Login, Principal};
 pub use rights::{Right, Rights, Rule};
-pub use signature::{Credentials, claimed_access_key, remove_signature};
+pub use signature::{Credentials, claimed_access_key, is_edit_signed, remove_signature, sign_edit};
 pub use stored::StoredAccount;
 pub use wants::{Permission, Resource, Wants, wants};

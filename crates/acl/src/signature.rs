@@ -56,6 +56,22 @@ pub fn remove_signature(request: &mut RemotingCommand) {
     request.ext_fields.remove(SIGNATURE);
 }
 
+/// Signs the account changes that a follower proposes to its leader.
+pub fn sign_edit(secret_key: &str, text: &str) -> String {
+    BASE64_STANDARD.encode(edit_mac(secret_key, text).finalize().into_bytes())
+}
+
+/// Returns true if `signature` is the result of [`sign_edit`]. The comparison takes constant time.
+pub fn is_edit_signed(secret_key: &str, text: &str, signature: &str) -> bool {
+    let proof = BASE64_STANDARD.decode(signature);
+    proof.is_ok_and(|proof| edit_mac(secret_key, text).verify_slice(&proof).is_ok())
+}
+
+/// Uses another key than [`mac`], so that the result is not a valid signature of a request.
+fn edit_mac(secret_key: &str, text: &str) -> Hmac<Sha1> {
+    keyed(&format!("hotfire account edit\0{secret_key}")).chain_update(text)
+}
+
 /// Returns the state of a signature before any content is added.
 pub(crate) fn keyed(secret_key: &str) -> Hmac<Sha1> {
     Hmac::new_from_slice(secret_key.as_bytes()).expect("HMAC accepts keys of any length")

@@ -4,24 +4,28 @@
 //! |---|---|
 //! | Leader or master | Validates the change against its own files, and appends the result to the log |
 //! | Follower in a group | Forwards the request, and waits until it has applied the change itself |
-//! | Slave | Changes only its own files |
+//! | Slave | Changes its own files, and later proposes a change of an account that its master lacks |
 //!
 //! Settings that describe one machine always change only on the broker that receives the request.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::Connection;
+use runtime::sync::{Either, race};
 use state::{Change, Latest, Override};
 
 use crate::base::config::settings;
 use crate::base::{HandlerResult, Refusal, success};
+use crate::commit::Exemption;
 use crate::handlers::authorize::Grant;
 use crate::handlers::context::{ActiveRole, Context, Leader};
 use crate::handlers::retention::{self, Target};
 use crate::services::cluster::forward::{self, Upstream};
 use crate::services::cluster::registration;
 use crate::services::overrides::edits::VIA_FILE;
+use crate::services::overrides::proposals::ProposedEdit;
 use crate::services::overrides::update;
 use crate::services::security::accounts::{self, Edit};
 use crate::services::security::lengths;
@@ -121,9 +125,55 @@ pub(crate) async fn change_accounts(
     if let Some(latest) = repeated {
         return Ok(success_at(request, latest.stamp.offset).into());
     }
+    if matches!(route, Route::Local) {
+        cx.reconciler.submit_later(access, &accounts::prepare(access, &edit).await?).await;
+    }
     accounts::edit_locally(access, &edit).await?;
     cx.reconciler.reconcile().await;
     Ok(success(request).into())
+}
+
+/// Commits the account changes that followers have proposed, unless later changes supersede them.
+///
+/// # Errors
+/// Returns an error if a change may not be committed. The follower then repeats its proposal.
+pub(crate) async fn commit_proposals(cx: &Context) -> Result<(), Refusal> {
+    let Some(leader) = cx.as_leader() else { return Ok(()) };
+    let edits = cx.reconciler.proposals.take(cx, cx.access()?).await;
+    if edits.is_empty() {
+        return Ok(());
+    }
+    // The end of the role waits for this function. It must not cancel a write of the files.
+    let Either::Left(_editing) = race(cx.shared.account_edits.lock(), cx.draining.stopped()).await
+    else {
+        return Ok(());
+    };
+    // The comparison must include this leader's own edits, and every request with an unknown outcome.
+    cx.reconciler.reconcile().await;
+    match race(commit_current(leader, edits), cx.draining.stopped()).await {
+        Either::Left(result) => result,
+        Either::Right(()) => Ok(()),
+    }
+}
+
+/// Commits the `edits` that replace the latest change of their objects.
+async fn commit_current(leader: &Leader, edits: Vec<ProposedEdit>) -> Result<(), Refusal> {
+    leader.log.catch_up().await?;
+    let mut changes = BTreeMap::new();
+    for ProposedEdit { value, replaces } in edits {
+        let key = value.key();
+        let change = Change::Override { values: vec![value], via: VIA_FILE.to_owned() };
+        let is_current = leader.state().overrides.0.get(&key).map(|it| it.stamp) == replaces;
+        if is_current && leader.check_version(change.version()).is_ok() {
+            tracing::info!(key, "replicating an account change that only a follower had");
+            changes.insert(key, change);
+        }
+    }
+    if !changes.is_empty() {
+        let committed = leader.log.submit(changes.into_values().collect()).await?;
+        committed.accept_unreplicated(Exemption::NoClientWaits);
+    }
+    Ok(())
 }
 
 /// The way in which this broker performs a cluster-wide change.

@@ -9,6 +9,7 @@ use state::Change;
 
 use crate::base::counters::statistics::SAMPLE_INTERVAL;
 use crate::handlers::context::{Context, Leader};
+use crate::handlers::overrides;
 use crate::services::cluster::registration;
 use crate::services::consume::lost_tail_lifetime;
 use crate::services::foreign::catch_up::CatchUp;
@@ -260,7 +261,8 @@ pub(crate) async fn write_overrides(cx: Arc<Context>) {
 }
 
 /// Periodically reloads the ACL files until shutdown, and removes the clients with revoked keys from
-/// their groups, so that other consumers take over their queues.
+/// their groups, so that other consumers take over their queues. A leader also commits the account
+/// changes of its followers.
 pub(crate) async fn reload_accounts(cx: Arc<Context>) {
     let mut checked = 0;
     while cx.sleep(RELOAD_INTERVAL).await {
@@ -269,6 +271,12 @@ pub(crate) async fn reload_accounts(cx: Arc<Context>) {
             if std::mem::replace(&mut checked, access.version.reached()) != checked {
                 let revoked = access.recipients.take_revoked(&access.acl());
                 revoked.into_iter().for_each(|connection| cx.remove_connection(connection));
+            }
+            if let Err(refusal) = Box::pin(overrides::commit_proposals(&cx)).await {
+                tracing::debug!(
+                    cause = refusal.remark,
+                    "failed to commit a follower's account changes"
+                );
             }
         }
     }

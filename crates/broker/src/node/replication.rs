@@ -604,7 +604,8 @@ impl ha::Tables for ReplicatedTables {
 
     fn commits(&self, again: bool) -> Option<Bytes> {
         let cx = self.context().ok()?;
-        reports::encode(&cx, again).or_else(|| Some(cx.machine.pending_commits(again)?.encode()))
+        reports::encode(&cx, again, || cx.reconciler.proposals.take_outgoing())
+            .or_else(|| Some(cx.machine.pending_commits(again)?.encode()))
     }
 
     fn foreign_master(&self) -> Boxed<'_, Foreign> {
@@ -670,10 +671,12 @@ impl ha::Tables for ReplicatedTables {
     }
 
     fn try_take_commits(&self, text: &Bytes, end: u64) -> bool {
-        let Some(leader) = self.context().ok().and_then(|cx| cx.as_leader().cloned()) else {
-            return true;
-        };
-        reports::receive(&leader, text);
+        let Ok(cx) = self.context() else { return true };
+        let Some(leader) = cx.as_leader() else { return true };
+        reports::receive(leader, text);
+        if cx.shared.access.is_some() {
+            cx.reconciler.proposals.receive(text);
+        }
         PendingCommits::decode(text, end)
             .inspect_err(|error| tracing::warn!(error, "failed to parse a slave's offset commits"))
             .ok()

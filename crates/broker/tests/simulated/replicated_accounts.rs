@@ -5,7 +5,7 @@ use grpc::proto::Code as GrpcCode;
 use hotfire_client::plan::{AccountSettings, Current, Placement, PlanError, Planner};
 use hotfire_client::{Admin, Client, ClientConfig, Credentials};
 use namesrv::NamesrvConfig;
-use protocol::body::{AclConfig, TopicRouteData};
+use protocol::body::{AclConfig, ClusterInfo, TopicRouteData};
 use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
 use sim::fault::{lost_files, partition, slow_disk, wiped_disk};
 
@@ -726,5 +726,110 @@ fn a_new_member_denies_no_key_until_it_has_the_accounts() {
         group.on.sleep(30).await;
         assert_eq!(try_both(SECRET).await.0, Status::SUCCESS);
         assert_eq!(try_both("wrong-key").await, (Status::NO_PERMISSION, GrpcCode::UNAUTHORIZED));
+    });
+}
+
+#[test]
+fn an_edit_just_before_the_loss_of_the_leadership_reaches_the_group() {
+    for is_killed in [true, false] {
+        run(3345, async |on| {
+            let group = Secured::start(on, 3).await;
+            let on = &group.on;
+            // Without a preferred leader, the former leader remains a follower.
+            let config = |at| {
+                let mut config = group.config(at);
+                config.peers.as_mut().expect("the broker is a member").preferred = None;
+                config
+            };
+            (0..3).for_each(|at| on.start(at, config(at)));
+            on.sleep(30).await;
+            let cluster = request(Code::GET_BROKER_CLUSTER_INFO, &[]);
+            let cluster = on.request("namesrv:9876", cluster).await.body;
+            let brokers = ClusterInfo::decode(&cluster).expect("a cluster").broker_addr_table;
+            let address = &brokers[&config(0).name].broker_addrs[&0];
+            let leader = (0..3).find(|at| on.address(*at, 10911) == *address).expect("a leader");
+            for at in (0..3).filter(|at| *at != leader) {
+                partition::both_ways(&on.control, &on.node(at), &on.node(leader));
+            }
+            if is_killed {
+                group.kill(leader);
+            }
+            group.write_file(leader, &with_shop(SECRET));
+            on.sleep(20).await;
+            partition::heal_all(&on.control);
+            if is_killed {
+                on.start(leader, config(leader));
+            }
+            on.sleep(40).await;
+            for at in 0..3 {
+                assert_eq!(group.users(at).await, ["the-shop"], "{at} {is_killed}");
+            }
+        });
+    }
+}
+
+#[test]
+fn an_edit_of_a_follower_that_has_not_led_stays_local() {
+    run(3346, async |on| {
+        let group = Secured::start(on, 3).await;
+        group.write_file(1, &with_shop(SECRET));
+        group.on.sleep(40).await;
+        assert_eq!(group.users(1).await, ["the-shop"]);
+        assert!(group.users(0).await.is_empty());
+    });
+}
+
+#[test]
+fn a_command_that_reached_only_the_slave_reaches_the_returning_master() {
+    for restarts in [false, true] {
+        run(3347, async |on| {
+            let pair = Secured::start(on, 2).await;
+            pair.ok(0, create_user("the-former")).await;
+            pair.on.sleep(15).await;
+            pair.kill(0);
+            if restarts {
+                pair.restart(1, pair.config(1)).await;
+            }
+            pair.ok(1, create_user("the-shop")).await;
+            pair.ok(1, delete_user("the-former")).await;
+            if restarts {
+                pair.restart(1, pair.config(1)).await;
+            }
+            pair.restart(0, pair.config(0)).await;
+            pair.on.sleep(20).await;
+            for at in 0..2 {
+                assert_eq!(pair.users(at).await, ["the-shop"], "{at} {restarts}");
+            }
+        });
+    }
+}
+
+#[test]
+fn a_change_on_the_master_supersedes_an_earlier_command_on_the_slave() {
+    run(3348, async |on| {
+        let pair = Secured::start(on, 2).await;
+        partition::both_ways(&pair.on.control, &pair.on.node(0), &pair.on.node(1));
+        pair.ok(1, create_user("the-shop")).await;
+        pair.on.sleep(40).await;
+        pair.call(0, create_user("the-shop")).await;
+        pair.call(0, delete_user("the-shop")).await;
+        partition::heal_all(&pair.on.control);
+        pair.assert_stays_revoked(0).await;
+        assert!(pair.users(1).await.is_empty());
+    });
+}
+
+#[test]
+fn a_master_ignores_the_changes_of_a_slave_that_lacks_its_administrators_key() {
+    run(3349, async |on| {
+        let pair = Secured::start(on, 2).await;
+        pair.kill(0);
+        pair.write_file(0, &ROOT_ONLY.replace("12345678", "another-secret"));
+        // Without its history, the master does not replicate its own key.
+        lost_files::remove(&pair.on.control, &pair.on.node(0), |it| it.contains("accountHistory"));
+        pair.ok(1, create_user("the-shop")).await;
+        pair.restart(0, pair.config(0)).await;
+        pair.assert_stays_revoked(0).await;
+        assert_eq!(pair.users(1).await, ["the-shop"]);
     });
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ha::Ha;
+use serde::Serialize;
 
 use super::rules::RECORD_VERSION;
 use crate::base::retention_inputs::Report;
@@ -13,8 +14,22 @@ use crate::log::replica::Replica;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Returns a frame with this follower's report, if a report is due or the connection `is_new`.
-pub(crate) fn encode(replica: &Replica, is_new: bool) -> Option<Bytes> {
+/// The fields of a frame's mark. A leader ignores those that it does not know.
+#[derive(Serialize)]
+struct Fields<T> {
+    #[serde(flatten)]
+    report: Report,
+    #[serde(flatten)]
+    attachment: Option<T>,
+}
+
+/// Returns a frame with this follower's report and the fields of `attachment`, if a report is due or
+/// the connection `is_new`.
+pub(crate) fn encode<T: Serialize>(
+    replica: &Replica,
+    is_new: bool,
+    attachment: impl FnOnce() -> Option<T>,
+) -> Option<Bytes> {
     let ha = replica.ha.as_ref()?;
     let now = replica.clock.monotonic();
     let mut inputs = replica.machine.retention_inputs.lock();
@@ -35,7 +50,7 @@ pub(crate) fn encode(replica: &Replica, is_new: bool) -> Option<Bytes> {
     let commits = replica.machine.pending_commits(true);
     let position = commits.as_ref().map_or(0, |commits| commits.position);
     let offsets = commits.map(|commits| commits.offsets).unwrap_or_default();
-    Some(mark::add(&offsets.to_json(), position, &report))
+    Some(mark::add(&offsets.to_json(), position, &Fields { report, attachment: attachment() }))
 }
 
 /// Records the report in a follower's frame, if it has a report and the follower can vote.

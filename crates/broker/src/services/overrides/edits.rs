@@ -36,7 +36,7 @@ pub(super) struct Tracked {
     stamp: Option<Stamp>,
     /// True if the file has a manual edit that the replicated state lacks.
     is_edited: bool,
-    /// The edits that this replica has appended as a leader but not applied yet, oldest first.
+    /// The edits that this replica has appended or must propose, but has not applied yet, oldest first.
     submitted: Vec<Fingerprint>,
     /// True if the object was last seen in another file than the main file.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -115,10 +115,27 @@ impl Tracked {
         if !self.is_edited {
             return Action::Keep;
         }
-        if progress == Progress::Leading && self.submitted.last() != Some(&file) {
-            self.submitted.push(file);
+        if progress == Progress::Leading {
+            self.submit(file);
         }
         Action::Replicate
+    }
+
+    /// Returns true if `file` is a manual edit that the replicated state lacked at the last update.
+    pub(super) fn has_edit(&self, file: Fingerprint) -> bool {
+        self.is_edited || !self.expected.contains(&file)
+    }
+
+    /// Records that the edit to `value` is meant for all replicas.
+    pub(super) fn submit(&mut self, value: Fingerprint) {
+        if !self.is_submitted(value) {
+            self.submitted.push(value);
+        }
+    }
+
+    /// Returns true if the edit to `value` is meant for all replicas.
+    pub(super) fn is_submitted(&self, value: Fingerprint) -> bool {
+        self.submitted.last() == Some(&value)
     }
 
     /// Works like [`Tracked::update`] for a generated file, whose values are never edits.

@@ -5,6 +5,8 @@
 //! writes nothing until it has caught up, because a replay passes through revoked keys. A change
 //! that cannot be written is logged and retried, and never delays other state records.
 //!
+//! A replica that loses the leadership before its edit is committed proposes the edit to its leader.
+//!
 //! A generated file is not an edit. It provides only the accounts that the state has never changed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +28,7 @@ use crate::services::overrides::edits::{
     Action, Fingerprint, Progress, Tracked, VIA_FILE, fingerprint,
 };
 use crate::services::overrides::local_file::LocalFile;
+use crate::services::overrides::proposals::{Proposals, ProposedEdit};
 use crate::services::overrides::update::{self, Settings};
 use crate::services::overrides::{catch_up, first_users};
 use crate::services::security::access::Access;
@@ -37,6 +40,14 @@ const RESTORED_LOGGED_MAX: usize = 10;
 const WRITTEN_FILE: &str = "appliedChanges.json";
 /// The file from which the broker recognises manual edits of the ACL files.
 const HISTORY_FILE: &str = "accountHistory.json";
+/// The key that the history contains from the start of a leader's role until the replica has compared
+/// its files as a follower. An edit from that period is an edit of the leader's files.
+const LEADER_KEY: &str = "role:leader";
+/// The age from which a follower proposes an edit. Tools send a change to each replica in turn, and
+/// the leader would reject a creation that a slave has proposed in the meantime.
+const PROPOSAL_DELAY: Duration = Duration::from_secs(5);
+/// The age from which a proposed edit causes a warning.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The interval between attempts to write the pending changes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// The interval between two warnings about an unreplicated edit.
@@ -53,6 +64,7 @@ pub(crate) struct Reconciler {
     pub(crate) written: Arc<tokio::sync::Mutex<WrittenOverrides>>,
     /// Signalled once a leader has reconciled the changes of all earlier leaders.
     pub(crate) reconciled: Stop,
+    pub(crate) proposals: Proposals,
 }
 
 deref_to_replica!(Reconciler.settings);
@@ -79,6 +91,8 @@ struct Local {
     queued: BTreeMap<String, (Fingerprint, Option<Stamp>)>,
     /// When the next warning about each unreplicated edit is due.
     warnings: BTreeMap<String, Monotonic>,
+    /// The time since which this follower has had each edit that it must propose.
+    proposed: BTreeMap<String, Monotonic>,
 }
 
 /// The result of [`Reconciler::reconcile`].
@@ -189,21 +203,40 @@ impl Reconciler {
         self.settings.registrar.tables.log.as_deref()
     }
 
-    /// Writes the changes that this replica's files lack, and queues a leader's manual edits.
-    pub(crate) async fn reconcile(&self) -> Outcome {
-        let (written, mut outcome) = (&mut *self.written.lock().await, Outcome::default());
-        if self.is_unused() {
-            return outcome;
-        }
-        let local = match &mut written.local {
+    async fn load<'a>(&self, local: &'a mut Option<Local>) -> &'a mut Local {
+        match local {
             Some(local) => local,
             none => none.insert(Local {
                 stamps: LocalFile::load(self, WRITTEN_FILE).await,
                 history: LocalFile::load(self, HISTORY_FILE).await,
                 queued: BTreeMap::new(),
                 warnings: BTreeMap::new(),
+                proposed: BTreeMap::new(),
             }),
-        };
+        }
+    }
+
+    /// Records that this slave must propose `values` to its master. Call this before the files change.
+    pub(crate) async fn submit_later(&self, access: &Access, values: &[Override]) {
+        let written = &mut *self.written.lock().await;
+        let local = self.load(&mut written.local).await;
+        let mut history = local.complete_history(&access.objects(), &self.state().overrides.0);
+        for value in values {
+            let tracked = history.entry(value.key()).or_insert(Tracked::new(None, None));
+            tracked.submit(fingerprint(value));
+        }
+        local.history.entries = history;
+        // A failure is logged and retried, and must not delay the revocation of a key.
+        let _ = local.history.save(self).await;
+    }
+
+    /// Writes the changes that this replica's files lack, and queues a leader's manual edits.
+    pub(crate) async fn reconcile(&self) -> Outcome {
+        let (written, mut outcome) = (&mut *self.written.lock().await, Outcome::default());
+        if self.is_unused() {
+            return outcome;
+        }
+        let local = self.load(&mut written.local).await;
         if let Some(access) = &self.access {
             access.reload().await;
         }
@@ -261,6 +294,7 @@ impl Reconciler {
         let (files, is_shared_write) = (access.objects(), access.take_shared_write());
         let mut history = local.complete_history(&files, latest);
         let (mut outdated, mut edited) = (Vec::new(), Vec::new());
+        let has_led = history.remove(LEADER_KEY).is_some() || progress == Progress::Leading;
         let is_seed = is_seed(access.generated(), latest);
         let in_other_files = access.keys_in_other_files();
         for (key, tracked) in &mut history {
@@ -274,20 +308,27 @@ impl Reconciler {
                 // A startup on another store may have added the user to the file again.
                 tracked.expect(file.and_then(fingerprint));
             }
-            if is_shared_write && progress == Progress::Leading && change.is_some() {
+            if is_shared_write && has_led && change.is_some() {
                 tracked.expect(file.and_then(fingerprint));
             }
+            let was_edited = has_led && !is_seed && tracked.has_edit(file.and_then(fingerprint));
             let action = if is_seed && !tracked.is_in_other_file {
                 tracked.update_generated(file.and_then(fingerprint), change, progress)
             } else {
                 tracked.update(file.and_then(fingerprint), change, progress)
             };
+            if was_edited && action == Action::Write {
+                tracing::warn!(key, "a replicated change has replaced an edit of the ACL files");
+            }
             match (action, change) {
                 (Action::Write, Some(change)) => outdated.push(change),
                 (action, change) => {
                     let known = change.filter(|it| tracked.knows(it.stamp));
                     local.stamps.entries.extend(known.map(|it| (key.clone(), it.stamp)));
                     if action == Action::Replicate {
+                        if has_led {
+                            tracked.submit(file.and_then(fingerprint));
+                        }
                         edited.extend(file.cloned().or_else(|| Override::removal(key)));
                     }
                 }
@@ -302,12 +343,20 @@ impl Reconciler {
         if progress == Progress::Replaying {
             return;
         }
+        if has_led && self.is_leader() && self.ha.is_some() {
+            history.insert(LEADER_KEY.to_owned(), Tracked::new(None, None));
+        }
         local.history.entries = history;
         // Files that admit no client were probably truncated, and must not erase all accounts.
-        if progress == Progress::Leading && files.values().any(|it| fingerprint(it).is_some()) {
+        let admits_clients = files.values().any(|it| fingerprint(it).is_some());
+        if progress == Progress::Leading && admits_clients {
             self.queue_edits(edited, latest, local, outcome);
         } else {
             outcome.has_pending |= !edited.is_empty();
+            if admits_clients {
+                let due = local.take_proposed(&mut edited, latest, self.clock.monotonic());
+                self.proposals.propose(access, &due).await;
+            }
             local.warn_about_edits(&edited, self.clock.monotonic());
         }
         let restored = outdated.iter().filter(|change| is_seed && local.is_written(change));
@@ -438,6 +487,31 @@ impl Local {
             }
         }
         history
+    }
+
+    /// Returns the edits that this follower must propose now. Leaves in `edited` the local edits, and
+    /// those that the leader has not accepted in time.
+    fn take_proposed(
+        &mut self,
+        edited: &mut Vec<Override>,
+        latest: &Changes,
+        now: Monotonic,
+    ) -> Vec<ProposedEdit> {
+        let (previous, mut due) = (std::mem::take(&mut self.proposed), Vec::new());
+        edited.retain(|value| {
+            let key = value.key();
+            if !self.history.entries[&key].is_submitted(fingerprint(value)) {
+                return true;
+            }
+            let since = previous.get(&key).copied().unwrap_or(now);
+            if now.since(since) >= PROPOSAL_DELAY {
+                let replaces = latest.get(&key).map(|it| it.stamp);
+                due.push(ProposedEdit { value: value.clone(), replaces });
+            }
+            self.proposed.insert(key, since);
+            now.since(since) >= PROPOSAL_TIMEOUT
+        });
+        due
     }
 
     /// Warns about the edits that remain unreplicated after the operator has had time to edit the
