@@ -124,12 +124,12 @@ fn running_group_skips_nothing_in_a_queue_that_was_recent_at_its_start() {
         cluster.start_namesrv("namesrv", NamesrvConfig::default()).await;
         let listen = cluster.address(0, 10911);
         let config =
-            BrokerConfig { listen, young_queue_bytes_max: 20_000, ..config(FlushMode::Async) };
+            BrokerConfig { listen, young_queue_bytes_max: 8_000, ..config(FlushMode::Async) };
         cluster.start(0, with_grpc(&cluster, 0, config));
         cluster.sleep(2).await;
         let sdk = Sdk::connect(&cluster.control, &cluster.address(0, 8081), None).await;
         // Each round sends this many messages to each of the four queues, and then reads one queue.
-        for (id, count, body) in [(0, 1, "old".to_owned()), (1, 3, "x".repeat(3_000))] {
+        for (id, count, body) in [(0, 1, "old".to_owned()), (1, 12, "x".repeat(120))] {
             for _ in 0..4 * count {
                 sdk.send(message(&body, |_| ())).await;
             }
