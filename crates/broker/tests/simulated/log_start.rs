@@ -256,6 +256,23 @@ fn delayed_messages_of_a_missing_segment_are_delivered_when_it_returns() {
 }
 
 #[test]
+fn full_disk_of_a_master_does_not_release_its_missing_segment() {
+    run(6, async |cluster| {
+        (0..2).for_each(|at| cluster.start(at, cluster.replica(at)));
+        send_backlog(&cluster).await;
+        for _ in 0..12 {
+            cluster.try_send(0, 1, &"x".repeat(20_000)).await;
+        }
+        cluster.control.sleep(30 * SECOND).await;
+        cluster.lose_first_segment(0, cluster.replica(0));
+        (0..2).for_each(|at| fill_disk(&cluster, at, 86));
+        cluster.control.sleep(90 * SECOND).await;
+        assert_eq!(have_first_segment(&cluster), [false, true, false]);
+        assert!(cluster.has_finding(0, "release-missing").await);
+    });
+}
+
+#[test]
 fn confirmed_command_releases_missing_segments() {
     run(7, async |cluster| {
         start_incomplete_master(&cluster).await;

@@ -52,13 +52,14 @@ impl Drop for Held<'_> {
 }
 
 impl Cleaner {
-    /// Returns true if unreleased segments before `first` are missing, and the disk has enough space
-    /// to wait for their return.
+    /// Returns true if unreleased segments before `first` are missing, and retention must wait for their
+    /// return. A leader also waits on a full disk, because its release applies to every replica.
     fn awaits_missing_segments(&self, first: u64) -> bool {
+        let lacks_space = self.state.is_under_pressure.load(Ordering::Relaxed)
+            || self.state.full_since.lock().is_some();
         self.is_trimmed()
             && self.accepted_loss() < first
-            && !self.state.is_under_pressure.load(Ordering::Relaxed)
-            && self.state.full_since.lock().is_none()
+            && (self.leader().is_some() || !lacks_space)
     }
 
     /// Re-appends the pending delayed messages whose records are in `range` of the log. Each copy
