@@ -132,7 +132,7 @@ async fn dispatch(
         RequestCode::DELETE_KV_CONFIG => kv::delete(state, request).await,
         RequestCode::GET_KVLIST_BY_NAMESPACE => kv::list(state, connection, request),
         RequestCode::REGISTER_BROKER => broker::register(state, connection, request),
-        RequestCode::UNREGISTER_BROKER => broker::unregister(state, request).await,
+        RequestCode::UNREGISTER_BROKER => broker::unregister(state, connection, request).await,
         RequestCode::QUERY_DATA_VERSION => broker::query_data_version(state, request),
         RequestCode::GET_ROUTEINFO_BY_TOPIC => {
             route::route_or_create(state, connection, request).await

@@ -33,6 +33,7 @@ pub(crate) fn register(
     request: &RemotingCommand,
 ) -> Result<RemotingCommand, RequestError> {
     let header: RegisterBrokerRequestHeader = request.header()?;
+    reject_outdated(state, connection, &header.broker_name, &header.broker_addr)?;
     let topics = topics_of(&header, request)?;
     let claimed = format!("{} (brokerId {})", header.broker_name, header.broker_id);
     let address = header.broker_addr.clone();
@@ -147,6 +148,26 @@ pub(crate) fn register(
     })
 }
 
+/// Rejects a request if its broker has since registered through a newer connection. The network can
+/// delay a request beyond a restart. If that request were applied, the end of its connection would
+/// remove the running broker from the routes.
+fn reject_outdated(
+    state: &State,
+    connection: &Connection,
+    broker_name: &str,
+    address: &str,
+) -> Result<(), RequestError> {
+    let table = state.table();
+    let live = table.live.get(address).filter(|live| live.broker_name == broker_name);
+    if live.is_some_and(|live| live.connection > connection.id()) {
+        let remark = format!(
+            "request rejected: {broker_name} at {address} has registered through a newer connection"
+        );
+        return Err(RequestError::new(ResponseCode::SYSTEM_ERROR, remark));
+    }
+    Ok(())
+}
+
 /// Returns the rejection of a master whose broker name has an elected leader, or whose log has had a
 /// later master.
 fn reject_replaced(
@@ -221,9 +242,11 @@ fn topics_of(
 /// Handles UNREGISTER_BROKER (104).
 pub(crate) async fn unregister(
     state: &State,
+    connection: &Connection,
     request: &RemotingCommand,
 ) -> Result<RemotingCommand, RequestError> {
     let header: UnregisterBrokerRequestHeader = request.header()?;
+    reject_outdated(state, connection, &header.broker_name, &header.broker_addr)?;
     state.masters.lock().set(&header.broker_name, &header.broker_addr, None);
     state.table().unregister(&header.broker_name, header.broker_id, &header.broker_addr);
     if request.ext_fields.get(DECOMMISSIONED_FIELD) == Some("true") {

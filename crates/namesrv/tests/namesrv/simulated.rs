@@ -139,6 +139,28 @@ fn a_broker_is_routed_to_until_its_process_dies() {
 }
 
 #[test]
+fn late_requests_of_an_earlier_process_do_not_remove_a_restarted_broker() {
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _namesrv = fixture.start().await;
+        let (earlier, restarted, client) = (fixture.broker(), fixture.broker(), fixture.client());
+        earlier.register(0, BROKER).await;
+        restarted.register(0, BROKER).await;
+        assert_eq!(earlier.register(0, BROKER).await.response_code(), ResponseCode::SYSTEM_ERROR);
+        let header = UnregisterBrokerRequestHeader {
+            broker_name: "broker-a".to_owned(),
+            broker_addr: BROKER.to_owned(),
+            cluster_name: "DefaultCluster".to_owned(),
+            broker_id: 0,
+        };
+        earlier.call(RemotingCommand::request(RequestCode::UNREGISTER_BROKER, &header)).await;
+        drop(earlier);
+        fixture.world.runtime(&fixture.client).clock.sleep(Duration::from_secs(1)).await;
+        assert!(client.route("TopicA").await.is_some());
+    });
+}
+
+#[test]
 fn an_unresponsive_broker_expires_after_120_to_130_seconds() {
     for seed in 0..10 {
         let fixture = fixture(seed);
