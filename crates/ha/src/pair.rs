@@ -132,6 +132,15 @@ impl Ha {
             && self.0.handles.clock.monotonic().since(self.0.began) < ROUTE_REFRESH_INTERVAL
     }
 
+    /// Returns true if this slave is a replaced master that has not yet compared its log with its
+    /// successor's. The successor may have given the offsets of its last messages to other messages.
+    pub fn may_have_diverged(&self) -> bool {
+        let state = self.state();
+        self.election().is_none()
+            && matches!(state.seat, Some(AssignedRole::Slave { .. }))
+            && !state.was_slave
+    }
+
     /// Accepts connections until shutdown.
     pub(crate) async fn accept_loop(self, listener: Listener) {
         let accept = || self.0.handles.accept(&listener, BACKOFF_AFTER_FAILURE);

@@ -39,6 +39,7 @@ pub(crate) async fn serve(
         && !cx.config().slave_read
         && has_leader(cx.ha.as_ref())
         && !serves_for_leader(&cx.pulls, &header, request.remark.as_deref())
+        || may_have_diverged(cx)
     {
         // A consumer that kept reading here would miss the messages that only the master has.
         delay_redirect(&cx.pulls, connection, &header, &permit).await;
@@ -108,6 +109,11 @@ pub(crate) async fn serve(
     Ok(reply(request, result, code, from))
 }
 
+/// Returns true if the master may have other messages at the last offsets of this slave.
+fn may_have_diverged(cx: &Context) -> bool {
+    !cx.is_leader() && cx.ha.as_ref().is_some_and(ha::Ha::may_have_diverged)
+}
+
 /// Returns the response that makes the consumer repeat its pull on the master. The offsets are
 /// required, because the Go client restarts at offset 0 if `nextBeginOffset` is missing.
 fn redirect_to_leader(
@@ -125,7 +131,10 @@ fn redirect_to_leader(
             .map_or(from, |it| from.min(cx.history().first_offset(it) as i64)),
         max_offset: queue.as_ref().map_or(from, |it| from.max(it.max_offset().0 as i64)),
     };
-    let remark = "this broker is a slave and its master is available; see slaveReadEnable";
+    let remark = match may_have_diverged(cx) {
+        true => "this broker is a replaced master, and has not reached its successor yet",
+        false => "this broker is a slave and its master is available; see slaveReadEnable",
+    };
     let response = RemotingCommand::response_to(request, ResponseCode::PULL_RETRY_IMMEDIATELY);
     response.with_header(&unchanged).with_remark(remark).into()
 }

@@ -319,6 +319,8 @@ fn a_replaced_master_waits_for_its_successor_or_a_promotion() {
         assert!(!cluster.status(0).await.leads);
         let code = cluster.code(0, send_request(&send_header(""), "refused")).await;
         assert_eq!(code, Some(ResponseCode::SERVICE_NOT_AVAILABLE));
+        let pull = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(0));
+        assert_eq!(cluster.code(0, pull).await, Some(ResponseCode::PULL_RETRY_IMMEDIATELY));
 
         cluster.lead(0).await;
         cluster.try_send(0, 0, "later").await;
