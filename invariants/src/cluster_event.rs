@@ -59,10 +59,22 @@ pub enum ClusterOp {
     Copying(CopyNames),
     /// `cluster check` ended.
     Reported(HealthReport),
-    /// An operator is about to change this setting on one replica. A slave keeps the change local.
+    /// An operator is about to change this setting on one replica.
+    #[deprecated(note = "no check uses this event")]
     Configuring(&'static str),
-    /// An operator is about to create this account on each replica. A slave keeps the account local.
+    /// An operator is about to create this account on each replica.
+    #[deprecated(note = "no check uses this event")]
     CreatingAccount(String),
+    /// A name server has replaced the master of a broker name. The operation started when the
+    /// previous master was last seen in the route.
+    Rerouted {
+        /// The node of the name server.
+        namesrv: String,
+        /// The node of the previous master.
+        from: String,
+        /// The node of the new master.
+        to: String,
+    },
     /// A tool has visited every name of a route, as RocketMQ's tools do.
     Counted {
         /// The real broker name.

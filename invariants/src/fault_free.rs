@@ -31,7 +31,8 @@ pub enum Faults<'a> {
     ExceptClocks,
     /// Network faults and stalls, which delay requests and responses.
     Delays,
-    /// Disk errors, corruption and lack of space.
+    /// Disk errors, corruption and lack of space. Each lasts until
+    /// [`Ledger::excused_until_ms`](crate::ledger::Ledger::excused_until_ms).
     Disks,
 }
 
@@ -43,6 +44,7 @@ impl World<'_> {
         let lasts = |entry: &&Entry| {
             let is_restart = |it: &&Entry| it.node == entry.node && it.fault == Fault::Started;
             entry.ends_ms() >= from_ms
+                || matches!(faults, Faults::Disks) && self.ledger.excused_until_ms(entry) >= from_ms
                 || entry.fault.ends()
                     && !self.copies_with(&entry.node).is_empty()
                     && entries[entry.index..]
@@ -52,6 +54,24 @@ impl World<'_> {
         };
         let begun = entries.iter().take_while(|entry| entry.at_ms <= to_ms);
         !begun.filter(lasts).any(|entry| self.belongs_to(entry, faults))
+    }
+
+    /// Returns the start of the `margin_ms` before `at_ms` in which a fault can still affect the
+    /// servers. A convergence shortens that margin.
+    pub(crate) fn recovery_start_ms(&self, at_ms: u64, margin_ms: u64) -> u64 {
+        let converged = self.ledger.convergences_ms.iter().rfind(|ms| **ms <= at_ms);
+        at_ms.saturating_sub(margin_ms).max(converged.copied().unwrap_or(0))
+    }
+
+    /// Returns true if the servers have had no fault and no shutdown request since they converged, or
+    /// else for `margin_ms`.
+    pub(crate) fn has_recovered(&self, margin_ms: u64, (from_ms, to_ms): (u64, u64)) -> bool {
+        let start_ms = self.recovery_start_ms(from_ms, margin_ms);
+        let mut shutdowns_ms = self.ledger.shutdowns_ms.iter();
+        let has_run = self.ledger.entries().first().is_some_and(|first| first.at_ms <= start_ms);
+        has_run
+            && self.is_fault_free(Faults::All, (start_ms, to_ms))
+            && !shutdowns_ms.any(|at_ms| (start_ms..=to_ms).contains(at_ms))
     }
 
     /// Returns true if only the leader of `broker_name` can have responded during `request`.
@@ -69,10 +89,8 @@ impl World<'_> {
     fn belongs_to(&self, entry: &Entry, faults: Faults<'_>) -> bool {
         let (node, fault) = (entry.node.as_str(), &entry.fault);
         let is_first = || self.ledger.of(node).next().is_some_and(|it| it.index == entry.index);
-        match fault {
-            Fault::Deleted(it) if it.used_percent < it.forcible_percent => return false,
-            Fault::Started if is_first() => return false,
-            _ => {}
+        if entry.is_routine() || *fault == Fault::Started && is_first() {
+            return false;
         }
         let broker_with_node = |name| {
             self.cluster.get(name).filter(|it| it.copies.iter().any(|copy| copy.node == node))
@@ -121,6 +139,26 @@ mod tests {
     use super::*;
     use crate::promise::Flush;
     use crate::testing::{Run, deletion};
+
+    #[test]
+    fn a_disk_error_lasts_until_a_convergence_and_corruption_until_the_token_returns() {
+        let path = || "store/commitlog/0".to_owned();
+        let error = Fault::InputOutputError { path: path() };
+        let corruption = Fault::BitRot { path: path(), offset: 0, len: 1 };
+        for (fault, expected) in [(error, [false, true, true]), (corruption, [false, false, true])]
+        {
+            let mut run = Run::idle(Flush::Sync);
+            run.fault(fault);
+            run.pass(100_000);
+            run.converge();
+            run.pass(100_000);
+            run.return_token("n");
+            run.with_world(|world| {
+                let is_free = |at_ms| world.is_fault_free(Faults::Disks, (at_ms, at_ms));
+                assert_eq!([50_000, 150_000, 250_000].map(is_free), expected);
+            });
+        }
+    }
 
     #[test]
     fn a_broker_is_faulty_from_its_exit_to_its_restart() {

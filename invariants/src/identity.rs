@@ -13,7 +13,7 @@ pub const PROPERTY: &str = "hotfire-id";
 ///
 /// Workloads give each of the client's internal retries its own attempt number. Otherwise one
 /// attempt could legitimately be stored twice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct Identity {
     /// The producer's number, unique within the run.
     pub producer: u32,
@@ -54,6 +54,13 @@ impl std::fmt::Display for Identity {
     /// The terminator prevents a search of raw bytes from finding `1.2.3;` inside `1.2.30;`.
     fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(to, "{}.{}.{};", self.producer, self.op, self.attempt)
+    }
+}
+
+impl std::fmt::Debug for Identity {
+    /// Uses the `Display` format, by which reports and timelines find the message of a violation.
+    fn fmt(&self, to: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        std::fmt::Display::fmt(self, to)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The [`Invariant`] trait, the claim that describes an invariant, and the results of its checks.
 
-use crate::disk::{DiskImage, NodeDisk};
+use crate::disk::{DiskImage, NodeDisk, Record};
 use crate::history::Event;
 use crate::model::Model;
 use crate::violation::Violation;
@@ -167,6 +167,20 @@ impl Found {
                 details: details(),
             });
         }
+    }
+
+    /// Like [`Found::check`], for a property of one record. The details begin with the identity of
+    /// its message, so that the report and the timeline follow that message.
+    pub(crate) fn check_record(
+        &mut self,
+        holds: bool,
+        record: &Record,
+        details: impl FnOnce() -> String,
+    ) {
+        self.check(holds, [], || match record.id {
+            Some(id) => format!("message {id} {}", details()),
+            None => details(),
+        });
     }
 
     /// Sets or clears the node to which subsequent violations are attributed.

@@ -282,6 +282,11 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Returns true for a deletion by age, which disturbs nothing.
+    pub(crate) fn is_routine(&self) -> bool {
+        matches!(&self.fault, Fault::Deleted(it) if it.used_percent < it.forcible_percent)
+    }
+
     /// Returns when the fault's effect ends, in ms of true time.
     pub fn ends_ms(&self) -> u64 {
         match self.fault {
@@ -335,6 +340,10 @@ pub struct Ledger {
     pub(crate) transaction_retention_ms: u64,
     /// See [`Watch::keep_unconsumed`](crate::Watch::keep_unconsumed).
     pub(crate) keeps_unconsumed: bool,
+    /// The nodes and true times at which a token of the fault budget returned.
+    pub(crate) returned_tokens: Vec<(String, u64)>,
+    /// The true times at which the cluster had converged.
+    pub(crate) convergences_ms: Vec<u64>,
     /// See [`Watch::locate_namesrvs`](crate::Watch::locate_namesrvs).
     pub(crate) namesrv_hosts: Vec<String>,
 }
@@ -381,6 +390,33 @@ impl Ledger {
             .any(|(node, next)| *node == entry.node && *next == entry.index)
     }
 
+    /// Returns the first convergence after `at_ms`, or `u64::MAX` if there is none.
+    pub(crate) fn next_convergence_ms(&self, at_ms: u64) -> u64 {
+        let later = self.convergences_ms.iter().find(|converged_ms| **converged_ms > at_ms);
+        later.copied().unwrap_or(u64::MAX)
+    }
+
+    /// Returns the true time until which `entry` can explain missing or unreadable data. A loss
+    /// ends when its replica's token returns, and an I/O error ends when the cluster converges.
+    pub fn excused_until_ms(&self, entry: &Entry) -> u64 {
+        let mut tokens = self.returned_tokens.iter();
+        let token = tokens.find(|(node, at_ms)| *node == entry.node && *at_ms > entry.at_ms);
+        let whole_ms = token.map_or(u64::MAX, |(_, at_ms)| *at_ms);
+        let converged_ms = self.next_convergence_ms(entry.at_ms);
+        match &entry.fault {
+            Fault::DiskLost | Fault::PowerLoss => whole_ms.min(converged_ms),
+            fault if fault.is_log_damage() => whole_ms,
+            // Other files are repaired only when a read reaches the corrupt bytes.
+            fault if fault.damage().is_some() => u64::MAX,
+            _ => converged_ms,
+        }
+    }
+
+    /// Returns true if `entry` has corrupted a log that was not yet repaired at `at_ms`.
+    pub(crate) fn is_unrepaired(&self, entry: &Entry, at_ms: u64) -> bool {
+        entry.fault.is_log_damage() && self.excused_until_ms(entry) >= at_ms
+    }
+
     /// Returns true if the replica on `node` has run as a single broker.
     pub fn was_detached(&self, node: &str) -> bool {
         self.detachments.iter().any(|detachment| detachment.node == node)
@@ -392,7 +428,8 @@ impl Ledger {
         let mut later = self.of(node).filter(|entry| entry.ends_ms() >= from_ms);
         let mut others = self.full_disks.iter().chain(&self.restores);
         later.any(|entry| matches!(entry.fault, Fault::DiskLost | Fault::NoSpace))
-            || self.log_rot(node).is_some()
+            // A repair restores only the log.
+            || self.of(node).any(|entry| entry.fault.is_log_damage())
             || others.any(|(other, at_ms)| other == node && at_ms + FULL_MS_MAX >= from_ms)
     }
 
@@ -496,8 +533,8 @@ impl Ledger {
         since.any(|entry| entry.fault.corrupts_entry(queue, place))
     }
 
-    /// Returns the first fault that corrupted `node`'s CommitLog.
+    /// Returns the first fault that corrupted `node`'s CommitLog and has not been repaired.
     pub fn log_rot(&self, node: &str) -> Option<&Entry> {
-        self.of(node).find(|entry| entry.fault.damage().is_some_and(|(path, _)| is_log(path)))
+        self.of(node).find(|entry| self.is_unrepaired(entry, u64::MAX))
     }
 }

@@ -433,6 +433,17 @@ impl Run {
         self.watch.get_mut().shutdown_requested(node);
     }
 
+    /// Advances the clock by 1 ms and records that the cluster has converged.
+    pub(crate) fn converge(&mut self) {
+        self.now_ms += 1;
+        self.watch.get_mut().converged(self.now_ms);
+    }
+
+    /// Records that `node` is whole again.
+    pub(crate) fn return_token(&mut self, node: &str) {
+        self.watch.get_mut().token_returned(self.now_ms, node);
+    }
+
     /// Advances the clock by 1 ms and records a fault on `node`.
     pub(crate) fn fault_on(&mut self, node: &str, fault: Fault) {
         self.now_ms += 1;

@@ -96,6 +96,17 @@ impl Watch {
         self.ledger.actions.push((at_ms, name));
     }
 
+    /// Records that the token of `node` has returned to the fault budget, because the replica is whole.
+    pub fn token_returned(&mut self, at_ms: u64, node: &str) {
+        self.ledger.returned_tokens.push((node.to_owned(), at_ms));
+    }
+
+    /// Records that no fault is active, all replicas are whole, all name servers list the leaders,
+    /// and all groups have drained. Earlier faults excuse no later delay of a server.
+    pub fn converged(&mut self, at_ms: u64) {
+        self.ledger.convergences_ms.push(at_ms);
+    }
+
     /// Records that a name server stays partitioned from `at_ms` of true time.
     pub fn namesrv_partitioned(&mut self, at_ms: u64) {
         self.ledger.namesrv_partitioned_ms.get_or_insert(at_ms);
@@ -287,6 +298,26 @@ impl Watch {
     pub fn has_record_of(&self, name: &str, topic: &str) -> bool {
         let mut records = self.trees.get(name).into_iter().flat_map(|tree| &tree.records);
         records.any(|written| written.record.topic == topic)
+    }
+
+    /// Returns true if `node` has not written the last record that `leader` wrote before `at_ms`.
+    pub fn lags(&self, node: &str, leader: &str, at_ms: u64) -> bool {
+        let Some(((name, replica), (_, leader))) = self.replica(node).zip(self.replica(leader))
+        else {
+            return false;
+        };
+        let mut records = self.trees[name].records.iter().rev();
+        let last = records.find(|it| it.copy_on(leader).is_some_and(|it| it.written_ms < at_ms));
+        last.is_some_and(|written| written.copy_on(replica).is_none())
+    }
+
+    /// Returns the true time at which a replica last wrote a message, or 0 if none has.
+    pub fn last_message_ms(&self) -> u64 {
+        let recent = self.trees.values().filter_map(|tree| {
+            let last = tree.records.iter().rfind(|written| !written.record.is_state())?;
+            last.copies.iter().map(|copy| copy.written_ms).max()
+        });
+        recent.max().unwrap_or(0)
     }
 
     /// Sets the retention of a segment with a pending transaction. With a tier, it is

@@ -140,10 +140,14 @@ impl World<'_> {
     /// Returns true if `node`'s log may lack part of `range` because that part was corrupt on the
     /// master or leader. The replica quarantines such a range instead of receiving it.
     pub(crate) fn may_have_hole(&self, node: &str, range: &Range<u64>) -> bool {
-        self.faults_of_writers(node).any(|it| it.node != node && it.fault.corrupts_log(range))
+        self.faults_of_writers(node).any(|it| {
+            it.node != node
+                && it.fault.corrupts_log(range)
+                && self.ledger.is_unrepaired(it, u64::MAX)
+        })
     }
 
-    /// Returns true if a fault corrupted `node`'s log, or the log from which `node` replicated.
+    /// Returns true if `node`'s log, or the log from which `node` replicated, has unrepaired corruption.
     pub(crate) fn may_have_corrupt_log(&self, node: &str) -> bool {
         self.ledger.log_rot(node).is_some() || self.may_have_hole(node, &(0..u64::MAX))
     }
@@ -209,7 +213,7 @@ impl World<'_> {
     /// fault.
     pub fn undisturbed_since(&self, at_ms: u64) -> u64 {
         let until = self.ledger.entries().iter().take_while(|entry| entry.at_ms <= at_ms);
-        until.map(Entry::ends_ms).max().unwrap_or(0)
+        until.filter(|entry| !entry.is_routine()).map(Entry::ends_ms).max().unwrap_or(0)
     }
 
     /// Returns true if no node has had a clock fault up to `at_ms`. After a clock fault, timers may

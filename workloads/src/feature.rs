@@ -11,7 +11,7 @@ use crate::nemesis::NemesisKind;
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum Feature {
-    /// A leader fault every few seconds, within the fault budget.
+    /// A leader fault in every episode, within the fault budget.
     LeaderFaults,
     /// A random subset of all faults, which may exceed the fault budget.
     MixedFaults,
@@ -125,9 +125,9 @@ pub enum Feature {
     Joins,
     /// The offline tools on a copy of a broker's disk.
     Tools,
-    /// Listeners that fail often and slowly. Only scenario files select this feature.
+    /// Listeners that fail often and slowly. Only named scenarios select this feature.
     SlowFailures,
-    /// The `rebalance` fault of `hotfire chaos`. Only scenario files select this feature.
+    /// The `rebalance` fault of `hotfire chaos`. Only named scenarios select this feature.
     Rebalances,
     /// An operator who copies a backlog with `topic copy`.
     TopicCopy,
@@ -135,6 +135,32 @@ pub enum Feature {
     KeepUnconsumed,
     /// A group that has offsets but no consumer.
     StoppedGroup,
+    /// Twice the operations of each workload, and more producers.
+    HeavyTraffic,
+    /// Messages of up to the size of a segment.
+    LargeMessages,
+    /// Delays of up to years.
+    LongDelays,
+    /// Up to two dozen topics.
+    ManyQueues,
+    /// Transaction checks at RocketMQ's default interval.
+    SlowChecks,
+    /// Disks of about a megabyte.
+    SmallDisk,
+    /// Disks on which an overwrite needs free space.
+    CopyOnWrite,
+    /// A buffer pool that is often exhausted.
+    ScarcePool,
+    /// A member that stays partitioned in one direction after the faults.
+    CutOff,
+    /// The election tick of production, instead of a longer tick that needs fewer events.
+    ProductionTick,
+    /// The cryptography of production, instead of a null cipher and key exchange.
+    RealCiphers,
+    /// An import or a rollback of a copy of a broker's store.
+    Migration,
+    /// Minutes of idle time before the final checks.
+    LongEnding,
     /// A fault that can hit a broker. A plan lists it among its faults instead of its features.
     #[serde(skip)]
     Fault(NemesisKind),

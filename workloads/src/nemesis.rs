@@ -179,6 +179,10 @@ pub enum NemesisKind {
     FailingDevice,
     /// A new broker joins a simulated RocketMQ broker, which is then decommissioned.
     DrainRocketmq,
+    /// A copy of this broker's store is imported from DLedger's format, or rolled back to RocketMQ's.
+    Migrate,
+    /// No other fault begins until the cluster has converged.
+    Converge,
 }
 
 impl NemesisKind {

@@ -1,5 +1,5 @@
-//! Tests whether the cluster accepts messages again after all faults are healed. The prober sends
-//! to each topic immediately, and to each queue after the routes have had time to propagate.
+//! Tests whether the cluster accepts messages again after the faults have ended. The prober sends
+//! to each topic, and then to each queue.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -12,24 +12,18 @@ use message::{Message, MessageQueue};
 use runtime::sometimes;
 
 use crate::attempts::Attempts;
-use crate::settle::ROUTES_SETTLE;
 use crate::stage::Stage;
 
-/// The producer number in the prober's message identities. No other producer uses it.
+/// The producer number of the first prober. No workload uses this or a higher number.
 const PROBER: u32 = 900_000;
 /// How long the prober retries one topic or queue.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(60);
 /// The interval between retries.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Calls [`probe_after`] with the whole of [`ROUTES_SETTLE`].
-pub async fn probe(stage: &Stage, topics: &[String]) {
-    probe_after(stage, topics, ROUTES_SETTLE).await;
-}
-
-/// Sends a message to each topic, and after `routes_left` to each of its queues. Retries each send
-/// until it returns `OK` or times out, and records the result.
-pub async fn probe_after(stage: &Stage, topics: &[String], routes_left: Duration) {
+/// Sends a message to each topic, and then to each of its queues. Retries each send until it returns
+/// `OK` or times out, and records the result. Each call must have another `round`.
+pub async fn probe(stage: &Stage, topics: &[String], round: u32) {
     let instance_name = format!("prober.{}", stage.incarnation);
     let client = stage.client(instance_name);
     let config = ProducerConfig {
@@ -39,11 +33,11 @@ pub async fn probe_after(stage: &Stage, topics: &[String], routes_left: Duration
         ..ProducerConfig::default()
     };
     let producer = Producer::start(&client, "probers", config).expect("the name is valid");
-    let prober = Prober { stage, producer: &producer, next: AtomicU32::new(0) };
+    let prober =
+        Prober { stage, producer: &producer, number: PROBER + round, next: AtomicU32::new(0) };
     for topic in topics {
         prober.until_served(topic, None).await;
     }
-    stage.runtime.clock.sleep(routes_left).await;
     for topic in topics {
         for queue in producer.queues(topic).await.unwrap_or_default() {
             prober.until_served(topic, Some(&queue)).await;
@@ -56,6 +50,7 @@ pub async fn probe_after(stage: &Stage, topics: &[String], routes_left: Duration
 struct Prober<'a> {
     stage: &'a Stage,
     producer: &'a Producer,
+    number: u32,
     next: AtomicU32,
 }
 
@@ -79,7 +74,7 @@ impl Prober<'_> {
     }
 
     async fn send(&self, topic: &str, queue: Option<&MessageQueue>) -> Option<SendResult> {
-        let id = Identity::new(PROBER, self.next.fetch_add(1, Ordering::Relaxed), 0);
+        let id = Identity::new(self.number, self.next.fetch_add(1, Ordering::Relaxed), 0);
         let message = id.stamp(Message::new(topic, "probe"));
         match queue {
             Some(queue) => self.producer.send_to(queue, message).await.ok(),

@@ -106,7 +106,8 @@ impl Workload for Resend {
     }
 }
 
-/// Sends message `op`. For odd-numbered messages, the first acknowledgement is treated as lost.
+/// Sends message `op`. For odd-numbered messages, the first acknowledgement is treated as lost. Every
+/// fourth message is sent again before the original can be durable.
 async fn send(stage: &Stage, producer: &Producer, plan: &Plan, op: u32) {
     let id = Identity::new(plan.number, op, 0);
     let mut message = id.stamp(Message::new(plan.topic.clone(), "once"));
@@ -117,7 +118,16 @@ async fn send(stage: &Stage, producer: &Producer, plan: &Plan, op: u32) {
     for _ in 0..SENDS_MAX {
         let pause = stage.runtime.clock.sleep(Duration::from_millis(plan.pause_ms));
         let Either::Right(()) = race(stage.quiet.stopped(), pause).await else { break };
-        let Ok(sent) = producer.send(message.clone()).await else { continue };
+        let duplicate = async {
+            if op % 4 != 2 {
+                std::future::pending::<()>().await;
+            }
+            stage.runtime.clock.sleep(Duration::from_micros(u64::from(op % 32) * 50)).await;
+            producer.send(message.clone()).await
+        };
+        let (Either::Left(first) | Either::Right(first)) =
+            race(producer.send(message.clone()), duplicate).await;
+        let Ok(sent) = first else { continue };
         if sent.status == SendStatus::Ok && !std::mem::take(&mut is_lost) {
             let (queue, offset) = (sent.queue, sent.queue_offset);
             outcome =

@@ -426,8 +426,8 @@ mod tests {
     #[test]
     fn unknown_fault_is_rejected() {
         let (_, text) =
-            TEXTS.iter().find(|(name, _)| *name == "kill").expect("the scenario exists");
-        let text = text.replace("\"kill\"", "\"kil\"");
-        assert!(parse("kill", &text).is_err_and(|error| error.to_string().contains("kil")));
+            TEXTS.iter().find(|(name, _)| *name == "upgrade").expect("the scenario exists");
+        let text = text.replace("\"stop\"", "\"stob\"");
+        assert!(parse("upgrade", &text).is_err_and(|error| error.to_string().contains("stob")));
     }
 }

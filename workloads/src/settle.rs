@@ -1,4 +1,4 @@
-//! The final phase of a run: waits until every consumer group has drained, then reads every queue
+//! Waits until the routes have converged and every consumer group has drained, and reads every queue
 //! back.
 
 use std::time::Duration;
@@ -10,15 +10,11 @@ use message::MessageQueue;
 use crate::reader::{ask, recorded_pull};
 use crate::stage::Stage;
 
-/// The time that routes need to converge. Brokers register within 30 s and clients refresh routes
-/// every 30 s. Until then a route may lack a restarted broker, whose messages would be skipped.
-pub const ROUTES_SETTLE: Duration = Duration::from_secs(65);
-
-/// The time that broadcast consumers, which commit no offsets, get for the last messages.
-const LAST_DELIVERIES: Duration = Duration::from_secs(10);
-
 /// The interval between progress checks.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The groups that must drain, each with its topics.
+pub type Groups = [(String, Vec<String>)];
 
 /// The reason why draining or the final read did not finish in time.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -45,45 +41,100 @@ pub enum Stuck {
     },
 }
 
-/// Calls [`drain_after`] with the whole of [`ROUTES_SETTLE`].
+/// Waits until the route of each of `topics` has every master with that topic, on each name server of
+/// `stage`. A consumer could otherwise skip the queues of a restarted broker.
 ///
 /// # Errors
-/// Returns the errors of [`drain_after`].
-pub async fn drain(
+/// Returns the incomplete route that remains after `limit`.
+pub async fn await_routes(
     stage: &Stage,
-    groups: &[(String, Vec<String>)],
-    limit: Duration,
-) -> Result<(), Vec<Stuck>> {
-    drain_after(stage, groups, ROUTES_SETTLE, limit).await
-}
-
-/// Waits until every group has committed the end offset of every queue of its topics. An unknown
-/// topic is treated as having no queues. `routes_left` is the remainder of [`ROUTES_SETTLE`].
-///
-/// # Errors
-/// Returns the undrained queues and failed requests that remain after `limit`.
-pub async fn drain_after(
-    stage: &Stage,
-    groups: &[(String, Vec<String>)],
-    routes_left: Duration,
+    topics: &[String],
     limit: Duration,
 ) -> Result<(), Vec<Stuck>> {
     let clock = &stage.runtime.clock;
     let deadline = clock.monotonic() + limit;
-    clock.sleep(routes_left.max(LAST_DELIVERIES)).await;
+    for namesrv in &stage.namesrv {
+        let one = Stage { namesrv: vec![namesrv.clone()], ..stage.clone() };
+        loop {
+            // A client caches its routes.
+            let client = client(&one, "router");
+            let missing = find_missing_route(&client, topics).await;
+            client.shutdown().await;
+            let error = match missing {
+                Ok(None) => break,
+                Ok(Some(missing)) => missing,
+                Err(error) => error.to_string(),
+            };
+            if clock.monotonic() >= deadline {
+                return Err(vec![Stuck::Question { about: namesrv.clone(), error }]);
+            }
+            clock.sleep(POLL_INTERVAL).await;
+        }
+    }
+    Ok(())
+}
+
+async fn find_missing_route(
+    client: &Client,
+    topics: &[String],
+) -> Result<Option<String>, ClientError> {
+    for master in client.admin().masters().await? {
+        let known = client.admin().topics_at(&master.address).await?;
+        for topic in topics.iter().filter(|topic| known.contains_key(*topic)) {
+            if !client.route_to_read(topic).await?.brokers.contains_key(&master.name) {
+                return Ok(Some(format!("the route of {topic} lacks {}", master.name)));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Waits until every group has committed the end offset of every queue of its topics. An unknown
+/// topic is treated as having no queues.
+///
+/// While producers are still sending, it waits only for the messages that exist now, and only for the
+/// groups that have started.
+///
+/// # Errors
+/// Returns the undrained queues and failed requests that remain after `limit`.
+pub async fn drain(stage: &Stage, groups: &Groups, limit: Duration) -> Result<(), Vec<Stuck>> {
+    let clock = &stage.runtime.clock;
+    let deadline = clock.monotonic() + limit;
     let client = client(stage, "drain");
+    let is_sending = !stage.quiet.is_stopped();
     let stuck = loop {
-        let stuck = find_undrained(&client, groups).await;
+        let mut stuck = find_undrained(&client, groups).await;
+        stuck.retain(|it| !is_sending || !matches!(it, Stuck::Group { committed: None, .. }));
         if stuck.is_empty() || clock.monotonic() >= deadline {
             break stuck;
         }
         clock.sleep(POLL_INTERVAL).await;
+        let has_every_end = stuck.iter().all(|it| matches!(it, Stuck::Group { .. }));
+        for backlog in &stuck {
+            while is_behind(&client, backlog).await && clock.monotonic() < deadline {
+                clock.sleep(POLL_INTERVAL).await;
+            }
+        }
+        if is_sending && has_every_end && clock.monotonic() < deadline {
+            break Vec::new();
+        }
     };
     client.shutdown().await;
     if stuck.is_empty() { Ok(()) } else { Err(stuck) }
 }
 
-async fn find_undrained(client: &Client, groups: &[(String, Vec<String>)]) -> Vec<Stuck> {
+/// Returns true if the group of `backlog` has not reached the end that its queue had then.
+async fn is_behind(client: &Client, backlog: &Stuck) -> bool {
+    let Stuck::Group { group, queue, max: end, .. } = backlog else { return false };
+    let puller = PullConsumer::new(client, group).expect("the group's consumers used this name");
+    match check_queue(&puller, group, queue.clone()).await {
+        Some(Stuck::Group { committed, .. }) => committed < Some(*end),
+        // The next query of all queues reports a failed request.
+        _ => false,
+    }
+}
+
+async fn find_undrained(client: &Client, groups: &Groups) -> Vec<Stuck> {
     let mut stuck = Vec::new();
     for (group, topics) in groups {
         let puller = PullConsumer::new(client, group)

@@ -95,16 +95,6 @@ impl Traffic {
         self.planned().workload()
     }
 
-    /// Returns true if brokers may append messages on their own after this workload ends: delayed
-    /// messages, discarded half messages, retries, or the record of an expired filter.
-    pub fn stores_later(&self) -> bool {
-        match self {
-            Self::Delay(_) | Self::Transact(_) | Self::Grpc(_) | Self::Rollout(_) => true,
-            Self::Consume(plan) => plan.groups.iter().any(|group| group.sends_back() || group.late),
-            _ => false,
-        }
-    }
-
     /// Returns true if the workload has broadcast consumers. No other client receives the messages
     /// that such a consumer misses.
     pub fn is_broadcast(&self) -> bool {
@@ -190,7 +180,11 @@ pub fn plan(scenario: &Scenario, rng: &Rng) -> Vec<Traffic> {
                 let first = number(at);
                 let knobs =
                     produce::Knobs { first, producers, messages, body, topics, lasts_ms, odd };
-                Traffic::Produce(produce::plan(&rng, &knobs))
+                let mut plan = produce::plan(&rng, &knobs);
+                if scenario.cluster.kept_s.is_some() {
+                    plan.begin_with_burst();
+                }
+                Traffic::Produce(plan)
             }
             Run::Consume { groups, members, odd, orderly, resets, broadcast, late } => {
                 let plain = consumers(at, (groups, members), topics);
@@ -298,12 +292,10 @@ pub fn goals() -> Vec<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario;
 
     fn drawn() -> Vec<Traffic> {
-        let all = scenario::all();
-        let scenario = all.iter().find(|scenario| scenario.name == "everything").unwrap();
-        plan(scenario, &Rng::from_seed([4; 32]))
+        let rng = Rng::from_seed([4; 32]);
+        plan(&crate::generator::generate("everything", 1, &rng).unwrap(), &rng)
     }
 
     #[test]

@@ -1,11 +1,10 @@
 //! A1: administrative responses are well formed and agree with the operator's earlier requests.
 
-use std::collections::BTreeSet;
-
+use crate::fault_free::Faults;
 use crate::history::{Administered, Basis};
 use crate::ledger::{Deletion, Entry};
 use crate::prelude::*;
-use crate::promise::Replication;
+use crate::world::SETTLE_MS;
 
 /// The time after which a broker may expire a client's registration or lease.
 const PROCEDURE_MS_MAX: u64 = 60_000;
@@ -13,7 +12,8 @@ const PROCEDURE_MS_MAX: u64 = 60_000;
 const LOGGED_WITHIN_MS: u64 = 15_000;
 
 /// Checks A1; see [`CLAIM`] for its statement.
-pub(super) const CHECK: Stateless = Stateless { on_event, when_quiet, ..Stateless::new(&CLAIM) };
+pub(super) const CHECK: Stateless =
+    Stateless { on_event, when_quiet, on_response, ..Stateless::new(&CLAIM) };
 
 /// The statement of A1.
 const CLAIM: Claim = Claim {
@@ -22,63 +22,76 @@ const CLAIM: Claim = Claim {
         or sent before, and an invalid request is rejected.",
     source: "docs/start/guarantees.md, and RocketMQ's responses as described in protocol.md",
     limits: "The workload computes the expected responses, and a timeout ends its procedure without \
-        a result. A disk fault excuses all later mismatches of its broker, except malformed \
-        responses and accepted invalid requests. A failover excuses the loss of topics, groups, \
-        offsets and POP state.",
+        a result. A disk fault excuses mismatches until its broker has recovered, except malformed \
+        responses and accepted invalid requests. Only a legal truncation excuses the loss of a \
+        topic or a group.",
 };
 
-fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
-    check(world, event, found, |basis| basis.is_none_or(|basis| basis == Basis::Request));
+fn on_event(_world: &World<'_>, event: &Event, found: &mut Found) {
+    check(event, found, |_, basis| basis.is_none_or(|basis| basis == Basis::Request));
 }
 
+/// Runs at the end, because a fault that excuses a mismatch can be logged after the mismatch.
 fn when_quiet(world: &World<'_>, _disks: &[NodeDisk], found: &mut Found) {
-    // A fault that excuses a mismatch can be logged after the mismatch.
     for event in world.history.events() {
-        check(world, event, found, |basis| basis.is_some_and(|basis| basis != Basis::Request));
+        check(event, found, |run, basis| match basis {
+            Some(Basis::Process) => !is_disturbed(world, run, event.at_ms),
+            Some(Basis::Leader) => {
+                !is_disturbed(world, run, event.at_ms) && has_one_leader(world, run, event.at_ms)
+            }
+            Some(Basis::Disk) => !has_lost_files(world, run, event.at_ms),
+            _ => false,
+        });
     }
 }
 
-/// Checks `event` if it is a procedure and `is_due` accepts the basis of its mismatch.
-fn check(world: &World<'_>, event: &Event, found: &mut Found, is_due: fn(Option<Basis>) -> bool) {
-    let What::Administered(run) = &event.what else { return };
-    let basis = run.mismatch.as_ref().map(|mismatch| mismatch.basis);
-    if !is_due(basis) || basis.is_some_and(|basis| is_excused(world, run, event.at_ms, basis)) {
-        return;
-    }
-    found.check(run.mismatch.is_none(), [event.index], || {
-        let details = run.mismatch.as_ref().map_or("", |mismatch| &mismatch.details);
-        format!("{} on {}: {details}", run.procedure, run.broker_name)
+fn on_response(model: &Model<'_>, event: &Event, found: &mut Found) {
+    check(event, found, |run, basis| {
+        basis == Some(Basis::Tables) && model.keeps_changes(&run.broker_name, (0, event.at_ms))
     });
 }
 
-/// Returns true if a fault may have changed the state on which the expected response was based.
-fn is_excused(world: &World<'_>, run: &Administered, ended_ms: u64, basis: Basis) -> bool {
-    let Some(broker) = world.cluster.get(&run.broker_name) else { return false };
-    let entries: Vec<&Entry> = (broker.copies.iter())
-        .flat_map(|replica| world.ledger.of(&replica.node))
-        .filter(|entry| entry.at_ms <= ended_ms + LOGGED_WITHIN_MS)
-        .collect();
-    let first_master = broker.copies.first().filter(|_| broker.replication != Replication::Raft);
-    let elected = entries.iter().filter(|entry| matches!(entry.fault, Fault::Leads { .. }));
-    let leaders: BTreeSet<&String> =
-        elected.map(|entry| &entry.node).chain(first_master.map(|it| &it.node)).collect();
-    let has_failed_over = leaders.len() > 1;
-    let has_lost_files =
-        entries.iter().any(|it| it.fault == Fault::DiskLost || it.fault.damage().is_some());
-    let mut deletions =
-        broker.copies.iter().flat_map(|replica| world.ledger.deletions(&replica.node));
-    let is_disturbed = ended_ms - run.started_ms > PROCEDURE_MS_MAX
-        || deletions.any(|deletion| outlasts_retention(deletion, run.started_ms, ended_ms))
-        || entries.iter().any(|entry| disturbs(entry, run.started_ms, ended_ms));
-    match basis {
-        Basis::Request => false,
-        Basis::Process => is_disturbed,
-        Basis::Leader => {
-            is_disturbed || has_failed_over && !world.is_settled((run.started_ms, ended_ms))
-        }
-        Basis::Disk => has_lost_files,
-        Basis::Tables => has_lost_files || has_failed_over,
+/// Checks `event` if it is a procedure, and `applies` accepts the basis of its mismatch.
+fn check(event: &Event, found: &mut Found, applies: impl Fn(&Administered, Option<Basis>) -> bool) {
+    let What::Administered(run) = &event.what else { return };
+    if applies(run, run.mismatch.as_ref().map(|mismatch| mismatch.basis)) {
+        found.check(run.mismatch.is_none(), [event.index], || {
+            let details = run.mismatch.as_ref().map_or("", |mismatch| &mismatch.details);
+            format!("{} on {}: {details}", run.procedure, run.broker_name)
+        });
     }
+}
+
+/// Returns the fault log entries of the procedure's broker that can have affected it.
+fn faults<'a>(world: &World<'a>, run: &Administered, ended_ms: u64) -> Vec<&'a Entry> {
+    let replicas = world.cluster.get(&run.broker_name).into_iter().flat_map(|it| &it.copies);
+    let entries = replicas.flat_map(|replica| world.ledger.of(&replica.node));
+    entries.filter(|entry| entry.at_ms <= ended_ms + LOGGED_WITHIN_MS).collect()
+}
+
+/// Returns true if a replica has lost files. No other replica has its local settings.
+fn has_lost_files(world: &World<'_>, run: &Administered, ended_ms: u64) -> bool {
+    let is_loss = |entry: &&Entry| entry.fault == Fault::DiskLost || entry.fault.damage().is_some();
+    faults(world, run, ended_ms).iter().any(is_loss)
+}
+
+/// Returns true if the leadership cannot have moved during the procedure.
+fn has_one_leader(world: &World<'_>, run: &Administered, ended_ms: u64) -> bool {
+    let name = &run.broker_name;
+    let period = (run.started_ms.saturating_sub(SETTLE_MS), ended_ms);
+    world.cluster.get(name).is_none_or(|broker| broker.copies.len() == 1)
+        || world.is_fault_free(Faults::OnBroker(name), period)
+}
+
+/// Returns true if a fault may have changed the state of the process that served the procedure.
+fn is_disturbed(world: &World<'_>, run: &Administered, ended_ms: u64) -> bool {
+    let started_ms = run.started_ms;
+    let replicas = world.cluster.get(&run.broker_name).into_iter().flat_map(|it| &it.copies);
+    let mut deletions = replicas.flat_map(|replica| world.ledger.deletions(&replica.node));
+    let mut faults = faults(world, run, ended_ms).into_iter();
+    ended_ms - started_ms > PROCEDURE_MS_MAX
+        || deletions.any(|deletion| outlasts_retention(deletion, started_ms, ended_ms))
+        || faults.any(|entry| disturbs(world, entry, started_ms, ended_ms))
 }
 
 /// Returns true if a segment was both written and due for deletion during a procedure. Retention
@@ -89,7 +102,7 @@ fn outlasts_retention(deletion: &Deletion, started_ms: u64, ended_ms: u64) -> bo
 }
 
 /// Returns true if a fault can make a valid request fail, or can remove the procedure's state.
-fn disturbs(entry: &Entry, started_ms: u64, ended_ms: u64) -> bool {
+fn disturbs(world: &World<'_>, entry: &Entry, started_ms: u64, ended_ms: u64) -> bool {
     match &entry.fault {
         // A broker that is shutting down still responds, although its store is closing.
         // Connections survive a role change, so a procedure can continue on a follower.
@@ -98,7 +111,8 @@ fn disturbs(entry: &Entry, started_ms: u64, ended_ms: u64) -> bool {
         fault => {
             let is_of_disk =
                 fault.is_disk_error() || fault.damage().is_some() || *fault == Fault::NoSpace;
-            is_of_disk && entry.at_ms <= ended_ms
+            let until_ms = world.ledger.excused_until_ms(entry);
+            is_of_disk && entry.at_ms <= ended_ms && started_ms <= until_ms
         }
     }
 }

@@ -30,9 +30,9 @@ impl NewGroupStartsAtEnd {
         })
     }
 
-    /// Returns true if the broker of `queue` has restarted or failed over by `at_ms`, after `group` had
-    /// started another of its queues in that topic. The group is then no longer new.
-    fn is_established(
+    /// Returns true if a legal truncation may have removed the first offsets of `group`, after it had
+    /// started another queue of that topic and broker.
+    fn has_lost_start(
         &self,
         model: &Model<'_>,
         group: &str,
@@ -42,12 +42,8 @@ impl NewGroupStartsAtEnd {
         let starts = self.begun.iter().filter(|((name, other), _)| {
             name == group && other.topic == queue.topic && other.broker_name == queue.broker_name
         });
-        let period = starts.map(|(_, start_ms)| *start_ms).min().unwrap_or(at_ms)..at_ms;
-        let replicas = &model.log(&queue.broker_name).broker.copies;
-        replicas.iter().flat_map(|replica| model.ledger.of(&replica.node)).any(|entry| {
-            period.contains(&entry.at_ms)
-                && (entry.fault.ends() || matches!(entry.fault, Fault::Leads { .. }))
-        })
+        let first_ms = starts.map(|(_, start_ms)| *start_ms).min().unwrap_or(at_ms);
+        !model.keeps_reads(&queue.broker_name, (first_ms, at_ms))
     }
 }
 
@@ -69,9 +65,9 @@ const CLAIM: Claim = Claim {
                that were acknowledged before its first consumer joined.",
     source: "RocketMQ #4909: ConsumeFromWhere and its exception",
     limits: "Checks only the group's first start in each queue, against OK messages in the final \
-             log. C3 covers groups that start at the first message. After a restart or failover, \
-             a group that has started some queues may read the others from their first message. \
-             So may a consumer that joined while the broker was down.",
+             log. C3 covers groups that start at the first message. A consumer that joined while \
+             the broker was down may read its queues from their first message, and so may a group \
+             whose first offsets were legally truncated.",
 };
 
 impl Invariant for NewGroupStartsAtEnd {
@@ -92,7 +88,7 @@ impl Invariant for NewGroupStartsAtEnd {
                     return;
                 }
                 self.begun.insert(key, event.at_ms);
-                let may_read_all = self.is_established(model, group, queue, event.at_ms)
+                let may_read_all = self.has_lost_start(model, group, queue, event.at_ms)
                     || self.may_look_new(model, consumer, queue);
                 if may_read_all && is_queue_start(model, queue, *to, event.at_ms) {
                     return;
@@ -146,8 +142,8 @@ mod tests {
     }
 
     #[test]
-    fn only_a_restart_after_the_first_start_permits_reading_a_whole_queue() {
-        for (restarts, at, is_legal) in [(true, 0, true), (true, 1, false), (false, 0, false)] {
+    fn a_restart_after_the_first_start_does_not_permit_reading_a_whole_queue() {
+        for (restarts, at, is_legal) in [(true, 2, true), (true, 0, false), (false, 0, false)] {
             let mut run = Run::new(NewGroupStartsAtEnd::default(), Flush::Sync);
             run.send(0, 0);
             run.send(1, 1);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::disk::Delayed;
 use crate::fault_free::Faults;
+use crate::model::Log;
 use crate::prelude::*;
 
 /// Checks invariant Y6; see [`CLAIM`].
@@ -15,29 +16,31 @@ const CLAIM: Claim = Claim {
                due earlier is still pending.",
     source: "RocketMQ #9654: one unreadable message blocks all others; #1869: a delay level is \
              stuck forever",
-    limits: "Requires a run without disk errors, because an unreadable message is retried later.",
+    limits: "A disk error excuses the messages that are pending, because their reads are retried later.",
 };
 
 fn on_model(model: &Model<'_>, found: &mut Found) {
-    if model.is_fault_free(Faults::Disks, (0, u64::MAX)) {
-        model.logs.iter().for_each(|log| check(&log.complete, found));
-    }
+    model.logs.iter().for_each(|log| check(model, log, found));
 }
 
-fn check(disk: &NodeDisk, found: &mut Found) {
+fn check(model: &Model<'_>, log: &Log<'_>, found: &mut Found) {
+    let disk = &log.complete;
     let delayed = Delayed::of(&disk.log);
     let by_due = |(address, waiting): (&u64, &crate::disk::Waiting<'_>)| {
-        ((waiting.due_ms, *address), waiting.record.id)
+        ((waiting.due_ms, *address), (waiting.record.id, log.written_ms(waiting.record)))
     };
     let waiting = delayed.waiting.iter().filter(|(at, _)| !delayed.recalled.contains(at));
     let mut left: BTreeMap<(u64, u64), _> = waiting.map(by_due).collect();
-    for (of, _) in &delayed.made {
+    for (of, delivery) in &delayed.made {
         let Some(waiting) = delayed.waiting.get(of) else { continue };
         left.remove(&(waiting.due_ms, *of));
         let mut earlier = left.range(..(waiting.due_ms, 0));
-        let passed = earlier.find(|((_, address), _)| address < of);
+        let passed = earlier.find(|((_, address), (_, stored_ms))| {
+            address < of
+                && model.is_fault_free(Faults::Disks, (*stored_ms, log.written_ms(delivery)))
+        });
         found.check(passed.is_none(), [], || {
-            let (id, passed) = (waiting.record.id, passed.map(|(_, id)| id));
+            let (id, passed) = (waiting.record.id, passed.and_then(|(_, (id, _))| *id));
             format!("{}: {id:?} was delivered before {passed:?}, which was due earlier", disk.node)
         });
     }

@@ -130,6 +130,21 @@ impl Record {
         changes.filter_map(|change| change.get(kind).cloned()).collect()
     }
 
+    /// Returns the changes in this state record that name a queue, or all queues of its topic.
+    pub(crate) fn changes_of_queue(&self, topic: &str, queue_id: u32) -> Vec<serde_json::Value> {
+        if !self.is_state() {
+            return Vec::new();
+        }
+        let names_queue = |fields: &serde_json::Value| {
+            let queue = fields.get("queue").or(fields.get("queueId"));
+            let has_topic = fields["topic"] == topic || fields["config"]["topicName"] == topic;
+            has_topic && queue.is_none_or(|queue| *queue == queue_id)
+        };
+        let mut changes = super::state_body::changes(self.body(), "");
+        changes.retain(|change| change.as_object().is_some_and(|it| it.values().any(names_queue)));
+        changes
+    }
+
     /// Returns the queues whose messages this state record expires, with their new first offsets.
     pub fn expiries(&self) -> Vec<(super::image::QueueKey, u64)> {
         let mut expiries = Vec::new();

@@ -32,11 +32,20 @@ impl Invariant for LeaderCompleteness {
         let What::Stands { broker, node, standing } = &event.what else { return };
         // A detached replica must begin its own epoch, which is not a term of its group.
         let epoch = (node.clone(), standing.round);
-        if !self.epochs.contains(&epoch) && model.log(broker).is_detached(node, event.at_ms) {
+        let seen = self.seen.entry(broker.clone()).or_default();
+        let is_detached = |at_ms| model.log(broker).is_detached(node, at_ms);
+        // A backup of a detached replica brings that epoch back.
+        let is_restored = model.ledger.restores.iter().any(|(restored, backup_ms)| {
+            restored == node && *backup_ms <= event.at_ms && is_detached(*backup_ms)
+        });
+        let is_term = standing.leads
+            || seen
+                .iter()
+                .any(|(other, _)| (other.round, other.start) == (standing.round, standing.start));
+        if !self.epochs.contains(&epoch) && (is_detached(event.at_ms) || is_restored && !is_term) {
             return;
         }
         self.epochs.insert(epoch);
-        let seen = self.seen.entry(broker.clone()).or_default();
         // A partitioned replica may report an older term after a newer term was observed.
         for (other, index) in seen.iter().filter(|(other, _)| other.round != standing.round) {
             let (earlier, later) =

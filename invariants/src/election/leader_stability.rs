@@ -23,7 +23,8 @@ pub(crate) struct LeaderStability {
 
 const CLAIM: Claim = Claim {
     id: "L10",
-    sentence: "A replica group does not change its leader more than a minute after the last fault.",
+    sentence: "A replica group does not change its leader after it has converged, or more than a \
+               minute after the last fault.",
     source: "dledger #37: needless elections after a partition has healed; dledger #85: a lagging \
              preferred leader",
     limits: "Relies on each replica's own report that it has become leader. Exempts the first \
@@ -51,14 +52,15 @@ impl Invariant for LeaderStability {
         let change_ms = event.at_ms.saturating_sub(CHANGE_MS_MAX);
         let (recent, earlier): (Vec<&Entry>, Vec<&Entry>) =
             world.ledger.entries().iter().partition(|entry| entry.at_ms > change_ms);
-        let was_calm = earlier.iter().all(|entry| entry.ends_ms() + CALM_MS <= change_ms)
-            && recent.iter().all(|entry| world.ledger.is_role_change(entry));
+        let calm_ms = world.recovery_start_ms(change_ms, CALM_MS);
+        let was_calm = earlier.iter().all(|entry| entry.ends_ms() <= calm_ms || entry.is_routine())
+            && recent.iter().all(|entry| world.ledger.is_role_change(entry) || entry.is_routine());
         let was_calm = was_calm && !before.is_some_and(|it| ends_outage(world, it, event.at_ms));
         let takes_back = self.waiting.remove(node);
         found.check(
             before.is_none() || takes_back || !was_calm,
             before.into_iter().chain([event.index]),
-            || format!("{node} became leader of {broker} after a minute without faults"),
+            || format!("{node} became leader of {broker} although the group had recovered"),
         );
     }
 }

@@ -1,10 +1,10 @@
 //! The responses of `cluster check`, and the reaction of a cluster to a failing device.
 
-mod causes;
 mod devices;
 mod losses;
 mod outages;
 mod samples;
+mod settled;
 #[cfg(test)]
 mod tests;
 
@@ -14,7 +14,7 @@ use crate::invariant::Invariant;
 pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(outages::RULE),
-        Box::new(causes::RULE),
+        Box::new(settled::RULE),
         Box::new(losses::RULE),
         Box::new(devices::SINGLE),
         Box::new(devices::SHARED),

@@ -1,6 +1,6 @@
 //! Pairs of histories that differ in one step, of which exactly one violates a rule.
 
-use super::{causes, devices, losses, outages};
+use super::{devices, losses, outages, settled};
 use crate::device::Device;
 use crate::history::{CanaryProgress, ClusterOp, Finding, HealthReport, What};
 use crate::invariant::Rule;
@@ -36,18 +36,29 @@ fn a_dead_replica_and_a_minute_without_service_must_be_reported() {
 }
 
 #[test]
-fn a_finding_needs_a_recent_fault_of_its_class() {
-    detects(causes::RULE, |run, has_bug| {
-        run.fault(Fault::Stall { for_ms: 1_000 });
+fn a_settled_cluster_has_only_the_findings_that_wait_for_an_operator() {
+    let partition = || Fault::Network { what: "Partition".to_owned(), for_ms: 1_000 };
+    detects(settled::RULE, |run, has_bug| {
+        run.fault(partition());
         check(run, Some("replica-out-of-sync"), if has_bug { 50_000 } else { 5_000 });
     });
-    detects(causes::RULE, |run, has_bug| {
+    detects(settled::RULE, |run, has_bug| {
+        run.fault(partition());
+        run.pass(5_000);
+        if has_bug {
+            run.converge();
+        }
+        check(run, Some("replica-out-of-sync"), 1);
+    });
+    detects(settled::RULE, |run, has_bug| {
+        run.fault(Fault::Started);
+        run.pass(60_000);
         run.request_shutdown("n");
         check(run, Some("replica-out-of-sync"), if has_bug { 50_000 } else { 2_000 });
     });
-    detects(causes::RULE, |run, has_bug| {
-        run.fault(if has_bug { Fault::ProcessKill } else { Fault::Stall { for_ms: 1_000 } });
-        check(run, Some("disk-slow"), 1);
+    detects(settled::RULE, |run, has_bug| {
+        run.fault(partition());
+        check(run, Some(if has_bug { "disk-slow" } else { "lost-tail" }), 50_000);
     });
 }
 

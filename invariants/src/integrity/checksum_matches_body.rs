@@ -21,7 +21,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         return;
     }
     for record in &disk.log.records {
-        found.check(record.crc_is_exact, [], || {
+        found.check_record(record.crc_is_exact, record, || {
             format!("the checksum of the record at {} does not match its body", record.address)
         });
         let sent = record.id.and_then(|id| world.history.sent(id));

@@ -59,7 +59,7 @@ impl Invariant for CorruptionIsReported {
                 }
                 let is_named =
                     reported.iter().any(|(from, to)| (*from..*to).contains(&record.address));
-                found.check(is_named, [], || {
+                found.check_record(is_named, record, || {
                     format!("the record at {} is corrupt, but is not quarantined", record.address)
                 });
             }

@@ -51,9 +51,7 @@ fn has_key(sent: &Sent, queried: &Queried) -> bool {
 /// `None` means that completeness cannot be checked for this query.
 fn missing<'a>(model: &Model<'a>, queried: &Queried, at_ms: u64) -> Option<Option<&'a Sent>> {
     let since_ms = queried.started_ms.checked_sub(SETTLE_MS + 1)?;
-    if !model.is_fault_free(Faults::OnBroker(&queried.broker_name), (since_ms, at_ms))
-        || !model.is_fault_free(Faults::Disks, (0, at_ms))
-    {
+    if !model.is_fault_free(Faults::OnBroker(&queried.broker_name), (since_ms, at_ms)) {
         return None;
     }
     let seen: BTreeSet<Identity> = queried.seen.iter().filter_map(|seen| seen.id).collect();
@@ -66,6 +64,7 @@ fn missing<'a>(model: &Model<'a>, queried: &Queried, at_ms: u64) -> Option<Optio
             && placed.queue.broker_name == queried.broker_name
             && (ended.at_ms <= since_ms || is_indexed && ended.at_ms < queried.started_ms)
             && cut.is_none_or(|cut| placed.address().is_some_and(|address| address > cut))
+            && model.is_fault_free(Faults::Disks, (sent.started_ms, at_ms))
     };
     let mut due = model.history.all_sent().filter(|sent| has_key(sent, queried)).filter(is_due);
     Some(due.find(|sent| !seen.contains(&sent.id) && model.contains(sent, at_ms + SETTLE_MS)))

@@ -21,7 +21,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     }
     for pair in disk.log.sound_prefix().windows(2) {
         let (before, after) = (&pair[0], &pair[1]);
-        found.check(before.store_timestamp <= after.store_timestamp, [], || {
+        found.check_record(before.store_timestamp <= after.store_timestamp, after, || {
             format!(
                 "the record at {} was stored at {} ms and the next at {} ms",
                 before.address, before.store_timestamp, after.store_timestamp

@@ -3,7 +3,7 @@
 //! Such a *detached* replica serves clients as a single broker. When it rejoins, it may remove its own
 //! records, but it must set their unexpired messages aside and report them.
 
-use super::tree::{StoredCopy, Written};
+use super::tree::{LogTree, StoredCopy, Written};
 use super::truncation::{Cause, Level, Truncated};
 use crate::ledger::{Deletion, Detachment, Fault, Ledger};
 use crate::promise::{Broker, Flush};
@@ -32,12 +32,19 @@ pub(super) fn was_served_alone(
 }
 
 /// Returns the truncation of a record that only a detached replica has guaranteed.
-pub(super) fn truncation_of(lost: &Written, broker: &Broker, ledger: &Ledger) -> Option<Truncated> {
+pub(super) fn truncation_of(
+    lost: &Written,
+    tree: &LogTree,
+    broker: &Broker,
+    ledger: &Ledger,
+) -> Option<Truncated> {
     all(broker, ledger).find_map(|(replica, Detachment { node, period })| {
         let copy = lost.copy_on(replica).filter(|copy| copy.written_ms <= period.1)?;
         let permits = if copy.written_ms < period.0 {
             // A single broker shows the tail that its group had not committed.
-            (lost.copies.len() <= broker.copies.len() / 2).then_some(Level::Replicated)?
+            let is_uncommitted = lost.copies.len() <= broker.copies.len() / 2;
+            let is_replaced = is_overwritten(lost, copy, tree, period.0);
+            (is_uncommitted && !is_replaced).then_some(Level::Replicated)?
         } else {
             let unflushed = copy.written_ms..=copy.flushed_ms;
             let has_lost_power = ledger
@@ -55,6 +62,16 @@ pub(super) fn truncation_of(lost: &Written, broker: &Broker, ledger: &Ledger) ->
             if is_legal { Level::Replicated } else { Level::Appended }
         };
         Some(Truncated { cause: Cause::SetAside, permits, period: *period })
+    })
+}
+
+/// Returns true if the replica of `copy` had truncated its log before `lost` by `at_ms`.
+fn is_overwritten(lost: &Written, copy: &StoredCopy, tree: &LogTree, at_ms: u64) -> bool {
+    let later = tree.records[lost.index + 1..].iter();
+    let mut rivals = later.filter(|other| other.record.address <= lost.record.address);
+    rivals.any(|rival| {
+        let own = rival.copy_on(copy.replica);
+        own.is_some_and(|own| (copy.written_ms..at_ms).contains(&own.written_ms))
     })
 }
 

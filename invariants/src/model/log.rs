@@ -77,7 +77,7 @@ impl<'a> Log<'a> {
         for it in &tree.records {
             if kept.binary_search_by_key(&it.index, |kept| kept.index).is_err() {
                 let causes = [
-                    detachment::truncation_of(it, broker, ledger),
+                    detachment::truncation_of(it, tree, broker, ledger),
                     truncation::of_record(it, broker, ledger),
                 ];
                 // The causes have different periods, so a later detachment must not hide a failover.
@@ -260,7 +260,7 @@ impl<'a> Log<'a> {
     pub(crate) fn was_truncatable(&self, written: &Written) -> bool {
         self.tree.equal_to(&written.record).any(|it| {
             truncation::of_record(it, self.broker, self.ledger).is_some()
-                || detachment::truncation_of(it, self.broker, self.ledger).is_some()
+                || detachment::truncation_of(it, self.tree, self.broker, self.ledger).is_some()
                 || truncation::has_two_writers(it, self.broker, self.ledger)
         })
     }

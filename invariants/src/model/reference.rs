@@ -1,6 +1,6 @@
 //! The model of a whole run, and the queries that the checks of responses share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::log::Log;
 use super::tree::LogTree;
@@ -110,8 +110,8 @@ impl<'a> Model<'a> {
         Losses { truncations, acknowledged: lost.count() as u64 }
     }
 
-    /// Describes the guarantee of a message and the fate of each of its records, for a failure
-    /// report. Times are in seconds since `epoch_ms`.
+    /// Describes the guarantee of a message, the fate of each of its records, and the state records
+    /// that name their queues, for a failure report. Times are in seconds since `epoch_ms`.
     pub(crate) fn explain(&self, sent: &Sent, epoch_ms: u64) -> Vec<String> {
         let time = |at_ms: u64| match at_ms {
             u64::MAX => "never".to_owned(),
@@ -145,6 +145,17 @@ impl<'a> Model<'a> {
                         replica.node, replica.flush
                     )
                 }));
+            }
+            let queues = log.records_of(sent.id).map(|it| (&it.record.topic, it.record.queue_id));
+            for (topic, queue_id) in BTreeSet::from_iter(queues) {
+                for written in &log.tree.records {
+                    let fate = if log.is_kept(written) { "" } else { ", truncated" };
+                    let (address, at) = (written.record.address, time(written.at_ms()));
+                    let changes = written.record.changes_of_queue(topic, queue_id).into_iter();
+                    lines.extend(changes.map(|change| {
+                        format!("state record at {address}, written {at}{fate}: {change}")
+                    }));
+                }
             }
         }
         lines

@@ -11,7 +11,7 @@
 //! replica that ran as a single broker.
 
 use super::tree::Written;
-use crate::ledger::{Entry, Fault, Ledger};
+use crate::ledger::{Detachment, Entry, Fault, Ledger};
 use crate::promise::{Broker, Flush, Replication};
 
 /// The time from the first records of a leader until the fault log shows its role, in ms.
@@ -63,8 +63,8 @@ pub(super) fn of_record(lost: &Written, broker: &Broker, ledger: &Ledger) -> Opt
     let own = lost.copies[0];
     let writer = &broker.copies[own.replica];
     let later = || ledger.of(&writer.node).filter(|entry| entry.at_ms >= own.written_ms);
-    let lost_disk =
-        later().any(|it| it.fault == Fault::DiskLost) || ledger.log_rot(&writer.node).is_some();
+    let lost_disk = later().any(|it| it.fault == Fault::DiskLost)
+        || ledger.of(&writer.node).any(|it| ledger.is_unrepaired(it, own.written_ms));
     // A failed writeback can leave a hole before the record, at which recovery ends the log.
     let mut of_process =
         ledger.since_start(&writer.node, own.written_ms).into_iter().chain(later());
@@ -92,9 +92,8 @@ fn is_superseded(lost: &Written, broker: &Broker, ledger: &Ledger) -> bool {
         entries.filter(|it| matches!(it.fault, Fault::Leads { .. })).map(|it| it.at_ms)
     };
     let writer = lost.copies[0].replica;
-    // The old master of a pair can return as a master after its slave's promotion.
-    let since_ms = leads(writer).rfind(|at_ms| *at_ms <= lost.at_ms());
-    let since_ms = since_ms.filter(|_| broker.replication == Replication::Raft).unwrap_or(0);
+    // If the old master of a pair returns as a master, its successor leads again after it has yielded.
+    let since_ms = leads(writer).rfind(|at_ms| *at_ms <= lost.at_ms()).unwrap_or(0);
     (0..broker.copies.len()).filter(|other| *other != writer).any(|other| {
         let flushed_ms = lost.copy_on(other).map_or(u64::MAX, |copy| copy.flushed_ms);
         // After a power loss, the fsync of recovery also covers the tail that it has zeroed.
@@ -181,33 +180,36 @@ pub(super) fn without_records(
     ledger.entries().iter().filter_map(|it| of_entry(it).or_else(|| of_full_disk(it))).collect()
 }
 
-/// Returns true if `broker` had an event by `at_ms` after which a leader cannot rule out the loss of
-/// visible records.
+/// Returns true if a leader of `broker` cannot rule out the loss of visible records at `at_ms`, because
+/// a replica has not yet recovered from an event.
 pub(super) fn may_have_lost_visible(broker: &Broker, ledger: &Ledger, at_ms: u64) -> bool {
+    let is_recent = |(from_ms, to_ms): (u64, u64)| {
+        from_ms <= at_ms && at_ms <= ledger.next_convergence_ms(to_ms)
+    };
     broker.copies.iter().enumerate().any(|(index, replica)| {
         let is_async = replica.flush == Flush::Async;
         let is_cause = |entry: &Entry| match &entry.fault {
             _ if entry.at_ms > at_ms + ROLE_REPORT_MS => false,
+            _ if ledger.excused_until_ms(entry) < at_ms => false,
             Fault::Leads { held_to } if broker.replication == Replication::Raft => {
                 is_async && *held_to > 0
             }
-            Fault::Leads { .. } => index > 0,
+            Fault::Leads { .. } => {
+                index > 0
+                    || broker.served_by(entry.at_ms.saturating_sub(1), ledger).node != replica.node
+            }
             Fault::DiskLost => true,
             Fault::PowerLoss => is_async,
             other => other.is_disk_error() || other.damage().is_some(),
         };
-        let is_restore =
-            |(node, from_ms): &(String, u64)| *node == replica.node && *from_ms <= at_ms;
-        // Without that file, a single broker or a master gets a new log id, because its id is older than
-        // its first epoch. A group derives the id from its epochs.
-        let has_random_id = index == 0 && broker.replication != Replication::Raft;
-        let identity = (replica.node.clone(), "store/identity.json".to_owned());
+        let is_restore = |(node, from_ms): &(String, u64)| {
+            *node == replica.node && is_recent((*from_ms, *from_ms))
+        };
+        let is_detachment = |detachment: &Detachment| {
+            detachment.node == replica.node && is_recent(detachment.period)
+        };
         ledger.of(&replica.node).any(is_cause)
             || ledger.restores.iter().any(is_restore)
-            || ledger
-                .detachments
-                .iter()
-                .any(|detachment| detachment.node == replica.node && detachment.period.0 <= at_ms)
-            || has_random_id && ledger.lost_files.contains(&identity)
+            || ledger.detachments.iter().any(is_detachment)
     })
 }

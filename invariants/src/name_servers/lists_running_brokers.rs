@@ -22,7 +22,7 @@ const CLAIM: Claim = Claim {
 
 fn on_event(world: &World<'_>, event: &Event, found: &mut Found) {
     let What::Listed { namesrv, brokers } = &event.what else { return };
-    if world.undisturbed_since(event.at_ms) + REGISTER_MS_MAX > event.at_ms {
+    if !world.has_recovered(REGISTER_MS_MAX, (event.at_ms, event.at_ms)) {
         return;
     }
     for (name, broker) in world.cluster {

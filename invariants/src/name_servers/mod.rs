@@ -1,6 +1,7 @@
 //! The N family: name servers report correct routes.
 
 mod expires_dead_brokers;
+mod keeps_latest_leader;
 mod lists_running_brokers;
 mod routes_to_master;
 
@@ -12,5 +13,6 @@ pub(crate) fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(lists_running_brokers::CHECK),
         Box::new(expires_dead_brokers::CHECK),
         Box::<routes_to_master::RoutesToMaster>::default(),
+        Box::new(keeps_latest_leader::RULE),
     ]
 }

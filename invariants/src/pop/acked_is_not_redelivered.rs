@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use message::{MessageQueue, QueueOffset};
 
-use crate::history::{Event, What};
+use crate::fault_free::Faults;
+use crate::history::{Event, Outcome, What};
 use crate::invariant::{Claim, Found, Invariant};
 use crate::model::Model;
 
@@ -17,9 +18,11 @@ pub(crate) struct AckedIsNotRedelivered {
     /// The current lease on each message: the consumer, the request time, and the earliest expiry,
     /// in ms.
     leases: BTreeMap<Position, (String, u64, u64)>,
-    /// The acknowledgements that arrived before their lease expired, with their event indexes and
-    /// the times of the lease request and of the response, in ms.
-    done: BTreeMap<Position, (usize, (u64, u64))>,
+    /// The acknowledgements that arrived before their lease expired, and that no legal truncation
+    /// has removed, with their event indexes and times in ms.
+    done: BTreeMap<Position, (usize, u64)>,
+    /// The start of the last send that each broker name acknowledged with its full guarantee, in ms.
+    replicated_ms: BTreeMap<String, u64>,
 }
 
 const CLAIM: Claim = Claim {
@@ -29,6 +32,21 @@ const CLAIM: Claim = Claim {
     source: "RocketMQ 5's ACK_MESSAGE; #3787",
     limits: "Skipped after an offset reset. A legal truncation can remove the acknowledgement.",
 };
+
+impl AckedIsNotRedelivered {
+    /// Returns true if no legal truncation removed an acknowledgement of `period`. A synchronous
+    /// master waits for its slave only while that slave is in sync.
+    fn is_kept(&self, model: &Model<'_>, broker_name: &str, period: (u64, u64)) -> bool {
+        let is_in_sync = self.replicated_ms.get(broker_name).is_some_and(|since_ms| {
+            model.is_fault_free(Faults::OnBroker(broker_name), (*since_ms, period.1))
+        });
+        if is_in_sync {
+            model.keeps_changes(broker_name, period)
+        } else {
+            model.keeps_reads(broker_name, period)
+        }
+    }
+}
 
 impl Invariant for AckedIsNotRedelivered {
     fn claim(&self) -> &'static Claim {
@@ -41,9 +59,7 @@ impl Invariant for AckedIsNotRedelivered {
                 let place = (group.clone(), queue.clone(), *offset);
                 let lease = (consumer.clone(), *asked_ms, asked_ms + lasts_ms);
                 self.leases.insert(place.clone(), lease);
-                let done = self.done.get(&place).filter(|(_, request)| {
-                    request.1 < *asked_ms && model.keeps_reads(&queue.broker_name, *request)
-                });
+                let done = self.done.get(&place).filter(|(_, done_ms)| done_ms < asked_ms);
                 let events = done.map(|(acknowledged, _)| *acknowledged);
                 found.check(done.is_none(), events.into_iter().chain([event.index]), || {
                     format!(
@@ -55,8 +71,17 @@ impl Invariant for AckedIsNotRedelivered {
                 let place = (group.clone(), queue.clone(), *offset);
                 // After its expiry, the lease may belong to a consumer that has not recorded it yet.
                 let Some((owner, since_ms, until_ms)) = self.leases.get(&place) else { return };
-                if owner == consumer && event.at_ms < *until_ms && model.clocks_hold(event.at_ms) {
-                    self.done.insert(place, (event.index, (*since_ms, event.at_ms)));
+                if owner == consumer
+                    && event.at_ms < *until_ms
+                    && model.clocks_hold(event.at_ms)
+                    && self.is_kept(model, &queue.broker_name, (*since_ms, event.at_ms))
+                {
+                    self.done.insert(place, (event.index, event.at_ms));
+                }
+            }
+            What::SendEnded { id, outcome: Outcome::Ok(placed) } => {
+                if let Some(sent) = model.history.sent(*id).filter(|sent| sent.waits) {
+                    self.replicated_ms.insert(placed.queue.broker_name.clone(), sent.started_ms);
                 }
             }
             What::Released { group, queue, offset } => {

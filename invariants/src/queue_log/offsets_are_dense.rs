@@ -41,7 +41,7 @@ fn check_disk(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         let deleted = disk.deleted.get(&key).copied().unwrap_or(0);
         let goes_on = wanted < offset && offset <= deleted;
         let is_right = offset == wanted || given_up(wanted..offset) || forgotten() || goes_on;
-        found.check(is_right, [], || {
+        found.check_record(is_right, record, || {
             let (topic, queue) = (&record.topic, record.queue_id);
             let at = record.address;
             format!("the record at {at} has offset {offset} of {topic}:{queue}, not {wanted}")

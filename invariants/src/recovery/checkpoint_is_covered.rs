@@ -98,7 +98,7 @@ fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
         let last = last.filter(|_| world.serves_soundly(&disk.node));
         if let Some(last) = last {
             let durable_to = disk.checkpoint.as_ref().and_then(|page| page.durable_to);
-            found.check(durable_to > Some(last.address), [], || {
+            found.check_record(durable_to > Some(last.address), last, || {
                 format!(
                     "the last message is at {}, but the checkpoint is only at {durable_to:?}",
                     last.address

@@ -85,7 +85,7 @@ fn check(disk: &NodeDisk, vouched: Option<IndexVouched>, found: &mut Found) {
             let lacks =
                 |key: &&Vec<u8>| !indexed.contains(&(key_hash(&record.topic, key), record.address));
             lacking = record.keys.iter().find(lacks).map(|key| (record, key));
-            found.check(lacking.is_none(), [], || told(record));
+            found.check_record(lacking.is_none(), record, || told(record));
         }
     }
 }

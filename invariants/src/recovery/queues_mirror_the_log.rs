@@ -101,7 +101,7 @@ fn check(
         }
     }
     for (key, record) in lacking {
-        found.check(false, [], || {
+        found.check_record(false, record, || {
             format!(
                 "queue {key:?} has no entry for the record at {} (and possibly later records)",
                 record.address

@@ -26,7 +26,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) -> bool {
         format!("the log ends at {} with {:?}", log.end, log.stop)
     });
     for record in &log.records {
-        found.check(record.is_sound(), [], || {
+        found.check_record(record.is_sound(), record, || {
             let (at, stated) = (record.address, record.stated_address);
             let crc = if record.crc_holds { "matches" } else { "does not match" };
             format!(

@@ -50,9 +50,13 @@ fn on_deletion(world: &World<'_>, node: &str, image: &DiskImage, found: &mut Fou
     // A replica that discards its whole log replaces both generations afterwards.
     let is_trimmed = !deletion.was_last && !has_segment(deletion.base) && has_segment(deletion.end);
     let has_failed = |fault: &Fault| *fault == Fault::NoSpace || fault.is_disk_error();
+    let is_unrepaired = |entry| world.ledger.excused_until_ms(entry) == u64::MAX;
+    // The previous snapshot was useless from the moment at which an operator removed this segment.
+    let missing = (node.to_owned(), format!("store/commitlog/{:020}", deletion.base));
     if !is_trimmed
+        || world.ledger.lost_files.contains(&missing)
         || is_snapshot_corrupted(world, node)
-        || world.ledger.of(node).any(|entry| has_failed(&entry.fault))
+        || world.ledger.of(node).any(|entry| has_failed(&entry.fault) && is_unrepaired(entry))
     {
         return;
     }

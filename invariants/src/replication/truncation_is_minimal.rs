@@ -25,8 +25,10 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
                 log.kept.iter().find(|it| it.record.span() == range && it.record.bytes == first);
             found.check(again.is_none_or(|it| log.was_truncatable(it)), [], || {
                 format!(
-                    "the record at {} was truncated and then replicated again unchanged",
-                    range.start
+                    "the record at {} of the message {:?} was truncated and then replicated again \
+                     unchanged",
+                    range.start,
+                    again.and_then(|written| written.record.id)
                 )
             });
         }

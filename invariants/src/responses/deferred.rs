@@ -44,8 +44,8 @@ const TIMELY: Claim = Claim {
     sentence: "A delayed message is delivered within a second of being due, or within 11 s of its \
                broker's last fault.",
     source: "internals.md §10: RocketMQ polls every 100 ms, or uses timer slots of 1 s",
-    limits: "Requires correct clocks and no earlier disk error, which can delay a message by 5 \
-             minutes. A buffer pool hides the time of a delivery.",
+    limits: "Requires correct clocks and no disk error since the due time, which can delay a \
+             message by 5 minutes. A buffer pool hides the time of a delivery.",
 };
 
 fn delivery_is_timely(model: &Model<'_>, found: &mut Found) {
@@ -59,7 +59,7 @@ fn delivery_is_timely(model: &Model<'_>, found: &mut Found) {
             let recently = (at_ms.saturating_sub(SETTLE_MS + LATE_MS_MAX), at_ms);
             let is_late = late_ms > LATE_MS_MAX
                 && model.clocks_hold(at_ms)
-                && model.is_fault_free(Faults::Disks, (0, at_ms))
+                && model.is_fault_free(Faults::Disks, (at_ms.saturating_sub(late_ms), at_ms))
                 && model.is_fault_free(Faults::OnBroker(log.name), recently);
             found.check(!is_late, [], || {
                 format!("{}: {:?} was delivered {late_ms} ms late", log.name, record.id)

@@ -111,7 +111,7 @@ fn flush_is_timely(model: &Model<'_>, found: &mut Found) {
     let is_late = |log: &Log<'_>, window: (u64, u64), done_ms: u64| {
         window.1 < done_ms.min(model.now_ms())
             && model.is_fault_free(Faults::OnBroker(log.name), window)
-            && model.is_fault_free(Faults::Disks, (0, window.1))
+            && model.is_fault_free(Faults::Disks, window)
     };
     for log in &model.logs {
         for (written, copy) in
@@ -119,7 +119,7 @@ fn flush_is_timely(model: &Model<'_>, found: &mut Found) {
         {
             let replica = &log.broker.copies[copy.replica];
             let window = (copy.written_ms, copy.written_ms + replica.horizon_ms);
-            found.check(!is_late(log, window, copy.flushed_ms), [], || {
+            found.check_record(!is_late(log, window, copy.flushed_ms), &written.record, || {
                 let (at, ms) = (written.record.address, replica.horizon_ms);
                 format!("{} did not fsync the record at {at} within {ms} ms", replica.node)
             });

@@ -114,7 +114,7 @@ fn offsets_are_unique(model: &Model<'_>, found: &mut Found) {
     for (queue, records) in model.logs.iter().flat_map(|log| &log.queues) {
         for pair in records.windows(2) {
             let (previous, record) = (pair[0].record.queue_offset, &pair[1].record);
-            found.check(previous < record.queue_offset, [], || {
+            found.check_record(previous < record.queue_offset, record, || {
                 let (at, offset) = (record.address, record.queue_offset);
                 format!(
                     "the record at {at} has offset {offset} of {queue:?}, after offset {previous}"

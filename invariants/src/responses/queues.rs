@@ -104,7 +104,7 @@ fn acknowledged_is_visible(model: &Model<'_>, found: &mut Found) {
                 && sent.placed().is_some_and(|it| (&it.queue, it.offset) == (queue, offset))
                 && sent.ended.as_ref().is_some_and(|ended| ended.at_ms + wait_ms < started_ms)
                 && model.is_settled(request)
-                && model.is_fault_free(Faults::Disks, (0, event.at_ms))
+                && model.is_fault_free(Faults::Disks, request)
         });
         let events = hidden.iter().flat_map(|sent| sent.indices()).chain([event.index]);
         found.check(hidden.is_none(), events, || {

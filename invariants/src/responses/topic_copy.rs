@@ -113,9 +113,9 @@ fn committed_is_copied(model: &Model<'_>, found: &mut Found) {
                     if is_passed {
                         let is_durable =
                             |copy: &Written| copied.is_acknowledgeable(copy, written.at_ms());
-                        found.check(
+                        found.check_record(
                             copied.is_copied_before(original, written, is_durable),
-                            [],
+                            &original.record,
                             || {
                                 format!(
                                     "{commit} passes offset {offset}, which has no durable copy"

@@ -68,7 +68,7 @@ fn can_be_checked(world: &World<'_>, node: &str, now_ms: u64) -> bool {
     let since = world.ledger.since_start(node, u64::MAX);
     let is_calm = since.iter().all(|entry| {
         let at_rest = !entry.fault.is_disk_error();
-        at_rest && (entry.fault.code() == "RT" || entry.at_ms + FREED_MS_MAX < now_ms)
+        at_rest && (entry.fault.code() == "RT" || entry.ends_ms() + FREED_MS_MAX < now_ms)
     });
     runs && is_calm && !world.had_wrong_clock(node)
 }

@@ -38,7 +38,7 @@ impl Invariant for CheckLimit {
         let period = (event.at_ms, event.at_ms + WRITTEN_WITHIN_MS);
         if model.is_fault_free(Faults::All, period)
             && model.is_fault_free(Faults::Delays, (period.0.saturating_sub(SETTLE_MS), period.1))
-            && model.is_fault_free(Faults::Disks, (0, period.1))
+            && model.is_fault_free(Faults::Disks, period)
         {
             asked.push((event.at_ms, event.index));
         }

@@ -6,6 +6,7 @@ use crate::disk::Halves;
 use crate::fault_free::Faults;
 use crate::model::{Level, Log};
 use crate::prelude::*;
+use crate::world::SETTLE_MS;
 
 /// Checks invariant T11; see [`CLAIM`].
 pub(super) const CHECK: Stateless = Stateless { on_model, ..Stateless::new(&CLAIM) };
@@ -27,7 +28,6 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
 fn check(model: &Model<'_>, broker: &Log<'_>, found: &mut Found) {
     let disk = &broker.complete;
     let (log, halves) = (&disk.log, Halves::of(&disk.log));
-    let had_fault = !model.is_fault_free(Faults::Disks, (0, u64::MAX));
     let mut committed: BTreeMap<u64, u64> = BTreeMap::new();
     for (of, record) in &halves.committed {
         let half = log.at(*of);
@@ -46,6 +46,7 @@ fn check(model: &Model<'_>, broker: &Log<'_>, found: &mut Found) {
         let next = log.records.iter().find(|next| next.address > record.address);
         let is_next = next.is_some_and(|next| ops.iter().any(|op| op.address == next.address));
         let at_ms = broker.written_ms(record);
+        let had_fault = !model.is_fault_free(Faults::Disks, (at_ms, at_ms + SETTLE_MS));
         let is_torn =
             had_fault || broker.losses(Level::Appended, (at_ms, at_ms + 1)).next().is_some();
         let holds = is_next || is_torn && !ops.is_empty();

@@ -2,6 +2,7 @@
 //! rereading resolved ones.
 
 use crate::disk::{HALF, Halves, OP, Tables};
+use crate::ledger::Entry;
 use crate::prelude::*;
 
 /// The consumer group under which brokers store their transaction progress.
@@ -34,7 +35,9 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     let is_bad = |fault: &Fault| {
         fault.damage().is_some() || matches!(fault, Fault::DiskLost | Fault::PagesEvicted)
     };
-    let is_damaged = world.ledger.of(&disk.node).any(|entry| is_bad(&entry.fault));
+    let is_excused = |entry: &&Entry| world.ledger.excused_until_ms(entry) == u64::MAX;
+    let unrepaired = || world.ledger.of(&disk.node).filter(is_excused);
+    let is_damaged = unrepaired().any(|entry| is_bad(&entry.fault));
     if is_damaged || world.may_have_corrupt_log(&disk.node) {
         return;
     }
@@ -65,7 +68,7 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     let is_old = last_ms.max(last.store_timestamp) + WRITTEN_WITHIN_MS < clock_ms;
     let is_well = world.serves_soundly(&disk.node)
         && world.clocks_hold(u64::MAX)
-        && !world.ledger.of(&disk.node).any(|entry| entry.fault.is_disk_error());
+        && !unrepaired().any(|entry| entry.fault.is_disk_error());
     if is_old && is_well && halves.undecided().next().is_none() {
         let is_at_end = (half_at, op_at) == (end + 1, last_op + 1);
         found.check(is_at_end, [], || {

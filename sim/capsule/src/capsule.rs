@@ -86,38 +86,19 @@ struct Head {
 
 #[cfg(test)]
 mod tests {
-    use runtime::Rng;
-    use workloads::scenario::{self, Scenario};
+    use workloads::generator::{PRESETS, named};
 
     use super::*;
-    use crate::draw;
-
-    fn drawn(scenario: &Scenario, seed: u8) -> Plan {
-        draw::plan(scenario, u64::from(seed), &Rng::from_seed([seed; 32]))
-    }
+    use crate::draw::tests::drawn;
 
     #[test]
     fn every_plan_round_trips_through_toml() {
-        for scenario in scenario::all() {
-            for seed in 0..8 {
-                let plan = drawn(&scenario, seed);
-                let expected = Expected { hash: "ab".into(), events: 7, fingerprint: "".into() };
-                let capsule = Capsule::new("c0ffee", expected, plan);
-                assert_eq!(Capsule::parse(&capsule.text()).expect("the output parses"), capsule);
-            }
+        let presets = PRESETS.iter().map(|preset| preset.name);
+        for (seed, name) in (0..).zip(presets.chain(named().map(|row| row.name))) {
+            let expected = Expected { hash: "ab".into(), events: 7, fingerprint: "".into() };
+            let capsule = Capsule::new("c0ffee", expected, drawn(name, seed));
+            assert_eq!(Capsule::parse(&capsule.text()).expect("the output parses"), capsule);
         }
-    }
-
-    #[test]
-    fn editing_a_scenario_does_not_change_a_saved_reproducer() {
-        let mut scenario = scenario::all().into_iter().find(|all| all.name == "everything");
-        let scenario = scenario.as_mut().expect("the scenario exists");
-        let text = Capsule::new("", Expected::default(), drawn(scenario, 3)).text();
-        let before = drawn(scenario, 3);
-        scenario.nemeses.remove(0);
-        scenario.phases.fault += 1;
-        assert_ne!(drawn(scenario, 3), before, "the edit changes the seed's plan");
-        assert_eq!(Capsule::parse(&text).expect("the output parses").plan, before);
     }
 
     #[test]

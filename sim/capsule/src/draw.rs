@@ -4,18 +4,17 @@
 use std::collections::BTreeSet;
 
 use runtime::Rng;
-use workloads::generator::{ACTIONS, Feature};
+use workloads::generator::Feature;
 use workloads::scenario::{self, Group, Scenario};
+use workloads::traffic::Traffic;
 
-use crate::faults::strikes;
-use crate::plan::{BrokerPlan, ClockOff, CutOff, Flush, Phases, Plan, Replication};
+use crate::plan::{BrokerPlan, ClockOff, CutOff, Flush, LateStart, Phases, Plan, Replication};
 
 /// A feature, the name of its random stream, and the function that adds the feature to a plan.
 type Step = (Feature, &'static str, fn(&mut Plan, &Rng));
 
 /// The features that depend on the drawn nodes and traffic, in the order in which they are added.
 const STEPS: &[Step] = &[
-    (Feature::LeaderFaults, "leader faults", add_leader_faults),
     (Feature::RollingRestart, "restarts", crate::operations::add_restarts),
     (Feature::Bucket, "tier", crate::tier::add),
     (Feature::Devices, "devices", crate::health::add_devices),
@@ -25,6 +24,7 @@ const STEPS: &[Step] = &[
     (Feature::Restores, "restores", crate::staging::add_restores),
     (Feature::Joins, "joins", crate::staging::add_joins),
     (Feature::Tools, "tools", crate::staging::add_tools),
+    (Feature::Migration, "migration", crate::staging::add_migration),
     (Feature::Chaos, "chaos", crate::chaos::add),
     (Feature::Gateway, "gateways", crate::gateways::add),
     (Feature::Joins, "drains", crate::staging::add_drain),
@@ -63,6 +63,7 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         stay_dead: Vec::new(),
         cut_off: Vec::new(),
         clocks_off: Vec::new(),
+        late_starts: Vec::new(),
         namesrvs,
         brokers,
         strikes: Vec::new(),
@@ -79,8 +80,12 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
         plan.cut_off.push(CutOff { node, hears: rng.chance(0.5) });
     }
     plan.clocks_off = clocks_off(&plan.clients(), &rng.stream("clocks off"));
+    plan.late_starts = late_starts(&plan, &rng.stream("late starts"));
     let rng = rng.stream("strikes");
-    plan.strikes = strikes(scenario, &plan.nodes(), &rng);
+    let bursts_ms = crate::episodes::add(scenario, &mut plan, &rng);
+    if plan.has(Feature::LeaderFaults) {
+        crate::situations::add(&mut plan, &bursts_ms, &rng.stream("situations"));
+    }
     for (feature, stream, add) in STEPS {
         if plan.has(*feature) {
             add(&mut plan, &rng.stream(stream));
@@ -94,26 +99,25 @@ pub fn plan(scenario: &Scenario, seed: u64, rng: &Rng) -> Plan {
     plan
 }
 
-/// Adds the episodes of leader faults, and in some seeds a situation that they rarely produce.
-fn add_leader_faults(plan: &mut Plan, rng: &Rng) {
-    let episodes = crate::dense::strikes(plan, rng);
-    plan.strikes.extend(episodes);
-    crate::dense::add_early_promotions(plan, &rng.stream("early promotions"));
-    crate::dense::add_absent_slaves(plan, &rng.stream("absent slaves"));
-    crate::dense::add_slow_logs(plan, &rng.stream("slow logs"));
-    // The remaining situations shorten the fault phase, or replace the retention and the segment size.
-    let has_any = |features: &[Feature]| features.iter().any(|feature| plan.has(*feature));
-    let needs_time = has_any(ACTIONS) || has_any(&[Feature::Scale, Feature::Change]);
-    let needs_settings = has_any(&[Feature::Bucket, Feature::EdgeCases]);
-    if !needs_settings {
-        crate::dense::add_tight_disk(plan, &rng.stream("tight disk"));
+/// The share of the workloads whose consumers start at any time of the run.
+const LATE_GROUPS_SHARE: f64 = 0.3;
+/// The latest start of the other clients, in ms.
+const START_MS_MAX: u64 = 2_000;
+
+/// Draws the start of each client. An operator of the cluster starts at once, because its plan has the
+/// times of the faults.
+fn late_starts(plan: &Plan, rng: &Rng) -> Vec<LateStart> {
+    let run_ms = plan.phases.calm_ms + plan.phases.fault_ms;
+    let mut starts = Vec::new();
+    for traffic in plan.traffic.iter().filter(|traffic| !matches!(traffic, Traffic::Cluster(_))) {
+        let group_ms = if rng.chance(LATE_GROUPS_SHARE) { rng.below(run_ms + 1) } else { 0 };
+        let is_group = matches!(traffic, Traffic::Consume(_) | Traffic::Pop(_) | Traffic::Grpc(_));
+        for client in traffic.clients() {
+            let from_ms = if is_group && client.contains("-member-") { group_ms } else { 0 };
+            starts.push(LateStart { client, after_ms: from_ms + rng.below(START_MS_MAX) });
+        }
     }
-    if !needs_time {
-        crate::dense::stop_early(plan, &rng.stream("early stop"));
-    }
-    if !needs_time && !needs_settings {
-        crate::dense::add_returning_leader(plan, &rng.stream("returning leader"));
-    }
+    starts
 }
 
 /// The default limit on open `ConsumeQueue` files.
@@ -270,21 +274,21 @@ fn clocks_off(clients: &[String], rng: &Rng) -> Vec<ClockOff> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    fn everything() -> Scenario {
-        let all = scenario::all();
-        all.into_iter().find(|scenario| scenario.name == "everything").expect("the scenario exists")
+    /// Returns a plan of the scenario `name`.
+    pub(crate) fn drawn(name: &str, seed: u8) -> Plan {
+        let rng = Rng::from_seed([seed; 32]);
+        let scenario = workloads::generator::generate(name, 1, &rng);
+        plan(&scenario.expect("the scenario exists"), 1, &rng)
     }
 
     #[test]
     fn a_share_of_the_seeds_relays_applications_but_no_operator() {
         let mut relayed = 0;
         for seed in 0..=255 {
-            let rng = Rng::from_seed([seed; 32]);
-            let resets = workloads::generator::generate("resets", 1, &rng);
-            let plan = plan(&resets.expect("the scenario exists"), 1, &rng);
+            let plan = drawn("resets", seed);
             relayed += usize::from(!plan.gateways.is_empty());
             let mut clients = plan.gateways.iter().flat_map(|gateway| &gateway.clients);
             assert!(clients.all(|name| !name.starts_with("operator-")), "{plan:?}");
@@ -298,7 +302,7 @@ mod tests {
     fn one_name_server_always_stays_reachable() {
         let mut cuts = 0;
         for seed in 0..200 {
-            let plan = plan(&everything(), 1, &Rng::from_seed([seed; 32]));
+            let plan = drawn("everything", seed);
             cuts += plan.cut_off.len();
             let gone = plan.cut_off.len() + plan.stay_dead.len();
             let all_live = plan.namesrvs.iter().any(|node| {
@@ -333,7 +337,7 @@ mod tests {
         assert_eq!(all, pair.chain(raft).collect::<Vec<_>>());
         let syncs = brokers.iter().filter(|broker| broker.flush == Flush::Sync).count();
         assert_eq!(syncs, 3);
-        let alone = plan(&everything(), 1, &Rng::from_seed([1; 32])).brokers;
+        let alone = drawn("everything", 1).brokers;
         assert!(alone.iter().all(|at| at.name() == at.node && at.replication.is_alone()));
     }
 }

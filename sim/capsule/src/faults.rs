@@ -1,52 +1,11 @@
-//! Generates the injected faults of a run from its scenario.
+//! Draws the parameters of one fault.
 
 use std::time::Duration;
 
 use runtime::Rng;
-use workloads::scenario::{NemesisKind, Scenario, Target};
+use workloads::scenario::NemesisKind;
 
 use crate::strike::{Danger, Strike};
-
-/// Generates the faults, sorted by time. If the scenario has more than three fault classes, a
-/// random half of them is disabled (swarm testing), because always enabling all of them finds fewer
-/// bugs.
-pub(crate) fn strikes(scenario: &Scenario, nodes: &[String], rng: &Rng) -> Vec<Strike> {
-    let phase_ms = scenario.phases.fault * 1_000;
-    let swarm = scenario.nemeses.len() > 3;
-    let mut strikes = Vec::new();
-    for nemesis in &scenario.nemeses {
-        let times = nemesis.times.draw(rng);
-        let is_disabled = swarm && rng.chance(0.5);
-        let targets: Vec<&String> =
-            nodes.iter().filter(|node| hits(nemesis.target, node)).collect();
-        if is_disabled || targets.is_empty() {
-            continue;
-        }
-        if nemesis.in_turn {
-            let pause_ms = phase_ms / targets.len() as u64;
-            for (turn, node) in (0..).zip(targets.iter().rev()) {
-                let mut one = strike(nemesis.kind, (*node).clone(), pause_ms, rng);
-                one.at += Duration::from_millis(turn * pause_ms);
-                strikes.push(one);
-            }
-            continue;
-        }
-        for _ in 0..times {
-            let node = targets[rng.below(targets.len() as u64) as usize].clone();
-            let mut one = strike(nemesis.kind, node, phase_ms, rng);
-            one.at_leader = nemesis.target == Target::Leader;
-            let others = targets.iter().filter(|node| nemesis.together && ***node != one.node);
-            strikes.extend(others.map(|node| {
-                let mut other = one.clone();
-                other.node.clone_from(node);
-                other
-            }));
-            strikes.push(one);
-        }
-    }
-    strikes.sort_by_key(|strike| strike.at);
-    strikes
-}
 
 /// The minimum duration of a slow startup. It exceeds the longest downtime of a machine.
 const SLOW_START_MIN: Duration = Duration::from_secs(15);
@@ -63,16 +22,11 @@ const PARTIAL_PARTITION_MIN: Duration = Duration::from_secs(60);
 /// Long enough for an election between a backup and its restore.
 const BACKUP_AGE_MIN: Duration = Duration::from_secs(12);
 
-fn hits(target: Target, node: &str) -> bool {
-    let (broker, namesrv) = (node.starts_with("broker"), node.starts_with("namesrv"));
-    match target {
-        Target::Broker | Target::Leader => broker,
-        Target::Namesrv => namesrv,
-        Target::Client => !broker && !namesrv,
-        Target::Any => true,
-    }
+pub(crate) fn pick<T: Clone>(values: &[T], rng: &Rng) -> T {
+    values[rng.below(values.len() as u64) as usize].clone()
 }
 
+/// Draws a fault at a random time before `phase_ms`.
 pub(crate) fn strike(kind: NemesisKind, node: String, phase_ms: u64, rng: &Rng) -> Strike {
     let at = Duration::from_millis(rng.below(phase_ms.max(1)));
     // Most faults are short, but some outlast every lease and timeout.
@@ -250,67 +204,3 @@ pub(crate) const LOST_GROUP_FILES: [&str; 18] = [
 /// Path fragments that select the files slowed down by a `SlowFiles` fault.
 const SLOW_FILES: [&str; 6] =
     ["/config/", "/state/", "/consumequeue/", "/index/", "/checkpoint", "/commitlog/"];
-
-#[cfg(test)]
-mod tests {
-    use workloads::scenario;
-
-    use super::*;
-
-    fn drawn(seed: u8) -> Vec<Strike> {
-        let nodes = ["namesrv-0", "broker-0", "producer-0"].map(str::to_owned);
-        strikes(
-            &scenario::named("everything").expect("the scenario exists"),
-            &nodes,
-            &Rng::from_seed([seed; 32]),
-        )
-    }
-
-    #[test]
-    fn the_seed_determines_the_faults() {
-        assert_eq!(drawn(1), drawn(1));
-        assert_ne!(drawn(1), drawn(2));
-    }
-
-    #[test]
-    fn simultaneous_faults_hit_all_targets_at_once() {
-        let blackout = scenario::named("blackout").expect("the scenario exists");
-        let nodes = ["namesrv-0", "broker-0-0", "broker-0-1"].map(str::to_owned);
-        let drawn = strikes(&blackout, &nodes, &Rng::from_seed([1; 32]));
-        let power = drawn.iter().filter(|strike| strike.kind == NemesisKind::PowerFail);
-        let moments: Vec<_> = power.map(|strike| (strike.at, strike.node.as_str())).collect();
-        assert!(!moments.is_empty() && moments.len().is_multiple_of(2));
-        for pair in moments.chunks(2) {
-            assert!(pair[0].0 == pair[1].0 && pair[0].1 != pair[1].1, "{moments:?}");
-        }
-    }
-
-    #[test]
-    fn rolling_faults_hit_each_target_once_in_reverse_order() {
-        let upgrade = scenario::named("upgrade").expect("the scenario exists");
-        let nodes = ["namesrv-0", "broker-0-0", "broker-0-1", "broker-0-2"].map(str::to_owned);
-        let drawn = strikes(&upgrade, &nodes, &Rng::from_seed([1; 32]));
-        let stops = drawn.iter().filter(|strike| strike.kind == NemesisKind::Stop);
-        let struck: Vec<_> = stops.map(|strike| strike.node.as_str()).collect();
-        assert_eq!(struck, ["broker-0-2", "broker-0-1", "broker-0-0"]);
-    }
-
-    #[test]
-    fn a_random_half_of_the_fault_classes_is_disabled() {
-        let kinds = |seed| -> std::collections::BTreeSet<NemesisKind> {
-            drawn(seed).iter().map(|strike| strike.kind).collect()
-        };
-        let mean: usize = (0..50).map(|seed| kinds(seed).len()).sum::<usize>() / 50;
-        assert!((6..=16).contains(&mean), "{mean}");
-    }
-
-    #[test]
-    fn faults_hit_only_their_configured_targets() {
-        for seed in 0..50 {
-            for strike in drawn(seed) {
-                let slow = strike.kind == NemesisKind::SlowDisk;
-                assert!(!slow || strike.node == "broker-0", "{strike:?}");
-            }
-        }
-    }
-}

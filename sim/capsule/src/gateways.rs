@@ -11,6 +11,7 @@ use workloads::traffic::Traffic;
 
 use crate::faults::strike;
 use crate::plan::{GatewayPlan, Plan, Replication};
+use crate::strike::Strike;
 
 /// The start of the names of gateway nodes.
 pub const GATEWAY: &str = "gateway";
@@ -80,7 +81,8 @@ pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
         prolong_failures(plan);
     }
     // Any unplanned fault would disable the checks of a calm run or of a rolling restart.
-    if !plan.strikes.is_empty() && plan.operator(Task::Restart).is_none() {
+    let is_fault = |strike: &Strike| !matches!(strike.kind, Kind::Migrate | Kind::InspectStore);
+    if plan.strikes.iter().any(is_fault) && plan.operator(Task::Restart).is_none() {
         add_faults(plan, rng);
         isolate_namesrv(plan, rng);
     }
@@ -143,7 +145,8 @@ fn isolate_namesrv(plan: &mut Plan, rng: &Rng) {
     if !can_list_rivals(plan) {
         return;
     }
-    let mut faults = plan.strikes.iter().filter(|fault| fault.kind != Kind::FailingDevice);
+    let is_action = |kind| matches!(kind, Kind::FailingDevice | Kind::Migrate);
+    let mut faults = plan.strikes.iter().filter(|fault| !is_action(fault.kind));
     let Some(first) = faults.find(|fault| fault.at_leader) else { return };
     let node = plan.namesrvs[rng.below(plan.namesrvs.len() as u64) as usize].clone();
     let mut fault = strike(Kind::Isolate, node, plan.phases.fault_ms, rng);

@@ -8,7 +8,7 @@ use workloads::monitor::{self, Device};
 use workloads::scenario::NemesisKind;
 use workloads::traffic::Traffic;
 
-use crate::dense::pick;
+use crate::faults::pick;
 use crate::plan::{BrokerPlan, Flush, Plan, Replication};
 use crate::strike::Strike;
 
@@ -44,8 +44,8 @@ const WEIGHTS: &[(Device, Role, [usize; 3])] = &[
     (Device::ReplicationPort, Role::Follower, [0, 0, 1]),
     (Device::NamesrvPort, Role::Leader, [1, 1, 2]),
     (Device::PeerLink, Role::Follower, [0, 0, 2]),
-    (Device::HungLink, Role::Leader, [1, 1, 2]),
-    (Device::SlowLink, Role::Leader, [1, 1, 2]),
+    (Device::HungLink, Role::Leader, [1, 1, 4]),
+    (Device::SlowLink, Role::Leader, [1, 1, 4]),
     (Device::WrongClock, Role::Leader, [0, 2, 4]),
     (Device::WrongClock, Role::Follower, [0, 2, 3]),
     (Device::BucketPermission, Role::Leader, [6, 8, 10]),

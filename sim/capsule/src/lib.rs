@@ -8,8 +8,8 @@
 
 mod capsule;
 mod chaos;
-mod dense;
 pub mod draw;
+mod episodes;
 mod faults;
 mod gateways;
 mod health;
@@ -17,6 +17,7 @@ mod mistakes;
 mod operations;
 mod plan;
 pub mod shrink;
+mod situations;
 mod staging;
 mod strike;
 mod target;
@@ -26,8 +27,8 @@ pub use capsule::{Capsule, Expected, FORMAT, NotACapsule};
 pub use faults::ANY_FILE;
 pub use gateways::GATEWAY;
 pub use plan::{
-    BrokerPlan, BucketStrike, ClockOff, CutOff, Flush, GatewayPlan, Phases, Plan, Replication,
-    TOGETHER, TierPlan,
+    BrokerPlan, BucketStrike, ClockOff, CutOff, Flush, GatewayPlan, LateStart, Phases, Plan,
+    Replication, TOGETHER, TierPlan,
 };
 pub use strike::{Danger, Mistake, Strike};
 pub use target::{Damage, Target};

@@ -9,7 +9,7 @@ use workloads::generator::Feature;
 use workloads::scenario::NemesisKind::{self, *};
 use workloads::traffic::Traffic;
 
-use crate::dense::pick;
+use crate::faults::pick;
 use crate::plan::{Plan, Replication};
 use crate::strike::Strike;
 
@@ -67,7 +67,7 @@ pub(crate) fn add(plan: &mut Plan, rng: &Rng) {
         }
     }
     // These two mistakes take over a minute, so they begin first.
-    if kinds == OF_PAIR && rng.chance(0.3) {
+    if kinds == OF_PAIR && rng.chance(0.55) {
         plan.strikes.push(draw(ReplacedMaster, from_ms));
     }
     if rng.chance(0.4) {

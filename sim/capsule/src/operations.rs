@@ -44,6 +44,9 @@ pub(crate) fn adapt(plan: &mut Plan, rng: &Rng) {
     let groups =
         Vec::from_iter(plan.traffic.iter().flat_map(|it| it.workload().groups()).map(|it| it.0));
     for traffic in &mut plan.traffic {
+        if let Traffic::Grpc(clients) = traffic {
+            clients.broker_names = brokers.len();
+        }
         let Traffic::Cluster(operator) = traffic else { continue };
         (operator.brokers, operator.groups) = (brokers.clone(), groups.clone());
         operator.dead_letter_len = plan.brokers[0].segment_size as usize / 2 + 1;

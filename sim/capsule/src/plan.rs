@@ -1,5 +1,7 @@
 //! The plan of a run: everything that is decided before the run starts.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use workloads::generator::Feature;
 use workloads::traffic::Traffic;
@@ -71,6 +73,9 @@ pub struct Plan {
     /// The clients whose clocks are skewed from the start.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub clocks_off: Vec<ClockOff>,
+    /// The clients that start after the others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub late_starts: Vec<LateStart>,
     /// The brokers.
     #[serde(rename = "broker")]
     pub brokers: Vec<BrokerPlan>,
@@ -122,6 +127,17 @@ pub struct ClockOff {
     pub node: String,
     /// The skew in ms.
     pub by_ms: i64,
+}
+
+/// A client that starts late.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct LateStart {
+    /// The client's name.
+    pub client: String,
+    /// The time since the start of the calm phase, in ms.
+    pub after_ms: u64,
 }
 
 /// The durations of the phases that follow cluster startup, in ms of simulated time.
@@ -344,6 +360,12 @@ impl Plan {
     /// Returns the names of all clients, in startup order.
     pub fn clients(&self) -> Vec<String> {
         self.traffic.iter().flat_map(Traffic::clients).collect()
+    }
+
+    /// Returns the distinct topics that are read back at the end of the run.
+    pub fn topics(&self) -> Vec<String> {
+        let topics = self.traffic.iter().flat_map(|traffic| traffic.workload().topics());
+        BTreeSet::from_iter(topics).into_iter().collect()
     }
 
     /// Returns the node on which `client` runs.

@@ -1,11 +1,12 @@
-//! Generates the actions on additional machines: copies, restores, joins and the offline tools.
+//! Generates the actions on additional machines: copies, restores, joins, migrations and the offline
+//! tools.
 
 use std::time::Duration;
 
 use runtime::Rng;
 use workloads::scenario::NemesisKind;
 
-use crate::dense::pick;
+use crate::faults::pick;
 use crate::plan::Plan;
 use crate::strike::Strike;
 
@@ -55,6 +56,11 @@ pub(crate) fn add_drain(plan: &mut Plan, rng: &Rng) {
     if rng.chance(0.5) {
         add(plan, NemesisKind::DrainRocketmq, 30_000, rng);
     }
+}
+
+/// Adds an import or a rollback.
+pub(crate) fn add_migration(plan: &mut Plan, rng: &Rng) {
+    add(plan, NemesisKind::Migrate, 0, rng);
 }
 
 /// Adds a run of the offline tools.

@@ -26,6 +26,9 @@ pub struct Strike {
     /// The time until the fault is undone, if it is reversible.
     #[serde(rename = "lasts_ms", with = "ms")]
     pub lasts: Duration,
+    /// If not 0, the fault hits the same node again this long after its next startup, in ms.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub again_ms: u64,
     /// The size of a wall clock jump, in ms.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub by_ms: i64,
@@ -143,6 +146,7 @@ impl Strike {
             node,
             at_leader: false,
             lasts,
+            again_ms: 0,
             by_ms: 0,
             drift_ppm: 0,
             count: 0,

@@ -58,23 +58,28 @@ pub(crate) struct ScenarioEntry {
     pub(crate) weight: u32,
 }
 
-/// Returns the scenario files and the presets of the generator. The presets keep their shares of the
-/// default mix, however many files are added.
+/// Returns the named scenarios, the scenario files and the presets of the generator. The presets keep
+/// their shares of the default mix, however many scenarios are added.
 pub(crate) fn scenarios() -> Vec<ScenarioEntry> {
-    let files = scenario::all();
-    let files_weight: u32 = files.iter().map(|file| file.weight).sum();
-    let files_percent = 100 - PRESETS.iter().map(|preset| preset.percent).sum::<u32>();
-    let files = files.into_iter().map(|file| ScenarioEntry {
+    let rows = generator::named().map(|row| ScenarioEntry {
+        name: row.name.to_owned(),
+        title: row.title.to_owned(),
+        weight: row.weight,
+    });
+    let files = scenario::all().into_iter().map(|file| ScenarioEntry {
         name: file.name,
         title: file.title,
         weight: file.weight,
     });
+    let named = Vec::from_iter(rows.chain(files));
+    let named_weight: u32 = named.iter().map(|scenario| scenario.weight).sum();
+    let named_percent = 100 - PRESETS.iter().map(|preset| preset.percent).sum::<u32>();
     let presets = PRESETS.iter().map(|preset| ScenarioEntry {
         name: preset.name.to_owned(),
         title: preset.title.to_owned(),
-        weight: (preset.percent * files_weight).div_ceil(files_percent),
+        weight: (preset.percent * named_weight).div_ceil(named_percent),
     });
-    files.chain(presets).collect()
+    named.into_iter().chain(presets).collect()
 }
 
 /// Returns the features of a seed without drawing its plan. An unknown scenario has none.

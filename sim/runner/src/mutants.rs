@@ -28,6 +28,8 @@ pub(crate) const HINT_SEEDS: u64 = 150;
 const QUICK_HINT_SEEDS: u64 = 25;
 /// The number of seeds of the default mix with `--quick`, unless the mutant is required.
 const QUICK_BUDGET: u64 = 150;
+/// The number of seeds whose hashes show whether a surviving mutant has any effect.
+const HASH_SEEDS: u64 = 50;
 
 /// Tests the selected mutants and returns true if enough were killed. Each result is printed and
 /// saved as soon as it is known.
@@ -295,13 +297,22 @@ fn find_killers(
         Some(id)
     };
     let mut reported = Ok(());
+    let mut hashes = Vec::new();
     mutant_search::search(targets, pool::width(options.jobs), &execute, &mut |finding| {
         let (mutant, fate) = match finding {
             Finding::Killed { mutant, run, invariant } => {
                 let ((scenario, seed), by_hint) = (resolve(run), matches!(run, Run::Hint(..)));
                 (mutant, Fate::Killed(Kill { invariant, scenario, seed, by_hint }))
             }
-            Finding::Survived(mutant) => (mutant, Fate::Survived),
+            Finding::Survived(mutant) => {
+                if !options.quick || targets[mutant].is_required {
+                    let seeds = 1..=targets[mutant].budget.min(HASH_SEEDS);
+                    let jobs = seeds.map(|position| resolve(Run::Mix(position)));
+                    let jobs = jobs.map(|(scenario, seed)| Job::Seed { scenario, seed });
+                    explain_survivor(runners, &candidates[mutant], jobs.collect(), &mut hashes);
+                }
+                (mutant, Fate::Survived)
+            }
             Finding::Combination { mutants, seed: position } => {
                 let seed = order.seed_at(position);
                 let names: Vec<&str> = mutants.iter().map(|at| candidates[*at].name).collect();
@@ -315,6 +326,21 @@ fn find_killers(
     });
     eprintln!("{} runs in total", runs.into_inner());
     reported
+}
+
+/// Prints how many of `jobs` a surviving mutant changes. `hashes` keeps their hashes without a mutant.
+fn explain_survivor(
+    runners: &Runners,
+    mutant: &Built<'_>,
+    jobs: Vec<Job>,
+    hashes: &mut Vec<String>,
+) {
+    hashes.extend(jobs.iter().skip(hashes.len()).map(|job| runners.run(&[], job).hash));
+    let differs = |(job, hash): &(&Job, &String)| runners.run(&[mutant], job).hash != **hash;
+    let changed = jobs.iter().zip(&*hashes).filter(differs).count();
+    let missing = if changed == 0 { "a workload or a fault" } else { "a check" };
+    let (name, count) = (mutant.name, jobs.len());
+    eprintln!("{name} changes the hash of {changed} of {count} seeds, so {missing} may be missing");
 }
 
 #[cfg(test)]

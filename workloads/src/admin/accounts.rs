@@ -58,7 +58,6 @@ async fn manage_access_config(session: &Session) -> Step {
     let trust = request(Code::UPDATE_GLOBAL_WHITE_ADDRS_CONFIG, trusted);
     let other_file = with(trust.clone(), json!({ "aclFileFullPath": "other.yml" }));
     session.rejects(other_file, Status::SYSTEM_ERROR).await?;
-    super::settings::record_change(session, "globalWhiteRemoteAddresses");
     session.ok(trust).await?;
     let config = session.get(Code::GET_BROKER_CLUSTER_ACL_CONFIG, json!({})).await?;
     config.has("/globalWhiteAddrs", json!(["192.0.2.*"]))?;

@@ -48,8 +48,6 @@ use self::session::{Failure, Session, Step};
 use crate::smaller::{Number, Planned, remove_ops};
 use crate::stage::{Stage, Workload};
 
-/// The time in which a broker checkpoints the last message, which the final checks require.
-pub(crate) const CHECKPOINT_TIME: Duration = Duration::from_secs(13);
 /// The time that the cluster has to recover before the final operations, in ms.
 const RECOVERY_MS: u64 = 8_000;
 
@@ -150,7 +148,6 @@ impl Operator {
         }
         join_all(running).await;
         client.shutdown().await;
-        clock.sleep(CHECKPOINT_TIME).await;
     }
 
     /// Runs one operation, and records its result unless a fault interrupted it.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
 
-use invariants::history::{Basis, ClusterOp, Mismatch, What};
+use invariants::history::{Basis, Mismatch};
 use protocol::{RemotingCommand, RequestCode as Code, ResponseCode as Status};
 use runtime::sometimes;
 use runtime::sync::Mutex;
@@ -39,7 +39,6 @@ pub(super) async fn change_settings(session: &Session, regions: &Regions) -> Ste
     // The two permissions differ only in the inherit bit, but a change triggers a registration.
     let permission = if session.setting("brokerPermission").await? == "6" { 7 } else { 6 };
     regions.lock().entry(address.clone()).or_default().unknown.push(name.clone());
-    record_change(session, "brokerPermission");
     session
         .ok(update(format!("# A comment\nregionId = {name}\nbrokerPermission={permission}")))
         .await?;
@@ -53,13 +52,6 @@ pub(super) async fn change_settings(session: &Session, regions: &Regions) -> Ste
     check_region(session, regions).await?;
     sometimes!("admin: a setting was changed");
     Ok(())
-}
-
-/// Records that the session's broker may differ from the other brokers in `setting` from now on.
-pub(super) fn record_change(session: &Session, setting: &'static str) {
-    let recorder = &session.stage.recorder;
-    let op = ClusterOp::Configuring(setting);
-    recorder.record(What::Cluster { started_ms: recorder.now_ms(), op });
 }
 
 async fn check_region(session: &Session, regions: &Regions) -> Step {

@@ -42,9 +42,6 @@ impl Operator {
             for change in sequence {
                 self.sleep(self.rng.below(4_000)).await;
                 let started_ms = self.now_ms();
-                if matches!(change, Change::CreateAccount) {
-                    self.record(started_ms, ClusterOp::CreatingAccount(name.clone()));
-                }
                 if self.run(|client| apply(client, *change, &name)).await.is_none() {
                     break;
                 }
@@ -52,7 +49,7 @@ impl Operator {
             }
             check::run(&self.stage, None).await;
         }
-        check::run_after_recovery(&self.stage).await;
+        check::run_at_end(&self.stage).await;
     }
 }
 

@@ -34,6 +34,9 @@ pub const ADMIN_ACCOUNT: &str = "operator";
 /// A replicated setting that no other workload changes, and whose large values have no effect.
 const UNUSED_SETTING: &str = "defaultQueryMaxNum";
 
+/// The time in which a task can finish its last command while the other clients leave.
+const FINISH_MAX: Duration = Duration::from_secs(60);
+
 /// The result of a command, with the description of its error.
 type Attempt<T = ()> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
@@ -161,18 +164,23 @@ impl Workload for Cluster {
         let rng = Rng::from_seed([0; 32]).stream(&format!("{}.{}", plan.seed, stage.incarnation));
         let operator = Operator { plan, stage, rng, progress };
         Box::pin(async move {
-            let Stage { quiet, leave, .. } = &operator.stage;
-            let (end, task): (_, Boxed<'_, ()>) = match operator.plan.task {
-                Some(Task::Routes) => (quiet, Box::pin(operator.watch_routes())),
-                Some(Task::Restart) => (leave, Box::pin(operator.send_by_key())),
-                Some(Task::Scale) => (leave, Box::pin(operator.replace_broker())),
-                Some(Task::Change) => (leave, Box::pin(operator.change_brokers())),
-                Some(Task::Apply) => (leave, Box::pin(operator.apply_revisions())),
-                Some(Task::Pipeline) => (quiet, Box::pin(operator.pipeline_sends())),
-                Some(Task::TopicCopy) => (leave, Box::pin(operator.copy_backlogs())),
+            let Stage { quiet, leave, runtime, .. } = &operator.stage;
+            let now = Duration::ZERO;
+            let (end, time_left, task): (_, _, Boxed<'_, ()>) = match operator.plan.task {
+                Some(Task::Routes) => (quiet, now, Box::pin(operator.watch_routes())),
+                Some(Task::Restart) => (leave, now, Box::pin(operator.send_by_key())),
+                Some(Task::Scale) => (leave, now, Box::pin(operator.replace_broker())),
+                Some(Task::Change) => (leave, FINISH_MAX, Box::pin(operator.change_brokers())),
+                Some(Task::Apply) => (leave, FINISH_MAX, Box::pin(operator.apply_revisions())),
+                Some(Task::Pipeline) => (quiet, now, Box::pin(operator.pipeline_sends())),
+                Some(Task::TopicCopy) => (leave, FINISH_MAX, Box::pin(operator.copy_backlogs())),
                 None => return,
             };
-            race(end.stopped(), task).await;
+            let deadline = async {
+                end.stopped().await;
+                runtime.clock.sleep(time_left).await;
+            };
+            race(deadline, task).await;
         })
     }
 

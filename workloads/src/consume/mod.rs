@@ -281,9 +281,12 @@ async fn member(
     sometimes!("a client was a member of two groups", consumers.len() > 1);
     staying.await;
     if group.broadcast && stage.leave.is_stopped() {
-        let catching_up = catch_up(&stage.runtime.clock, &client, topics, &watchers);
+        // The consumers' cached routes can lack a broker that has just restarted.
+        let observer = stage.client(format!("{name}-catching-up"));
+        let catching_up = catch_up(&stage.runtime.clock, &observer, topics, &watchers);
         // On timeout, the invariants report the messages that the consumer has not received.
         let _ = stage.runtime.clock.timeout(CATCH_UP_MAX, catching_up).await;
+        observer.shutdown().await;
     }
     for consumer in consumers {
         consumer.shutdown().await;

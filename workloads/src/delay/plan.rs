@@ -162,13 +162,15 @@ fn plan_op(rng: &Rng, mean_ms: u64, knobs: &Knobs) -> Op {
 
 fn plan_when(rng: &Rng, far: bool) -> When {
     let below = |bound: i64| rng.below(bound.unsigned_abs()) as i64;
+    // A run waits for its last delayed message, so only a far plan has delays of a minute.
+    let longest_ms = [100, 5_000, if far { MINUTE_MS } else { 20_000 }][rng.below(3) as usize];
     match rng.below(100) {
         0..10 => When::Now,
-        10..45 => When::Level(1 + below(5)),
-        45..50 => When::Level(1 + below(if far { 18 } else { 8 })),
-        50..60 => When::Seconds(below(30)),
-        60..75 => When::Millis(below([100, 5_000, MINUTE_MS][rng.below(3) as usize])),
-        75..85 => When::At(below([100, 5_000, MINUTE_MS][rng.below(3) as usize])),
+        10..45 => When::Level(1 + below(if far { 5 } else { 3 })),
+        45..50 => When::Level(1 + below(if far { 18 } else { 4 })),
+        50..60 => When::Seconds(below(20)),
+        60..75 => When::Millis(below(longest_ms)),
+        75..85 => When::At(below(longest_ms)),
         // A delivery time in the past means immediate delivery.
         85..88 => When::At(-1 - below(YEAR_MS)),
         88..90 => When::Seconds(-1 - below(1_000)),

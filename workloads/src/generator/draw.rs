@@ -4,16 +4,16 @@ use runtime::Rng;
 
 use super::presets::{Forced, Preset};
 use super::selection::Selection;
-use super::tables::{self, CHOICES, CONSUMERS, FAULTS, FEATURES, FaultRow, PRODUCERS, pick, span};
-use super::{clients, pairs, servers};
+use super::tables::{self, CHOICES, CONSUMERS, FEATURES, PRODUCERS, pick, pick_weighted, span};
+use super::{clients, faults, pairs, servers};
 use crate::feature::Feature;
-use crate::scenario::{Nemesis, Phases, Scenario, Target};
+use crate::scenario::{Phases, Scenario};
 
 /// Draws the scenario of one seed of `preset`.
 pub(super) fn scenario(preset: &Preset, seed: u64, rng: &Rng) -> Scenario {
     let mut selection = select_features(preset, seed, rng);
     let features = selection.0.clone();
-    let nemeses = select_faults(&mut selection, preset, &rng.stream("faults"));
+    let nemeses = faults::select(&mut selection, preset.has_any_faults, &rng.stream("faults"));
     Scenario {
         name: preset.name.to_owned(),
         title: Vec::from_iter(features.iter().map(Feature::to_string)).join(" "),
@@ -22,7 +22,7 @@ pub(super) fn scenario(preset: &Preset, seed: u64, rng: &Rng) -> Scenario {
         cluster: servers::cluster(&selection, &rng.stream("cluster")),
         phases: phases(&selection, &rng.stream("phases")),
         runs: clients::runs(&selection),
-        nemeses: nemeses.into_iter().map(nemesis).collect(),
+        nemeses,
     }
 }
 
@@ -62,59 +62,19 @@ fn select_features(preset: &Preset, seed: u64, rng: &Rng) -> Selection {
     selection
 }
 
-/// Selects up to ten faults. The plan drops a random half of a list that is longer than three. It also
-/// adds the leader faults, which depend on the drawn nodes.
-fn select_faults(selection: &mut Selection, preset: &Preset, rng: &Rng) -> Vec<FaultRow> {
-    if selection.has_any(&[Feature::Scale, Feature::Change]) {
-        return tables::OPERATION_FAULTS.to_vec();
-    }
-    if !selection.has(Feature::MixedFaults) {
-        return Vec::new();
-    }
-    let count = if rng.chance(0.4) { span(2, 3) } else { span(6, 10) }.draw(rng);
-    let mut rows = Vec::new();
-    for _ in 0..count {
-        let row = *pick_weighted(FAULTS, |row| row.weight, rng);
-        let feature = match row.target {
-            Target::Client | Target::Namesrv => Feature::PeerFault(row.kind),
-            _ => Feature::Fault(row.kind),
-        };
-        let applies = row.requires.is_empty() || selection.has_any(row.requires);
-        let is_permitted = preset.has_any_faults || selection.conflict_with(feature).is_none();
-        if applies && is_permitted && !selection.has(feature) {
-            selection.add(feature);
-            rows.push(row);
-        }
-    }
-    rows
-}
-
-fn nemesis(FaultRow { kind, target, times, together, .. }: FaultRow) -> Nemesis {
-    Nemesis { kind, target, times, together, in_turn: false }
-}
-
 /// Keeps the fault phase short, unless a selected feature needs more time to take effect.
 fn phases(selection: &Selection, rng: &Rng) -> Phases {
     let needed = tables::FAULT_PHASE_MIN_S.iter().filter(|row| selection.has(row.0));
     let fault = needed.map(|row| row.1).fold(span(15, 35).draw(rng), u64::max);
-    // The longer time lets retention age the log before the first fault.
-    let calm = if selection.has(Feature::MixedFaults) { 5 } else { 25 };
+    // A load on the disks must not coincide with the transfer to the preferred leader.
+    let calm = if selection.has(Feature::Devices) { 15 } else { 3 };
     Phases { calm, fault, ..Phases::default() }
-}
-
-fn pick_weighted<'a, T>(rows: &'a [T], weight: impl Fn(&T) -> u64, rng: &Rng) -> &'a T {
-    let mut position = rng.below(rows.iter().map(&weight).sum());
-    for row in rows {
-        match position.checked_sub(weight(row)) {
-            Some(rest) => position = rest,
-            None => return row,
-        }
-    }
-    unreachable!("the position is below the sum of the weights")
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::super::presets::PRESETS;
     use super::super::selection::conflict;
     use super::*;
@@ -125,7 +85,7 @@ mod tests {
         let select = |seed: u64| {
             let rng = Rng::from_seed([7; 32]).stream(&seed.to_string());
             let mut selection = select_features(preset, seed, &rng);
-            select_faults(&mut selection, preset, &rng);
+            faults::select(&mut selection, preset.has_any_faults, &rng);
             selection
         };
         (0..1_000).map(select).collect()
@@ -141,10 +101,12 @@ mod tests {
 
     #[test]
     fn every_fault_is_drawn_despite_the_exclusions() {
-        let drawn = selections("generated");
-        for row in FAULTS {
-            let features = [Feature::Fault(row.kind), Feature::PeerFault(row.kind)];
-            assert!(drawn.iter().any(|selection| selection.has_any(&features)), "{:?}", row.kind);
+        let mut kinds = BTreeSet::new();
+        for (name, seed) in ["dense", "generated"].into_iter().cycle().zip(0..4_000) {
+            let rng = Rng::from_seed([7; 32]).stream(&seed.to_string());
+            let drawn = super::super::generate(name, seed, &rng).expect("the preset exists");
+            kinds.extend(drawn.nemeses.iter().map(|nemesis| nemesis.kind));
         }
+        assert_eq!(kinds, BTreeSet::from_iter(faults::FAULTS.iter().map(|row| row.kind)));
     }
 }

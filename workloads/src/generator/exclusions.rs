@@ -2,7 +2,7 @@
 //!
 //! A combination that fails despite a documented guarantee is a bug, and does not belong here.
 
-use super::tables::{ACTIONS, AnyOf, PAIRS};
+use super::tables::{ACTIONS, AnyOf, PAIRS, REPLICATED};
 use crate::feature::Feature::{self, *};
 use crate::scenario::NemesisKind as Kind;
 
@@ -93,6 +93,12 @@ pub(super) const EXCLUSIONS: &[Exclusion] = &[
     exclude(
         &[&[Scale], &[Admin, State, Quota, Rollout, Pipeline, Create, Delete, Change, Mistakes]],
         "the simulator's operators and auditors assume a fixed set of broker names",
+    ),
+    exclude(&[&[Migration], &[Bucket]], "the simulator migrates only stores without a tier"),
+    exclude(&[&[LargeMessages], &[Bucket, Mistakes]], "these features need small segments"),
+    exclude(
+        &[&[ScarcePool], REPLICATED],
+        "a scarce pool commits every 3 s, so every replicated send would exceed the 1 s timeout",
     ),
     exclude(&[&[Scale], &[TopicCopy]], "the checks of a topic copy assume one broker name"),
 ];

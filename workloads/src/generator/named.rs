@@ -1,85 +1,136 @@
-//! Lists the features of a scenario file, and draws those that can accompany any scenario.
+//! The named scenarios of `named.txt`. Each row fixes the features and the faults of one situation.
 
 use runtime::Rng;
+use serde::de::DeserializeOwned;
+use serde::de::value::{Error, StrDeserializer};
 
 use super::selection::Selection;
-use crate::cluster::Task;
+use super::tables::{pick, span};
+use super::{clients, faults, files, servers};
 use crate::feature::Feature::{self, *};
-use crate::scenario::{Cluster, Flush, Group, Run, Scenario};
+use crate::scenario::{Nemesis, Phases, Scenario};
 
-/// The features that change neither the brokers nor the applications, with their percentages.
-const ADDITIONS: [(Feature, u64); 3] = [(Gateway, 12), (Health, 4), (Chaos, 12)];
-/// Gateways and health checks poll continuously, which makes a longer run too slow.
-const RUN_S_MAX: u64 = 3_600;
+const TABLE: &str = include_str!("named.txt");
+/// The share of the single brokers that have a second broker name beside them.
+const SECOND_BROKER_SHARE: f64 = 0.3;
+/// The time limit for 16 retries, in seconds.
+const RETRIES_S: u64 = 20_000;
 
-/// Returns `scenario` with all its features.
-pub(super) fn with_features(mut scenario: Scenario, rng: &Rng) -> Scenario {
-    let mut selection = Selection(of_cluster(&scenario.cluster));
-    selection.0.extend(scenario.runs.iter().map(of_run));
-    selection.0.extend(&scenario.features);
-    if scenario.features.is_empty() && scenario.phases.calm + scenario.phases.fault <= RUN_S_MAX {
-        for (feature, percent) in ADDITIONS {
-            if rng.stream(&feature.to_string()).below(100) < percent {
-                selection.try_add(feature);
-            }
+/// A name for `--scenario` that fixes the features and the faults.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Named {
+    /// The name.
+    pub name: &'static str,
+    /// A one-line description.
+    pub title: &'static str,
+    /// The relative share of the seeds that the presets leave.
+    pub weight: u32,
+    phases: &'static str,
+    features: &'static str,
+    faults: &'static str,
+}
+
+/// Returns all named scenarios.
+///
+/// # Panics
+/// Panics if the table is malformed, which a test rules out.
+pub fn named() -> impl Iterator<Item = Named> {
+    let rows = TABLE.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    rows.map(|line| {
+        let cells = Vec::from_iter(line.split('|').map(str::trim));
+        let [name, weight, phases, features, faults, title] = cells[..] else {
+            panic!("this row does not have six cells: {line}");
+        };
+        Named { name, title, weight: number(weight) as u32, phases, features, faults }
+    })
+}
+
+impl Named {
+    /// Draws the scenario of one seed.
+    pub(super) fn scenario(&self, rng: &Rng) -> Scenario {
+        let mut selection = self.select_features(rng);
+        let features = selection.0.clone();
+        let nemeses = match self.faults {
+            "*" => faults::select(&mut selection, false, &rng.stream("faults")),
+            listed => listed.split_whitespace().map(nemesis).collect(),
+        };
+        let (calm, fault) = self.phases.split_once('+').expect("a row has two phases");
+        let mut phases = Phases { calm: number(calm), fault: number(fault), ..Phases::default() };
+        if selection.has(Retry) {
+            phases.settle = RETRIES_S;
+        }
+        Scenario {
+            name: self.name.to_owned(),
+            title: self.title.to_owned(),
+            weight: self.weight,
+            features,
+            cluster: servers::cluster(&selection, &rng.stream("cluster")),
+            phases,
+            runs: clients::runs(&selection),
+            nemeses,
         }
     }
-    scenario.features = selection.0;
-    scenario.features.sort();
-    scenario.features.dedup();
-    scenario
+
+    fn select_features(&self, rng: &Rng) -> Selection {
+        let mut selection = Selection(vec![HeavyTraffic]);
+        self.features.split_whitespace().for_each(|name| selection.add(variant::<Feature>(name)));
+        if !selection.has(LeaderFaults) {
+            selection.add(MixedFaults);
+        }
+        let choices = rng.stream("choices");
+        if !selection.has_any(&[SyncFlush, AsyncFlush]) {
+            selection.add(pick(&[SyncFlush, AsyncFlush], &choices));
+        }
+        if selection.has(Single) && choices.chance(SECOND_BROKER_SHARE) {
+            selection.try_add(SecondBroker);
+        }
+        files::add_optional_features(&mut selection, rng);
+        selection.0.sort();
+        selection
+    }
 }
 
-fn of_cluster(cluster: &Cluster) -> Vec<Feature> {
-    let (topology, flush) = match cluster.groups.last() {
-        None => (Single, cluster.flush),
-        Some(Group::AsyncMaster { flush, .. }) => (AsyncPair, *flush),
-        Some(Group::SyncMaster { flush, .. }) => (SyncPair, *flush),
-        Some(Group::Raft { members, flush }) if members.low >= 5 => (Raft5, *flush),
-        Some(Group::Raft { flush, .. }) => (Raft3, *flush),
-    };
-    let features = [
-        (topology, true),
-        (SyncFlush, flush == Flush::Sync),
-        (AsyncFlush, flush == Flush::Async),
-        (Acl, cluster.accounts),
-        (ClusterSecret, cluster.settings.cluster_secret),
-        (Retention, cluster.kept_s.is_some()),
-        (Pool, cluster.pool),
-        (DuplicateWindow, cluster.duplicate_window_ms.is_some()),
-    ];
-    features.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature)).collect()
+/// Parses `KIND[@TARGET][!]:TIMES`.
+fn nemesis(text: &str) -> Nemesis {
+    let (fault, times) = text.split_once(':').expect("a fault has a number of injections");
+    let together = fault.ends_with('!');
+    let fault = fault.trim_end_matches('!');
+    let (kind, target) = fault.split_once('@').unwrap_or((fault, "broker"));
+    let (low, high) = times.split_once('-').unwrap_or((times, times));
+    let times = span(number(low), number(high));
+    Nemesis { kind: variant(kind), target: variant(target), times, together, in_turn: false }
 }
 
-fn of_run(run: &Run) -> Feature {
-    match run {
-        Run::Produce { odd: true, .. } => EdgeCases,
-        Run::Produce { .. } => Produce,
-        Run::Consume { orderly: true, .. } => Ordered,
-        Run::Consume { broadcast: true, .. } => Broadcast,
-        Run::Consume { late: true, .. } => LateGroup,
-        Run::Consume { resets, .. } if resets.high > 0 => OffsetResets,
-        Run::Consume { .. } => Consume,
-        Run::Pop { .. } => Pop,
-        Run::Grpc { .. } => Grpc,
-        Run::Retry { .. } => Retry,
-        Run::Delay { .. } => Delay,
-        Run::Transact { .. } => Transact,
-        Run::Lookup { .. } => Lookup,
-        Run::Resend => Resend,
-        Run::Create { .. } => Create,
-        Run::Admin { .. } => Admin,
-        Run::State { .. } => State,
-        Run::Quota { .. } => Quota,
-        Run::Rollout { .. } => Rollout,
-        Run::Cluster { task: Task::Routes } => Routes,
-        Run::Cluster { task: Task::Restart } => RollingRestart,
-        Run::Cluster { task: Task::Scale } => Scale,
-        Run::Cluster { task: Task::TopicCopy } => TopicCopy,
-        Run::Cluster { .. } => Change,
-        Run::Retention { .. } => TopicRetention,
-        Run::StoppedGroup => StoppedGroup,
-        Run::Watch { .. } => Watch,
-        Run::Delete { .. } => Delete,
+fn variant<T: DeserializeOwned>(name: &str) -> T {
+    T::deserialize(StrDeserializer::<Error>::new(name)).unwrap_or_else(|error| panic!("{error}"))
+}
+
+fn number(text: &str) -> u64 {
+    text.parse().unwrap_or_else(|_| panic!("{text:?} is not a number"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::tables::PRODUCERS;
+    use super::*;
+    use crate::scenario::{NemesisKind, Target};
+
+    #[test]
+    fn every_row_parses_and_sends_something() {
+        for row in named() {
+            let scenario = row.scenario(&Rng::from_seed([1; 32]));
+            let sends = scenario.features.iter().any(|feature| PRODUCERS.contains(feature));
+            assert!(sends, "{}", row.name);
+        }
+    }
+
+    #[test]
+    fn a_fault_has_a_kind_a_target_and_a_number_of_injections() {
+        let Nemesis { kind, target, times, together, .. } = nemesis("kill@leader!:2-4");
+        assert_eq!((kind, target), (NemesisKind::Kill, Target::Leader));
+        assert_eq!((times, together), (span(2, 4), true));
+        let Nemesis { target, times, together, .. } = nemesis("pause:3");
+        assert_eq!((target, times, together), (Target::Broker, span(3, 3), false));
     }
 }

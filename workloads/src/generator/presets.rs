@@ -10,7 +10,7 @@ pub struct Preset {
     pub name: &'static str,
     /// A one-line description.
     pub title: &'static str,
-    /// The share of the default mix. The scenario files have the rest.
+    /// The share of the default mix. The named scenarios and the scenario files have the rest.
     pub percent: u32,
     pub(super) forced: Forced,
     /// Whether the preset also draws combinations of faults that have no guarantee.
@@ -43,7 +43,12 @@ const REFERENCE: &[Feature] = &[
 
 /// All presets.
 pub const PRESETS: &[Preset] = &[
-    preset("dense", "a dozen leader faults within the budget", 37, Forced::All(&[LeaderFaults])),
+    preset(
+        "dense",
+        "episodes of leader faults within the budget",
+        37,
+        Forced::All(&[LeaderFaults]),
+    ),
     preset("generated", "a random subset of all faults", 15, Forced::All(&[MixedFaults])),
     preset("reference", "the cluster that the manual recommends", 10, Forced::All(REFERENCE)),
     preset("pairs", "every permitted pair of features", 5, Forced::CoveringSet),

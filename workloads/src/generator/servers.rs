@@ -21,6 +21,7 @@ pub(super) fn cluster(selection: &Selection, rng: &Rng) -> Cluster {
         singles += 1 + u64::from(is_operated && rng.chance(0.25));
     }
     let preferred = 1 + rng.below(3);
+    let checks = span(300, pick(&[2_000, 8_000], rng));
     Cluster {
         namesrv: separate_namesrvs(selection, rng),
         brokers: Some(exactly(singles)),
@@ -28,23 +29,30 @@ pub(super) fn cluster(selection: &Selection, rng: &Rng) -> Cluster {
         flush: if is_operated { Flush::Sync } else { flush },
         groups,
         pool: has(Pool),
-        // A scarce pool commits every 3 s, so every replicated send would exceed the 1 s timeout.
-        pool_scarce: has(Pool) && has(Single) && has(MixedFaults) && rng.chance(0.5),
+        pool_scarce: has(ScarcePool),
         kept_s: has(Retention).then(|| retention_s(selection)),
-        disk_kib: None,
-        copy_on_write: false,
+        disk_kib: has(SmallDisk).then_some(span(1_000, 2_000)),
+        copy_on_write: has(CopyOnWrite),
         // The disk decoder of the invariants recognizes only these sizes.
-        index_entries: Some(pick(&[20, 200], rng)),
+        index_entries: Some(pick(&[20, 200, 200, 200], rng)),
         queue_files_open: Some(pick(&[1, 3, 20, 64], rng)),
-        // With more queues than a segment has messages, some queues are only in the bucket.
-        topics: has(TopicRetention).then_some(span(2, 3)),
+        topics: topics(selection),
         transaction_timeout_ms: Some(span(200, 6_000)),
-        transaction_interval_ms: Some(span(300, pick(&[2_000, 8_000], rng))),
+        transaction_interval_ms: Some(if has(SlowChecks) { span(45_000, 60_000) } else { checks }),
         accounts: has(Acl),
         duplicate_window_ms: has(DuplicateWindow).then_some(600_000),
         preferred_leader: has(PreferredLeader).then_some(preferred),
-        cut_for_ever: false,
+        cut_for_ever: has(CutOff),
         settings: settings(selection, &rng.stream("settings")),
+    }
+}
+
+fn topics(selection: &Selection) -> Option<Span> {
+    if selection.has(ManyQueues) {
+        Some(span(10, 24))
+    } else {
+        // With more queues than a segment has messages, some queues are only in the bucket.
+        selection.has(TopicRetention).then_some(span(2, 3))
     }
 }
 
@@ -75,15 +83,15 @@ fn retention_s(selection: &Selection) -> Span {
     if selection.has(Bucket) {
         span(8, 16)
     } else if selection.has(MixedFaults) {
-        span(20, 60)
+        span(10, 40)
     } else {
-        span(8, 40)
+        span(5, 25)
     }
 }
 
 fn segment_size(selection: &Selection, rng: &Rng) -> Option<u64> {
-    if selection.has(EdgeCases) {
-        // The edge-case producer sizes its messages for the default segment size.
+    if selection.has_any(&[EdgeCases, LargeMessages]) {
+        // These producers size their messages for the default segment size.
         None
     } else if selection.has(Scale) && !selection.has(Retention) && rng.chance(0.3) {
         // The operator's dead letter then exceeds 1 MiB, which limits batches and most requests.
@@ -92,7 +100,7 @@ fn segment_size(selection: &Selection, rng: &Rng) -> Option<u64> {
         Some(pick(&[16 << 10, 32 << 10, 64 << 10, 128 << 10], rng))
     } else {
         // With small segments, many queues are quiet for longer than the retention time.
-        Some(pick(&[16 << 10, 16 << 10, 32 << 10], rng))
+        Some(pick(&[16 << 10, 32 << 10, 32 << 10], rng))
     }
 }
 
@@ -101,7 +109,7 @@ fn settings(selection: &Selection, rng: &Rng) -> Settings {
     let catch_up_rate = one_of(&[16 << 10, 64 << 10, 1 << 20]);
     Settings {
         segment_size: segment_size(selection, rng),
-        queue_segment_entries: one_of(&[5, 20, 100, 300]),
+        queue_segment_entries: one_of(&[5, 20, 100, 300, 300]),
         queue_syncs_max: one_of(&[1, 4, 64]),
         flush_interval_ms: one_of(&[100, 500, 500, 2_000]),
         flush_pages_least: one_of(&[0, 4, 16]),

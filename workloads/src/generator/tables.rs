@@ -1,9 +1,9 @@
-//! The choices of the generator. A new feature or fault is one row.
+//! The choices of the generator. A new feature is one row.
 
 use runtime::Rng;
 
 use crate::feature::Feature::{self, *};
-use crate::scenario::{NemesisKind as Kind, Span, Target};
+use crate::scenario::{NemesisKind as Kind, Span};
 
 /// A list of features, of which a scenario must contain at least one.
 pub(super) type AnyOf = &'static [Feature];
@@ -122,6 +122,17 @@ pub(super) const UNPAIRED: &[FeatureRow] = &[
     row(KeepUnconsumed, 45, 45),
     row(StoppedGroup, 35, 35),
     row(StoppedGroup, 60, 60).given(KeepUnconsumed),
+    row(HeavyTraffic, 10, 30),
+    row(LargeMessages, 1, 3),
+    row(LongDelays, 3, 10).given(Delay),
+    row(ManyQueues, 1, 3),
+    row(SlowChecks, 3, 10).given(Transact),
+    row(ScarcePool, 0, 50).given(Pool),
+    row(ProductionTick, 8, 8),
+    row(RealCiphers, 10, 10).given(Tls),
+    row(Migration, 15, 15),
+    row(LongEnding, 3, 3),
+    row(LongEnding, 12, 12).given(PreferredLeader),
 ];
 
 /// Returns the features that the generator draws in addition to [`features`].
@@ -143,122 +154,31 @@ pub fn features() -> Vec<Feature> {
 /// The shortest fault phase, in seconds, in which a feature takes effect.
 pub(super) const FAULT_PHASE_MIN_S: &[(Feature, u64)] = &[
     (Fault(Kind::NearlyFullDisk), 50),
-    (LeaderFaults, 84),
-    (Devices, 168),
+    (LeaderFaults, 56),
+    (Mistakes, 84),
+    (Scale, 84),
+    (Bucket, 70),
+    (Devices, 140),
     (RollingRestart, 60),
-    (Retention, 70),
+    (Retention, 45),
     (TopicRetention, 56),
     (Fault(Kind::StalledDisk), 60),
     (Fault(Kind::Absence), 200),
 ];
 
-/// A fault that the generator can select.
-#[derive(Clone, Copy)]
-pub(super) struct FaultRow {
-    pub(super) kind: Kind,
-    pub(super) target: Target,
-    /// The relative frequency of the row.
-    pub(super) weight: u64,
-    /// How often the fault is injected in one run.
-    pub(super) times: Span,
-    pub(super) requires: AnyOf,
-    /// Whether the fault hits all targets at the same time.
-    pub(super) together: bool,
-}
-
-const fn fault(kind: Kind, target: Target, weight: u64, times: Span) -> FaultRow {
-    FaultRow { kind, target, weight, times, requires: &[], together: false }
-}
-
-impl FaultRow {
-    const fn requires(self, requires: AnyOf) -> Self {
-        Self { requires, ..self }
-    }
-
-    const fn together(self) -> Self {
-        Self { together: true, ..self }
-    }
-}
-
-/// All faults: kind, target, weight, and injections per run.
-pub(super) const FAULTS: &[FaultRow] = &[
-    // Processes and machines.
-    fault(Kind::Kill, Target::Broker, 6, span(1, 3)),
-    fault(Kind::LateTask, Target::Broker, 2, span(1, 3)),
-    fault(Kind::Kill, Target::Leader, 5, span(1, 3)).requires(REPLICATED),
-    fault(Kind::Kill, Target::Client, 3, span(1, 3)),
-    fault(Kind::Kill, Target::Namesrv, 1, span(1, 2)),
-    fault(Kind::PowerFail, Target::Broker, 8, span(1, 3)),
-    fault(Kind::PowerFail, Target::Leader, 3, span(1, 2)).requires(REPLICATED),
-    fault(Kind::PowerFail, Target::Broker, 1, span(1, 2)).requires(REPLICATED).together(),
-    fault(Kind::PowerFail, Target::Client, 2, span(1, 2)),
-    fault(Kind::Pause, Target::Broker, 3, span(1, 2)),
-    fault(Kind::Pause, Target::Leader, 3, span(1, 2)).requires(REPLICATED),
-    fault(Kind::Pause, Target::Client, 2, span(1, 3)),
-    fault(Kind::Stop, Target::Broker, 3, span(1, 2)),
-    fault(Kind::SlowStart, Target::Broker, 2, span(1, 2)),
-    fault(Kind::KillInRecovery, Target::Broker, 2, span(1, 3)),
-    fault(Kind::PowerFailInRecovery, Target::Broker, 2, span(1, 3)),
-    fault(Kind::PowerFailAmid, Target::Broker, 3, span(1, 3)),
-    fault(Kind::PowerFailInDanger, Target::Broker, 3, span(1, 3)),
-    fault(Kind::AtProbe, Target::Broker, 5, span(1, 3)),
-    fault(Kind::UnreadableTail, Target::Broker, 3, span(1, 2)),
-    fault(Kind::Absence, Target::Broker, 1, span(1, 1)),
-    // Operators and lost disks.
-    fault(Kind::Promote, Target::Broker, 6, span(1, 2)).requires(PAIRS),
-    fault(Kind::RemoveMember, Target::Broker, 12, span(1, 2)).requires(&[Raft5]),
-    fault(Kind::ReplaceMachine, Target::Broker, 3, span(1, 1)),
-    fault(Kind::WipeDisk, Target::Broker, 3, span(1, 1)),
-    // Network.
-    fault(Kind::Partition, Target::Any, 3, span(1, 3)),
-    fault(Kind::Partition, Target::Broker, 3, span(1, 3)).requires(REPLICATED),
-    fault(Kind::Partition, Target::Leader, 3, span(1, 2)).requires(REPLICATED),
-    fault(Kind::PartialPartition, Target::Leader, 3, span(1, 1)).requires(RAFT),
-    fault(Kind::OneWay, Target::Any, 2, span(1, 3)),
-    fault(Kind::OneWay, Target::Broker, 2, span(1, 2)).requires(REPLICATED),
-    fault(Kind::Reset, Target::Any, 3, span(1, 4)),
-    fault(Kind::HalfOpen, Target::Any, 2, span(1, 3)),
-    fault(Kind::HalfOpen, Target::Broker, 2, span(1, 3)).requires(REPLICATED),
-    fault(Kind::Latency, Target::Any, 2, span(1, 3)),
-    fault(Kind::Loss, Target::Any, 2, span(1, 3)),
-    fault(Kind::Clog, Target::Any, 2, span(1, 3)),
-    fault(Kind::Refuse, Target::Any, 2, span(1, 3)),
-    fault(Kind::SlowReader, Target::Any, 2, span(1, 3)),
-    fault(Kind::SplitBytes, Target::Any, 2, span(1, 3)),
-    fault(Kind::Bandwidth, Target::Broker, 3, span(1, 4)),
-    fault(Kind::AcceptError, Target::Broker, 2, span(1, 3)),
-    // Disks.
-    fault(Kind::SlowDisk, Target::Broker, 3, span(1, 3)),
-    fault(Kind::SlowFiles, Target::Broker, 2, span(1, 3)),
-    fault(Kind::StalledDisk, Target::Broker, 2, span(1, 1)),
-    fault(Kind::FullDisk, Target::Broker, 2, span(1, 2)),
-    fault(Kind::NearlyFullDisk, Target::Broker, 4, span(1, 1)).together(),
-    fault(Kind::SyncError, Target::Broker, 2, span(1, 2)),
-    fault(Kind::WritebackError, Target::Broker, 5, span(3, 6)),
-    fault(Kind::ReadError, Target::Broker, 2, span(1, 2)),
-    fault(Kind::WriteError, Target::Broker, 2, span(1, 2)),
-    fault(Kind::RemoveError, Target::Broker, 8, span(1, 3)).requires(&[Retention]),
-    fault(Kind::BadSector, Target::Broker, 2, span(1, 3)),
-    fault(Kind::Evict, Target::Broker, 2, span(1, 2)),
-    fault(Kind::BitRot, Target::Broker, 2, span(1, 3)),
-    fault(Kind::MisdirectedWrite, Target::Broker, 2, span(1, 3)),
-    // Clocks.
-    fault(Kind::ClockJump, Target::Broker, 3, span(2, 6)),
-    fault(Kind::ClockJump, Target::Client, 1, span(1, 3)),
-    fault(Kind::ClockSkew, Target::Broker, 2, span(1, 3)),
-    fault(Kind::ClockDrift, Target::Broker, 2, span(1, 2)),
-    fault(Kind::ClockDrift, Target::Client, 1, span(1, 2)),
-];
-
-/// The faults that accompany cluster-wide commands. Leader faults hit only the last broker name.
-pub(super) const OPERATION_FAULTS: &[FaultRow] = &[
-    fault(Kind::Kill, Target::Broker, 1, span(2, 6)),
-    fault(Kind::PowerFail, Target::Broker, 1, span(0, 2)),
-    fault(Kind::Kill, Target::Namesrv, 1, span(0, 1)),
-];
-
 pub(super) fn pick<T: Copy>(values: &[T], rng: &Rng) -> T {
     values[rng.below(values.len() as u64) as usize]
+}
+
+pub(super) fn pick_weighted<'a, T>(rows: &'a [T], weight: impl Fn(&T) -> u64, rng: &Rng) -> &'a T {
+    let mut position = rng.below(rows.iter().map(&weight).sum());
+    for row in rows {
+        match position.checked_sub(weight(row)) {
+            Some(rest) => position = rest,
+            None => return row,
+        }
+    }
+    unreachable!("the position is below the sum of the weights")
 }
 
 pub(super) const fn span(low: u64, high: u64) -> Span {

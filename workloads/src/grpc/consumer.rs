@@ -41,6 +41,11 @@ struct Received {
 pub(super) async fn run(stage: &Stage, shared: &Shared, mine: &MemberPlan) {
     let plan = &shared.plan;
     let connection = Connection::new(stage, &plan.member_name(mine), mine.seed);
+    if stage.has_retention && plan.broker_names > 1 {
+        // The subscription is recorded only once every broker name has delivered a message.
+        let (group, consumer) = (plan.group.clone(), connection.id.clone());
+        stage.recorder.record(What::JoinedLate { group, consumer, tags: None });
+    }
     let mut consumer = Consumer { connection, plan: mine, group: &plan.group };
     let consuming = async {
         loop {
@@ -76,7 +81,10 @@ impl Consumer<'_> {
     async fn consume(&mut self, shared: &Shared, index: usize) -> bool {
         let topic = &shared.plan.topics[index];
         let Some((asked_ms, messages)) = self.receive(topic).await else { return false };
-        shared.record_subscription(self.connection.stage, index);
+        let sources = messages.iter().map(|message| parse(message).seen.queue.broker_name);
+        if shared.add_sources(index, sources) {
+            shared.record_subscription(self.connection.stage, index);
+        }
         self.handle(topic, &messages, asked_ms).await;
         !messages.is_empty()
     }

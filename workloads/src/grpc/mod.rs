@@ -8,10 +8,12 @@ mod plan;
 mod producer;
 mod shared;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::sync::atomic::AtomicUsize;
 
 use runtime::Boxed;
+use runtime::sync::Mutex;
 
 use crate::smaller::{
     Number, Operation, Planned, TopicOperation, remove_ops, remove_topic_ops, retain,
@@ -39,8 +41,8 @@ impl TopicOperation for Op {
 impl Planned for Plan {
     fn workload(&self) -> Arc<dyn Workload> {
         let next = self.producers.iter().map(|_| AtomicUsize::new(0)).collect();
-        let subscribed = self.topics.iter().map(|_| AtomicBool::new(false)).collect();
-        Arc::new(Grpc(Arc::new(Shared { plan: self.clone(), next, subscribed })))
+        let sources = self.topics.iter().map(|_| Mutex::new(Some(BTreeSet::new()))).collect();
+        Arc::new(Grpc(Arc::new(Shared { plan: self.clone(), next, sources })))
     }
 
     fn topics(&self) -> &[String] {
@@ -95,7 +97,7 @@ impl Workload for Grpc {
                 return producer::run(&stage, plan, mine, &shared.next[client]).await;
             };
             // Without retention, a new group starts at the first message. Otherwise it is certain to
-            // have started in a topic only once it has received a message from any broker.
+            // have started in a topic only once it has received a message from every broker.
             if !stage.has_retention {
                 (0..plan.topics.len()).for_each(|topic| shared.record_subscription(&stage, topic));
             }

@@ -35,6 +35,9 @@ pub struct Plan {
     pub producers: Vec<ProducerPlan>,
     /// The consumers.
     pub members: Vec<MemberPlan>,
+    /// The number of broker names. The group starts at the end on each of them separately.
+    #[serde(default)]
+    pub broker_names: usize,
 }
 
 /// The plan of one producer.
@@ -168,6 +171,7 @@ pub fn plan(rng: &Rng, knobs: &Knobs) -> Plan {
     Plan {
         topics: knobs.topics.clone(),
         group: format!("grpc-{}", knobs.first),
+        broker_names: 1,
         producers: numbers.map(producer).collect(),
         members: (0..knobs.members.draw(rng) as u32).map(member).collect(),
     }

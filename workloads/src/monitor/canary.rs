@@ -57,6 +57,9 @@ impl Canary {
         };
         let client = Client::start(&stage.runtime, config);
         while self.create_definitions(&client).await.is_none() {
+            if stage.quiet.is_stopped() {
+                return client.shutdown().await;
+            }
             stage.runtime.clock.sleep(SEND_INTERVAL).await;
         }
         let listener = self.clone();

@@ -9,9 +9,6 @@ use runtime::sometimes;
 use super::canary::Canary;
 use crate::stage::Stage;
 
-/// The time from the end of the faults to the last check, which must find a healthy cluster.
-const RECOVERY_TIME: Duration = Duration::from_secs(58);
-
 pub(crate) async fn run(stage: &Stage, canary: Option<&Canary>) {
     let started_ms = stage.recorder.now_ms();
     let client = stage.client(format!("check.{started_ms}"));
@@ -27,8 +24,9 @@ pub(crate) async fn run(stage: &Stage, canary: Option<&Canary>) {
     client.shutdown().await;
 }
 
-pub(crate) async fn run_after_recovery(stage: &Stage) {
-    stage.runtime.clock.sleep(RECOVERY_TIME).await;
+/// Runs the last check after the cluster has converged.
+pub(crate) async fn run_at_end(stage: &Stage) {
+    stage.leave.stopped().await;
     run(stage, None).await;
 }
 

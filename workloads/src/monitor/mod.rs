@@ -88,7 +88,8 @@ impl Workload for Monitor {
                 }
             };
             let checking = keep_checking(&stage, interval, canary.as_ref());
-            race(stage.leave.stopped(), join(sending, checking)).await;
+            join(sending, race(stage.leave.stopped(), checking)).await;
+            check::run_at_end(&stage).await;
         })
     }
 
@@ -106,5 +107,4 @@ async fn keep_checking(stage: &Stage, interval: Duration, canary: Option<&Canary
     while let Either::Right(()) = race(stage.quiet.stopped(), clock.sleep(interval)).await {
         check::run(stage, canary).await;
     }
-    check::run_after_recovery(stage).await;
 }

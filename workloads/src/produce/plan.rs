@@ -15,7 +15,7 @@ use crate::scenario::Span;
 pub const TAGS: [&str; 4] = ["TagA", "TagB", "Aa", "BB"];
 
 /// The number of messages in a batch.
-const BATCH: Span = Span { low: 2, high: 6 };
+const BATCH: Span = Span { low: 2, high: 10 };
 
 /// The parameters from which a plan is drawn.
 #[derive(Clone, Debug)]
@@ -123,7 +123,8 @@ fn plan_producer(rng: &Rng, number: u32, knobs: &Knobs) -> ProducerPlan {
     let send_timeout_ms = Span { low: 1_000, high: 5_000 }.draw(rng);
     let retries_max = rng.below(3) as u32;
     let messages = knobs.messages.draw(rng);
-    let mean_ms = knobs.lasts_ms / messages.max(1);
+    // An operation sends 1.8 messages on average.
+    let mean_ms = knobs.lasts_ms * 9 / 5 / messages.max(1);
     let (mut ops, mut sent) = (Vec::new(), 0);
     // Edge cases use a separate random stream, so that they do not shift the other draws.
     let odd = knobs.odd.then(|| rng.stream("odd"));
@@ -142,8 +143,8 @@ fn plan_op(rng: &Rng, first: u32, mean_ms: u64, knobs: &Knobs) -> Op {
     // Half of the sends arrive in bursts, so that several appends share one lock and one flush.
     let pause_ms = if rng.chance(0.5) { rng.below(5) } else { rng.below(4 * mean_ms + 1) };
     let (kind, count) = match rng.below(100) {
-        0..8 => (OpKind::Batch, BATCH.draw(rng)),
-        8..14 => (OpKind::Oneway, 1),
+        0..16 => (OpKind::Batch, BATCH.draw(rng)),
+        16..22 => (OpKind::Oneway, 1),
         _ => (OpKind::Send, 1),
     };
     let topic = rng.below(knobs.topics.len() as u64) as usize;
@@ -183,6 +184,18 @@ fn make_odd(rng: &Rng, op: &mut Op) {
             message.checksum_0 = true;
         }),
         _ => {}
+    }
+}
+
+impl Plan {
+    /// Sends the first third of the messages at once, so that retention soon has segments to delete.
+    pub(crate) fn begin_with_burst(&mut self) {
+        for producer in &mut self.producers {
+            let count = producer.ops.len() / 3;
+            let (first, rest) = producer.ops.split_at_mut(count);
+            first.iter_mut().for_each(|op| op.pause_ms = op.pause_ms.min(5));
+            rest.iter_mut().for_each(|op| op.pause_ms += op.pause_ms / 2);
+        }
     }
 }
 
@@ -248,7 +261,7 @@ mod tests {
                     assert_eq!(op.messages.len() > 1, many);
                     assert!(op.messages.iter().all(|at| (1..=3_000).contains(&at.len)));
                 }
-                assert!((40..=66).contains(&expected), "{expected}");
+                assert!((40..=70).contains(&expected), "{expected}");
             }
         }
     }

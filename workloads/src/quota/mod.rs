@@ -13,7 +13,6 @@ use tokio::sync::Mutex;
 
 pub use self::tenant::Round;
 use self::tenant::Tenant;
-use crate::admin::CHECKPOINT_TIME;
 use crate::admin::session::Failure;
 use crate::leader_search::{SEARCH_TIMEOUT, find_leader};
 use crate::scenario::Span;
@@ -119,7 +118,6 @@ impl Workload for Quotas {
                 leader.close().await;
             }
             client.shutdown().await;
-            clock.sleep(CHECKPOINT_TIME).await;
         })
     }
 

@@ -36,7 +36,7 @@ const ROLE_TIMEOUT: Duration = Duration::from_millis(500);
 const DRAIN_INTERVAL: Duration = Duration::from_secs(7);
 /// The time after which a filter without consumers must have expired, in ms.
 const EXPIRY_MS: u64 = 155_000;
-/// The time limit for draining. The runner waits at least 185 s for a client.
+/// The time limit for draining. The runner waits longer for a client.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(170);
 
 impl Planned for Plan {

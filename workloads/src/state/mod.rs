@@ -26,7 +26,6 @@ use tokio::sync::Mutex;
 
 use self::leader::Leader;
 pub use self::plan::{Change, Plan, Round, plan};
-use crate::admin::CHECKPOINT_TIME;
 use crate::admin::session::{Failure, Step};
 use crate::smaller::{Number, Planned, remove_ops};
 use crate::stage::{Stage, Workload};
@@ -98,7 +97,6 @@ impl Workload for Audit {
             let is_complete = matches!(clock.timeout(FINAL_TIME_MAX, final_round).await, Ok(true));
             sometimes!("state: the final read completed", is_complete);
             client.shutdown().await;
-            clock.sleep(CHECKPOINT_TIME).await;
         })
     }
 

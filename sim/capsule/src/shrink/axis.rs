@@ -33,6 +33,7 @@ pub const AXES: &[Axis] = &[
     Axis { count: |plan| plan.stay_dead.len() + FLAGS, without: without_flags },
     Axis { count: |plan| plan.cut_off.len(), without: without_cuts },
     Axis { count: |plan| plan.clocks_off.len(), without: without_clocks },
+    Axis { count: |plan| plan.late_starts.len(), without: without_late_starts },
     Axis { count: number_count, without: set_to_minimum },
     Axis { count: number_count, without: halved },
 ];
@@ -140,6 +141,12 @@ fn can_clients_share_a_node(plan: &Plan) -> bool {
 fn without_cuts(plan: &Plan, range: Range<usize>) -> Plan {
     let mut smaller = plan.clone();
     smaller.cut_off.drain(range);
+    smaller
+}
+
+fn without_late_starts(plan: &Plan, range: Range<usize>) -> Plan {
+    let mut smaller = plan.clone();
+    smaller.late_starts.drain(range);
     smaller
 }
 

@@ -33,6 +33,8 @@ pub(super) const REMOVALS: &[Removal] = &[
     }),
     (Feature::DuplicateWindow, remove_deduplication),
     (Feature::KeepUnconsumed, |_| {}),
+    (Feature::ProductionTick, |_| {}),
+    (Feature::LongEnding, |_| {}),
 ];
 
 /// Returns the plan without a range of [`REMOVALS`].

@@ -142,11 +142,11 @@ pub fn neighbours(plan: &Plan) -> Vec<Plan> {
 mod tests {
     use runtime::Rng;
     use workloads::generator::{self, Feature};
-    use workloads::scenario;
     use workloads::traffic::Traffic;
 
     use super::*;
     use crate::draw;
+    use crate::draw::tests::drawn;
 
     /// An oracle for which a plan fails if it satisfies a predicate. The second field is the
     /// remaining budget.
@@ -170,9 +170,7 @@ mod tests {
     }
 
     fn large() -> Trial {
-        let all = scenario::all();
-        let scenario = all.iter().find(|scenario| scenario.name == "power_fail").unwrap();
-        let plans = (0..).map(|seed: u8| draw::plan(scenario, 1, &Rng::from_seed([seed; 32])));
+        let plans = (0..).map(|seed| drawn("power_fail", seed));
         let has = |plan: &Plan| plan.strikes.len() > 2 && plan.brokers.len() > 1;
         let plan = plans.take(200).find(has).expect("some seed draws such a plan");
         Trial { plan, events: 9, failed_at_ms: Some(70_000), ended_ms: 130_000 }

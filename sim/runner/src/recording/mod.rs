@@ -9,6 +9,8 @@ mod focus;
 mod frames;
 mod words;
 
+pub(crate) use self::words::identities;
+
 use std::sync::{Arc, MutexGuard};
 
 use self::build::RecordBuilder;

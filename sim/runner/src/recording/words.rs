@@ -65,7 +65,7 @@ pub(super) fn words(event: &TraceEvent<'_>) -> String {
 }
 
 /// Returns the message identities in `text`, which have the form `producer.operation.attempt;`.
-pub(super) fn identities(text: &[u8]) -> Vec<String> {
+pub(crate) fn identities(text: &[u8]) -> Vec<String> {
     let mut found = Vec::new();
     let part = |byte: &u8| byte.is_ascii_digit() || *byte == b'.';
     for (end, _) in text.iter().enumerate().filter(|(_, byte)| **byte == b';') {

@@ -126,9 +126,10 @@ impl Budget {
         is_permitted
     }
 
-    /// Returns the tokens of the replicas for which `is_whole` is true.
-    pub(crate) fn release(&mut self, is_whole: impl Fn(&str, Token) -> bool) {
-        self.tokens.retain(|node, token| !is_whole(node, *token));
+    /// Takes back the tokens of the replicas for which `is_whole` is true, and returns their nodes.
+    pub(crate) fn release(&mut self, is_whole: impl Fn(&str, Token) -> bool) -> Vec<String> {
+        let whole = self.tokens.extract_if(.., |node, token| is_whole(node, *token));
+        whole.map(|(node, _)| node).collect()
     }
 
     /// Accounts for the newest entry of the fault log.

@@ -4,7 +4,7 @@ use broker::{AuthMode, BrokerConfig, ClusterSecret, Peers};
 use hotfire_client::Credentials;
 use runtime::Rng;
 use sim::{Bucket, Control, Node};
-use sim_capsule::{BrokerPlan, Flush, Plan, Replication};
+use sim_capsule::{BrokerPlan, Feature, Flush, Plan, Replication};
 use store::{FlushMode, Hours, PoolConfig, ReplicationMode, Retention, StoreConfig};
 use workloads::admin::{METRICS_PORT, POP_LEASES_MIN};
 use workloads::cluster::{ADMIN_ACCOUNT, DRAIN_MS, Task};
@@ -20,8 +20,10 @@ pub(super) const CREDENTIALS_FILE: &str = "tier-credentials";
 /// The replication port of every broker.
 pub(crate) const SLAVES_PORT: u16 = 10_912;
 
-/// The election tick is longer than in production, because every tick adds messages to simulate.
+/// The usual election tick is longer than in production, because every tick adds messages to simulate.
 pub(super) const ELECTION_TICK_MS: u64 = 300;
+/// The interval between two snapshots in most seeds, in ms. The default is three times as costly.
+const SNAPSHOT_INTERVAL_MS: u64 = 15_000;
 
 /// Returns the addresses of the name servers on `nodes`.
 pub(crate) fn namesrv_addresses(nodes: &[Node]) -> Vec<String> {
@@ -175,6 +177,16 @@ pub(crate) fn prepare_operations(config: &mut BrokerConfig, plan: &Plan, rng: &R
     config.properties.push(("shutdownDrainTime".to_owned(), drain_ms.to_string()));
     let joining = plan.operator(Task::Scale).and_then(|operator| operator.joining_broker());
     config.auto_create_topic = joining != Some(&config.name);
+}
+
+/// Draws the intervals that cause most of the events of an idle broker.
+pub(crate) fn draw_intervals(config: &mut BrokerConfig, plan: &Plan, rng: &Rng) {
+    if let Some(peers) = config.peers.as_mut().filter(|_| plan.has(Feature::ProductionTick)) {
+        peers.tick_ms = server_config::broker::ELECTION_TICK_MS;
+    }
+    if rng.chance(0.7) {
+        config.flush_consumer_offset_interval_ms = SNAPSHOT_INTERVAL_MS;
+    }
 }
 
 /// Lowers a random subset of the size limits in some seeds, so that ordinary traffic reaches them.

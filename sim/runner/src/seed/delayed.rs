@@ -2,7 +2,7 @@
 //!
 //! Pending messages are found by decoding the raw disks, not by querying the product.
 
-use std::mem::{replace, take};
+use std::mem::take;
 use std::time::Duration;
 
 use invariants::disk::{Delayed, LogScan, Record};
@@ -13,14 +13,11 @@ use sim::{Control, Node};
 use super::director::Director;
 use super::servers::Role;
 
-/// Longer than it takes to write a checkpoint or a metadata table.
-const IDLE_INTERVAL: Duration = Duration::from_secs(15);
-/// The maximum number of idle intervals to wait. Unresolved half messages are discarded within
-/// minutes.
-const IDLE_WAITS_MAX: u32 = 40;
+/// The time in which brokers finish the sends of a producer that has died or timed out.
+const ABANDONED_SEND_TIME: Duration = Duration::from_secs(10);
 /// The time after its due time by which a message has certainly been delivered and, if it is a
 /// retry, has failed again.
-const AFTER_DUE: Duration = Duration::from_secs(3);
+const AFTER_DUE: Duration = Duration::from_secs(2);
 /// If clock skipping is enabled, the clock is set forward only for a message that is due later than
 /// this.
 const SKIP_FROM_MS: u64 = 90_000;
@@ -35,9 +32,17 @@ const SKIPS_MAX: u32 = 200;
 /// delayed by years are delivered.
 pub(super) async fn wait(director: &mut Director, limit: Duration, skips: bool) {
     let end = director.control.elapsed() + limit;
+    let skips_from = director.control.elapsed() + ABANDONED_SEND_TIME;
     let mut left = if skips { SKIPS_MAX } else { 0 };
     let mut known = Vec::new();
-    while let Some(next_ms) = next_due(director, &mut left, &mut known) {
+    loop {
+        // Skipping time ends the window of deduplication, so no send may be in progress.
+        let until_skips = skips_from.saturating_sub(director.control.elapsed());
+        let left = if until_skips.is_zero() { &mut left } else { &mut 0 };
+        let Some(mut next_ms) = next_due(director, left, &mut known) else { return };
+        if !until_skips.is_zero() {
+            next_ms = next_ms.min(until_skips.as_millis() as u64);
+        }
         let rest = end.saturating_sub(director.control.elapsed());
         let pause = Duration::from_millis(next_ms) + AFTER_DUE;
         if pause > rest {
@@ -45,30 +50,6 @@ pub(super) async fn wait(director: &mut Director, limit: Duration, skips: bool) 
         }
         director.run_for(pause, |_| false).await;
     }
-}
-
-/// Continues the run until no broker has appended anything for a while. Brokers discard unresolved
-/// half messages long after consumers have drained, and retries can still be pending until then.
-pub(super) async fn wait_until_idle(director: &mut Director) {
-    let mut known = Vec::new();
-    let mut ends = log_ends(director, &mut known);
-    for _ in 0..IDLE_WAITS_MAX {
-        director.run_for(IDLE_INTERVAL, |_| false).await;
-        if replace(&mut ends, log_ends(director, &mut known)) == ends {
-            return;
-        }
-    }
-}
-
-/// Returns true if the last message of any broker is a dead letter.
-pub(super) fn ends_with_dead_letter(director: &Director) -> bool {
-    let is_last = |log: &LogScan| {
-        let last = log.records.iter().rfind(|record| record.topic != message::topic::STATE);
-        last.is_some_and(|record| message::topic::is_dead_letter(&record.topic))
-    };
-    let mut known = Vec::new();
-    let mut brokers = director.servers().filter(|server| matches!(server.role, Role::Broker(_)));
-    brokers.any(|server| read_log(&director.control, &server.node, &mut known, is_last))
 }
 
 /// Applies `read` to the log of `node`. `known` keeps the decoded records for the next call.
@@ -82,11 +63,6 @@ fn read_log<T>(
     let result = read(&log);
     *known = log.records;
     result
-}
-
-fn log_ends(director: &Director, known: &mut Vec<Record>) -> Vec<u64> {
-    let brokers = director.servers().filter(|server| matches!(server.role, Role::Broker(_)));
-    brokers.map(|server| read_log(&director.control, &server.node, known, |log| log.end)).collect()
 }
 
 /// Returns the wall clock time of `node`.

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use invariants::derivation;
-use invariants::history::{Event, What};
+use invariants::history::{Event, History, What};
 use invariants::identity::Identity;
 use invariants::ledger::{Entry, Fault, Ledger};
 use invariants::violation::Violation;
@@ -14,6 +14,7 @@ use super::director::Director;
 use super::log::Log;
 use super::notes;
 use crate::outcome::Diagnosis;
+use crate::recording::identities;
 
 /// The number of most recent events of the affected message to keep.
 const LIFE_MAX: usize = 200;
@@ -28,8 +29,10 @@ pub(super) fn of(director: &Director, log: &Log, violation: Option<&Violation>) 
     let epoch_ms = epoch_ms(director);
     let shown = violation.map_or(&[][..], |violation| &violation.events);
     let events: Vec<&Event> = shown.iter().filter_map(|at| history.events().get(*at)).collect();
-    let ids: BTreeSet<Identity> =
-        events.iter().find_map(|event| culprit(event)).into_iter().collect();
+    let named = violation.map(|violation| identities(violation.details.as_bytes()));
+    let named = named.iter().flatten().filter_map(|name| Identity::parse(name.as_bytes()));
+    let cited = events.iter().filter_map(|event| culprit(history, event));
+    let ids: BTreeSet<Identity> = named.chain(cited).take(1).collect();
     let touches = |event: &&Event| ids.iter().any(|id| names(&event.what, *id));
     let life: Vec<&Event> = history.events().iter().filter(touches).collect();
     let skip = life.len().saturating_sub(LIFE_MAX);
@@ -84,15 +87,22 @@ fn short(line: &str) -> String {
 }
 
 /// Returns the identity of the message that an event concerns, if it concerns exactly one.
-fn culprit(event: &Event) -> Option<Identity> {
+fn culprit(history: &History, event: &Event) -> Option<Identity> {
     match &event.what {
         What::SendStarted { id, .. }
         | What::SendEnded { id, .. }
         | What::Processed { id, .. }
         | What::HandedBack { id, .. }
         | What::Recalled { id, .. }
+        | What::Deciding { id, .. }
+        | What::Decided { id, .. }
         | What::Failed { id, .. } => Some(*id),
+        What::Checked(checked) => Some(checked.id),
         What::Delivered { seen, .. } => seen.id,
+        What::Leased { queue, offset, .. } | What::Acknowledged { queue, offset, .. } => {
+            let mut seen = history.events().iter().flat_map(|event| event.what.seen());
+            seen.find(|seen| (&seen.queue, seen.offset) == (queue, *offset))?.id
+        }
         _ => None,
     }
 }
@@ -104,7 +114,10 @@ fn names(what: &What, id: Identity) -> bool {
         | What::Processed { id: other, .. }
         | What::HandedBack { id: other, .. }
         | What::Recalled { id: other, .. }
+        | What::Deciding { id: other, .. }
+        | What::Decided { id: other, .. }
         | What::Failed { id: other, .. } => *other == id,
+        What::Checked(checked) => checked.id == id,
         other => other.seen().iter().any(|seen| seen.id == Some(id)),
     }
 }

@@ -8,6 +8,7 @@ mod budget;
 mod chaos;
 mod class;
 mod config;
+mod convergence;
 mod corruption;
 mod delayed;
 mod deletion;

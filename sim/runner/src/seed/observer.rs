@@ -8,7 +8,8 @@ use invariants::Watch;
 use invariants::device::Device;
 use invariants::disk::LogScan;
 use invariants::disk::{NodeDisk, Record};
-use invariants::ledger::{Deletion, Fault};
+use invariants::fault_free::Faults;
+use invariants::ledger::{Deletion, Entry, Fault};
 use invariants::outcome::Class;
 use invariants::world::Recovery;
 use invariants::world::World;
@@ -142,7 +143,7 @@ impl Observer {
         }
         self.reviewed_ms = now_ms;
         self.measure_disks(now_ms);
-        if self.healed_at_ms.is_some() {
+        if self.watch.beyond_budget().is_some() && self.healed_at_ms.is_some() {
             return;
         }
 
@@ -155,13 +156,40 @@ impl Observer {
                 && LogScan::of(&images.durable).is_valid()
                 && !divergence::is_on(&images.cache)
         };
-        self.budget.release(|node, token| {
+        // A member that has written recent records may not have reached its leader's commit point.
+        let is_complete = |node: &str| {
+            let image = self.control.disk_image(&self.control.node(node)).cache;
+            let file = image.get("store/election.json");
+            let state = file.and_then(|it| serde_json::from_slice::<serde_json::Value>(it).ok());
+            state.is_none_or(|state| state["isComplete"] == true)
+        };
+        let whole = self.budget.release(|node, token| {
             let period = (token.since_ms, now_ms - REJOIN_MS);
             self.watch.replicated_to(node, period).is_some_and(|end| {
                 !has_trimmed(&self.watch.world(), node, period.1)
+                    && is_complete(node)
                     && (!token.is_corrupt || is_valid_to(node, end))
             })
         });
+        // Beyond the budget, a fault can have taken no token.
+        if self.watch.beyond_budget().is_none() {
+            whole.iter().for_each(|node| self.watch.token_returned(now_ms, node));
+        }
+    }
+
+    /// Records a convergence and returns true, unless a fault has had an effect since `since_ms`.
+    pub(crate) fn record_convergence(&mut self, since_ms: u64) -> bool {
+        self.catch_up();
+        let now_ms = self.control.now_true_ms();
+        // The fault log assumes a duration for a full disk, but the director knows its end.
+        let is_recent = |entry: &Entry| entry.at_ms >= since_ms && entry.fault == Fault::NoSpace;
+        let has_converged = self.watch.beyond_budget().is_none()
+            && self.watch.world().is_fault_free(Faults::Outages, (since_ms, now_ms))
+            && !self.watch.ledger().entries().iter().any(is_recent);
+        if has_converged {
+            self.watch.converged(now_ms);
+        }
+        has_converged
     }
 
     /// Records the disks that are full enough to justify a release.
@@ -221,29 +249,10 @@ impl Observer {
         &self.set_aside_removals
     }
 
-    /// Shows the model the tables of a new master, whose role began at log offset `held_to`.
-    pub(crate) fn became_master(&mut self, node: &Node, held_to: u64) {
+    /// Shows the model the tables of a new master.
+    pub(crate) fn became_master(&mut self, node: &Node) {
         let disk = NodeDisk::new(node.name(), self.control.disk_image(node).cache);
         self.watch.became_master(&disk);
-        // A slave that has discarded its expired log depends on its master until it replicates again.
-        if held_to > 0 && held_to == disk.log.start && self.has_only_empty_peers(node) {
-            self.watch.exceed_budget("no replica of a pair had a log left".to_owned());
-        }
-    }
-
-    /// Returns true if `node` has other replicas, none of them has a record, and one has lost its disk.
-    fn has_only_empty_peers(&self, node: &Node) -> bool {
-        let is_empty = |name: &str| {
-            let image = self.control.disk_image(&self.control.node(name)).cache;
-            LogScan::of(&image).records.is_empty()
-        };
-        let has_lost_disk =
-            |name: &str| self.watch.ledger().of(name).any(|entry| entry.fault == Fault::DiskLost);
-        self.watch.cluster().values().any(|broker| {
-            broker.copies.iter().any(|it| it.node != node.name() && has_lost_disk(&it.node))
-                && broker.copies.iter().any(|replica| replica.node == node.name())
-                && broker.copies.iter().all(|it| it.node == node.name() || is_empty(&it.node))
-        })
     }
 
     /// Returns true if the run stays within the fault budget when `fault` hits `node`.

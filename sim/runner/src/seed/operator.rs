@@ -1,7 +1,6 @@
 //! The steps that all actions share: selecting brokers, injecting faults and running commands.
 
 use std::cell::{RefCell, RefMut};
-use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::ops::ControlFlow;
 use std::rc::Rc;
@@ -52,7 +51,7 @@ pub(crate) async fn run_until<T>(
 
 /// The operator who performs one action.
 pub(crate) struct Operator<'a> {
-    director: SharedDirector<'a>,
+    pub(super) director: SharedDirector<'a>,
     pub(crate) control: Control,
     pub(crate) rng: Rng,
     pub(crate) plan: &'a Plan,
@@ -150,12 +149,6 @@ impl<'a> Operator<'a> {
     /// Returns the replica of `node` that last became the leader, or `None` for a single broker.
     pub(crate) fn leader(&self, node: &Node) -> Option<Node> {
         self.director().leader_beside(node.name()).cloned()
-    }
-
-    /// Returns the topics of all workloads.
-    pub(crate) fn topics(&self) -> Vec<String> {
-        let topics = self.plan.traffic.iter().flat_map(|traffic| traffic.workload().topics());
-        BTreeSet::from_iter(topics).into_iter().collect()
     }
 
     /// Returns the machine on which this operator runs commands. Its name selects the admin account.

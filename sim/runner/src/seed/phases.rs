@@ -1,31 +1,28 @@
 //! The phases of a run: prepare, calm, faults, heal, settle, end.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use invariants::disk::{NodeDisk, Room};
-use invariants::history::What;
 use invariants::ledger::Fault;
-use runtime::sync::{Either, race};
+use runtime::sync::race;
 use sim::{Control, Node, World};
-use sim_capsule::{Plan, Replication};
+use sim_capsule::{Feature, Plan, Replication};
 use store::Retention;
 use workloads::cluster::{SCALER, Task};
+use workloads::settle;
 use workloads::traffic::Traffic;
-use workloads::{Workload, probe, settle};
 
+use super::convergence::{self, SETTLER};
 use super::director::{Client, Director};
 use super::log::Log;
+use super::operator::{Step, run_until, share};
 use super::prepare::prepare;
 use super::servers::Role;
 use super::tier::Tier;
 use super::{actions, delayed};
-use super::{chaos, expiry, migration, notes, set_aside, verdict};
+use super::{chaos, expiry, notes, set_aside, verdict};
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 
-/// The node of the client that waits for consumers to drain and reads all queues back.
-const SETTLER: &str = "settler";
 /// The event limit up to the heal, a few hundred times what the longest run needs. Exceeding it
 /// fails the run, so that a loop that never sleeps is reported instead of hanging.
 const EVENTS_MAX: u64 = 100_000_000;
@@ -37,14 +34,15 @@ const PREPARE_MAX: Duration = Duration::from_secs(120);
 /// The time in which the name servers and the gateways learn of a new leader.
 const REGISTRATION_TIME: Duration = Duration::from_secs(1);
 /// The time limit for the clients to shut down without faults.
-const LEAVE_MAX: Duration = Duration::from_secs(120);
-/// A probe can make a queue's last file obsolete. Together with the drain, this time covers the
-/// flush of the probe and the cleaner's next pass.
-const QUEUE_CLEANUP_TIME: Duration = Duration::from_secs(15);
-/// The time in which brokers finish the sends of a producer that has died or timed out.
-const ABANDONED_SEND_TIME: Duration = Duration::from_secs(10);
+const LEAVE_MAX: Duration = Duration::from_secs(240);
+/// The idle time of a long ending. It exceeds the time in which a broker expires a silent client.
+const IDLE_TIME: Duration = Duration::from_secs(200);
+/// The time in which a broker checkpoints its last message and cleans its queues, in ms.
+const CHECKPOINT_MS: u64 = 15_000;
 /// The time in which the last changes of the clients are appended and replicated.
 const STATE_WRITE_TIME: Duration = Duration::from_secs(1);
+/// The time limit for the messages that brokers append on their own, such as discarded half messages.
+const APPENDS_MAX: Duration = Duration::from_secs(600);
 
 /// Runs `plan` in `world`, which must have the plan's seed, and returns the outcome.
 pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
@@ -57,7 +55,7 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
     world.probes().record_assertions();
     world.probes().expect_divergence(super::divergence::MARKER);
     world.trace().allow(EVENTS_MAX);
-    if !plan.has(sim_capsule::Feature::Tls) {
+    if !plan.has(Feature::Tls) {
         world.trace().hash_sent_bytes();
     }
     runtime::sometimes!("runner: a goal that cannot hold", plan.seed != world.seed());
@@ -86,8 +84,6 @@ pub(crate) fn run(world: &World, plan: &Plan) -> SeedOutcome {
             }
             if let Some(tier) = &tier {
                 stalls.extend(tier.check(&mut director, plan).await);
-            } else {
-                stalls.extend(migration::migrate(&director).await);
             }
         }
         (director, stalls)
@@ -107,15 +103,17 @@ async fn play(
         return;
     }
     await_target(director, plan).await;
-    let workloads: Vec<Arc<dyn Workload>> = plan.traffic.iter().map(Traffic::workload).collect();
     for off in &plan.clocks_off {
         let node = director.control.node(plan.node_of(&off.node));
         sim::fault::clock::jump(&director.control, &node, off.by_ms);
     }
-    for workload in &workloads {
+    for workload in plan.traffic.iter().map(Traffic::workload) {
         for (index, name) in workload.clients().iter().enumerate() {
             let (name, node) = (name.clone(), director.control.node(plan.node_of(name)));
-            director.add_client(Client { name, node, workload: workload.clone(), index });
+            let start = plan.late_starts.iter().find(|start| start.client == name);
+            let delay = Duration::from_millis(start.map_or(0, |start| start.after_ms));
+            let client = Client { name, node, workload: workload.clone(), index };
+            director.add_client_after(client, delay);
         }
     }
     notes::phase(&director.control, "calm");
@@ -133,19 +131,22 @@ async fn play(
     director.heal(&dead, &plan.cut_off);
     director.control.trace().allow(SETTLE_EVENTS_MAX);
     let limit = Duration::from_millis(plan.phases.settle_ms);
-    if settle(director, (limit, plan), &workloads, stalls).await {
-        let rests = plan.traffic.iter().any(Traffic::stores_later);
-        read_back(director, &workloads, stalls).await;
-        stalls.extend(set_aside::check(director, plan).await);
-        check_disks(director, rests).await;
+    if !director.run_for(limit, Director::all_up).await {
+        return stalls.push(verdict::stall("the servers did not come up after the heal", director));
     }
+    if let Err(problem) = settle(director, plan, limit).await {
+        stalls.push(verdict::stall(&problem, director));
+    }
+    read_back(director, plan, stalls).await;
+    stalls.extend(set_aside::check(director, plan).await);
+    check_disks(director).await;
 }
 
 /// Waits until the target of the leader faults has a route. The producers would otherwise create their
-/// topics only on the other brokers, and the faults would hit an idle log.
+/// topics only on the other brokers, and the first faults would hit an idle log.
 async fn await_target(director: &mut Director, plan: &Plan) {
-    let [first, .., target] = &plan.brokers[..] else { return };
-    if director.keeps_budget && first.name() != target.name() {
+    let [_, .., target] = &plan.brokers[..] else { return };
+    if director.keeps_budget {
         let is_group = target.replication == Replication::Raft;
         let has_leader =
             |director: &Director| !is_group || director.leader_beside(&target.node).is_some();
@@ -154,77 +155,35 @@ async fn await_target(director: &mut Director, plan: &Plan) {
     }
 }
 
-/// Waits until all sent messages are consumed. Returns false if the servers did not come up after
-/// the heal.
-async fn settle(
-    director: &mut Director,
-    (limit, plan): (Duration, &Plan),
-    workloads: &[Arc<dyn Workload>],
-    stalls: &mut Vec<BrokenInvariant>,
-) -> bool {
-    if !director.run_for(limit, Director::all_up).await {
-        stalls.push(verdict::stall("the servers did not come up after the heal", director));
-        return false;
-    }
+/// Stops the producers, and waits until the cluster has converged.
+async fn settle(director: &mut Director, plan: &Plan, limit: Duration) -> Step {
     notes::phase(&director.control, "settle");
     director.quiet.stop();
-    let sent = |director: &Director| {
+    let has_sent = |director: &Director| {
         !director.busy().iter().any(|name| name.starts_with("producer") || name.starts_with(SCALER))
     };
-    if !director.run_for(limit, sent).await {
-        stalls.push(verdict::stall("producers or operators did not finish", director));
+    if !director.run_for(limit, has_sent).await {
+        return Err("producers or operators did not finish".to_owned());
     }
-    // No server starts or stops from here on, so the routes converge during the following waits.
-    let (control, routes_at) =
-        (director.control.clone(), director.control.elapsed() + settle::ROUTES_SETTLE);
-    let routes_left = move || routes_at.saturating_sub(control.elapsed());
-    if plan.skips && plan.brokers.iter().any(|it| it.duplicate_window_ms.is_some()) {
-        // Skipping time ends the window of deduplication, so no send may be in progress.
-        director.run_for(ABANDONED_SEND_TIME, |_| false).await;
-    }
+    let shared = share(director);
+    run_until(&shared, convergence::await_routes(&shared, plan)).await?;
     delayed::wait(director, limit, plan.skips).await;
-    if plan.probes {
-        probe(director, (routes_left(), limit), workloads, stalls).await;
-        let entries = director.observer.watch().ledger().entries();
-        if entries.iter().any(|entry| matches!(entry.fault, Fault::Deleted(_))) {
-            director.run_for(QUEUE_CLEANUP_TIME, |_| false).await;
-        }
+    if plan.has(Feature::LongEnding) {
+        director.run_for(IDLE_TIME, |_| false).await;
     }
-    let groups: Vec<_> = workloads.iter().flat_map(|workload| workload.groups()).collect();
-    let stage = director.stage(&director.control.node(SETTLER));
-    let drained = async move { settle::drain_after(&stage, &groups, routes_left(), limit).await };
-    if let Err(stuck) = watch_settler(director, limit, drained).await {
-        stalls.push(verdict::stall(&format!("consumers did not drain: {stuck}"), director));
-    } else {
-        director.recorder.record(What::Drained);
+    let since_ms = director.control.now_true_ms();
+    let shared = share(director);
+    run_until(&shared, convergence::drain(&shared, plan)).await?;
+    // This precedes the final read, so only the scrub finds the corruption of consumed messages.
+    match run_until(&shared, convergence::await_repairs(&shared)).await {
+        Ok(()) => drop(director.record_convergence(since_ms)),
+        Err(defect) => drop(director.wholeness.problem.get_or_insert(defect)),
     }
-    true
-}
-
-/// Sends a probe message to every queue.
-async fn probe(
-    director: &mut Director,
-    (routes_left, limit): (Duration, Duration),
-    workloads: &[Arc<dyn Workload>],
-    stalls: &mut Vec<BrokenInvariant>,
-) {
-    let (stage, topics) = (director.stage(&director.control.node(SETTLER)), topics_of(workloads));
-    let probed = async move {
-        probe::probe_after(&stage, &topics, routes_left).await;
-        Ok(())
-    };
-    if let Err(stuck) = watch_settler(director, limit, probed).await {
-        stalls
-            .push(verdict::stall(&format!("the probe messages were not sent: {stuck}"), director));
-    }
+    Ok(())
 }
 
 /// Shuts down the clients, and reads all queues back.
-async fn read_back(
-    director: &mut Director,
-    workloads: &[Arc<dyn Workload>],
-    stalls: &mut Vec<BrokenInvariant>,
-) {
+async fn read_back(director: &mut Director, plan: &Plan, stalls: &mut Vec<BrokenInvariant>) {
     notes::phase(&director.control, "end");
     director.leave.stop();
     if !director.run_for(LEAVE_MAX, |director| director.busy().is_empty()).await {
@@ -235,14 +194,14 @@ async fn read_back(
     stalls.extend(wrong_reports.map(|problem| verdict::stall(&problem, director)));
     stalls.extend(super::memory::check(director).await);
     director.remove_gateways();
-    // This precedes the final read, so only the scrub finds the corruption of consumed messages.
-    director.wait_for_repairs().await;
-    let (stage, topics) = (director.stage(&director.control.node(SETTLER)), topics_of(workloads));
+    let (stage, topics) = (director.stage(&settler), plan.topics());
     let read = async move {
         settle::ask_name_servers(&stage).await;
         settle::read_back(&stage, &topics, LEAVE_MAX).await
     };
-    if let Err(stuck) = watch_settler(director, LEAVE_MAX, read).await {
+    let control = director.control.clone();
+    let read = convergence::on_settler(&control, LEAVE_MAX, read);
+    if let Err(stuck) = run_until(&share(director), read).await {
         let what = format!("the queues could not be read back: {stuck}");
         stalls.push(verdict::stall(&what, director));
     }
@@ -252,17 +211,17 @@ async fn read_back(
     }
 }
 
-/// Checks the disks. With `rests`, it first waits until the brokers stop appending messages of their own.
-async fn check_disks(director: &mut Director, rests: bool) {
-    if rests {
-        delayed::wait_until_idle(director).await;
-    } else {
-        director.run_for(STATE_WRITE_TIME, |_| false).await;
-        // Retention turns leased messages into dead letters, also after the clients have left.
-        if delayed::ends_with_dead_letter(director) {
-            delayed::wait_until_idle(director).await;
-        }
-    }
+/// Checks the disks once the last message has had time to reach a checkpoint.
+async fn check_disks(director: &mut Director) {
+    director.run_for(STATE_WRITE_TIME, |_| false).await;
+    let is_idle = |director: &Director| {
+        let watch = director.observer.watch();
+        let mut entries = watch.ledger().entries().iter();
+        let last_start = entries.rfind(|entry| entry.fault == Fault::Started);
+        let busy_ms = watch.last_message_ms().max(last_start.map_or(0, |entry| entry.at_ms));
+        director.all_up() && busy_ms + CHECKPOINT_MS < director.control.now_true_ms()
+    };
+    director.run_for(APPENDS_MAX, is_idle).await;
     let brokers = director.servers().filter(|server| matches!(server.role, Role::Broker(_)));
     let disks: Vec<NodeDisk> = brokers
         .map(|server| {
@@ -277,13 +236,6 @@ async fn check_disks(director: &mut Director, rests: bool) {
     director.observer.quiet(&disks);
 }
 
-/// Returns the distinct topics of all workloads.
-fn topics_of(workloads: &[Arc<dyn Workload>]) -> Vec<String> {
-    let topics: BTreeSet<String> =
-        workloads.iter().flat_map(|workload| workload.topics()).collect();
-    topics.into_iter().collect()
-}
-
 /// Returns a broker's disk usage and retention limits, or `None` if its disk cannot be queried.
 fn room(control: &Control, node: &Node, policy: &Retention) -> Option<Room> {
     let space = control.runtime(node).disk.space().ok()?;
@@ -295,28 +247,4 @@ fn room(control: &Control, node: &Node, policy: &Retention) -> Option<Room> {
         kept_ms: if any_hour { policy.reserved_ms } else { u64::MAX / 2 },
         forcible_percent: policy.disk_forcible_percent,
     })
-}
-
-/// Runs `task` on the settler node while the run continues. Returns a description of whatever is
-/// stuck as the error.
-async fn watch_settler(
-    director: &mut Director,
-    limit: Duration,
-    task: impl Future<Output = Result<(), Vec<settle::Stuck>>> + Send + 'static,
-) -> Result<(), String> {
-    let (control, node) = (director.control.clone(), director.control.node(SETTLER));
-    let task = async move { control.on(&node, task).await };
-    // The task has its own time limit. This outer limit catches a hang inside a single request.
-    let going_on = async {
-        director.run_for(limit * 2, |_| false).await;
-    };
-    match race(going_on, task).await {
-        Either::Left(()) => Err("the settler task hung".to_owned()),
-        Either::Right(None) => Err("the settler's node died".to_owned()),
-        Either::Right(Some(Ok(()))) => Ok(()),
-        Either::Right(Some(Err(stuck))) => {
-            let lines: Vec<String> = stuck.iter().take(8).map(ToString::to_string).collect();
-            Err(format!("{} in total\n{}", stuck.len(), lines.join("\n")))
-        }
-    }
 }

@@ -62,6 +62,7 @@ pub(super) fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Di
             // A mistake can end before the default interval has passed without a leader fault.
             config.flush_delay_offset_interval_ms = 2_000;
         }
+        super::config::draw_intervals(&mut config, plan, &control.stream("intervals"));
         super::config::lower_limits(&mut config, &control.stream("limits"));
         super::config::prepare_operations(&mut config, plan, &control.stream("drain"));
         let can_corrupt_log = plan.strikes.iter().any(|strike| {

@@ -2,6 +2,7 @@
 //! after recovery.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use broker::{Broker, BrokerConfig, RunError, StartAttempt, StartError, Supervisor};
@@ -12,7 +13,7 @@ use invariants::ledger::Fault;
 use invariants::world::{Recovery, RecoveryEnd};
 use namesrv::{Namesrv, NamesrvConfig};
 use runtime::Clock;
-use runtime::sync::{Either, Stop, race};
+use runtime::sync::{Either, Mutex, Stop, race};
 use sim::{Control, Life, Node};
 use sim_capsule::Strike;
 use store::{Store, StoreConfig, StoreHandles};
@@ -49,12 +50,18 @@ pub(crate) struct Server {
     pub(crate) served: LastServed,
     /// The changes of readiness that the director has not checked yet.
     pub(crate) reports: Reports,
+    /// The name server that runs on the node, if any.
+    pub(crate) namesrv: RunningNamesrv,
 }
+
+/// A reference to a name server, which does not outlive its process.
+pub(crate) type RunningNamesrv = Arc<Mutex<Weak<Namesrv>>>;
 
 impl Server {
     /// Returns a server that has not started yet.
     pub(crate) fn new(node: Node, role: Role) -> Self {
-        Self { node, role, served: LastServed::default(), reports: Reports::default() }
+        let (served, reports, namesrv) = Default::default();
+        Self { node, role, served, reports, namesrv }
     }
 }
 
@@ -180,12 +187,12 @@ pub(crate) async fn start(
 ) {
     let node = server.node.clone();
     match server.role {
-        Role::Namesrv(secret) => start_namesrv(&control, node, secret, to).await,
+        Role::Namesrv(secret) => start_namesrv(&control, node, (secret, server.namesrv), to).await,
         Role::Broker(config) => {
             start_broker(
                 &control,
                 node,
-                (*config, server.served, server.reports),
+                (*config, server.served, server.reports, server.namesrv),
                 (inspections, stop),
                 to,
             )
@@ -202,7 +209,7 @@ fn namesrv_config(node: &Node, cluster_secret: Option<broker::ClusterSecret>) ->
 async fn start_namesrv(
     control: &Control,
     node: Node,
-    cluster_secret: Option<broker::ClusterSecret>,
+    (cluster_secret, running): (Option<broker::ClusterSecret>, RunningNamesrv),
     to: UnboundedSender<News>,
 ) {
     let runtime = control.runtime(&node);
@@ -210,7 +217,8 @@ async fn start_namesrv(
     let incarnation = control.incarnation(&node);
     let (about, news) = (node.clone(), to);
     control.spawn_on(&node, async move {
-        let started = Namesrv::start(&runtime, config).await;
+        let started = Namesrv::start(&runtime, config).await.map(Arc::new);
+        *running.lock() = started.as_ref().map_or(Weak::new(), Arc::downgrade);
         let end = started.as_ref().map(|_| ()).map_err(ToString::to_string);
         // The receiver is gone once the run is over.
         let _ = news.send(News::Started { node: about, incarnation, end, recovery: None });
@@ -223,7 +231,7 @@ async fn start_namesrv(
 async fn start_broker(
     control: &Control,
     node: Node,
-    (config, served, reports): (BrokerConfig, LastServed, Reports),
+    (config, served, reports, running): (BrokerConfig, LastServed, Reports, RunningNamesrv),
     (inspections, stop): (Inspections, Stop),
     to: UnboundedSender<News>,
 ) {
@@ -285,7 +293,7 @@ async fn start_broker(
         let mut namesrv = None;
         if reporter.config.namesrv.contains(&own.listen) {
             match Namesrv::start(&runtime, own).await {
-                Ok(started) => namesrv = Some(started),
+                Ok(started) => *running.lock() = Arc::downgrade(namesrv.insert(Arc::new(started))),
                 Err(error) => {
                     let end = Err(error.to_string());
                     return reporter.send(News::Started { node, incarnation, end, recovery: None });

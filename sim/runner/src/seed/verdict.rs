@@ -9,10 +9,10 @@ use invariants::violation::Violation;
 use sim::World;
 use sim_capsule::{Flush, Plan};
 
-use super::diagnosis;
 use super::director::Director;
 use super::log::Log;
 use super::servers::Role;
+use super::{convergence, diagnosis};
 use crate::outcome::{BrokenInvariant, SeedOutcome};
 
 /// The maximum number of events kept per violation.
@@ -194,9 +194,8 @@ pub(crate) fn stall(what: &str, director: &Director) -> BrokenInvariant {
         ));
     }
     BrokenInvariant {
-        id: "LIVE".to_owned(),
-        sentence: "After the faults end, all messages are consumed within the time limit."
-            .to_owned(),
+        id: convergence::CLAIM.0.to_owned(),
+        sentence: convergence::CLAIM.1.to_owned(),
         details,
         events: Vec::new(),
     }

@@ -6,7 +6,7 @@ use workloads::scenario::NemesisKind;
 
 use crate::seed::budget::Cost;
 use crate::seed::operator::{Operator, Step};
-use crate::seed::{devices, drain, mistakes, set_aside, staging};
+use crate::seed::{convergence, devices, drain, migration, mistakes, set_aside, staging};
 
 /// An action that runs concurrently with the other actions and faults.
 pub(super) struct Action {
@@ -70,6 +70,20 @@ pub(super) const ACTIONS: &[Action] = &[
         precondition: staging::source::has_valid_files,
         claim: staging::tools::CLAIM,
         run: |operator| Box::pin(staging::tools::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::Migrate,
+        cost: Cost::Free,
+        precondition: staging::source::has_valid_files,
+        claim: migration::CLAIM,
+        run: |operator| Box::pin(migration::run(operator)),
+    },
+    Action {
+        kind: NemesisKind::Converge,
+        cost: Cost::Free,
+        precondition: convergence::can_begin,
+        claim: convergence::CLAIM,
+        run: |operator| Box::pin(convergence::run(operator)),
     },
     Action {
         kind: NemesisKind::WrongSettings,

@@ -9,6 +9,7 @@ use futures_util::future::{join, join_all};
 use invariants::violation::Violation;
 use sim::Bucket;
 use sim_capsule::{Plan, Strike};
+use workloads::scenario::NemesisKind;
 
 use self::list::{ACTIONS, Action};
 use super::director::Director;
@@ -52,7 +53,7 @@ fn action_of(strike: &Strike) -> Option<&'static Action> {
 }
 
 /// Waits for the end of the faults, which a branch can advance.
-async fn await_end(director: &SharedDirector<'_>) {
+pub(super) async fn await_end(director: &SharedDirector<'_>) {
     let control = director.borrow().control.clone();
     loop {
         let remaining = director.borrow().heals_at.saturating_sub(control.elapsed());
@@ -77,6 +78,7 @@ async fn execute(
         }
         operator.resolve_target();
         let is_ready = now >= due
+            && !operator.director().is_converging
             && operator.director().has_own_disks(operator.node.name())
             && (action.precondition)(&operator);
         if is_ready && operator.director().reserve(&operator.node, &action.cost) {
@@ -87,9 +89,13 @@ async fn execute(
         operator.sleep(wait.min(ADMISSION_INTERVAL)).await;
     }
     operator.director().record_target(index, &operator.node);
-    operator.director().observer.action_started(action.kind.name());
+    if !matches!(action.kind, NemesisKind::Converge | NemesisKind::Migrate) {
+        operator.director().observer.action_started(action.kind.name());
+    }
     operator.director().log(&operator.node, &format!("began the action {}", action.kind.name()));
+    operator.director().running_actions += 1;
     let result = (action.run)(&operator).await;
+    operator.director().running_actions -= 1;
     operator.director().release(&operator.node, &action.cost);
     let details = result.err()?;
     operator.director().log(&operator.node, &format!("failed the action {}", action.kind.name()));

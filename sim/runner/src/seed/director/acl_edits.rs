@@ -10,6 +10,8 @@ use super::Director;
 
 /// The file without which a broker cannot distinguish an edit from its initial file.
 const HISTORY_FILE: &str = "store/config/accountHistory.json";
+/// The entry of that file with which a broker treats an edit as one of the leader.
+const LEADER_KEY: &str = "role:leader";
 const LIST: &str = "accounts:\n";
 
 impl Director {
@@ -29,7 +31,8 @@ impl Director {
     pub(super) fn edit_accounts(&self, member: &Node) -> Option<()> {
         let is_edited = |it: &&Node| self.has_accounts && !self.has_static_role(it);
         let leader = self.leader_beside(member.name()).filter(is_edited)?;
-        self.control.disk_image(leader).durable.get(HISTORY_FILE)?;
+        let history = self.control.disk_image(leader).durable.remove(HISTORY_FILE)?;
+        String::from_utf8_lossy(&history).contains(LEADER_KEY).then_some(())?;
         let text = self.acl_file(leader)?;
         let (head, accounts) = text.split_once(LIST)?;
         let name =
@@ -43,16 +46,15 @@ impl Director {
         self.control.lay_file(leader, ACL_FILE, text.as_bytes()).ok()
     }
 
-    /// Describes an added account that the leader's file has and another member's file lacks.
+    /// Describes an added account that one member's file has and another member's file lacks.
     pub(super) fn unreplicated_edit(&self, group: &[&Server]) -> Option<String> {
-        let leader =
-            self.leader_beside(group.first()?.node.name()).filter(|_| self.has_accounts)?;
-        let mut names = self.added_accounts(leader);
+        let members = group.iter().filter(|_| self.has_accounts);
+        let mut names = Vec::from_iter(members.flat_map(|it| self.added_accounts(&it.node)));
         names.retain(|name| !self.operations.lost_edits.contains(name));
         group.iter().find_map(|Server { node, .. }| {
             let own = self.acl_file(node).unwrap_or_default();
             let name = names.iter().find(|name| !own.contains(*name))?;
-            Some(format!("{} lacks the account {name} of its leader's ACL file", node.name()))
+            Some(format!("{} lacks the account {name} of another member's ACL file", node.name()))
         })
     }
 

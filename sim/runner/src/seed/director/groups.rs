@@ -1,6 +1,4 @@
-//! Watches the replica groups after the heal: waits for their repairs, or restarts a stopped group.
-
-use std::time::Duration;
+//! Watches the replica groups: finds their defects, or restarts a stopped group.
 
 use invariants::promise::Replication;
 
@@ -9,8 +7,8 @@ use super::Director;
 
 /// How long a group is without a leader before an operator reads its status, in ms.
 const ATTEND_MS: u64 = 20_000;
-/// The number of inspections of the disks, and their interval. They span several passes of the scrub.
-const INSPECTIONS: (u32, Duration) = (30, Duration::from_secs(5));
+/// The age of a record that a slave of a converged pair has received, in ms.
+const LAG_MS_MAX: u64 = 1_000;
 
 impl Director {
     /// Returns the reachable members of each replica group.
@@ -28,18 +26,21 @@ impl Director {
         })
     }
 
-    /// Lets an operator run the command that the status of a stopped group names. Within the fault
-    /// budget, a group must recover without an operator.
+    /// Lets an operator run the command that the product prints for a pair without a master, or for a
+    /// stopped group. Within the fault budget, a group must recover without an operator.
     pub(super) fn attend_stopped_groups(&mut self) {
         let now_ms = self.control.now_true_ms();
-        if !self.healed.is_stopped() {
+        if !self.healed.is_stopped() && !self.is_converging {
             self.attended_ms = now_ms;
         }
-        if self.observer.watch().beyond_budget().is_none() || now_ms < self.attended_ms + ATTEND_MS
-        {
+        if now_ms < self.attended_ms + ATTEND_MS {
             return;
         }
         self.attended_ms = now_ms;
+        self.attend_pairs();
+        if self.observer.watch().beyond_budget().is_none() {
+            return;
+        }
         for group in self
             .groups()
             .filter(|group| group.iter().all(|it| it.served.get() + ATTEND_MS < now_ms))
@@ -48,6 +49,20 @@ impl Director {
                 Vec::from_iter(group.iter().filter_map(|it| Some(self.broker_of(&it.node)?.1)));
             let stage = self.stage(&self.stagehand);
             self.operate(async move { workloads::operator::follow_status(&stage, &members).await });
+        }
+    }
+
+    fn attend_pairs(&self) {
+        let watch = self.observer.watch();
+        for (name, broker) in watch.cluster().iter().filter(|_| self.all_up()) {
+            let replicas = self.group_of(&broker.copies[0].node);
+            if replicas.len() > 1
+                && self.has_static_role(&replicas[0])
+                && self.current_leader(&replicas[0]).is_none()
+                && !watch.history().is_decommissioned(name)
+            {
+                self.ensure_master(&replicas);
+            }
         }
     }
 
@@ -64,18 +79,23 @@ impl Director {
         }
     }
 
-    /// Continues an exact run until every group has repaired its members, or records a violation.
-    pub(crate) async fn wait_for_repairs(&mut self) {
-        for _ in 0..INSPECTIONS.0 {
-            if self.observer.watch().beyond_budget().is_some() || self.defect().is_none() {
-                return;
-            }
-            self.run_for(INSPECTIONS.1, |_| false).await;
-        }
-        self.wholeness.problem = self.wholeness.problem.take().or(self.defect());
+    /// Describes a replica that is not whole, or that lacks records of its leader.
+    pub(crate) fn defect(&self) -> Option<String> {
+        self.lagging_replica().or_else(|| self.defect_of_group())
     }
 
-    fn defect(&self) -> Option<String> {
+    fn lagging_replica(&self) -> Option<String> {
+        let watch = self.observer.watch();
+        let before_ms = self.control.now_true_ms() - LAG_MS_MAX;
+        self.servers().filter(|server| self.has_static_role(&server.node)).find_map(|server| {
+            let (node, master) = (server.node.name(), &self.current_leader(&server.node)?);
+            let is_retired = watch.history().is_decommissioned(&self.broker_of(master)?.0);
+            let is_lagging = !is_retired && watch.lags(node, master.name(), before_ms);
+            is_lagging.then(|| format!("{node} lacks records of {master}"))
+        })
+    }
+
+    fn defect_of_group(&self) -> Option<String> {
         self.groups().find_map(|group| {
             let disks =
                 group.iter().map(|it| (it.node.name(), self.control.disk_image(&it.node).cache));

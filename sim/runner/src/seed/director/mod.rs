@@ -10,6 +10,7 @@ mod gateways;
 mod groups;
 mod manual;
 mod operations;
+mod routes;
 mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,6 +89,7 @@ enum Step {
     Strike(Strike),
     Undo(Strike),
     Start(Node),
+    AddClient(Client),
 }
 
 /// Controls the nodes and faults of a run. The phases drive it.
@@ -118,6 +120,10 @@ pub(crate) struct Director {
     pub(crate) chaos_checks: u64,
     /// The time from which no new fault or action begins. A branch can advance it.
     pub(crate) heals_at: Duration,
+    /// Whether faults and actions are held back until the cluster has converged.
+    pub(crate) is_converging: bool,
+    /// The number of actions that have begun and not ended.
+    pub(crate) running_actions: usize,
     /// Signals producers to stop sending.
     pub(crate) quiet: Stop,
     /// Signals clients to shut down.
@@ -135,7 +141,7 @@ pub(crate) struct Director {
     finished: Arc<runtime::sync::Mutex<BTreeSet<String>>>,
     /// The servers that have completed startup.
     up: BTreeSet<Node>,
-    /// Brokers that stay partitioned after the heal. They are running but exempt from the final
+    /// Servers that stay partitioned after the heal. They are running but exempt from the final
     /// checks.
     isolated: BTreeSet<Node>,
     agenda: BTreeMap<(Duration, u64), Step>,
@@ -143,6 +149,10 @@ pub(crate) struct Director {
     stops: BTreeMap<Node, Stop>,
     /// Crashes to inject during a node's next recovery.
     recovery_crashes: BTreeMap<Node, CrashTrigger>,
+    /// The faults to repeat after a node's next startup.
+    repetitions: BTreeMap<Node, Strike>,
+    masters: routes::Masters,
+    probe_rounds: u32,
     /// Brokers whose last reported role is leader, and since when, in ms of true time.
     leading: BTreeMap<Node, u64>,
     /// Masters that were started but have not yet reported that they lead, and since when, in ms of
@@ -158,8 +168,6 @@ pub(crate) struct Director {
     /// Signals that fault injection has ended.
     healed: Stop,
     operations: Operations,
-    /// The length of the fault log when the slaves were last checked for divergence.
-    faults_checked: usize,
     /// When each replica group was first seen to serve, in ms of true time.
     first_served: BTreeMap<String, u64>,
     /// The first outage of a group that had a healthy quorum.
@@ -196,6 +204,8 @@ impl Director {
             kept_checks: 0,
             chaos_checks: 0,
             heals_at: Duration::MAX,
+            is_converging: false,
+            running_actions: 0,
             quiet: Stop::new(),
             leave: Stop::new(),
             wholeness: Wholeness::default(),
@@ -210,6 +220,9 @@ impl Director {
             agenda: BTreeMap::new(),
             stops: BTreeMap::new(),
             recovery_crashes: BTreeMap::new(),
+            repetitions: BTreeMap::new(),
+            masters: BTreeMap::new(),
+            probe_rounds: 0,
             leading: BTreeMap::new(),
             starting_masters: BTreeMap::new(),
             yielded: BTreeMap::new(),
@@ -217,7 +230,6 @@ impl Director {
             removed_replicas: Arc::default(),
             healed: Stop::new(),
             operations: Operations::default(),
-            faults_checked: 0,
             first_served: BTreeMap::new(),
             outage: None,
             steps: 0,
@@ -236,8 +248,12 @@ impl Director {
         self.start(&node);
     }
 
-    /// Adds a client and starts it.
-    pub(crate) fn add_client(&mut self, client: Client) {
+    /// Starts a client after `delay`, or at the heal if that is earlier.
+    pub(crate) fn add_client_after(&mut self, client: Client, delay: Duration) {
+        self.at(self.control.elapsed() + delay, Step::AddClient(client));
+    }
+
+    fn add_client(&mut self, client: Client) {
         let node = client.node.clone();
         if self.clients.contains_key(&node) {
             self.drive(&client);
@@ -259,7 +275,7 @@ impl Director {
         });
     }
 
-    /// Returns the servers, except brokers that stay partitioned.
+    /// Returns the servers, except those that stay partitioned.
     pub(crate) fn servers(&self) -> impl Iterator<Item = &Server> {
         self.servers.values().filter(|server| !self.isolated.contains(&server.node))
     }
@@ -268,6 +284,28 @@ impl Director {
     pub(crate) fn all_up(&self) -> bool {
         self.removed_replicas.load(Ordering::Relaxed) == 0
             && self.servers.keys().all(|node| self.up.contains(node) && !self.is_draining(node))
+    }
+
+    /// Returns true if an operator's command has not completed.
+    pub(crate) fn has_pending_command(&self) -> bool {
+        self.removed_replicas.load(Ordering::Relaxed) > 0
+    }
+
+    /// Returns true if every server is up, and no fault has yet to be undone.
+    pub(crate) fn is_fault_free(&self) -> bool {
+        let is_pending = |step: &Step| matches!(step, Step::Undo(_) | Step::Start(_));
+        self.all_up() && !self.agenda.values().any(is_pending)
+    }
+
+    /// Records a convergence and returns true, unless a fault has had an effect since `since_ms`.
+    pub(crate) fn record_convergence(&mut self, since_ms: u64) -> bool {
+        self.is_fault_free() && self.observer.record_convergence(since_ms)
+    }
+
+    /// Returns a number that no earlier round of probe messages has.
+    pub(crate) fn next_probe_round(&mut self) -> u32 {
+        self.probe_rounds += 1;
+        self.probe_rounds - 1
     }
 
     /// Returns true if the current broker process on `node` was requested to shut down.
@@ -319,9 +357,9 @@ impl Director {
     ) -> ControlFlow<bool, Duration> {
         loop {
             self.record_possible_split_brain();
+            self.sample_routes();
             self.observer.catch_up();
             self.check_availability();
-            self.reset_diverged_slaves();
             self.attend_stopped_groups();
             if done(self) {
                 return ControlFlow::Break(true);
@@ -381,10 +419,13 @@ impl Director {
     /// and the partitions in `cut_off` are applied permanently.
     pub(crate) fn heal(&mut self, stay_dead: &[Node], cut_off: &[CutOff]) {
         for (_, step) in std::mem::take(&mut self.agenda) {
-            if let Step::Undo(strike) = step {
-                inject::undo(&self.control, &strike);
+            match step {
+                Step::Undo(strike) => inject::undo(&self.control, &strike),
+                Step::AddClient(client) => self.add_client(client),
+                Step::Strike(_) | Step::Start(_) => {}
             }
         }
+        self.repetitions.clear();
         self.recovery_crashes.clear();
         self.healed.stop();
         sim::fault::partition::heal_all(&self.control);
@@ -409,12 +450,12 @@ impl Director {
         if self.broker_of(&node).is_some() {
             let fault = Fault::Network { what: "OneWay, permanent".into(), for_ms: FOREVER_MS };
             self.observer.fault(node.name(), fault);
-            self.isolated.insert(node.clone());
         } else {
             self.observer.namesrv_partitioned();
             runtime::sometimes!("runner: a name server is not heard for ever", cut.hears);
             runtime::sometimes!("runner: a name server hears nobody for ever", !cut.hears);
         }
+        self.isolated.insert(node.clone());
         self.log(&node, if cut.hears { "can no longer send" } else { "can no longer receive" });
         for other in self.control.nodes() {
             let (from, to) = if cut.hears { (&node, &other) } else { (&other, &node) };
@@ -445,7 +486,9 @@ impl Director {
 
     fn take(&mut self, step: Step) {
         match step {
+            Step::Strike(_) if self.is_converging => {}
             Step::Strike(strike) => self.strike(strike),
+            Step::AddClient(client) => self.add_client(client),
             Step::Undo(strike) if strike.kind == NemesisKind::Restore => self.restore(&strike),
             Step::Undo(strike) => inject::undo(&self.control, &strike),
             // A node that was hit twice while down has two startups scheduled. The second would
@@ -546,6 +589,9 @@ impl Director {
         }
         if matches!(strike.kind, NemesisKind::WipeDisk | NemesisKind::ReplaceMachine) {
             self.observer.replace_disk(node.name());
+        }
+        if strike.again_ms > 0 {
+            self.repetitions.insert(node, strike.clone());
         }
         self.at(self.control.elapsed() + strike.lasts, Step::Undo(strike));
     }
@@ -709,6 +755,11 @@ impl Director {
         // Record the startup now, because a broker serves requests while its startup call still
         // waits for registration. A failed startup is recorded as a kill.
         self.observer.fault(node.name(), Fault::Started);
+        if let Some(mut again) = self.repetitions.remove(node) {
+            let delay = Duration::from_millis(std::mem::take(&mut again.again_ms));
+            (again.at_leader, again.index) = (false, None);
+            self.at(self.control.elapsed() + delay, Step::Strike(again));
+        }
         if let Some(server) = self.configured_server(node) {
             self.install_acl_file(node);
             if servers::is_master(&self.control, &server) {
@@ -801,7 +852,7 @@ impl Director {
                 }
                 self.observer.fault(node.name(), Fault::Leads { held_to });
                 if self.has_static_role(&node) && self.observer.watch().beyond_budget().is_none() {
-                    self.observer.became_master(&node, held_to);
+                    self.observer.became_master(&node);
                 }
                 self.starting_masters.remove(&node);
                 // A leader that restarts and still leads keeps its original start time.

@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use invariants::disk::{DiskImage, LogScan};
+use invariants::disk::DiskImage;
 use invariants::fault_free::Faults;
 use invariants::ledger::Fault;
 use runtime::sync::{Either, race};
@@ -110,62 +110,12 @@ impl Director {
         self.ensure_master(&others);
     }
 
-    /// Simulates an operator who promotes one of `replicas`, unless one of them is the master.
-    pub(crate) fn ensure_master(&self, replicas: &[Node]) {
+    /// Simulates an operator who runs the promotion that `cluster check` prints for `replicas`.
+    pub(super) fn ensure_master(&self, replicas: &[Node]) {
         let addresses: Vec<String> =
             replicas.iter().filter_map(|it| self.broker_of(it)).map(|(_, listen)| listen).collect();
         let stage = self.stage(&self.stagehand);
         self.operate(async move { workloads::operator::ensure_master(&stage, &addresses).await });
-    }
-
-    /// After the heal, follows the manual for each slave whose log starts after the offset at which
-    /// it diverged from its master's log: the slave restarts with an empty store. A group member
-    /// can be in that state only after it has run as a single broker.
-    pub(super) fn reset_diverged_slaves(&mut self) {
-        let ledger = self.observer.watch().ledger();
-        // Only a startup, a deletion or a new master changes the result, and all three are logged.
-        if !self.healed.is_stopped() || self.faults_checked == ledger.entries().len() {
-            return;
-        }
-        self.faults_checked = ledger.entries().len();
-        let is_diverged = |slave: &&Node| {
-            (self.has_static_role(slave) || ledger.was_detached(slave.name()))
-                && self.up.contains(*slave)
-                && ledger.deletions(slave.name()).next().is_some()
-                && self.leader_beside(slave.name()).is_some_and(|master| {
-                    self.servers.contains_key(master) && self.diverges_before_start(slave, master)
-                })
-        };
-        let slaves = self.servers().map(|server| &server.node);
-        for slave in Vec::from_iter(slaves.filter(is_diverged).cloned()) {
-            self.log(&slave, "cannot truncate its log, so an operator moves its store aside");
-            self.lose_disk(&slave);
-            self.ended(&slave);
-        }
-    }
-
-    /// Returns true if `master` started an epoch that `slave` does not know, at an offset that
-    /// retention has deleted on `slave`.
-    fn diverges_before_start(&self, slave: &Node, master: &Node) -> bool {
-        let read = |node: &Node| {
-            let image = self.control.disk_image(node).cache;
-            Some((servers::replica_state(&image)?, image))
-        };
-        let (Some((state, image)), Some((master_state, master_image))) =
-            (read(slave), read(master))
-        else {
-            return false;
-        };
-        let (epochs, master_epochs) = (state.epochs, master_state.epochs);
-        // The epochs that a detached replica has started do not outrank its master.
-        if state.detached_at.is_none()
-            && !(self.has_static_role(slave) && epochs.is_older_than(&master_epochs))
-        {
-            return false;
-        }
-        let log = LogScan::of(&image);
-        let common = master_epochs.common(LogScan::of(&master_image).end, &epochs, log.end);
-        log.start < log.end && common.is_some_and(|common| common < log.start)
     }
 
     pub(super) fn lose_disk(&mut self, node: &Node) {

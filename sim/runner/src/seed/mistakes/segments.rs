@@ -4,7 +4,6 @@
 use std::slice;
 
 use bytes::Bytes;
-use invariants::ledger::Fault;
 use sim::fault::lost_files;
 
 use super::steps;
@@ -26,8 +25,7 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
     operator.report(node, "missing_segments", &path);
     operator.director().switch_off(node);
     lost_files::remove(&operator.control, node, |other| other == path);
-    // The segment is unreadable for a while, but its records are not lost.
-    operator.director().observer.fault(node.name(), Fault::InputOutputError { path: path.clone() });
+    operator.director().observer.lost_file(node.name(), &path);
     operator.director().switch_on(node, None);
     steps::endure(operator).await;
 

@@ -169,9 +169,6 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
     let file = spoil(operator, ConfigFile::of(&correct));
     operator.director().switch_off(node);
     let parsed = file.apply(node, correct.clone());
-    let is_second_master = correct.role == broker::Role::Slave
-        && !steps::is_member(operator)
-        && parsed.as_ref().is_ok_and(|it| it.role != correct.role && it.ha_listen.is_some());
     match parsed {
         Ok(wrong) => {
             start(operator, wrong, &correct);
@@ -182,11 +179,6 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
         Err(error) => operator.log(node, &format!("refuses its file: {error}")),
     }
     steps::correct(operator, slice::from_ref(node)).await;
-    if is_second_master {
-        // The original master may have become its slave, and a slave never promotes itself.
-        let replicas = operator.replicas(node);
-        operator.director().ensure_master(&replicas);
-    }
     Ok(())
 }
 

@@ -91,7 +91,9 @@ async fn operate(operator: &Operator<'_>, staging: &Staging, configs: &[BrokerCo
         for _ in 0..ATTEMPTS {
             operator.sleep(RETRY_INTERVAL).await;
             let result = operator
-                .run_at(staging.namesrv(), &|client| Box::pin(purge(client, operator.topics())))
+                .run_at(staging.namesrv(), &|client| {
+                    Box::pin(purge(client, operator.plan.topics()))
+                })
                 .await;
             runtime::sometimes!("runner: a copy purged the topics of its original", result.is_ok());
             if result.is_ok() {

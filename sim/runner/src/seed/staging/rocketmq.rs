@@ -92,8 +92,8 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
 
 /// Runs a slave until its log reaches `end`, and then shuts it down.
 async fn replicate(runtime: Runtime, config: BrokerConfig, end: u64) -> Result<(), String> {
-    // Every broker has a topic with its own name.
-    let topic = &config.name;
+    // Every table has this topic, even one that was saved under another broker name.
+    let topic = message::topic::SELF_TEST;
     loop {
         let broker = Broker::start(&runtime, config.clone()).await.map_err(|it| it.to_string())?;
         let caught_up = async {

@@ -1,6 +1,6 @@
 //! The preconditions of the actions that use a broker's configuration or files.
 
-use invariants::ledger::{Fault, Ledger};
+use invariants::ledger::Fault;
 
 use crate::seed::operator::Operator;
 
@@ -29,12 +29,10 @@ pub(crate) fn has_valid_files(operator: &Operator<'_>) -> bool {
         matches!(entry.fault, Fault::Started | Fault::Stall { .. })
             && entry.ends_ms() > operator.control.now_true_ms() - REBUILD_MS
     });
-    director.is_up(&operator.node) && !is_rebuilding && !has_disk_fault(ledger)
-}
-
-/// Returns true if any node has had a disk error or corruption. A replica can receive corrupt bytes
-/// from another broker.
-pub(crate) fn has_disk_fault(ledger: &Ledger) -> bool {
-    let mut faults = ledger.entries().iter().map(|entry| &entry.fault);
-    faults.any(|fault| fault.is_disk_error() || fault.damage().is_some())
+    // A replica can receive corrupt bytes from another broker.
+    let has_disk_fault = ledger.entries().iter().any(|entry| {
+        let is_of_disk = entry.fault.is_disk_error() || entry.fault.damage().is_some();
+        is_of_disk && ledger.excused_until_ms(entry) == u64::MAX
+    });
+    director.is_up(&operator.node) && !is_rebuilding && !has_disk_fault
 }

@@ -15,17 +15,23 @@ pub(super) struct Certificates {
     issuer: Issuer<'static, KeyPair>,
     /// The authority's certificate in PEM format.
     trusted: String,
+    has_real_ciphers: bool,
     /// The context of each node and incarnation. It contains the sessions that can be resumed.
     contexts: Mutex<BTreeMap<(Node, u64), Tls>>,
 }
 
 impl Certificates {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(has_real_ciphers: bool) -> Self {
         let key = new_key();
         let mut params = params("authority", Vec::new());
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         let trusted = params.self_signed(&key).expect("the parameters are valid").pem();
-        Self { issuer: Issuer::new(params, key), trusted, contexts: Mutex::default() }
+        Self {
+            issuer: Issuer::new(params, key),
+            trusted,
+            has_real_ciphers,
+            contexts: Mutex::default(),
+        }
     }
 
     /// Returns the context of one process.
@@ -51,7 +57,12 @@ impl Certificates {
         };
         let client = ClientTls { identity: None, trusted: Some(self.trusted.clone()) };
         let options = TlsOptions::default().verify_host_name(true).only_x25519();
-        Tls::with_options(&server, Some(&client), options).expect("the certificate is valid")
+        let context = if self.has_real_ciphers {
+            Tls::with_options(&server, Some(&client), options)
+        } else {
+            Tls::with_provider(&server, Some(&client), options, super::null_crypto::provider())
+        };
+        context.expect("the certificate is valid")
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod certificates;
 mod dialer;
+mod null_crypto;
 
 use runtime::{Net, Runtime};
 use sim::{Control, Node};
@@ -12,7 +13,8 @@ use self::dialer::SecureNet;
 
 /// Makes [`Control::runtime`] return the network that `plan` describes, on every node.
 pub(super) fn install(control: &Control, plan: &Plan) {
-    let certificates = plan.has(Feature::Tls).then(Certificates::new);
+    let certificates =
+        plan.has(Feature::Tls).then(|| Certificates::new(plan.has(Feature::RealCiphers)));
     control.wrap_runtimes(move |control, node, runtime| {
         let runtime = accept_proxies(control, node, runtime);
         let Some(certificates) = &certificates else { return runtime };
