@@ -16,7 +16,7 @@ use protocol::header::{
     SendMessageRequestHeader, ViewMessageRequestHeader,
 };
 use protocol::{CommandHeader, RemotingCommand, RequestCode, ResponseCode};
-use sim::fault::full_disk;
+use sim::fault::{bit_rot, full_disk};
 use sim::{Bucket, BucketFault};
 use store::FlushMode;
 
@@ -416,6 +416,22 @@ fn segment_is_packed_again_if_an_object_is_lost_or_a_retention_is_raised() {
             assert_eq!(tiered.consume(0, pull_header(0)).await, bodies(0..13));
         });
     }
+}
+
+#[test]
+fn corrupt_queue_entry_keeps_no_message_out_of_its_pack() {
+    run(1, async |tiered| {
+        tiered.start_single().await;
+        tiered.send(0, 0..10).await;
+        tiered.sleep(5).await;
+        // The log offset in the entry of message 7 now points far beyond the log.
+        let path = format!("store/consumequeue/{TOPIC}/0/00000000000000000000");
+        let (control, node) = (&tiered.cluster.control, tiered.cluster.node(0));
+        assert!(bit_rot::flip(control, &node, &path, (7 * 20 + 1, 0)));
+        tiered.roll(0, BUSY, 1).await;
+        assert!(!tiered.has_first_segment(0));
+        assert_eq!(tiered.consume(0, pull_header(0)).await, bodies(0..10));
+    });
 }
 
 #[test]

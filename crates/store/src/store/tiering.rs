@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::Store;
 use crate::consume_queue::QueueHandle;
+use crate::queue_boundary::verified_first_at;
 
 impl Store {
     /// Makes retention delete only the segments that a leader has released, even on a full disk. With
@@ -35,9 +36,16 @@ impl Store {
         queue: &QueueHandle,
         range: Range<u64>,
     ) -> io::Result<Range<u64>> {
+        // The packer omits every other message, so a corrupt entry must not shift these offsets.
+        let (log, queue) = (&self.0.log, queue.queue());
+        let end = verified_first_at(log, queue, range.end, queue.end()).await?;
+        let start = match range.is_empty() {
+            true => end,
+            false => verified_first_at(log, queue, range.start, end).await?,
+        };
         // A queue that continues at the offset of another replica has no entry before that offset.
-        let (offsets, min) = (queue.queue().offsets_in(range).await?, queue.min_offset().0);
-        Ok(offsets.start.max(min)..offsets.end.max(min))
+        let min = queue.min_offset();
+        Ok(start.max(min)..end.max(min))
     }
 
     /// Starts a cleaning pass, because a postponed release has become possible.
