@@ -22,7 +22,9 @@ const CLAIM: Claim = Claim {
 
 fn on_model(model: &Model<'_>, found: &mut Found) {
     let checks = samples(model);
-    for log in model.logs.iter().filter(|log| !log.has_tier) {
+    // A decommissioned broker has left the cluster that the check examines.
+    let is_listed = |name| !model.history.is_decommissioned(name);
+    for log in model.logs.iter().filter(|log| !log.has_tier && is_listed(log.name)) {
         let mut deletions = Vec::new();
         for replica in &log.broker.copies {
             let is_leader = |at_ms| log.broker.served_by(at_ms, model.ledger).node == replica.node;

@@ -125,8 +125,8 @@ pub(super) fn has_two_writers(written: &Written, broker: &Broker, ledger: &Ledge
     })
 }
 
-/// Returns the truncations of the final records that a master had lost in a crash when it wrote `fork`.
-/// It served without them until a promoted slave, which still had them, replaced it.
+/// Returns the truncations of the final records that a master lacked when it wrote `fork`, after a crash
+/// or a promotion. It served without them until a replica that still had them replaced it.
 pub(super) fn before_fork(
     fork: &Written,
     kept: &[&Written],
@@ -135,10 +135,12 @@ pub(super) fn before_fork(
 ) -> Vec<Truncated> {
     let earlier = &kept[..kept.partition_point(|it| it.index < fork.index)];
     let replaced = earlier.iter().rev().take_while(|it| Some(it.index) > fork.parent);
-    let own = replaced.filter(|it| it.copies[0].replica == fork.copies[0].replica);
-    own.filter_map(|it| of_record(it, broker, ledger))
-        .filter(|it| it.cause == Cause::Crash)
-        .collect()
+    let of_replaced = |written: &&Written| {
+        let is_own = written.copies[0].replica == fork.copies[0].replica;
+        let cause = if is_own { Cause::Crash } else { Cause::Failover };
+        of_record(written, broker, ledger).filter(|truncated| truncated.cause == cause)
+    };
+    replaced.filter_map(of_replaced).collect()
 }
 
 /// Returns the truncations that leave no record behind. `kept` is the final log.

@@ -22,7 +22,7 @@ const CLAIM: Claim = Claim {
                exceeds the forced-deletion ratio.",
     source: "fileReservedTime, diskSpaceCleanForciblyRatio; RocketMQ 28a6b2a (#1778): one \
              undeletable file blocks all other deletions",
-    limits: "The last two segments with messages are exempt. Covers nodes that have run for a minute, \
+    limits: "The last two segments with messages are exempt. Covers nodes whose replicas have run for a minute, \
              with no disk error since startup and no clock fault on them or their leader. \
              Does not check the age of a \
              segment whose records are unknown. Tolerates disk usage of one percent above the \
@@ -70,7 +70,12 @@ fn can_be_checked(world: &World<'_>, node: &str, now_ms: u64) -> bool {
         let at_rest = !entry.fault.is_disk_error();
         at_rest && (entry.fault.code() == "RT" || entry.ends_ms() + FREED_MS_MAX < now_ms)
     });
-    runs && is_calm && !world.had_wrong_clock(node)
+    // A follower deletes only what its leader has released.
+    let has_peer_started = world.copies_with(node).iter().any(|replica| {
+        let mut entries = world.ledger.of(&replica.node);
+        entries.any(|entry| entry.fault == Fault::Started && entry.at_ms + FREED_MS_MAX >= now_ms)
+    });
+    runs && is_calm && !has_peer_started && !world.had_wrong_clock(node)
 }
 
 /// A CommitLog segment that retention may delete.

@@ -94,7 +94,7 @@ pub(super) const FAULTS: &[FaultRow] = &[
     fault(WipeDisk, Broker, [12, 3], span(1, 1)),
     fault(Promote, Leader, [48, 0], span(1, 2)).requires(PAIRS),
     fault(Transfer, Leader, [24, 2], span(1, 2)).requires(RAFT),
-    fault(LoseFiles, Broker, [9, 0], span(1, 2)),
+    fault(LoseFiles, Broker, [10, 0], span(1, 2)),
     fault(RestoreGroup, Broker, [5, 0], span(1, 2)).requires(RAFT),
     // Network.
     fault(Partition, Any, [1, 3], span(1, 3)),

@@ -154,7 +154,7 @@ pub fn features() -> Vec<Feature> {
 /// The shortest fault phase, in seconds, in which a feature takes effect.
 pub(super) const FAULT_PHASE_MIN_S: &[(Feature, u64)] = &[
     (Fault(Kind::NearlyFullDisk), 50),
-    (LeaderFaults, 56),
+    (LeaderFaults, 68),
     (Mistakes, 84),
     (Scale, 84),
     (Bucket, 70),

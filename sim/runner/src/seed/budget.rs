@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use invariants::fault_free::Faults;
+use invariants::history::What;
 use invariants::ledger::{Entry, Fault};
 use invariants::promise::{Broker, Cluster, Flush, Replica, Replication};
 use invariants::world::World;
@@ -145,6 +146,11 @@ impl Budget {
         if !self.permits(world.cluster, node, fault) {
             return Err("more replicas lost data than the mode tolerates");
         }
+        if *fault == Fault::DiskLost && !has_quorum_with_state(world, broker, node) {
+            return Err(
+                "a member lost its disk before a quorum of the others had joined the group",
+            );
+        }
         if takes_token(broker, replica, fault) {
             self.take(node, entry.at_ms, fault.is_log_damage());
         }
@@ -185,6 +191,20 @@ impl Budget {
             Ok(())
         }
     }
+}
+
+/// Returns false if too few members besides `node` have taken part in a term of their group. A member
+/// that has never done so cannot be distinguished from a member with a new disk.
+fn has_quorum_with_state(world: &World<'_>, broker: &Broker, node: &str) -> bool {
+    let has_joined = |replica: &&Replica| {
+        world.history.events().iter().any(|event| {
+            matches!(&event.what, What::Stands { node, standing, .. }
+                if *node == replica.node && standing.round > 0)
+        })
+    };
+    let others = broker.copies.iter().filter(|replica| replica.node != node);
+    broker.replication != Replication::Raft
+        || others.filter(has_joined).count() > broker.copies.len() / 2
 }
 
 /// Returns true if a file contains acknowledged data that no other file or replica has, so that no

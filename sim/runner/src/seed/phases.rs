@@ -37,7 +37,8 @@ const REGISTRATION_TIME: Duration = Duration::from_secs(1);
 const LEAVE_MAX: Duration = Duration::from_secs(240);
 /// The idle time of a long ending. It exceeds the time in which a broker expires a silent client.
 const IDLE_TIME: Duration = Duration::from_secs(200);
-/// The time in which a broker checkpoints its last message and cleans its queues, in ms.
+/// The time in which a broker checkpoints its last message and cleans its queues, besides the
+/// interval of its queue flush, in ms.
 const CHECKPOINT_MS: u64 = 15_000;
 /// The time in which the last changes of the clients are appended and replicated.
 const STATE_WRITE_TIME: Duration = Duration::from_secs(1);
@@ -139,7 +140,7 @@ async fn play(
     }
     read_back(director, plan, stalls).await;
     stalls.extend(set_aside::check(director, plan).await);
-    check_disks(director).await;
+    check_disks(director, plan).await;
 }
 
 /// Waits until the target of the leader faults has a route. The producers would otherwise create their
@@ -212,14 +213,16 @@ async fn read_back(director: &mut Director, plan: &Plan, stalls: &mut Vec<Broken
 }
 
 /// Checks the disks once the last message has had time to reach a checkpoint.
-async fn check_disks(director: &mut Director) {
+async fn check_disks(director: &mut Director, plan: &Plan) {
+    let intervals = plan.brokers.iter().filter_map(|broker| broker.queue_flush_interval_ms);
+    let idle_ms = CHECKPOINT_MS + intervals.max().unwrap_or(0);
     director.run_for(STATE_WRITE_TIME, |_| false).await;
     let is_idle = |director: &Director| {
         let watch = director.observer.watch();
         let mut entries = watch.ledger().entries().iter();
         let last_start = entries.rfind(|entry| entry.fault == Fault::Started);
         let busy_ms = watch.last_message_ms().max(last_start.map_or(0, |entry| entry.at_ms));
-        director.all_up() && busy_ms + CHECKPOINT_MS < director.control.now_true_ms()
+        director.all_up() && busy_ms + idle_ms < director.control.now_true_ms()
     };
     director.run_for(APPENDS_MAX, is_idle).await;
     let brokers = director.servers().filter(|server| matches!(server.role, Role::Broker(_)));

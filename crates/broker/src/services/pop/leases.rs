@@ -382,7 +382,8 @@ impl Leases {
         let Some((last, _)) = delivered.last() else { return };
         runtime::sim_assert!(
             delivered.is_sorted_by(|a, b| a.0 < b.0),
-            "a pop delivers messages out of order"
+            "a pop at {} delivers messages out of order: {delivered:?}",
+            self.state.next
         );
         for (offset, _) in delivered {
             let new = update.put.iter().find(|(at, _)| at == offset).map(|(_, lease)| lease);

@@ -27,6 +27,12 @@ fn relative(key: &str) -> &str {
     key.splitn(4, '/').last().unwrap_or_default()
 }
 
+/// Returns the epoch of the leader that wrote an object. It precedes the only dot in the object's name.
+fn epoch_of(key: &str) -> Option<u64> {
+    let (before, _) = relative(key).split_once('.')?;
+    u64::from_str_radix(before.rsplit(['-', '/']).next()?, 16).ok()
+}
+
 /// Returns the directory of the upload in a `tierAdd` or `tierDrop` change.
 fn directory(store: u64, change: &Value) -> String {
     let [base, epoch, writer, attempt] =
@@ -141,6 +147,11 @@ pub(super) async fn await_cleanup(
     let recent_ms = log.now_ms - POLL_INTERVAL.as_millis() as u64;
     let mut unused: Vec<String> = bucket.objects().into_keys().collect();
     let recent = Vec::from_iter(bucket.changes().into_iter().filter(|it| it.at_ms > recent_ms));
+    // A copy of the store can stop before its first head. A leader cannot tell it from a successor.
+    let last_head =
+        unused.iter().filter(|key| relative(key).starts_with(&format!("{store}heads/")));
+    let last_epoch = last_head.filter_map(|key| epoch_of(key)).max();
+    unused.retain(|key| epoch_of(key) <= last_epoch);
     unused.retain(|key| is_unused(key) && recent.iter().all(|it| it.key != *key));
     let limit = Duration::from_millis(3 * plan.delete_delay_ms) + CLEANUP_MAX;
     let deadline = control.elapsed() + limit;
