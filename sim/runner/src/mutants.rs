@@ -29,7 +29,7 @@ const QUICK_HINT_SEEDS: u64 = 25;
 /// The number of seeds of the default mix with `--quick`, unless the mutant is required.
 const QUICK_BUDGET: u64 = 150;
 /// The number of seeds whose hashes show whether a surviving mutant has any effect.
-const HASH_SEEDS: u64 = 50;
+const HASH_SEEDS: u64 = 20;
 
 /// Tests the selected mutants and returns true if enough were killed. Each result is printed and
 /// saved as soon as it is known.

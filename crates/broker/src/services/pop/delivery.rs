@@ -506,6 +506,12 @@ impl Selection<'_> {
                 false => {}
             }
         }
+        // A parked message comes first. It is not alone if its consumer has turned out to be running.
+        if let Some(((first, _), others)) = self.delivered.split_first() {
+            let position = others.partition_point(|(offset, _)| offset < first);
+            self.delivered[..=position].rotate_left(1);
+            self.records[..=position].rotate_left(1);
+        }
         runtime::sim_assert!(
             !is_ordered
                 || self.delivered.first().is_none_or(|(first, _)| {

@@ -382,8 +382,7 @@ impl Leases {
         let Some((last, _)) = delivered.last() else { return };
         runtime::sim_assert!(
             delivered.is_sorted_by(|a, b| a.0 < b.0),
-            "a pop at {} delivers messages out of order: {delivered:?}",
-            self.state.next
+            "a pop delivers messages out of order: {delivered:?}"
         );
         for (offset, _) in delivered {
             let new = update.put.iter().find(|(at, _)| at == offset).map(|(_, lease)| lease);
