@@ -116,6 +116,11 @@ impl Login {
     pub fn access_key(&self) -> Option<&str> {
         self.access_key.as_deref()
     }
+
+    /// Returns [`sign_edit`](crate::sign_edit) of `text` with the client's key, if it has signed.
+    pub fn sign_edit(&self, text: &str) -> Option<String> {
+        self.secret_key.as_deref().map(|key| crate::sign_edit(key, text))
+    }
 }
 
 impl fmt::Debug for Login {

@@ -25,6 +25,7 @@ use remoting::{Connection, Reply};
 use crate::base::Refusal;
 use crate::handlers::context::Context;
 use crate::handlers::shortened_retention::shortened_topics;
+use crate::services::overrides::proposals::Requester;
 use crate::services::security::access::{Access, UNCONFIRMED};
 use crate::services::security::accounts::Edit;
 
@@ -194,6 +195,11 @@ impl Grant<'_> {
     /// trusted address.
     pub(crate) fn account(&self) -> Option<&str> {
         self.login.access_key()
+    }
+
+    /// Returns the proof of the sender's key, or `None` if the request needed no signature.
+    pub(crate) fn requester(&self) -> Option<Requester> {
+        Requester::of(&self.login)
     }
 
     /// Returns true if the sender is an administrator or has a trusted address.

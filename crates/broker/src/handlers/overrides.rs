@@ -125,8 +125,11 @@ pub(crate) async fn change_accounts(
     if let Some(latest) = repeated {
         return Ok(success_at(request, latest.stamp.offset).into());
     }
-    if matches!(route, Route::Local) {
-        cx.reconciler.submit_later(access, &accounts::prepare(access, &edit).await?).await;
+    if let Some(requester) = grant.and_then(Grant::requester)
+        && matches!(route, Route::Local)
+    {
+        let values = accounts::prepare(access, &edit).await?;
+        cx.reconciler.submit_later(access, &values, &requester).await;
     }
     accounts::edit_locally(access, &edit).await?;
     cx.reconciler.reconcile().await;
@@ -160,7 +163,7 @@ pub(crate) async fn commit_proposals(cx: &Context) -> Result<(), Refusal> {
 async fn commit_current(leader: &Leader, edits: Vec<ProposedEdit>) -> Result<(), Refusal> {
     leader.log.catch_up().await?;
     let mut changes = BTreeMap::new();
-    for ProposedEdit { value, replaces } in edits {
+    for ProposedEdit { value, replaces, .. } in edits {
         let key = value.key();
         let change = Change::Override { values: vec![value], via: VIA_FILE.to_owned() };
         let is_current = leader.state().overrides.0.get(&key).map(|it| it.stamp) == replaces;

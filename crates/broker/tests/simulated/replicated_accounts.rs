@@ -833,3 +833,20 @@ fn a_master_ignores_the_changes_of_a_slave_that_lacks_its_administrators_key() {
         assert_eq!(pair.users(1).await, ["the-shop"]);
     });
 }
+
+#[test]
+fn a_revoked_administrator_creates_no_account_through_a_slave() {
+    run(3350, async |on| {
+        let pair = Secured::start(on, 2).await;
+        let second = ", {accessKey: the-second, secretKey: 87654321, admin: true}]";
+        let with_second = |text: &str| text.replace(']', second);
+        pair.write_file(0, &with_second(ROOT_ONLY));
+        pair.on.sleep(20).await;
+        partition::both_ways(&pair.on.control, &pair.on.node(0), &pair.on.node(1));
+        pair.write_file(0, &with_second(&ROOT_ONLY.replace("12345678", "another-secret")));
+        pair.on.sleep(10).await;
+        pair.ok(1, create_user("the-shop")).await;
+        partition::heal_all(&pair.on.control);
+        pair.assert_stays_revoked(0).await;
+    });
+}

@@ -8,6 +8,8 @@ use md5::{Digest, Md5};
 use serde::{Deserialize, Serialize};
 use state::{Latest, Override, Stamp};
 
+use crate::services::overrides::proposals::Requester;
+
 /// The `via` of a change that a leader has copied from its ACL files.
 pub(crate) const VIA_FILE: &str = "file";
 
@@ -38,6 +40,9 @@ pub(super) struct Tracked {
     is_edited: bool,
     /// The edits that this replica has appended or must propose, but has not applied yet, oldest first.
     submitted: Vec<Fingerprint>,
+    /// The sender of the request that made the last submitted edit on a slave.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) requester: Option<Requester>,
     /// True if the object was last seen in another file than the main file.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_in_other_file: bool,
@@ -130,6 +135,7 @@ impl Tracked {
     pub(super) fn submit(&mut self, value: Fingerprint) {
         if !self.is_submitted(value) {
             self.submitted.push(value);
+            self.requester = None;
         }
     }
 

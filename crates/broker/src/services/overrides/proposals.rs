@@ -3,7 +3,8 @@
 //!
 //! A follower proposes the edits of its files from its time as the leader, and a slave also proposes the
 //! requests that it has served. The replication port may be unauthenticated, so the follower signs a
-//! proposal with the keys of its administrators.
+//! proposal with the keys of its administrators. A slave may have served a revoked key, so the leader
+//! also verifies the requester of each change.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,6 +26,30 @@ pub(crate) struct ProposedEdit {
     pub(crate) value: Override,
     /// The replicated change that the edit replaces. Any later change supersedes the edit.
     pub(crate) replaces: Option<Stamp>,
+    /// The sender of the request, or `None` for an edit of a leader's files.
+    pub(crate) requester: Option<Requester>,
+}
+
+/// The account that has requested a change from a slave, with a proof of the key that it used.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Requester {
+    account: String,
+    proof: String,
+}
+
+impl Requester {
+    /// Returns `None` for a client that did not sign its request.
+    pub(crate) fn of(login: &acl::Login) -> Option<Self> {
+        let account = login.access_key()?.to_owned();
+        Some(Self { proof: login.sign_edit(&account)?, account })
+    }
+
+    /// Returns true if `administrators` contains this account with the same key.
+    fn is_among(&self, administrators: &[(String, String)]) -> bool {
+        administrators
+            .iter()
+            .any(|(name, key)| *name == self.account && acl::is_edit_signed(key, name, &self.proof))
+    }
 }
 
 /// The signed edits of one follower.
@@ -80,11 +105,15 @@ impl Proposals {
         let (received, mut edits) = (std::mem::take(&mut *self.received.lock()), Vec::new());
         let is_trusted =
             replica.config().cluster_secret.as_ref().is_some_and(|it| it.is_enforced());
+        if received.is_empty() {
+            return edits;
+        }
+        let administrators = administrator_keys(access).await;
         for Proposal { account_edits, signatures } in received {
             let is_signed = |(name, key): &(String, String)| {
                 signatures.get(name).is_some_and(|it| acl::is_edit_signed(key, &account_edits, it))
             };
-            if is_trusted || administrator_keys(access).await.iter().any(is_signed) {
+            if is_trusted || administrators.iter().any(is_signed) {
                 let parsed: Vec<ProposedEdit> =
                     serde_json::from_str(&account_edits).unwrap_or_default();
                 edits.extend(parsed);
@@ -95,6 +124,9 @@ impl Proposals {
             }
         }
         edits.retain(|edit| !matches!(edit.value, Override::Setting { .. }));
+        edits.retain(|edit| {
+            edit.requester.as_ref().is_none_or(|requester| requester.is_among(&administrators))
+        });
         edits
     }
 }

@@ -28,7 +28,7 @@ use crate::services::overrides::edits::{
     Action, Fingerprint, Progress, Tracked, VIA_FILE, fingerprint,
 };
 use crate::services::overrides::local_file::LocalFile;
-use crate::services::overrides::proposals::{Proposals, ProposedEdit};
+use crate::services::overrides::proposals::{Proposals, ProposedEdit, Requester};
 use crate::services::overrides::update::{self, Settings};
 use crate::services::overrides::{catch_up, first_users};
 use crate::services::security::access::Access;
@@ -93,6 +93,8 @@ struct Local {
     warnings: BTreeMap<String, Monotonic>,
     /// The time since which this follower has had each edit that it must propose.
     proposed: BTreeMap<String, Monotonic>,
+    /// True if this process has compared its files as a leader.
+    has_led: bool,
 }
 
 /// The result of [`Reconciler::reconcile`].
@@ -212,18 +214,25 @@ impl Reconciler {
                 queued: BTreeMap::new(),
                 warnings: BTreeMap::new(),
                 proposed: BTreeMap::new(),
+                has_led: false,
             }),
         }
     }
 
     /// Records that this slave must propose `values` to its master. Call this before the files change.
-    pub(crate) async fn submit_later(&self, access: &Access, values: &[Override]) {
+    pub(crate) async fn submit_later(
+        &self,
+        access: &Access,
+        values: &[Override],
+        requester: &Requester,
+    ) {
         let written = &mut *self.written.lock().await;
         let local = self.load(&mut written.local).await;
         let mut history = local.complete_history(&access.objects(), &self.state().overrides.0);
         for value in values {
             let tracked = history.entry(value.key()).or_insert(Tracked::new(None, None));
             tracked.submit(fingerprint(value));
+            tracked.requester = Some(requester.clone());
         }
         local.history.entries = history;
         // A failure is logged and retried, and must not delay the revocation of a key.
@@ -295,6 +304,7 @@ impl Reconciler {
         let mut history = local.complete_history(&files, latest);
         let (mut outdated, mut edited) = (Vec::new(), Vec::new());
         let has_led = history.remove(LEADER_KEY).is_some() || progress == Progress::Leading;
+        local.has_led |= progress == Progress::Leading;
         let is_seed = is_seed(access.generated(), latest);
         let in_other_files = access.keys_in_other_files();
         for (key, tracked) in &mut history {
@@ -326,7 +336,10 @@ impl Reconciler {
                     let known = change.filter(|it| tracked.knows(it.stamp));
                     local.stamps.entries.extend(known.map(|it| (key.clone(), it.stamp)));
                     if action == Action::Replicate {
-                        if has_led {
+                        // A stopped leader may have received an old or truncated file, which must not
+                        // delete accounts or restore keys on the other replicas.
+                        let is_new = change.is_none() && file.is_some();
+                        if has_led && (local.has_led || is_new) {
                             tracked.submit(file.and_then(fingerprint));
                         }
                         edited.extend(file.cloned().or_else(|| Override::removal(key)));
@@ -500,13 +513,15 @@ impl Local {
         let (previous, mut due) = (std::mem::take(&mut self.proposed), Vec::new());
         edited.retain(|value| {
             let key = value.key();
-            if !self.history.entries[&key].is_submitted(fingerprint(value)) {
+            let tracked = &self.history.entries[&key];
+            if !tracked.is_submitted(fingerprint(value)) {
                 return true;
             }
             let since = previous.get(&key).copied().unwrap_or(now);
             if now.since(since) >= PROPOSAL_DELAY {
                 let replaces = latest.get(&key).map(|it| it.stamp);
-                due.push(ProposedEdit { value: value.clone(), replaces });
+                let requester = tracked.requester.clone();
+                due.push(ProposedEdit { value: value.clone(), replaces, requester });
             }
             self.proposed.insert(key, since);
             now.since(since) >= PROPOSAL_TIMEOUT
