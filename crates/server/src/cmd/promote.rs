@@ -56,6 +56,15 @@ pub(super) async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<S
             return Err(still_reachable(member));
         }
     }
+    let is_election = !status.members.is_empty();
+    let longer = Some(choose(&found, None, args.force)?).filter(|(_, longest)| {
+        !is_election
+            && !args.accept_loss
+            && (longest.epoch, longest.end) > (status.epoch, status.end)
+    });
+    if let Some(longer) = longer {
+        require_fetchable(tool, status, longer).await?;
+    }
     let backup_end = warn_of_longer_backup(tool, &chosen.address).await;
     let promoted = match args.accept_loss {
         true => tool.client.promote_accepting_loss(&chosen.address).await,
@@ -63,7 +72,6 @@ pub(super) async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<S
     };
     promoted
         .map_err(|error| tool.failed(format!("failed to promote {}", chosen.address), &error))?;
-    let is_election = !status.members.is_empty();
     let (name, address) = (&chosen.name, &chosen.address);
     // Another follower can win an election, but the current leader must have been replaced.
     let before = found.iter().find(|it| is_serving(it)).map(|(member, _)| member.address.as_str());
@@ -74,6 +82,9 @@ pub(super) async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<S
                 .because(format!("the promotion of {address} has started and may still complete"))
                 .remedy(format!("follow its progress with `hotfire replica status {name}`"))
         })?;
+    if let Some(longer) = longer {
+        verify_fetched(tool, chosen, longer).await?;
+    }
     // Only a slave that has never replicated from hotfire has no epoch.
     if !is_election && status.epoch == 0 && status.end > 0 {
         output::warn(
@@ -104,6 +115,41 @@ pub(super) async fn promote_longest(tool: &Tool, args: &PromoteArgs) -> Result<S
 fn still_reachable(master: &Member) -> Failure {
     Failure::new(format!("the master {} is still reachable", master.address))
         .remedy("stop the master first to avoid losing messages, or pass --force")
+}
+
+/// Fails unless a promotion of the slave with `status` can fetch the rest of a longer log.
+async fn require_fetchable(
+    tool: &Tool,
+    status: &FullStatus,
+    (other, longer): (&Member, &FullStatus),
+) -> Result<(), Failure> {
+    let figures = tool.client.admin().figures_at(&other.address).await.unwrap_or_default();
+    let first = figures.get("commitLogMinOffset").and_then(|text| text.parse().ok());
+    if status.epoch == longer.epoch && status.end >= first.unwrap_or(longer.end) {
+        return Ok(());
+    }
+    Err(Failure::new(format!("{} has newer messages than the selected slave", other.address))
+        .because("the selected slave cannot fetch those messages, which may have been acknowledged")
+        .remedy("omit --replica to promote the longest log, or pass --accept-loss"))
+}
+
+/// Fails unless the role of the new `master` has begun after the end of a longer log.
+async fn verify_fetched(
+    tool: &Tool,
+    master: &Member,
+    (other, longer): (&Member, &FullStatus),
+) -> Result<(), Failure> {
+    let found = fetch_statuses(tool, Some(&master.name)).await?;
+    let has_fetched = found.iter().any(|(member, status)| {
+        member.address == master.address
+            && status.as_ref().is_ok_and(|status| status.epoch_start >= longer.end)
+    });
+    if has_fetched {
+        return Ok(());
+    }
+    let (master, other) = (&master.address, &other.address);
+    Err(Failure::new(format!("{master} is the master, but may lack the last messages of {other}"))
+        .remedy("run `hotfire cluster check`, which shows how to recover set-aside messages"))
 }
 
 /// Selects the slave at `address`, or else the slave with the longest log in the latest epoch. Unless

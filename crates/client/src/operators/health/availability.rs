@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::replication::{PROMOTION, Standing};
+use protocol::replication::Standing;
 
 use super::finding::{Finding, Kind};
 use super::known::KnownBroker;
@@ -81,9 +81,8 @@ fn slave_to_promote<'a>(replicas: &[&'a Replica]) -> Option<&'a Replica> {
     }
     let (longest, newest) = running.clone().max_by_key(|(_, it)| (it.epoch, it.end))?;
     let first = longest.stat("commitLogMinOffset").and_then(|text| text.parse().ok());
-    let can_fetch = running.filter(|(_, it)| {
-        it.epoch / PROMOTION == newest.epoch / PROMOTION && it.end >= first.unwrap_or(newest.end)
-    });
+    let can_fetch =
+        running.filter(|(_, it)| it.epoch == newest.epoch && it.end >= first.unwrap_or(newest.end));
     let best = can_fetch.max_by_key(|(_, it)| (it.defect.is_none(), it.epoch, it.end));
     Some(best.map_or(longest, |(replica, _)| replica))
 }
