@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use protocol::body::{ConsumeFromWhere, ConsumeType, MessageModel};
+use protocol::body::ConsumeFromWhere;
 use protocol::header::{
     COMMIT_DISCARDED_REMARK, QueryConsumerOffsetRequestHeader, QueryConsumerOffsetResponseHeader,
     UpdateConsumerOffsetRequestHeader,
@@ -108,14 +108,7 @@ fn start_at_end<'a>(
     let queue_count = match request.ext_fields.get(QueryConsumerOffsetRequestHeader::START_AT_END) {
         Some(count) => count.parse().ok()?,
         None => {
-            // Java's pull consumers report the last offset regardless of their configuration.
-            let consumers = cx.clients.consumers();
-            let mode = consumers.consume_mode(group)?;
-            let is_known = mode.consume_from_where == ConsumeFromWhere::LastOffset
-                && mode.consume_type == ConsumeType::Passively
-                && mode.message_model == MessageModel::Clustering
-                && consumers.client_on(group, connection.id()).is_some()
-                && consumers.subscription(group, topic).is_some();
+            let is_known = cx.clients.consumers().starts_at_end(group, topic, connection.id());
             (is_known && !is_exact && cx.is_leader()).then_some(u32::MAX)?
         }
     };

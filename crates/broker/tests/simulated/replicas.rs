@@ -751,11 +751,14 @@ async fn return_after_an_unreplicated_deletion(pair: &Pair) {
     panic!("the former master has not installed a snapshot");
 }
 
-/// Pulls the first message from the former master, after a short wait.
+/// Pulls the first message from the former master, after a short wait. Returns `None` until that broker
+/// has reached its successor.
 async fn first_pull_code(pair: &Pair) -> Option<ResponseCode> {
     pair.control.sleep(Duration::from_micros(200)).await;
     let request = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(0));
-    pair.ask(0, request).await.map(|response| response.response_code())
+    let response = pair.ask(0, request).await?;
+    let is_waiting = response.remark.as_ref().is_some_and(|it| it.contains("replaced master"));
+    (!is_waiting).then(|| response.response_code())
 }
 
 #[test]

@@ -83,6 +83,7 @@ impl Consumers {
             consume_type: beat.consume_mode.consume_type,
             contested_heartbeats: 0,
             is_broadcasting: beat.consume_mode.message_model == MessageModel::Broadcasting,
+            starts_at_end: beat.consume_mode.consume_from_where == ConsumeFromWhere::LastOffset,
             versions: BTreeMap::new(),
         };
         let subscriptions = beat.subscriptions.into_iter().flatten().collect();
@@ -137,6 +138,18 @@ impl Consumers {
     /// Returns the ID of the group's consumer on a connection.
     pub(crate) fn client_on(&self, group: &str, connection: u64) -> Option<String> {
         Some(self.groups.get(group)?.members.all().get(&connection)?.client.clone())
+    }
+
+    /// Returns true if `connection` has a push consumer of `topic` that starts the group's queues at the
+    /// end. Java's pull consumers report the last offset regardless of their configuration.
+    pub(crate) fn starts_at_end(&self, group: &str, topic: &str, connection: u64) -> bool {
+        let member = self.groups.get(group).and_then(|group| group.members.all().get(&connection));
+        member.is_some_and(|member| {
+            member.starts_at_end
+                && member.consume_type == ConsumeType::Passively
+                && !member.is_broadcasting
+                && member.versions.contains_key(topic)
+        })
     }
 
     /// Returns the consumers of a group, with one entry per connection.

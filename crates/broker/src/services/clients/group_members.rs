@@ -16,6 +16,8 @@ pub(crate) struct Member {
     pub(crate) last_heartbeat: Monotonic,
     pub(crate) consume_type: ConsumeType,
     pub(crate) is_broadcasting: bool,
+    /// True if the consumer reports that it starts a new queue at the end.
+    pub(crate) starts_at_end: bool,
     /// The number of heartbeats since a newer connection has used the same client ID.
     pub(crate) contested_heartbeats: u32,
     /// This consumer's subscription versions by topic. They are timestamps from the client's clock.
@@ -162,6 +164,7 @@ mod tests {
                 last_heartbeat: Monotonic::default(),
                 consume_type: ConsumeType::Passively,
                 is_broadcasting: true,
+                starts_at_end: false,
                 contested_heartbeats: 0,
                 versions: BTreeMap::new(),
             };
