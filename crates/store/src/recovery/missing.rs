@@ -15,11 +15,15 @@ use crate::layout::{Layout, segment_base};
 use crate::segment_set::SegmentSet;
 
 /// Fails if the store has no CommitLog segment but other files show that it had messages. Changes
-/// nothing.
+/// nothing. `begins_log` is true if a pending plan discards the log.
 ///
 /// # Errors
 /// Returns [`OpenError::LogMissing`] in that case, or an I/O error.
-pub(crate) async fn refuse_missing_log(disk: &Disk, layout: &Layout) -> Result<(), OpenError> {
+pub(crate) async fn refuse_missing_log(
+    disk: &Disk,
+    layout: &Layout,
+    begins_log: bool,
+) -> Result<(), OpenError> {
     if has_segment(disk, &layout.commit_log()).await? {
         return Ok(());
     }
@@ -38,6 +42,10 @@ pub(crate) async fn refuse_missing_log(disk: &Disk, layout: &Layout) -> Result<(
         if found.iter().any(|entry| entry.kind == EntryKind::File && entry.len > 0) {
             left.push(directory);
         }
+    }
+    // An interrupted plan has removed the files above before its segments, but not the offsets.
+    if left.is_empty() && begins_log {
+        return Ok(());
     }
     let offsets = layout.consumer_offsets();
     // The table's keys have the form `topic@group`, and a new broker writes a table without keys.

@@ -82,11 +82,7 @@ impl Store {
             made.map_err(|error| OpenError::disk(layout.root(), error))?;
         }
         let mut locks = vec![lock(&disk, layout.lock()).await?];
-        if let Err(error) = refuse_missing_log(&disk, &layout).await
-            && !Plan::begins_log(&disk, &layout).await?
-        {
-            return Err(error);
-        }
+        refuse_missing_log(&disk, &layout, Plan::begins_log(&disk, &layout).await?).await?;
         if layout.has_log_elsewhere() {
             // Lock the log's directory as well, because a store with another root may be configured
             // to use it.
