@@ -213,10 +213,15 @@ pub async fn follow_status(stage: &Stage, members: &[String]) {
         |status: &Status| status.trouble.as_ref().is_some_and(|it| it.contains("accept-loss"));
     if found.iter().all(|(status, _)| !status.leads)
         && found.iter().any(|(status, _)| names_command(status))
-        && let Some((_, best)) = found.iter().max_by_key(|(status, _)| (status.epoch, status.end))
     {
-        // The caller repeats the attempt while the group has no leader.
-        let _ = client.change_members(best, &MemberChange::AcceptLoss).await;
+        let position = |status: &Status| (status.epoch, status.end);
+        let best = found.iter().map(|(status, _)| position(status)).max();
+        // A member with a new disk refuses. The caller repeats the attempt while there is no leader.
+        for (_, member) in found.iter().rev().filter(|(status, _)| Some(position(status)) == best) {
+            if client.change_members(member, &MemberChange::AcceptLoss).await.is_ok() {
+                break;
+            }
+        }
     }
     client.shutdown().await;
 }

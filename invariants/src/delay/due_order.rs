@@ -37,6 +37,7 @@ fn check(model: &Model<'_>, log: &Log<'_>, found: &mut Found) {
         let mut earlier = left.range(..(waiting.due_ms, 0));
         let passed = earlier.find(|((_, address), (_, stored_ms))| {
             address < of
+                && !lacks_segment(model, log, *stored_ms, log.written_ms(delivery))
                 && model.is_fault_free(Faults::Disks, (*stored_ms, log.written_ms(delivery)))
         });
         found.check(passed.is_none(), [], || {
@@ -44,6 +45,16 @@ fn check(model: &Model<'_>, log: &Log<'_>, found: &mut Found) {
             format!("{}: {id:?} was delivered before {passed:?}, which was due earlier", disk.node)
         });
     }
+}
+
+/// Returns true if, at `at_ms`, a replica lacked a segment that can contain a record from `stored_ms`.
+fn lacks_segment(model: &Model<'_>, log: &Log<'_>, stored_ms: u64, at_ms: u64) -> bool {
+    let mut entries = log.broker.copies.iter().flat_map(|replica| model.ledger.of(&replica.node));
+    entries.any(|entry| {
+        matches!(&entry.fault, Fault::Network { what, .. } if what.starts_with("MissingSegments"))
+            && (stored_ms..=at_ms).contains(&entry.at_ms)
+            && at_ms <= entry.ends_ms()
+    })
 }
 
 #[cfg(test)]

@@ -16,8 +16,8 @@ const CLAIM: Claim = Claim {
     sentence: "After retention has deleted a message that a group had not consumed, a cluster check \
                names that group.",
     source: "the warnings about a group's lag disappear with its messages",
-    limits: "Requires no outage from the leader's deletion to the next check, and that the group \
-             was never deleted. Covers the groups of E8.",
+    limits: "Requires no outage from the leader's deletion to the next check, and that neither the \
+             group nor its topic was deleted. Covers the groups of E8.",
 };
 
 fn on_model(model: &Model<'_>, found: &mut Found) {
@@ -34,6 +34,9 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
         let deleted_groups = Vec::from_iter(
             log.tree.records.iter().flat_map(|written| written.record.changes("deleteGroup")),
         );
+        let deleted_topics = Vec::from_iter(
+            log.tree.records.iter().flat_map(|written| written.record.changes("deleteTopic")),
+        );
         for deletion in deletions {
             let is_later = |sample: &&Sample<'_>| deletion.at_ms + COUNTED_MS_MAX < sample.from_ms;
             let Some(sample) = checks.iter().find(is_later) else { continue };
@@ -41,11 +44,12 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
             if !model.is_fault_free(Faults::Outages, period) {
                 continue;
             }
-            for group in log.unconsumed_in(deletion).into_keys() {
+            for (group, message) in log.unconsumed_in(deletion) {
                 let is_reported = sample.reports(log.name, |finding| {
                     finding.kind == "unconsumed-deleted" && finding.name == group
                 });
-                let is_deleted = deleted_groups.iter().any(|change| change["group"] == group);
+                let is_deleted = deleted_groups.iter().any(|change| change["group"] == group)
+                    || deleted_topics.iter().any(|change| change["topic"] == message.record.topic);
                 found.check(is_reported || is_deleted, [sample.index], || {
                     format!("the check does not report that {group} lost messages in {deletion:?}")
                 });

@@ -44,7 +44,7 @@ fn a_settled_cluster_has_only_the_findings_that_wait_for_an_operator() {
     });
     detects(settled::RULE, |run, has_bug| {
         run.fault(partition());
-        run.pass(5_000);
+        run.pass(15_000);
         if has_bug {
             run.converge();
         }

@@ -26,7 +26,12 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
     if world.may_have_corrupt_log(&disk.node) {
         return;
     }
-    for blank in &disk.log.blanks {
+    // A repair restores the records, but never reads the padding.
+    let is_intact = |blank: &&Blank| {
+        let padding = blank.address + BLANK_HEAD_LEN..blank.address + blank.left;
+        !world.ledger.of(&disk.node).any(|entry| entry.fault.corrupts_log(&padding))
+    };
+    for blank in disk.log.blanks.iter().filter(is_intact) {
         let wrong = wrong(blank).or_else(|| early(world, disk, blank));
         found.check(wrong.is_none(), [], || {
             format!(

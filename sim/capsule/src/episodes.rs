@@ -56,7 +56,9 @@ fn add_gaps(scenario: &Scenario, plan: &mut Plan, rng: &Rng) -> Vec<u64> {
     let can_converge = !scenario.nemeses.is_empty() && !plan.has(Feature::Scale);
     let count = if can_converge { pick(&CONVERGENCES, rng) } else { 0 };
     let latest_ms = phase_ms.saturating_sub(CONVERGENCE_MS + BURST_MS);
-    let mut convergences_ms = Vec::from_iter((0..count).map(|_| rng.below(latest_ms + 1)));
+    // A slow convergence replaces all later episodes, so the first half has none.
+    let draw_ms = |_| latest_ms / 2 + rng.below(latest_ms / 2 + 1);
+    let mut convergences_ms = Vec::from_iter((0..count).map(draw_ms));
     convergences_ms.retain(|_| latest_ms >= CONVERGENCE_MS);
     let mut bursts_ms = Vec::new();
     let mut end_ms = BURST_MS.min(phase_ms / 2);

@@ -111,7 +111,7 @@ pub(super) const FEATURES: &[FeatureRow] = &[
     row(Routes, 100, 0).given(RollingRestart),
     row(Admin, 28, 40),
     row(State, 60, 30),
-    row(Health, 7, 7),
+    row(Health, 9, 9),
     row(Chaos, 10, 10),
 ];
 

@@ -11,8 +11,7 @@ use sim_capsule::Plan;
 use workloads::settle::{self, Stuck};
 use workloads::{Stage, probe};
 
-use super::actions::await_end;
-use super::operator::{Operator, SharedDirector, Step};
+use super::operator::{Operator, SharedDirector, Step, await_end};
 
 pub(super) const CLAIM: (&str, &str) =
     ("LIVE", "After the faults end, all messages are consumed within the time limit.");

@@ -27,6 +27,18 @@ pub(crate) type Step<T = ()> = Result<T, String>;
 /// The director while actions run concurrently. No borrow may last across an `await`.
 pub(crate) type SharedDirector<'a> = Rc<RefCell<&'a mut Director>>;
 
+/// Waits for the end of the faults, which a branch can advance.
+pub(crate) async fn await_end(director: &SharedDirector<'_>) {
+    let control = director.borrow().control.clone();
+    loop {
+        let remaining = director.borrow().heals_at.saturating_sub(control.elapsed());
+        if remaining.is_zero() {
+            return;
+        }
+        control.sleep(remaining.min(Duration::from_secs(1))).await;
+    }
+}
+
 pub(crate) fn share(director: &mut Director) -> SharedDirector<'_> {
     Rc::new(RefCell::new(director))
 }

@@ -14,7 +14,7 @@ use workloads::scenario::NemesisKind;
 use self::list::{ACTIONS, Action};
 use super::director::Director;
 use super::notes;
-use super::operator::{Operator, SharedDirector, run_until, share};
+use super::operator::{Operator, SharedDirector, await_end, run_until, share};
 use crate::outcome::BrokenInvariant;
 
 /// The interval at which a waiting action checks its precondition and the budget.
@@ -50,18 +50,6 @@ pub(super) async fn run(
 
 fn action_of(strike: &Strike) -> Option<&'static Action> {
     ACTIONS.iter().find(|action| action.kind == strike.kind)
-}
-
-/// Waits for the end of the faults, which a branch can advance.
-pub(super) async fn await_end(director: &SharedDirector<'_>) {
-    let control = director.borrow().control.clone();
-    loop {
-        let remaining = director.borrow().heals_at.saturating_sub(control.elapsed());
-        if remaining.is_zero() {
-            return;
-        }
-        control.sleep(remaining.min(Duration::from_secs(1))).await;
-    }
 }
 
 /// Runs `action` as soon as it is due and permitted, or skips it if the faults end first.

@@ -40,6 +40,9 @@ use super::servers::{self, DOWN, Inspections, News, Server};
 use super::wholeness::Wholeness;
 use super::{class, inject};
 
+/// The master of each broker name on each name server, and when it was last seen, in ms of true time.
+type Masters = BTreeMap<(Node, String), (String, u64)>;
+
 /// How long a broker may accept messages before its startup call returns, in ms.
 const START_MAX_MS: u64 = 3_000;
 /// A duration longer than any run, in ms.
@@ -151,7 +154,7 @@ pub(crate) struct Director {
     recovery_crashes: BTreeMap<Node, CrashTrigger>,
     /// The faults to repeat after a node's next startup.
     repetitions: BTreeMap<Node, Strike>,
-    masters: routes::Masters,
+    masters: Masters,
     probe_rounds: u32,
     /// Brokers whose last reported role is leader, and since when, in ms of true time.
     leading: BTreeMap<Node, u64>,

@@ -1,17 +1,12 @@
 //! Samples the route tables of the name servers.
 
-use std::collections::BTreeMap;
-
 use invariants::history::{ClusterOp, What};
 use namesrv::MASTER_ID;
 use protocol::body::ClusterInfo;
 use sim::{Life, Node};
 
 use super::super::config::NAMESRV_PORT;
-use super::Director;
-
-/// The master of each broker name on each name server, and when it was last seen, in ms of true time.
-pub(super) type Masters = BTreeMap<(Node, String), (String, u64)>;
+use super::{Director, Masters};
 
 impl Director {
     /// Returns the brokers that each running name server lists.
