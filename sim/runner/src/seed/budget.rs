@@ -127,7 +127,7 @@ impl Budget {
         is_permitted
     }
 
-    /// Takes back the tokens of the replicas for which `is_whole` is true, and returns their nodes.
+    /// Releases the tokens of the replicas for which `is_whole` is true, and returns their nodes.
     pub(crate) fn release(&mut self, is_whole: impl Fn(&str, Token) -> bool) -> Vec<String> {
         let whole = self.tokens.extract_if(.., |node, token| is_whole(node, *token));
         whole.map(|(node, _)| node).collect()

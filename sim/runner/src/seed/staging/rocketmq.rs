@@ -92,7 +92,7 @@ pub(crate) async fn run(operator: &Operator<'_>) -> Step {
 
 /// Runs a slave until its log reaches `end`, and then shuts it down.
 async fn replicate(runtime: Runtime, config: BrokerConfig, end: u64) -> Result<(), String> {
-    // Every table has this topic, even one that was saved under another broker name.
+    // Every table has this topic, even a table that was saved under another broker name.
     let topic = message::topic::SELF_TEST;
     loop {
         let broker = Broker::start(&runtime, config.clone()).await.map_err(|it| it.to_string())?;
