@@ -28,6 +28,9 @@ use twox_hash::XxHash64;
 
 use crate::commit::fingerprint_table::{Fingerprint, FingerprintTable};
 
+/// The interval between two attempts to read the messages that await a repair.
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The maximum number of log bytes that are scanned at startup, before any request is served.
 const READ_LEN_MAX: u64 = 256 << 20;
 
@@ -85,6 +88,15 @@ impl Deduplicator {
     /// [index the repaired messages](Self::index_repaired) first.
     pub(crate) fn is_incomplete(&self, now: Monotonic) -> bool {
         self.has_skipped.load(Ordering::Acquire) && now < self.skipped_until
+    }
+
+    /// Indexes the corrupt messages as soon as they are repaired.
+    pub(crate) async fn complete(&self, store: &Store, clock: &Clock) {
+        while self.is_incomplete(clock.monotonic()) {
+            if self.index_repaired(store, clock).await.is_err() {
+                clock.sleep(REPAIR_POLL_INTERVAL).await;
+            }
+        }
     }
 
     /// Completes the index with the messages that were corrupt at startup.

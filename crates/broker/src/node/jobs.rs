@@ -42,6 +42,10 @@ pub(crate) async fn write_changes(leader: Arc<Leader>) {
     let merging = async {
         if becomes_ready(&leader).await {
             merge_local_commits(&leader);
+            if let Some(deduplicator) = &leader.pops.writer.deduplicator {
+                let completing = deduplicator.complete(&leader.store, &leader.clock);
+                race(leader.draining.stopped(), completing).await;
+            }
         }
     };
     tokio::join!(merging, leader.log.keep_writing());

@@ -429,8 +429,14 @@ impl FastSendPath {
         }
         let (mut must_wake, mut unwaited, mut rejected) = (false, Vec::new(), Vec::new());
         let mut locked_index = service.writer.deduplicator.as_ref().map(Deduplicator::lock);
-        let is_incomplete =
-            service.writer.deduplicator.as_ref().is_some_and(|index| index.is_incomplete(now));
+        let mut messages = sends.iter().flat_map(|send| buffer.messages(&send.prepared));
+        if service.writer.deduplicator.as_ref().is_some_and(|index| index.is_incomplete(now))
+            && messages.any(|message| message.fingerprint.is_some())
+        {
+            // Sends that waited for the repair on the ordinary path would be stored in any order.
+            let remark = "failed to check for a resent message: the log awaits a repair; try again";
+            return Err(Refusal::system(remark));
+        }
         charges.begin(now);
         for send in &*sends {
             let Some(queue) = send.queue(&self.targets, &self.half_messages) else { continue };
@@ -442,10 +448,7 @@ impl FastSendPath {
             let single = if send.is_batch { None } else { appends(&first).next() };
             let keys = || messages.iter().filter_map(|message| message.fingerprint);
             let mut index = locked_index.as_mut().filter(|_| keys().count() == messages.len());
-            if index
-                .as_mut()
-                .is_some_and(|index| is_incomplete || index.find(keys(), now).is_some())
-            {
+            if index.as_mut().is_some_and(|index| index.find(keys(), now).is_some()) {
                 // The ordinary path compares the send with the original, and returns its offsets.
                 continue;
             }
