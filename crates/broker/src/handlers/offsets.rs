@@ -15,6 +15,7 @@ use state::queue_key;
 use crate::base::response::RETRY_AFTER_OVERLOAD_MS;
 use crate::base::{HandlerResult, Refusal, success};
 use crate::handlers::context::Context;
+use crate::handlers::pull::may_have_diverged;
 use crate::services::cluster::forward::forwarded_at;
 use crate::services::consume::commit::{self, QUERY_WAIT_MAX};
 use crate::services::consume::first_offsets::StartAtEnd;
@@ -51,6 +52,9 @@ pub(crate) async fn query(
 ) -> HandlerResult {
     let header: QueryConsumerOffsetRequestHeader = request.header()?;
     cx.tables.wait_until_ready().await?;
+    if may_have_diverged(cx) {
+        return Err(Refusal::unavailable("this replaced master may have offsets of a lost tail"));
+    }
     let deadline = cx.clock.monotonic() + QUERY_WAIT_MAX;
     if let Some(log) = &cx.tables.log
         && let Some(ticket) =

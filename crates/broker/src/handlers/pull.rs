@@ -110,7 +110,7 @@ pub(crate) async fn serve(
 }
 
 /// Returns true if the master may have other messages at the last offsets of this slave.
-fn may_have_diverged(cx: &Context) -> bool {
+pub(crate) fn may_have_diverged(cx: &Context) -> bool {
     !cx.is_leader() && cx.ha.as_ref().is_some_and(ha::Ha::may_have_diverged)
 }
 

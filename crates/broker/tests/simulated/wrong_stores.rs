@@ -7,7 +7,9 @@ use broker::{Broker, BrokerConfig, Role};
 use bytes::Bytes;
 use hotfire_client::health::{Finding, Kind};
 use hotfire_client::{Client, ClientConfig};
-use protocol::header::{PullMessageRequestHeader, SendMessageRequestHeader};
+use protocol::header::{
+    PullMessageRequestHeader, QueryConsumerOffsetRequestHeader, SendMessageRequestHeader,
+};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use sim::fault::{partition, slow_disk, wiped_disk};
 
@@ -321,6 +323,13 @@ fn a_replaced_master_waits_for_its_successor_or_a_promotion() {
         assert_eq!(code, Some(ResponseCode::SERVICE_NOT_AVAILABLE));
         let pull = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(0));
         assert_eq!(cluster.code(0, pull).await, Some(ResponseCode::PULL_RETRY_IMMEDIATELY));
+        let header = QueryConsumerOffsetRequestHeader {
+            topic: TOPIC.to_owned(),
+            consumer_group: pull_header(0).consumer_group,
+            ..Default::default()
+        };
+        let query = RemotingCommand::request(RequestCode::QUERY_CONSUMER_OFFSET, &header);
+        assert_eq!(cluster.code(0, query).await, None);
 
         cluster.lead(0).await;
         cluster.try_send(0, 0, "later").await;

@@ -25,6 +25,7 @@ use crate::base::success;
 use crate::handlers::chaos::is_rebalancing;
 use crate::handlers::context::Context;
 use crate::handlers::offsets::begin_commit;
+use crate::handlers::pull::may_have_diverged;
 use crate::services::consume::commit::{self, QUERY_WAIT_MAX};
 use crate::services::consume::positions::COMMIT_OFFSET;
 
@@ -106,7 +107,8 @@ impl OffsetResponses {
         let ticket =
             log.as_ref().and_then(|it| it.unapplied_commit(&topic, &consumer_group, queue_id));
         let known = cx.machine.offset(&topic, &consumer_group, queue_id);
-        let Some(known) = known.filter(|_| cx.is_ready() && !request.is_oneway()) else {
+        let may_respond = cx.is_ready() && !request.is_oneway() && !may_have_diverged(cx);
+        let Some(known) = known.filter(|_| may_respond) else {
             return false;
         };
         let deadline = cx.clock.monotonic() + QUERY_WAIT_MAX;
