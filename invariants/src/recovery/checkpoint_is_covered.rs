@@ -30,7 +30,15 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         return;
     }
     let is_struck = |queue: (&str, u32), at| world.ledger.is_made_anew(&disk.node, queue, at);
-    let wrong = wrong(disk, checkpoint, durable_to, is_struck);
+    // The page cache hides a misdirected write from the repair, until the next power failure.
+    let mut cached =
+        world.ledger.of(&disk.node).rev().take_while(|it| it.fault != Fault::PowerLoss);
+    let is_hidden = cached.any(|it| matches!(it.fault, Fault::Misdirected { .. }));
+    let wrong = wrong(disk, checkpoint, durable_to, is_struck).or_else(|| {
+        let device = disk.device.as_ref().filter(|_| !is_hidden)?;
+        let lost = missing(disk, device, durable_to, is_struck)?;
+        Some(format!("{lost} is not on the device"))
+    });
     found.check(wrong.is_none(), [], || {
         format!(
             "the checkpoint covers the log up to {durable_to}, but {}",
@@ -78,11 +86,8 @@ fn wrong(
             && !is_deleted(record)
             && !is_struck((&record.topic, record.queue_id), record.queue_offset)
     });
-    if let Some(lost) = queued.map(|record| record.address).find(|at| !named.contains(at)) {
-        return Some(format!("no queue has an entry for the record at {lost}"));
-    }
-    let lost = missing(disk, disk.device.as_ref()?, durable_to, is_struck)?;
-    Some(format!("{lost} is not on the device"))
+    let lost = queued.map(|record| record.address).find(|at| !named.contains(at))?;
+    Some(format!("no queue has an entry for the record at {lost}"))
 }
 
 fn on_recovery(world: &World<'_>, recovery: &Recovery, found: &mut Found) {

@@ -81,6 +81,8 @@ fn added_queue_starts_at_zero(model: &Model<'_>, found: &mut Found) {
                 What::Committed { group, queue, .. } if event.at_ms < joined_ms => {
                     existing.insert((group, &queue.topic));
                 }
+                // An operator has chosen where the group starts.
+                What::Reset { group, queue, .. } => _ = started.insert((group, queue)),
                 What::Rewound { group, queue, to, .. }
                     if queue.broker_name == *name
                         && existing.contains(&(group, &queue.topic))

@@ -1,5 +1,8 @@
 //! R11: the broker applies each group's configured retry limit.
 
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+
 use super::{DEAD, RETRY, attempts};
 use crate::disk::{Delayed, Tables};
 use crate::prelude::*;
@@ -17,11 +20,15 @@ const CLAIM: Claim = Claim {
 };
 
 fn on_model(model: &Model<'_>, found: &mut Found) {
-    model.logs.iter().for_each(|log| check(&log.complete, found));
+    // A decommission moves dead letters to another broker.
+    let tables = model.logs.iter().filter_map(|log| Tables::of(&log.complete));
+    let pop_groups = LazyCell::new(|| BTreeSet::from_iter(tables.flat_map(|it| it.pop_groups)));
+    for log in &model.logs {
+        check(&log.complete, |group| pop_groups.contains(group), found);
+    }
 }
 
-fn check(disk: &NodeDisk, found: &mut Found) {
-    let tables = std::cell::LazyCell::new(|| Tables::of(disk).unwrap_or_default());
+fn check(disk: &NodeDisk, pops: impl Fn(&str) -> bool, found: &mut Found) {
     let delayed = Delayed::of(&disk.log);
     let retries = delayed.waiting.values().filter_map(|waiting| {
         let group = waiting.topic.strip_prefix(RETRY)?;
@@ -29,11 +36,7 @@ fn check(disk: &NodeDisk, found: &mut Found) {
     });
     let dead = disk.log.records.iter().filter(|record| record.is_sound()).filter_map(|record| {
         let group = record.topic.strip_prefix(DEAD)?;
-        Some((
-            group,
-            record,
-            record.failures >= attempts(group) || tables.pop_groups.contains(group),
-        ))
+        Some((group, record, record.failures >= attempts(group) || pops(group)))
     });
     for (group, record, holds) in retries.chain(dead) {
         found.check(holds, [], || {

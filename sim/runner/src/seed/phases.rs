@@ -166,6 +166,21 @@ async fn settle(director: &mut Director, plan: &Plan, limit: Duration) -> Step {
     if !director.run_for(limit, has_sent).await {
         return Err("producers or operators did not finish".to_owned());
     }
+    loop {
+        let started_ms = director.control.now_true_ms();
+        converge(director, plan, limit).await?;
+        // A failed fsync from before the heal can still end a broker.
+        let mut entries = director.observer.watch().ledger().entries().iter();
+        if !entries.any(|entry| entry.at_ms >= started_ms && entry.fault == Fault::GaveUp) {
+            return Ok(());
+        }
+        if !director.run_for(limit, Director::all_up).await {
+            return Err("the servers did not come up after the heal".to_owned());
+        }
+    }
+}
+
+async fn converge(director: &mut Director, plan: &Plan, limit: Duration) -> Step {
     let shared = share(director);
     run_until(&shared, convergence::await_routes(&shared, plan)).await?;
     delayed::wait(director, limit, plan.skips).await;

@@ -14,7 +14,7 @@ use workloads::scenario::NemesisKind;
 use self::list::{ACTIONS, Action};
 use super::director::Director;
 use super::notes;
-use super::operator::{Operator, SharedDirector, await_end, run_until, share};
+use super::operator::{Operator, await_end, run_until, share};
 use crate::outcome::BrokenInvariant;
 
 /// The interval at which a waiting action checks its precondition and the budget.

@@ -94,10 +94,13 @@ impl Director {
 
     /// Replaces the store of a member that refuses to start and names its irreplaceable damaged file.
     pub(super) fn replace_refused_store(&mut self, node: &Node, error: &str) {
-        let Some(path) = self.operations.damaged_files.get(node) else { return };
+        let path = self.operations.damaged_files.get(node).map_or("", String::as_str);
         let is_named =
             |start: &&str| path.starts_with(start) && error.contains(start.trim_end_matches('/'));
-        if IRREPLACEABLE.iter().any(is_named)
+        // Without its checkpoint, a replica cannot know how much of a corrupt log it must repair.
+        let lacks_checkpoint = error.contains("durable up to 0;")
+            && self.observer.watch().ledger().log_rot(node.name()).is_some();
+        if (IRREPLACEABLE.iter().any(is_named) || lacks_checkpoint)
             && self.observer.permits(node.name(), &Fault::DiskLost)
         {
             self.operations.damaged_files.remove(node);

@@ -34,5 +34,9 @@ pub(crate) fn has_valid_files(operator: &Operator<'_>) -> bool {
         let is_of_disk = entry.fault.is_disk_error() || entry.fault.damage().is_some();
         is_of_disk && ledger.excused_until_ms(entry) == u64::MAX
     });
-    director.is_up(&operator.node) && !is_rebuilding && !has_disk_fault
+    // A broker writes a lost table again only at its next change.
+    let files = operator.control.disk_image(&operator.node).cache;
+    let mut backed_up = files.keys().filter_map(|path| path.strip_suffix(".bak"));
+    let lacks_table = backed_up.any(|path| !files.contains_key(path));
+    director.is_up(&operator.node) && !is_rebuilding && !has_disk_fault && !lacks_table
 }
