@@ -17,6 +17,7 @@ const ALLOWED: &[(&str, &str)] = &[
     ("store/src/segment_set.rs", "segments that never had a record"),
     ("store/src/consume_queue/queue.rs", "ConsumeQueue files"),
     ("store/src/delay/save.rs", "the delay index"),
+    ("store/src/expired.rs", "the expired offsets of a discarded log"),
     ("store/src/index/open.rs", "IndexFiles"),
     ("store/src/index/set.rs", "IndexFiles"),
     ("store/src/inspect/repair.rs", "derived files, after a confirmation"),

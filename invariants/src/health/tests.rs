@@ -52,7 +52,7 @@ fn a_settled_cluster_has_only_the_findings_that_wait_for_an_operator() {
     });
     detects(settled::RULE, |run, has_bug| {
         run.fault(Fault::Started);
-        run.pass(60_000);
+        check(run, None, 60_000);
         run.request_shutdown("n");
         check(run, Some("replica-out-of-sync"), if has_bug { 50_000 } else { 2_000 });
     });

@@ -741,7 +741,8 @@ async fn return_after_an_unreplicated_deletion(pair: &Pair) {
     }
     sim::fault::bandwidth::one_way(&pair.control, &pair.nodes[1], &pair.nodes[0], Some(100_000));
     pair.control.sleep(10 * SECOND).await;
-    pair.revive(0);
+    pair.control.restart(&pair.nodes[0]);
+    pair.start_as(0, BrokerConfig { slave_read: true, ..pair.config(0) });
     for _ in 0..20_000 {
         let code = first_pull_code(pair).await;
         if code.is_some_and(|code| code != ResponseCode::TOPIC_NOT_EXIST) {
