@@ -331,6 +331,11 @@ impl Control {
         }
     }
 
+    /// Returns true if the node's disk has an operation in flight.
+    pub fn is_disk_busy(&self, node: &Node) -> bool {
+        self.disk(node).in_flight() > 0
+    }
+
     /// Returns all files of the node, both as cached and as durably stored. Does not affect the
     /// run.
     pub fn disk_image(&self, node: &Node) -> DiskImages {

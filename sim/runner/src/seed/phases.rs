@@ -168,6 +168,7 @@ async fn settle(director: &mut Director, plan: &Plan, limit: Duration) -> Step {
     }
     loop {
         let started_ms = director.control.now_true_ms();
+        await_slow_operations(director, limit).await;
         converge(director, plan, limit).await?;
         // A failed fsync from before the heal can still end a broker.
         let mut entries = director.observer.watch().ledger().entries().iter();
@@ -176,6 +177,18 @@ async fn settle(director: &mut Director, plan: &Plan, limit: Duration) -> Step {
         }
         if !director.run_for(limit, Director::all_up).await {
             return Err("the servers did not come up after the heal".to_owned());
+        }
+    }
+}
+
+/// Waits for the disk operations that a stall has delayed beyond the heal, because they can still fail.
+async fn await_slow_operations(director: &mut Director, limit: Duration) {
+    for node in Vec::from_iter(director.servers().map(|server| server.node.clone())) {
+        let mut entries = director.observer.watch().ledger().of(node.name());
+        let has_stalled = entries.any(|entry| matches!(entry.fault, Fault::Stall { .. }));
+        drop(entries);
+        if has_stalled {
+            director.run_for(limit, |director| !director.control.is_disk_busy(&node)).await;
         }
     }
 }
