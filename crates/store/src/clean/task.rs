@@ -231,8 +231,8 @@ impl Cleaner {
                 () = stop.stopped() => return false,
                 _ = &mut requested => return true,
                 () = &mut due => return true,
-                // Reject sends now, so that the allocated space remains for the appends of retention.
-                () = self.log.allocation_failed(), if !is_full => return true,
+                // Reject sends now, so that space remains for the writes that retention needs.
+                () = self.log.ran_out_of_space(|| self.is_above_warning()), if !is_full => return true,
                 _ = stale.wait(seen + 1) => seen = stale.reached(),
             }
             if self.log.refusal().is_some() || self.clean_derived().await.is_err() {
@@ -597,6 +597,11 @@ impl Cleaner {
             let is_in_reserve = is_full && is_above(space, RESERVE_PERCENT) == Some(true);
             self.log.guard.set(Partition::Reserve, is_in_reserve);
         }
+    }
+
+    /// Returns true if the CommitLog's disk is known to be too full for sends.
+    fn is_above_warning(&self) -> bool {
+        is_above(self.space(), self.policy().disk_warning_percent) == Some(true)
     }
 
     /// Returns true if the usage of `space` is clearly below the level of forced deletion.

@@ -66,10 +66,15 @@ impl CommitLog {
         self.preparation_failure.lock().is_some()
     }
 
-    /// Waits for the next failure to create a segment or allocate blocks, or until the log closes.
-    pub(crate) async fn allocation_failed(&self) {
+    /// Waits for the next attempt to create a segment or allocate blocks that fails, or after which
+    /// `is_disk_full` returns true. Also returns when the log closes.
+    pub(crate) async fn ran_out_of_space(&self, is_disk_full: impl Fn() -> bool) {
         let attempts = &self.preparations;
-        while attempts.wait(attempts.reached() + 1).await.is_ok() && !self.cannot_allocate() {}
+        while attempts.wait(attempts.reached() + 1).await.is_ok() {
+            if self.cannot_allocate() || is_disk_full() {
+                return;
+            }
+        }
     }
 
     pub(super) fn preparation_ended(&self, failure: Option<String>) {
