@@ -46,6 +46,9 @@ pub(super) struct Tracked {
     /// True if the object was last seen in another file than the main file.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_in_other_file: bool,
+    /// True if the change with `stamp` is an edit that this replica has appended as a leader.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_own_change: bool,
 }
 
 /// How current a replica's state is.
@@ -100,9 +103,15 @@ impl Tracked {
     ) -> Action {
         let is_new_edit = !self.expected.contains(&file);
         self.is_edited |= is_new_edit;
-        if latest.is_none() && progress == Progress::Leading && self.stamp.take().is_some() {
+        let was_leader = self.is_own_change && matches!(progress, Progress::Following(_));
+        let may_restore = progress == Progress::Leading || was_leader;
+        if latest.is_none() && may_restore && self.stamp.take().is_some() {
             // The state has lost the object, so restore it unless the file is outdated.
-            self.is_edited |= self.expected.last() == Some(&file);
+            let is_unchanged = self.expected.last() == Some(&file);
+            self.is_edited |= is_unchanged;
+            if was_leader && is_unchanged {
+                self.submit(file);
+            }
         }
         self.expected = vec![file];
         if let Some(latest) = latest {
@@ -173,7 +182,10 @@ impl Tracked {
             Progress::Leading => !replaces(0) || is_new_edit && value.is_some(),
         };
         self.stamp = Some(latest.stamp);
-        match self.submitted.iter().rposition(|it| *it == value && latest.via == VIA_FILE) {
+        let own = self.submitted.iter().rposition(|it| *it == value && latest.via == VIA_FILE);
+        self.is_own_change =
+            own.is_some() && progress == Progress::Leading && self.requester.is_none();
+        match own {
             // The operator may have edited the file again since this edit was appended.
             Some(own) => drop(self.submitted.drain(..=own)),
             None => (self.is_edited, self.submitted) = (keeps_file, Vec::new()),
@@ -225,6 +237,18 @@ mod tests {
         let mut tracked = Tracked::new(file("c"), Some(change("c", 2).stamp));
         let action = tracked.update_generated(file("a"), Some(&change("b", 1)), Progress::Leading);
         assert_eq!(action, Action::Write);
+    }
+
+    #[test]
+    fn a_former_leader_proposes_only_its_own_edit_after_the_log_has_lost_it() {
+        for (before, is_own) in [(None, true), (file("a"), false)] {
+            let mut tracked = Tracked::new(before, None);
+            tracked.update(file("a"), None, Progress::Leading);
+            tracked.update(file("a"), Some(&change("a", 1)), Progress::Leading);
+            let action = tracked.update(file("a"), None, Progress::Following(2));
+            assert_eq!(action, if is_own { Action::Replicate } else { Action::Keep });
+            assert_eq!(tracked.is_submitted(file("a")), is_own);
+        }
     }
 
     #[test]
