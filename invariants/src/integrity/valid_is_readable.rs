@@ -12,7 +12,8 @@ const CLAIM: Claim = Claim {
                disk, unless quarantine.json reports its record.",
     source: "docs/start/guarantees.md: corruption is reported, and affects only the corrupt \
              messages",
-    limits: "Covers plain messages that the leader does not list as expired, which D13 checks.",
+    limits: "Covers plain messages that the leader does not list as expired or released, \
+             which D13 checks.",
 };
 
 fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
@@ -21,10 +22,12 @@ fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
         let leader = world.served_by(queue, event.at_ms).map(|replica| &replica.node);
         let Some(disk) = disks.iter().find(|disk| Some(&disk.node) == leader) else { continue };
         let first = disk.deleted.get(&crate::world::key_of(queue)).copied().unwrap_or(0);
+        let log_start = world.released_to(&disk.node, event.at_ms);
         for sent in world.history.all_sent() {
             let placed = sent.placed().filter(|placed| placed.queue == *queue);
             let Some(address) = placed.and_then(|placed| placed.address()) else { continue };
             let is_hidden = !seen.iter().any(|it| it.id == Some(sent.id))
+                && address.0 >= log_start
                 && disk.record_at(address.0).is_some_and(|it| {
                     it.is_sound() && it.id == Some(sent.id) && it.queue_offset >= first
                 })
