@@ -61,7 +61,9 @@ impl Director {
     /// Records the edits that are lost after `node` has lost files. An edit that no other broker has
     /// is only known as an edit through the history of `node`.
     pub(super) fn record_lost_edits(&mut self, node: &Node) {
-        if self.control.disk_image(node).cache.keys().any(|path| path.starts_with(HISTORY_FILE)) {
+        let files = self.control.disk_image(node).cache;
+        let mut histories = files.iter().filter(|(path, _)| path.starts_with(HISTORY_FILE));
+        if histories.any(|(_, text)| serde_json::from_slice::<serde_json::Value>(text).is_ok()) {
             return;
         }
         let others = self.group_of(node.name()).into_iter().filter(|other| other != node);
