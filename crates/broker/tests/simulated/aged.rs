@@ -319,11 +319,11 @@ fn full_replicas_reject_sends_but_serve_consumers_and_deletions() {
                 |at| short_lived(if count == 3 { cluster.member(at) } else { cluster.replica(at) });
             (0..count).for_each(|at| cluster.start(at, config(at)));
             cluster.lead(0).await;
+            cluster.send(0, "backlog").await;
             for node in full.clone().map(|at| cluster.node(at)) {
                 cluster.control.lay_file(&node, "ballast", &vec![1; 9_200_000]).expect("a path");
                 full_disk::capacity(&cluster.control, &node, 10_000_000);
             }
-            cluster.send(0, "backlog").await;
             cluster.control.sleep(20 * SECOND).await;
             let rejected = cluster.try_send(0, 0, "rejected").await;
             assert!(rejected.remark.contains("[DISK]"), "{rejected:?}");
