@@ -21,7 +21,6 @@ const AWAIT_OPERATOR: &[&str] = &[
     "client-denied",
     "data-quarantined",
     "data-set-aside",
-    "disk-filling",
     "group-differs",
     "lost-tail",
     "namespace-ignored",

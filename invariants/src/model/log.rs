@@ -298,26 +298,6 @@ impl<'a> Log<'a> {
         })
     }
 
-    /// Returns true if a promotion had lost a record, and another promotion has brought it back. The
-    /// master between them must have given the record's queue offset to another message.
-    pub(crate) fn was_lost_by_promotion(&self, written: &Written) -> bool {
-        let Record { topic, queue_id, queue_offset, .. } = &written.record;
-        let has_led = |node: &str, period: Range<u64>| {
-            let mut roles = self.ledger.of(node).filter(|entry| period.contains(&entry.at_ms));
-            roles.any(|entry| matches!(entry.fault, Fault::Leads { .. }))
-        };
-        self.lost.keys().map(|index| &self.tree.records[*index]).any(|other| {
-            let writer = &self.broker.copies[other.copies[0].replica].node;
-            let mut replicas = self.broker.copies.iter().filter(|copy| copy.node != *writer);
-            (&other.record.topic, other.record.queue_id, other.record.queue_offset)
-                == (topic, *queue_id, *queue_offset)
-                && self.truncation_of(other).is_some_and(|loss| loss.cause == Cause::Failover)
-                && !self.is_detached(writer, other.at_ms())
-                && has_led(writer, written.at_ms()..other.at_ms() + 1)
-                && replicas.any(|copy| has_led(&copy.node, other.at_ms()..u64::MAX))
-        })
-    }
-
     /// Returns true if an event up to `at_ms` may have removed visible records, as far as a leader
     /// can know.
     pub(crate) fn may_have_lost_visible(&self, at_ms: u64) -> bool {

@@ -15,8 +15,7 @@ const CLAIM: Claim = Claim {
     sentence: "A name server never replaces a live leader with a leader of an earlier epoch.",
     source: "a deposed leader can still reach the name servers, and registers every 30 s",
     limits: "The route tables are sampled at least once a second. A fault of the leader or of a name \
-             server can end a registration, and so does a decommission. A replica that runs as a \
-             single broker has no epoch.",
+             server can end a registration. A replica that runs as a single broker has no epoch.",
 };
 
 fn on_model(model: &Model<'_>, found: &mut Found) {
@@ -31,7 +30,6 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
         if has_changed_role && other < epoch
             || !model.is_fault_free(Faults::OnRegistration(from), period)
             || model.ledger.was_detached(to)
-            || is_decommissioned(model, from)
         {
             continue;
         }
@@ -39,13 +37,6 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
             format!("{namesrv} replaced {from} of epoch {epoch} with {to} of epoch {other}")
         });
     }
-}
-
-/// Returns true if the broker of `node` is decommissioned, because its leader then unregisters.
-fn is_decommissioned(world: &World<'_>, node: &str) -> bool {
-    world.cluster.iter().any(|(name, broker)| {
-        world.history.is_decommissioned(name) && broker.copies.iter().any(|copy| copy.node == node)
-    })
 }
 
 /// Returns the last epoch that `node` had begun by `at_ms`, and the time of that event.
