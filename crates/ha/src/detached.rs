@@ -4,6 +4,8 @@
 //! epochs have no rank among its former peers. The replica sets the records aside if it returns
 //! and another replica leads.
 
+use std::time::Duration;
+
 use election::LogPosition;
 use election::epochs::{Epochs, PROMOTION};
 use election::identity::{StoreIdentity, StoreMode};
@@ -20,6 +22,9 @@ use crate::replica_state::{ReplicaState, ReplicaStateError};
 const WARNING: &str = "this store belongs to a replica group or pair, but the broker lacks those \
     settings; unless you are converting it, stop it and restore the settings. Its new messages are \
     set aside if it rejoins, and consumers are then moved back";
+
+/// The maximum time for which a slave waits until its master has recorded a fork.
+const FORK_WAIT_MAX: Duration = Duration::from_secs(30);
 
 impl ReplicaState {
     fn was_in_group(&self) -> bool {
@@ -151,36 +156,73 @@ impl Ha {
         Ok(())
     }
 
-    /// Returns the offset at which this replica was detached, if it has stored no message since.
+    /// Returns a log offset after which a detached replica or a former master has stored no message:
+    /// the point of its detachment, or the start of one of its last epochs.
     pub(crate) async fn idle_from(&self) -> Option<u64> {
-        let end = self.detached_at()?.end;
+        let mut starts = Vec::new();
+        if let Some(position) = self.detached_at() {
+            starts.push(position.end);
+        } else if self.may_have_diverged() {
+            starts.extend(self.state().epochs.iter().map(|epoch| epoch.start));
+        }
+        let end = self.0.store.replicated_to();
+        let mut idle_from = None;
+        for start in starts.into_iter().rev().map(|start| start.min(end)) {
+            if !self.is_idle_from(start).await {
+                break;
+            }
+            idle_from = Some(start);
+        }
+        idle_from
+    }
+
+    /// Returns true if the log is known to have no message after `start`.
+    async fn is_idle_from(&self, start: u64) -> bool {
         let store = &self.0.store;
         for queue in store.queues() {
-            let shared = store.offsets_in(&queue, end..end).await.ok()?;
+            let Ok(shared) = store.offsets_in(&queue, start..start).await else { return false };
             if shared.end < queue.appended_end().max(queue.known_end()).0 {
-                return None;
+                return false;
             }
         }
-        (store.min_offset().0 <= end).then_some(end)
+        store.min_offset().0 <= start
     }
 
-    /// Records a fork if a returning replica may have served its own messages after `common`.
-    pub(crate) fn record_fork(&self, hello: &Hello, common: u64) {
-        if !hello.is_detached || hello.idle_from.unwrap_or(hello.end) <= common {
-            return;
+    /// Records a fork if a returning replica may have served its own messages after `common`. Returns
+    /// true if that replica must keep its log for now, because it is the only evidence of the fork.
+    pub(crate) fn record_fork(&self, hello: &Hello, common: u64) -> bool {
+        // A master that continued at `common` has recorded that offset as the start of its lost tail.
+        // That record is missing here if a promotion has brought the older tail back.
+        let has_returned_tail = self.election().is_none()
+            && hello.epochs.number_at(common) > self.state().epochs.number_at(common);
+        let may_have_served = hello.is_detached || has_returned_tail;
+        if !may_have_served || hello.idle_from.unwrap_or(hello.end) <= common {
+            return false;
         }
-        let fork = Fork { replica: hello.address.clone(), records: common..hello.end };
+        let now = self.0.handles.clock.monotonic();
+        let records = common..hello.end;
         let mut forks = self.0.forks.lock();
         // A replica repeats its handshake until it has truncated its log.
-        if !forks.contains(&fork) {
-            forks.push(fork);
-            self.0.fork_added.notify_one();
-        }
+        let is_same = |fork: &&Fork| fork.replica == hello.address && fork.records == records;
+        let pending_since = match forks.iter().find(is_same) {
+            Some(fork) => fork.pending_since,
+            None => {
+                let pending_since = Some(now);
+                forks.push(Fork { replica: hello.address.clone(), records, pending_since });
+                self.0.fork_added.notify_one();
+                pending_since
+            }
+        };
+        // A group can need this replica to commit the record of the fork.
+        self.election().is_none()
+            && pending_since.is_some_and(|since| now.since(since) < FORK_WAIT_MAX)
     }
 
-    /// Waits until more than `index` detached replicas have returned to this leader, and returns the
-    /// log offset at which the replica with that index diverged. Only one task may wait.
+    /// Waits until more than `index` forked replicas have returned to this leader, and returns the
+    /// log offset at which the replica with that index diverged. The caller must have committed the
+    /// records of the earlier forks. Only one task may wait.
     pub async fn wait_for_fork(&self, index: usize) -> u64 {
+        self.0.forks.lock().iter_mut().take(index).for_each(|fork| fork.pending_since = None);
         loop {
             if let Some(fork) = self.0.forks.lock().get(index) {
                 return fork.records.start;

@@ -179,8 +179,8 @@ impl Ha {
             return Ok(Err(Refused { begin_at: Some(first), ..Refused::new(cause) }));
         }
         let common = epochs.common(end, &hello.epochs, hello.end);
-        if let Some(common) = common.filter(|_| config.leads) {
-            self.record_fork(hello, common);
+        if config.leads && common.is_some_and(|common| self.record_fork(hello, common)) {
+            return refuse("the master is still recording where the slave's log diverges".into());
         }
         // The master forgets expired epochs, but a member with the log's id shares its history.
         let is_related =

@@ -87,11 +87,13 @@ pub(crate) struct LeaderLink {
     pub(crate) outage_log: OutageLog,
 }
 
-/// The records that only one detached replica has.
-#[derive(Debug, PartialEq, Eq)]
+/// The records that a replica has served in place of those of its leader.
+#[derive(Debug)]
 pub(crate) struct Fork {
     pub(crate) replica: String,
     pub(crate) records: std::ops::Range<u64>,
+    /// When the replica returned, until the broker has recorded the fork in its log.
+    pub(crate) pending_since: Option<runtime::Monotonic>,
 }
 
 impl Ha {

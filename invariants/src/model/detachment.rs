@@ -90,7 +90,7 @@ pub(super) fn is_detached(
     (node, at_ms): (&str, u64),
 ) -> bool {
     all(broker, ledger).any(|(replica, Detachment { node: other, period })| {
-        other == node && (period.0..rejoined_ms(kept, replica, *period)).contains(&at_ms)
+        other == node && (period.0..=rejoined_ms(kept, replica, *period)).contains(&at_ms)
     })
 }
 

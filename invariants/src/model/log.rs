@@ -192,15 +192,21 @@ impl<'a> Log<'a> {
         detachment::is_detached(&self.kept, self.broker, self.ledger, (node, at_ms))
     }
 
-    /// Returns the log offsets at which the logs of detached replicas have left `path`.
+    /// Returns the log offsets at which other logs have left `path`: those of detached replicas, and
+    /// those that had replaced a tail which a promotion has brought back.
     pub(crate) fn forks(&self, path: &[&Written]) -> Vec<u64> {
         let is_on_path = |index| path.binary_search_by_key(&index, |written| written.index).is_ok();
         let is_fork = |written: &&Written| {
             let mut nodes =
                 written.copies.iter().map(|copy| &self.broker.copies[copy.replica].node);
+            let replaces = |older: &&Written| {
+                self.broker.replication != Replication::Raft
+                    && older.record.address == written.record.address
+                    && older.index < written.index
+            };
             !is_on_path(written.index)
                 && written.parent.is_none_or(is_on_path)
-                && nodes.any(|node| self.ledger.was_detached(node))
+                && (nodes.any(|node| self.ledger.was_detached(node)) || path.iter().any(replaces))
         };
         self.tree.records.iter().filter(is_fork).map(|written| written.record.address).collect()
     }

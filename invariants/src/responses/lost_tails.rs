@@ -15,7 +15,7 @@ const TRUE_ENDS: Claim = Claim {
     sentence: "A leader records a lost tail only after an event that can lose visible messages, and \
                with the ends that its queues had when its role began.",
     source: "docs/internals/lost-tails.md, After a lost tail",
-    limits: "After a replica has run alone, the ends are those at its fork. A promotion that loses a \
+    limits: "After a fork, the ends are those at which the logs diverged. A promotion that loses a \
              delivered message needs a record, and C3 checks that no other record is missing.",
 };
 

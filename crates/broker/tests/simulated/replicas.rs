@@ -94,9 +94,16 @@ impl Pair {
     }
 
     pub(crate) async fn ask(&self, at: usize, request: RemotingCommand) -> Option<RemotingCommand> {
+        self.ask_address(ADDRESSES[at], request).await
+    }
+
+    async fn ask_address(
+        &self,
+        address: &'static str,
+        request: RemotingCommand,
+    ) -> Option<RemotingCommand> {
         let remoting = self.remoting.clone();
-        let asking =
-            async move { remoting.request(ADDRESSES[at], request, 10 * SECOND).await.ok() };
+        let asking = async move { remoting.request(address, request, 10 * SECOND).await.ok() };
         self.control.on(&self.client, asking).await.flatten()
     }
 
@@ -717,10 +724,8 @@ fn former_master_truncates_only_its_divergent_messages() {
     });
 }
 
-/// Makes the master delete the topic without its slave, promotes the slave, and restarts the former
-/// master. Returns when the former master knows the topic again.
-async fn return_after_an_unreplicated_deletion(pair: &Pair) {
-    pair.until_in_sync(0, 1).await;
+/// Replicates one message, stops the slave, and makes the master delete the topic.
+async fn delete_without_the_slave(pair: &Pair) {
     pair.send(0, "shared").await.unwrap();
     pair.control.sleep(SECOND).await;
     pair.end(1, false);
@@ -731,10 +736,22 @@ async fn return_after_an_unreplicated_deletion(pair: &Pair) {
     let request = RemotingCommand::request(RequestCode::DELETE_TOPIC_IN_BROKER, &header);
     assert_eq!(pair.ask(0, request).await.unwrap().response_code(), ResponseCode::SUCCESS);
     pair.control.sleep(SECOND).await;
+}
+
+/// Stops the master, and starts and promotes the stopped slave.
+async fn promote_the_slave(pair: &Pair) {
     pair.end(0, false);
     pair.revive(1);
     pair.control.sleep(SECOND).await;
     pair.promote(1).await;
+}
+
+/// Makes the master delete the topic without its slave, promotes the slave, and restarts the former
+/// master. Returns when the former master knows the topic again.
+async fn return_after_an_unreplicated_deletion(pair: &Pair) {
+    pair.until_in_sync(0, 1).await;
+    delete_without_the_slave(pair).await;
+    promote_the_slave(pair).await;
     // The snapshot for the former master is then ahead of its log for four seconds.
     for _ in 0..20 {
         pair.send(1, &"x".repeat(20_000)).await.unwrap();
@@ -779,6 +796,40 @@ fn former_master_moves_no_consumer_past_the_messages_of_a_truncated_deletion() {
 }
 
 #[test]
+fn slave_moves_no_consumer_past_the_messages_of_a_truncated_deletion() {
+    for seed in 0..5 {
+        run(seed, (FlushMode::Sync, Role::AsyncMaster), async |pair| {
+            let (node, address) = (pair.control.node("three"), "three:10911");
+            let config = BrokerConfig {
+                listen: address.to_owned(),
+                id: 2,
+                configured_id: 2,
+                ha_listen: Some("three:10912".to_owned()),
+                slave_read: true,
+                ..pair.config(1)
+            };
+            pair.until_in_sync(0, 1).await;
+            spawn_broker(&pair.control, &node, config.clone());
+            pair.until_in_sync(0, 2).await;
+            delete_without_the_slave(&pair).await;
+            pair.control.kill(&node);
+            promote_the_slave(&pair).await;
+            pair.control.restart(&node);
+            spawn_broker(&pair.control, &node, config);
+            for _ in 0..100_000 {
+                pair.control.sleep(Duration::from_micros(200)).await;
+                let pull = RemotingCommand::request(RequestCode::PULL_MESSAGE, &pull_header(0));
+                match pair.ask_address(address, pull).await.map(|it| it.response_code()) {
+                    Some(ResponseCode::SUCCESS) => return,
+                    code => assert_ne!(code, Some(ResponseCode::PULL_OFFSET_MOVED)),
+                }
+            }
+            panic!("the message was not restored");
+        });
+    }
+}
+
+#[test]
 fn former_master_that_is_promoted_during_its_catch_up_restores_a_truncated_deletion() {
     for seed in 0..5 {
         run(seed, (FlushMode::Sync, Role::AsyncMaster), async |pair| {
@@ -795,6 +846,57 @@ fn former_master_that_is_promoted_during_its_catch_up_restores_a_truncated_delet
             assert_eq!(pair.send(0, "new").await.unwrap().queue_offset(), stored.len() as i64);
         });
     }
+}
+
+/// Restarts the master alone after a power loss has removed two messages that its slave has.
+async fn lose_a_replicated_tail(pair: &Pair) {
+    pair.until_in_sync(0, 1).await;
+    pair.send(0, "shared").await.unwrap();
+    pair.control.sleep(30 * SECOND).await;
+    for body in ["first", "second"] {
+        pair.send(0, body).await.unwrap();
+    }
+    pair.control.sleep(SECOND / 10).await;
+    pair.end(1, false);
+    pair.end(0, true);
+    pair.revive(0);
+    pair.until_in_sync(0, 0).await;
+}
+
+#[test]
+fn master_that_stored_no_message_after_its_lost_tail_moves_no_consumer_back() {
+    run(1, (FlushMode::Async, Role::AsyncMaster), async |pair| {
+        lose_a_replicated_tail(&pair).await;
+        pair.control.sleep(SECOND).await;
+        assert_eq!(pair.everything(0).await.len(), 1);
+        promote_the_slave(&pair).await;
+        assert_eq!(pair.everything(1).await.len(), 3);
+        pair.revive(0);
+        pair.until_in_sync(1, 1).await;
+        assert_eq!(pair.pull(1, 3).await.response_code(), ResponseCode::PULL_NOT_FOUND);
+    });
+}
+
+#[test]
+fn consumer_skips_no_message_of_a_lost_tail_that_a_promotion_has_brought_back() {
+    run(1, (FlushMode::Async, Role::AsyncMaster), async |pair| {
+        lose_a_replicated_tail(&pair).await;
+        assert_eq!(pair.send(0, "replacement").await.unwrap().queue_offset(), 1);
+        assert_eq!(Pulled::of(pair.pull(0, 1).await).bodies(), ["replacement"]);
+        promote_the_slave(&pair).await;
+        assert_eq!(Pulled::of(pair.pull(1, 2).await).bodies(), ["second"]);
+        sim::fault::slow_disk::files(&pair.control, &pair.nodes[1], "commitlog", 8 * SECOND);
+        pair.revive(0);
+        pair.control.sleep(6 * SECOND).await;
+        let files = pair.control.disk_image(&pair.nodes[0]).cache;
+        let is_truncated = files.keys().any(|path| path.starts_with("store/cut/"));
+        assert!(!is_truncated, "the slave has removed the evidence of an unrecorded fork");
+        sim::fault::slow_disk::files(&pair.control, &pair.nodes[1], "commitlog", Duration::ZERO);
+        pair.until_in_sync(1, 1).await;
+        let moved = pair.pull(1, 3).await;
+        assert_eq!(moved.response_code(), ResponseCode::PULL_OFFSET_MOVED);
+        assert_eq!(header_of::<PullMessageResponseHeader>(&moved).next_begin_offset, 1);
+    });
 }
 
 #[test]

@@ -28,7 +28,7 @@ pub(crate) async fn maintain(rewinds: &Rewinds, log: &StateLog, reports: &LogRep
             Either::Left(Either::Left(fork)) => {
                 tracing::warn!(
                     fork,
-                    "a replica has run alone; consumers will be moved back to where it diverged"
+                    "a replica has served other messages; consumers will be moved back to where it diverged"
                 );
                 fork_count += 1;
                 loss_from(log, fork).await
