@@ -26,6 +26,10 @@ const LOGS_MAX: usize = 4;
 /// a log has nothing that a later log could replace.
 const UNUSED_LOGS: &str = "HOTFIRE_UNUSED_LOGS";
 
+/// The namespace of the logs of decommissioned brokers. It is not saved, because the operator
+/// stops those brokers next.
+const DECOMMISSIONED_LOGS: &str = "HOTFIRE_DECOMMISSIONED_LOGS";
+
 /// The namespace with the address of the last RocketMQ master of each broker name.
 pub(crate) const ROCKETMQ_MASTERS: &str = "HOTFIRE_ROCKETMQ_MASTERS";
 
@@ -73,6 +77,26 @@ impl KnownBrokers {
     /// not pass as a renamed broker.
     pub(crate) fn record_unused_log(&self, kv: &KvStore, name: &str, log: &KnownLog) {
         self.put(kv, UNUSED_LOGS, name, &log.to_string());
+    }
+
+    /// Remembers the log of a broker that was decommissioned in `epoch`. Call this before its logs are
+    /// deleted.
+    pub(crate) fn record_decommission(&self, kv: &KvStore, name: &str, epoch: u64) {
+        if let Some(mut log) = self.logs(kv, name).into_iter().next() {
+            log.epoch = epoch;
+            self.put(kv, DECOMMISSIONED_LOGS, name, &log.to_string());
+        }
+    }
+
+    /// Undoes [`KnownBrokers::record_decommission`].
+    pub(crate) fn forget_decommission(&self, name: &str) {
+        self.unsaved.lock().delete(DECOMMISSIONED_LOGS, name);
+    }
+
+    /// Returns the epoch in which the broker `name` was decommissioned with the log `log_id`.
+    pub(crate) fn decommission_epoch(&self, kv: &KvStore, name: &str, log_id: &str) -> Option<u64> {
+        let log = KnownLog::parse(&self.get(kv, DECOMMISSIONED_LOGS, name)?)?;
+        (log.id == log_id).then_some(log.epoch)
     }
 
     /// Returns the response to a query for a key. A broker name without a used log has its unused log.

@@ -179,6 +179,13 @@ fn reject_replaced(
 ) -> Option<RemotingCommand> {
     let name = &master.broker_name;
     let rejection = RemotingCommand::response_to(request, ResponseCode::SYSTEM_ERROR);
+    let last_epoch = state.known.decommission_epoch(&state.kv, name, &log.id);
+    if master.epoch.is_some() && master.epoch < last_epoch {
+        return Some(rejection.with_remark(format!(
+            "registration rejected: a later master has decommissioned {name}; stop this broker, or \
+             run `hotfire broker forget {name}` to use its store again"
+        )));
+    }
     let leader = state.table().elected_leader(name);
     if is_elected {
         if leader.is_none() {
@@ -248,8 +255,12 @@ pub(crate) async fn unregister(
     let header: UnregisterBrokerRequestHeader = request.header()?;
     reject_outdated(state, connection, &header.broker_name, &header.broker_addr)?;
     state.masters.lock().set(&header.broker_name, &header.broker_addr, None);
+    let epoch = state.table().epochs.get(&header.broker_name).copied();
     state.table().unregister(&header.broker_name, header.broker_id, &header.broker_addr);
     if request.ext_fields.get(DECOMMISSIONED_FIELD) == Some("true") {
+        if let Some(epoch) = epoch {
+            state.known.record_decommission(&state.kv, &header.broker_name, epoch);
+        }
         for namespace in [LOGS, PAIRS, NAMES] {
             if let Err(error) = state.known.delete(&state.kv, namespace, &header.broker_name).await
             {

@@ -58,6 +58,8 @@ pub(crate) async fn delete(
     let DeleteKvConfigRequestHeader { namespace, key } = request.header()?;
     if namespace == GatewayReport::NAMESPACE {
         state.gateways.lock().forget(&key);
+    } else if namespace == protocol::known_brokers::LOGS {
+        state.known.forget_decommission(&key);
     }
     state.known.delete(&state.kv, &namespace, &key).await.map_err(disk_error)?;
     // Replicas that are registered remain known.

@@ -15,6 +15,7 @@ use protocol::header::{
     QueryDataVersionResponseHeader, RegisterBrokerRequestHeader, RegisterBrokerResponseHeader,
     UnregisterBrokerRequestHeader, WipeWritePermRequestHeader, WipeWritePermResponseHeader,
 };
+use protocol::known_brokers::{DECOMMISSIONED_FIELD, LOG_FIELD, LOGS};
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
 use remoting::{Client, ClientConfig, Handles};
 use sim::{Node, World};
@@ -157,6 +158,37 @@ fn late_requests_of_an_earlier_process_do_not_remove_a_restarted_broker() {
         drop(earlier);
         fixture.world.runtime(&fixture.client).clock.sleep(Duration::from_secs(1)).await;
         assert!(client.route("TopicA").await.is_some());
+    });
+}
+
+#[test]
+fn replaced_leader_stays_unregistered_after_a_decommission() {
+    let fixture = fixture(1);
+    fixture.world.block_on(async {
+        let _namesrv = fixture.start().await;
+        let broker = fixture.broker();
+        let lead = async |address, log: &str, epoch: u64| {
+            let mut request = registration(0, address);
+            request.ext_fields.insert("writeNames", "0");
+            request.ext_fields.insert("epoch", epoch.to_string());
+            request.ext_fields.insert(LOG_FIELD, format!("{log}:0:0"));
+            broker.call(request).await.response_code()
+        };
+        assert_eq!(lead(BROKER, "original", 5).await, ResponseCode::SUCCESS);
+        let header = UnregisterBrokerRequestHeader {
+            broker_name: "broker-a".to_owned(),
+            broker_addr: BROKER.to_owned(),
+            ..UnregisterBrokerRequestHeader::default()
+        };
+        let mut request = RemotingCommand::request(RequestCode::UNREGISTER_BROKER, &header);
+        request.ext_fields.insert(DECOMMISSIONED_FIELD, "true");
+        broker.call(request).await;
+        assert_eq!(lead("10.0.0.3:10911", "original", 4).await, ResponseCode::SYSTEM_ERROR);
+        assert_eq!(broker.route("TopicA").await, None);
+        assert_eq!(lead("10.0.0.4:10911", "another", 1).await, ResponseCode::SUCCESS);
+        let logs = DeleteKvConfigRequestHeader { namespace: LOGS.into(), key: "broker-a".into() };
+        broker.call(RemotingCommand::request(RequestCode::DELETE_KV_CONFIG, &logs)).await;
+        assert_eq!(lead("10.0.0.3:10911", "original", 4).await, ResponseCode::SUCCESS);
     });
 }
 
