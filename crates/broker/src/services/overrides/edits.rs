@@ -13,6 +13,9 @@ use crate::services::overrides::proposals::Requester;
 /// The `via` of a change that a leader has copied from its ACL files.
 pub(crate) const VIA_FILE: &str = "file";
 
+/// The maximum number of consecutive edits of one object whose loss a former leader recognises.
+const REPLACED_MAX: usize = 8;
+
 /// Identifies a value without containing its secret key. `None` stands for an absent value.
 pub(super) type Fingerprint = Option<u64>;
 
@@ -49,6 +52,9 @@ pub(super) struct Tracked {
     /// True if the change with `stamp` is an edit that this replica has appended as a leader.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_own_change: bool,
+    /// The changes that the latest edits of this leader have replaced, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    replaced: Vec<Stamp>,
 }
 
 /// How current a replica's state is.
@@ -103,11 +109,11 @@ impl Tracked {
     ) -> Action {
         let is_new_edit = !self.expected.contains(&file);
         self.is_edited |= is_new_edit;
+        let is_unchanged = self.expected.last() == Some(&file);
         let was_leader = self.is_own_change && matches!(progress, Progress::Following(_));
         let may_restore = progress == Progress::Leading || was_leader;
         if latest.is_none() && may_restore && self.stamp.take().is_some() {
             // The state has lost the object, so restore it unless the file is outdated.
-            let is_unchanged = self.expected.last() == Some(&file);
             self.is_edited |= is_unchanged;
             if was_leader && is_unchanged {
                 self.submit(file);
@@ -116,8 +122,14 @@ impl Tracked {
         self.expected = vec![file];
         if let Some(latest) = latest {
             let value = fingerprint(&latest.value);
+            let is_undone = was_leader && self.replaced.contains(&latest.stamp);
             if !self.knows(latest.stamp) {
                 self.accept(latest, is_new_edit, progress);
+            }
+            if is_undone && is_unchanged && value != file && self.knows(latest.stamp) {
+                // A failover has lost this replica's edit, which may have revoked a key.
+                self.is_edited = true;
+                self.submit(file);
             }
             if self.knows(latest.stamp) && value == file && self.submitted.is_empty() {
                 self.is_edited = false;
@@ -181,10 +193,13 @@ impl Tracked {
             // applies unless it would undo a removal.
             Progress::Leading => !replaces(0) || is_new_edit && value.is_some(),
         };
-        self.stamp = Some(latest.stamp);
+        let previous = self.stamp.replace(latest.stamp);
         let own = self.submitted.iter().rposition(|it| *it == value && latest.via == VIA_FILE);
         self.is_own_change =
             own.is_some() && progress == Progress::Leading && self.requester.is_none();
+        self.replaced.extend(previous);
+        let kept = if self.is_own_change { REPLACED_MAX } else { 0 };
+        self.replaced.drain(..self.replaced.len().saturating_sub(kept));
         match own {
             // The operator may have edited the file again since this edit was appended.
             Some(own) => drop(self.submitted.drain(..=own)),
@@ -248,6 +263,18 @@ mod tests {
             let action = tracked.update(file("a"), None, Progress::Following(2));
             assert_eq!(action, if is_own { Action::Replicate } else { Action::Keep });
             assert_eq!(tracked.is_submitted(file("a")), is_own);
+        }
+    }
+
+    #[test]
+    fn a_former_leader_repeats_a_lost_revocation_unless_its_successor_has_made_a_change() {
+        for (latest, is_lost) in [(change("a", 1), true), (change("b", 2), false)] {
+            let mut tracked = Tracked::new(file("a"), Some(change("a", 1).stamp));
+            tracked.update(None, Some(&change("a", 1)), Progress::Leading);
+            tracked.update(None, Some(&change("", 3)), Progress::Leading);
+            let action = tracked.update(None, Some(&latest), Progress::Following(4));
+            assert_eq!(action, if is_lost { Action::Replicate } else { Action::Write });
+            assert_eq!(tracked.is_submitted(None), is_lost);
         }
     }
 
