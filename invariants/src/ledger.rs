@@ -321,6 +321,10 @@ pub struct Ledger {
     pub(crate) releases: Vec<Release>,
     /// The nodes and true times at which disk usage was near or above the ratio for forced deletion.
     pub(crate) full_disks: Vec<(String, u64)>,
+    /// The brokers' `duplicateSendWindow`, if it is set.
+    pub(crate) duplicate_window_ms: Option<u64>,
+    /// The nodes and true times at which disk usage was at or above the level of a warning.
+    pub(crate) filling_disks: Vec<(String, u64)>,
     /// The node and the path of each file that a fault has removed.
     pub(crate) lost_files: Vec<(String, String)>,
     /// The nodes and true times at which a store was replaced by a copy.

@@ -112,6 +112,16 @@ impl Watch {
         self.ledger.namesrv_partitioned_ms.get_or_insert(at_ms);
     }
 
+    /// Sets the brokers' `duplicateSendWindow`.
+    pub fn deduplicate(&mut self, window_ms: u64) {
+        self.ledger.duplicate_window_ms = (window_ms > 0).then_some(window_ms);
+    }
+
+    /// Records that the disk of `node` is full enough for a warning at `at_ms` of true time.
+    pub fn disk_is_filling(&mut self, at_ms: u64, node: &str) {
+        self.ledger.filling_disks.push((node.to_owned(), at_ms));
+    }
+
     /// Records that the disk of `node` is full enough for forced deletion at `at_ms` of true time.
     pub fn disk_is_full(&mut self, at_ms: u64, node: &str) {
         self.ledger.full_disks.push((node.to_owned(), at_ms));

@@ -3,6 +3,7 @@
 use super::samples::{Sample, samples};
 use crate::fault_free::Faults;
 use crate::invariant::Rule;
+use crate::model::Written;
 use crate::prelude::*;
 use crate::world::SETTLE_MS;
 
@@ -17,7 +18,7 @@ const CLAIM: Claim = Claim {
                names that group.",
     source: "the warnings about a group's lag disappear with its messages",
     limits: "Requires no outage from the leader's deletion to the next check, and that neither the \
-             group nor its topic was deleted. Covers the groups of E8.",
+             group nor its topic was deleted between the message and that check. Covers the groups of E8.",
 };
 
 fn on_model(model: &Model<'_>, found: &mut Found) {
@@ -31,12 +32,6 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
             let own = model.ledger.deletions(&replica.node);
             deletions.extend(own.filter(|deletion| is_leader(deletion.at_ms)));
         }
-        let deleted_groups = Vec::from_iter(
-            log.tree.records.iter().flat_map(|written| written.record.changes("deleteGroup")),
-        );
-        let deleted_topics = Vec::from_iter(
-            log.tree.records.iter().flat_map(|written| written.record.changes("deleteTopic")),
-        );
         for deletion in deletions {
             let is_later = |sample: &&Sample<'_>| deletion.at_ms + COUNTED_MS_MAX < sample.from_ms;
             let Some(sample) = checks.iter().find(is_later) else { continue };
@@ -48,8 +43,16 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
                 let is_reported = sample.reports(log.name, |finding| {
                     finding.kind == "unconsumed-deleted" && finding.name == group
                 });
-                let is_deleted = deleted_groups.iter().any(|change| change["group"] == group)
-                    || deleted_topics.iter().any(|change| change["topic"] == message.record.topic);
+                let later = log.tree.records[message.index..].iter();
+                let mut before_check = later.take_while(|written| written.at_ms() <= sample.to_ms);
+                let is_deleted = before_check.any(|Written { record, .. }| {
+                    let topic = &message.record.topic;
+                    record.changes("deleteGroup").iter().any(|change| change["group"] == group)
+                        || record
+                            .changes("deleteTopic")
+                            .iter()
+                            .any(|change| change["topic"] == *topic)
+                });
                 found.check(is_reported || is_deleted, [sample.index], || {
                     format!("the check does not report that {group} lost messages in {deletion:?}")
                 });

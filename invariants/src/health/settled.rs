@@ -56,6 +56,7 @@ const CLAIM: Claim = Claim {
     sentence: "A healthy, settled cluster has no findings except those that wait for an operator.",
     source: "operators ignore a check that reports a healthy cluster",
     limits: "A cluster is settled 45 s after its last fault, or after 10 s if it has converged. \
+             A warning about a filling disk must be true. \
              The groups other than the canary's are not checked.",
 };
 
@@ -65,11 +66,22 @@ fn on_model(model: &Model<'_>, found: &mut Found) {
             format!("the check of a healthy cluster failed: {:?}", sample.report.error)
         });
         for finding in &sample.report.findings {
-            found.check(awaits_operator(finding), [sample.index], || {
+            let is_true =
+                finding.kind == "disk-filling" && has_filling_disk(model, sample, finding);
+            found.check(is_true || awaits_operator(finding), [sample.index], || {
                 format!("a healthy cluster has the finding {}: {finding:?}", finding.kind)
             });
         }
     }
+}
+
+/// Returns true if the simulator has measured the usage that `finding` reports about its broker name.
+fn has_filling_disk(model: &Model<'_>, sample: &Sample<'_>, finding: &Finding) -> bool {
+    let period = sample.from_ms.saturating_sub(PROBE_MS)..=sample.to_ms;
+    let replicas = model.cluster.get(&finding.broker).map_or(&[][..], |broker| &broker.copies);
+    model.ledger.filling_disks.iter().any(|(node, at_ms)| {
+        period.contains(at_ms) && replicas.iter().any(|replica| replica.node == *node)
+    })
 }
 
 fn awaits_operator(finding: &Finding) -> bool {

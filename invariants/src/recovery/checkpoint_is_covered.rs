@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::disk::{Checkpoint, Record, missing};
+use crate::disk::{Checkpoint, DiskImage, Record, missing};
 use crate::prelude::*;
 
 /// Checks invariant S6; see [`CLAIM`].
@@ -30,13 +30,9 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
         return;
     }
     let is_struck = |queue: (&str, u32), at| world.ledger.is_made_anew(&disk.node, queue, at);
-    // The page cache hides a misdirected write from the repair, until the next power failure.
-    let mut cached =
-        world.ledger.of(&disk.node).rev().take_while(|it| it.fault != Fault::PowerLoss);
-    let is_hidden = cached.any(|it| matches!(it.fault, Fault::Misdirected { .. }));
     let wrong = wrong(disk, checkpoint, durable_to, is_struck).or_else(|| {
-        let device = disk.device.as_ref().filter(|_| !is_hidden)?;
-        let lost = missing(disk, device, durable_to, is_struck)?;
+        let device = without_hidden_writes(world, disk)?;
+        let lost = missing(disk, &device, durable_to, is_struck)?;
         Some(format!("{lost} is not on the device"))
     });
     found.check(wrong.is_none(), [], || {
@@ -45,6 +41,25 @@ fn check(world: &World<'_>, disk: &NodeDisk, found: &mut Found) {
             wrong.unwrap_or_default()
         )
     });
+}
+
+/// Returns the device as if no write since the last power failure had been misdirected. The page cache
+/// hides such a write from the broker.
+fn without_hidden_writes(world: &World<'_>, disk: &NodeDisk) -> Option<DiskImage> {
+    let mut device = disk.device.clone()?;
+    let faults = world.ledger.of(&disk.node).rev().map(|entry| &entry.fault);
+    for fault in faults.take_while(|fault| **fault != Fault::PowerLoss) {
+        let Fault::Misdirected { path, offset, len } = fault else { continue };
+        let Some((stored, cached)) = device.get_mut(path).zip(disk.image.get(path)) else {
+            continue;
+        };
+        let end = ((offset + len) as usize).min(stored.len()).min(cached.len());
+        let range = end.min(*offset as usize)..end;
+        let mut corrected = stored.to_vec();
+        corrected[range.clone()].copy_from_slice(&cached[range]);
+        *stored = corrected.into();
+    }
+    Some(device)
 }
 
 /// Describes the first way in which the disk contradicts the checkpoint, if any.

@@ -130,7 +130,7 @@ const STORED_ONCE: Claim = Claim {
                its response.",
     source: "SendResult.queueOffset; with Q2, this orders a queue by real time",
     limits: "Covers plain messages. A broker that deduplicates stores a repeated request again \
-             after retention has deleted the original from its disk.",
+             after duplicateSendWindow, or after retention has deleted the original.",
 };
 
 fn attempt_is_stored_once(model: &Model<'_>, found: &mut Found) {
@@ -138,13 +138,11 @@ fn attempt_is_stored_once(model: &Model<'_>, found: &mut Found) {
         for log in &model.logs {
             let is_original = |it: &&Written| it.record.topic == sent.topic && log.is_kept(it);
             for pair in Vec::from_iter(log.records_of(sent.id).filter(is_original)).windows(2) {
-                let writer = &log.broker.copies[pair[1].copies[0].replica].node;
-                let is_only_in_tier = log.has_tier
-                    && model.ledger.deletions(writer).any(|deletion| {
-                        pair[0].record.address < deletion.end && deletion.at_ms <= pair[1].at_ms()
-                    });
-                let is_deleted = is_only_in_tier || log.is_trimmed(pair[0], pair[1].at_ms());
-                found.check(is_deleted, sent.indices(), || {
+                let [first_ms, second_ms] = [0, 1].map(|at| pair[at].record.store_timestamp);
+                let window_ms = model.ledger.duplicate_window_ms;
+                let is_legal = window_ms.is_some_and(|window_ms| first_ms + window_ms <= second_ms)
+                    || log.is_trimmed(pair[0], pair[1].at_ms());
+                found.check(is_legal, sent.indices(), || {
                     let at = [pair[0].record.address, pair[1].record.address];
                     format!("{} is stored twice, at log offsets {at:?}", sent.id)
                 });

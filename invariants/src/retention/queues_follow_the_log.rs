@@ -26,26 +26,17 @@ fn when_quiet(world: &World<'_>, disks: &[NodeDisk], found: &mut Found) {
             continue;
         }
         let deletions = since.iter().filter_map(|entry| match &entry.fault {
-            Fault::Deleted(deletion) if entry.at_ms + FOLLOW_MAX_MS <= now_ms => {
-                Some((deletion.end, entry.at_ms))
-            }
+            Fault::Deleted(deletion) if entry.at_ms + FOLLOW_MAX_MS <= now_ms => Some(deletion.end),
             _ => None,
         });
-        let Some((log_start, deleted_ms)) = deletions.max() else { continue };
+        let Some(log_start) = deletions.max() else { continue };
         found.about(Some(&disk.node));
         for (key, queue) in &disk.queues {
             let stale = queue.entries.iter().take_while(|at| at.address < log_start);
             let stale_to = stale.last().map_or(0, |entry| entry.offset + 1);
             let first = queue.entries.first().map_or(0, |entry| entry.offset);
             let next_file = queue.file_starts.iter().copied().find(|start| *start > first);
-            // A file that was the last at the deletion remains until the next deletion.
-            let is_later = |start: u64| {
-                let first = queue.entries.iter().find(|entry| entry.offset == start);
-                let record = first.and_then(|entry| disk.log.at(entry.address));
-                record.is_some_and(|record| record.store_timestamp > deleted_ms)
-            };
-            let holds = next_file
-                .is_none_or(|start| stale_to < start || queue.max() <= start || is_later(start));
+            let holds = next_file.is_none_or(|start| stale_to < start || queue.max() <= start);
             found.check(holds, [], || {
                 format!(
                     "queue {key:?} still has files that start at {:?}, although its messages \

@@ -9,7 +9,7 @@ use crate::world::SETTLE_MS;
 
 /// The time before a process exit in which checks may be repeated later, in ms, because their count
 /// was not yet persisted.
-const WRITTEN_WITHIN_MS: u64 = 18_000;
+const WRITTEN_WITHIN_MS: u64 = 10_000;
 
 /// Checks invariant T7; see [`CLAIM`].
 #[derive(Debug, Default)]
@@ -21,10 +21,10 @@ pub(crate) struct CheckLimit {
 const CLAIM: Claim = Claim {
     id: "T7",
     sentence: "A half message gets at most transactionCheckMax transaction checks, not counting \
-               checks in the 18 s before its broker exits.",
+               checks in the 10 s before its broker exits.",
     source: "internals.md §9.3; RocketMQ #7240, #9486: dozens of checks for one half message",
-    limits: "Counts the checks without a fault for 18 s afterwards, because the count is \
-             persisted with each snapshot, at most 15 s apart.",
+    limits: "Counts the checks without a fault for 10 s afterwards, because the count is \
+             persisted in the background.",
 };
 
 impl Invariant for CheckLimit {

@@ -65,6 +65,7 @@ impl Deduplicator {
         rng: &Rng,
         window: Duration,
     ) -> io::Result<Self> {
+        store.keep_newest_local(window, READ_LEN_MAX);
         let seed = rng.stream("deduplication").next_u64();
         let deduplicator = Self {
             seed,

@@ -12,9 +12,10 @@ use std::time::Duration;
 use runtime::DiskSpace;
 
 use super::leader::RetentionLeader;
-use super::policy::{Conditions, Reason, is_above, is_due, select_segments};
+use super::policy::{Candidate, Conditions, Reason, is_above, is_due, select_segments};
 use super::task::Cleaner;
 use crate::log_start::SavedStart;
+use crate::segment_set::Segment;
 
 /// How long a full replica waits for a release, in addition to the interval between two passes.
 const RELEASE_WAIT: Duration = Duration::from_secs(5);
@@ -113,11 +114,11 @@ impl Cleaner {
             return Vec::new();
         }
         let candidates = self.candidates();
-        let own = select_segments(if decides { &candidates } else { &[] }, conditions, &policy);
+        let movable = &candidates[..self.count_movable(&segments, &candidates)];
+        let own = select_segments(if decides { movable } else { &[] }, conditions, &policy);
         // A voter that has deleted expired segments must not wait for `deleteWhen` to be whole.
         let any_hour = Conditions { manual: true, space: None, ..*conditions };
-        let expired =
-            select_segments(&candidates, &any_hour, &policy).len().min(count_before(by_any));
+        let expired = select_segments(movable, &any_hour, &policy).len().min(count_before(by_any));
         let reason = |at| match at {
             _ if at < released => Some(Reason::Released),
             _ if at < expired => Some(Reason::Expired),
@@ -125,6 +126,20 @@ impl Cleaner {
             _ => own.get(at).copied(),
         };
         (0..candidates.len()).map_while(reason).collect()
+    }
+
+    /// Returns the number of `candidates` before the first one that must stay out of the bucket.
+    fn count_movable(&self, segments: &[Segment], candidates: &[Candidate]) -> usize {
+        let newest_local = *self.state.newest_local.lock();
+        let Some((age, len_max)) = newest_local.filter(|_| self.is_tiered()) else {
+            return candidates.len();
+        };
+        let since_ms = self.clock.now_ms().saturating_sub(age.as_millis() as u64);
+        let since_offset = self.log.appended.reached().saturating_sub(len_max);
+        let is_movable = |(segment, candidate): &(&Segment, &Candidate)| {
+            segment.end() <= since_offset || candidate.newest_ms.is_none_or(|time| time < since_ms)
+        };
+        segments.iter().zip(candidates).take_while(is_movable).count()
     }
 
     /// Releases the log before `end` if this replica may do so.

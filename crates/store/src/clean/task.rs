@@ -98,6 +98,8 @@ pub(crate) struct CleanerState {
     /// Set if unexpired messages move to a bucket. Contains the time for which segments stay on the
     /// disk, unless the policy determines it.
     pub(crate) tier: std::sync::OnceLock<Option<Duration>>,
+    /// See [`crate::Store::keep_newest_local`].
+    pub(crate) newest_local: Mutex<Option<(Duration, u64)>>,
     /// When the first of the consecutive passes that found the disk full began.
     pub(super) full_since: Mutex<Option<Monotonic>>,
     /// Whether the last measured disk usage required forced deletion.

@@ -16,6 +16,12 @@ impl Store {
         self.0.cleaner.state.tier.get_or_init(|| local_time);
     }
 
+    /// Keeps the records that [`Store::each_newest`] reads on the disk, instead of moving them to a
+    /// bucket. Has no effect without a bucket.
+    pub fn keep_newest_local(&self, age: Duration, len_max: u64) {
+        *self.0.cleaner.state.newest_local.lock() = Some((age, len_max));
+    }
+
     /// Returns the log offsets of the segments whose records are all durable, visible and
     /// dispatched, oldest first. A range includes any lost file that follows its segment.
     pub fn closed_segments(&self) -> Vec<Range<u64>> {

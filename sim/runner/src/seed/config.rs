@@ -184,7 +184,8 @@ pub(crate) fn draw_intervals(config: &mut BrokerConfig, plan: &Plan, rng: &Rng) 
     if let Some(peers) = config.peers.as_mut().filter(|_| plan.has(Feature::ProductionTick)) {
         peers.tick_ms = server_config::broker::ELECTION_TICK_MS;
     }
-    if rng.chance(0.7) {
+    // The number of transaction checks is saved with the snapshots, and T7 checks the default.
+    if rng.chance(0.7) && !plan.has(Feature::Transact) {
         config.flush_consumer_offset_interval_ms = SNAPSHOT_INTERVAL_MS;
     }
 }

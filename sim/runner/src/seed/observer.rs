@@ -192,12 +192,14 @@ impl Observer {
         has_converged
     }
 
-    /// Records the disks that are full enough to justify a release.
+    /// Records the disks that are full enough to justify a warning or a release.
     fn measure_disks(&mut self, now_ms: u64) {
         for node in self.control.nodes().iter().filter(|it| it.name().starts_with("broker")) {
-            if sim::fault::full_disk::used_percent(&self.control, node)
-                >= self.policy.disk_forcible_percent
-            {
+            let used_percent = sim::fault::full_disk::used_percent(&self.control, node);
+            if used_percent >= self.policy.disk_filling_percent() {
+                self.watch.disk_is_filling(now_ms, node.name());
+            }
+            if used_percent >= self.policy.disk_forcible_percent {
                 self.watch.disk_is_full(now_ms, node.name());
             }
         }

@@ -105,6 +105,7 @@ pub(super) fn prepare(control: &Control, plan: &Plan, tier: Option<&Tier>) -> Di
     let mut watch = Watch::new(cluster, invariants::all());
     watch.locate_namesrvs(plan.namesrv_hosts());
     watch.retain_transactions(brokers.first().map_or(0, |it| it.1.store.retention.reserved_ms));
+    watch.deduplicate(brokers.first().map_or(0, |it| it.1.duplicate_window_ms));
     watch.keep_unconsumed(plan.has(sim_capsule::Feature::KeepUnconsumed));
     // All brokers of a run have the same retention policy.
     let policy = plan.brokers.first().map(super::config::retention).unwrap_or_default();

@@ -22,6 +22,9 @@ use super::operator::{Operator, Step, share};
 use super::staging;
 use crate::outcome::BrokenInvariant;
 
+/// The time by which the window of deduplication exceeds `tierLocalTime`, in ms.
+const WINDOW_EXCESS_MS: u64 = 10_000;
+
 /// How long the broker of the final restore runs before it is read.
 const SUCCESSOR_TIME: Duration = Duration::from_secs(5);
 /// The time limit for the backup to reach the end of the log when there are no faults.
@@ -70,6 +73,9 @@ impl Tier {
         set("tierDeleteDelay", self.plan.delete_delay_ms.to_string());
         set("tierCacheBytes", self.plan.cache_bytes.to_string());
         let retention = &mut config.store.retention;
+        // The messages of the window stay on the disk, so a long window would keep the bucket unread.
+        let window_ms_max = retention.reserved_ms + WINDOW_EXCESS_MS;
+        config.duplicate_window_ms = config.duplicate_window_ms.min(window_ms_max);
         // A leader rarely lasts for the default interval of 10 s.
         retention.interval_ms = 2_000;
         if let Some(default_ms) = self.plan.default_retention_ms {
