@@ -21,9 +21,11 @@ mod metadata;
 mod monitoring;
 mod pending;
 mod plan;
+mod policies;
 mod pop;
 mod queues;
 mod recreation;
+mod replica_pulls;
 mod revocation;
 pub(crate) mod session;
 mod settings;
@@ -209,6 +211,8 @@ impl Operator {
             Procedure::FailingGroup => cx.run(failing::fail_messages(cx)),
             Procedure::Purge => cx.run(queues::purge_topic(cx)),
             Procedure::MessageStatus => cx.run(message_status::follow_messages(cx)),
+            Procedure::Policies => cx.run(policies::compare_decisions(cx)),
+            Procedure::ReplicaPulls => cx.run(replica_pulls::pull_each_offset(cx)),
             Procedure::Closing => cx.run(closing::close_after_requests(cx)),
             Procedure::LongPolls => cx.run(pop::long_poll::wake_consumer(cx)),
             Procedure::Redrive => cx.run(pop::redrive::redrive(cx)),

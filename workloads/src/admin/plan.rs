@@ -74,6 +74,10 @@ pub enum Procedure {
     FailingGroup,
     /// Crashes POP consumers with one message of their batch.
     Poison,
+    /// Compares the decisions for random policies with a model.
+    Policies,
+    /// Pulls from any replica, and checks the offsets in its responses.
+    ReplicaPulls,
 }
 
 impl Procedure {
@@ -128,6 +132,9 @@ impl Procedure {
         Self::Poison,
         Self::Poison,
     ];
+
+    /// The cheap procedures that always run after the faults.
+    const ALWAYS: [Self; 2] = [Self::Policies, Self::ReplicaPulls];
 
     /// Returns true if the procedure reads its own replicated changes, which a follower may not
     /// have received yet.
@@ -189,7 +196,8 @@ pub fn plan(rng: &Rng, number: u32, procedures: Span, lasts_ms: u64) -> Plan {
         seed: rng.next_u64() as u32,
     };
     let ops = (0..count).map(|_| op(Procedure::ALL, 3 * lasts_ms / (2 * count))).collect();
-    let final_ops = (0..count.div_ceil(3)).map(|_| op(Procedure::FINAL, 1_000)).collect();
+    let mut final_ops = Vec::from_iter((0..count.div_ceil(3)).map(|_| op(Procedure::FINAL, 1_000)));
+    final_ops.extend(Procedure::ALWAYS.map(|procedure| op(&[procedure], 1_000)));
     Plan { number, ops, final_ops }
 }
 

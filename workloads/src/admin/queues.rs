@@ -1,6 +1,7 @@
 //! The procedures that add queues to a topic and purge a topic.
 
 use hotfire_client::GroupChange;
+use protocol::access::BY_DESTINATION;
 use protocol::{RequestCode as Code, ResponseCode as Status};
 use runtime::sometimes;
 use serde_json::json;
@@ -56,5 +57,14 @@ pub(super) async fn purge_topic(cx: &Context<'_>) -> Step {
     cx.send("c", &[]).await?;
     sometimes!("admin: a topic was purged");
     cx.check("the queue after a purge", cx.read(name, start).await?, ["c"])?;
-    session.ok(session.pop_request(json!({}))).await?.has_messages(&["c"])
+    session.ok(session.pop_request(json!({}))).await?.has_messages(&["c"])?;
+    for topic in [message::topic::SCHEDULE, message::topic::TIMER] {
+        let query = json!({
+            "topic": topic, "key": format!("{name}-delayed"), "maxNum": 1, "beginTimestamp": 0,
+            "endTimestamp": i64::MAX, BY_DESTINATION: true,
+        });
+        let found = session.call(session.queue_request(Code::QUERY_MESSAGE, query)).await?;
+        found.check("the lookup of a purged message", found.code() == Status::SUCCESS, false)?;
+    }
+    Ok(())
 }

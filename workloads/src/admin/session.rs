@@ -329,7 +329,7 @@ impl Response {
             && self.remark().contains("from the disk")
     }
 
-    fn is_transient(&self) -> bool {
+    pub(super) fn is_transient(&self) -> bool {
         // A forwarded request that times out, or a write without a quorum, returns SYSTEM_ERROR.
         // A change with a new record version is refused until every replica has connected once.
         let causes = ["outcome is unknown", "has not reported its version"];
