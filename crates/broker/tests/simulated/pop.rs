@@ -1006,6 +1006,29 @@ fn each_consumer_gets_one_suspect_and_its_waiting_pop_gets_the_next() {
 }
 
 #[test]
+fn parked_message_of_a_running_consumer_follows_the_lower_offsets() {
+    run(7_505, config(FlushMode::Sync), async |scene| {
+        scene.send("held").await;
+        scene.control.sleep(SECOND).await;
+        let long = PopMessageRequestHeader { invisible_time: 27_000, ..header() };
+        assert_eq!(bodies(&pop_as(&scene, "slow", &long).await), ["held"]);
+        for body in ["suspect", "parked"] {
+            scene.send(body).await;
+        }
+        scene.control.sleep(SECOND).await;
+        for client in ["crashing", "returning"] {
+            let worker = scene.another_client();
+            assert_eq!(pop_as(&worker, client, &header()).await.len(), 2);
+            worker.disconnect();
+            scene.control.sleep(11 * SECOND).await;
+        }
+        assert_eq!(bodies(&pop_as(&scene, "other", &header()).await), ["suspect"]);
+        scene.control.sleep(5 * SECOND).await;
+        assert_eq!(bodies(&pop_as(&scene, "returning", &header()).await), ["held", "parked"]);
+    });
+}
+
+#[test]
 fn suspects_do_not_queue_behind_a_consumer_that_rejects_by_silence() {
     run(7_503, config(FlushMode::Sync), async |scene| {
         crash_twice(&scene, 3).await;

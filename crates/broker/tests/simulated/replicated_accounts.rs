@@ -835,6 +835,24 @@ fn a_master_ignores_the_changes_of_a_slave_that_lacks_its_administrators_key() {
 }
 
 #[test]
+fn a_master_ignores_the_file_of_a_former_master_that_lacks_its_administrators_key() {
+    run(3351, async |on| {
+        let pair = Secured::start(on, 2).await;
+        pair.kill(0);
+        pair.ok(1, request(Code::PROMOTE_BROKER, &[])).await;
+        pair.on.sleep(10).await;
+        pair.kill(1);
+        pair.write_file(1, &ROOT_ONLY.replace("12345678", "another-secret"));
+        lost_files::remove(&pair.on.control, &pair.on.node(1), |it| it.contains("accountHistory"));
+        pair.restart(1, pair.config(1)).await;
+        pair.write_file(0, &with_shop(SECRET));
+        pair.restart(0, pair.config(0)).await;
+        pair.assert_stays_revoked(1).await;
+        assert_eq!(pair.users(0).await, ["the-shop"]);
+    });
+}
+
+#[test]
 fn a_revoked_administrator_creates_no_account_through_a_slave() {
     run(3350, async |on| {
         let pair = Secured::start(on, 2).await;
