@@ -74,7 +74,7 @@ pub use operators::dead_letters::{DeadLetter, Resent, Retried};
 pub use operators::delayed::DelayedQuery;
 pub use operators::group_settings::{ConsumeMode, GroupChange, effective_retry_limit};
 pub use operators::inspector::Inspector;
-pub use operators::lag::{Lag, PopLags};
+pub use operators::lag::{Lag, LagSum, PopLags};
 pub use operators::leadership::choose_successor;
 pub use operators::members::{Member, MemberChange};
 pub use operators::owned_topics::owned_topics;

@@ -98,6 +98,34 @@ pub(crate) fn is_json(text: &str) -> bool {
         && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
 }
 
+/// Decodes the `\uXXXX` escapes of JSON text. Quotes, backslashes, control characters and unpaired
+/// surrogates stay escaped.
+pub(crate) fn decode_escapes(mut text: &str) -> String {
+    const ESCAPE_LEN: usize = 6;
+    let mut decoded = String::with_capacity(text.len());
+    while let Some(start) = text.find('\\') {
+        decoded.push_str(&text[..start]);
+        text = &text[start..];
+        let unit = |index: usize| {
+            let escape = text.get(index * ESCAPE_LEN..(index + 1) * ESCAPE_LEN)?;
+            u16::from_str_radix(escape.strip_prefix("\\u")?, 16).ok()
+        };
+        let character = char::decode_utf16((0..2).map_while(unit)).next().and_then(Result::ok);
+        match character.filter(|it| !it.is_control() && !matches!(it, '"' | '\\')) {
+            Some(character) => {
+                decoded.push(character);
+                text = &text[character.len_utf16() * ESCAPE_LEN..];
+            }
+            None => {
+                let (kept, rest) = text.split_at(if text.starts_with("\\\\") { 2 } else { 1 });
+                decoded.push_str(kept);
+                text = rest;
+            }
+        }
+    }
+    decoded + text
+}
+
 #[cfg(test)]
 mod tests {
     use jiff::tz::{Offset, TimeZone};
@@ -124,5 +152,13 @@ mod tests {
             [NONE, "0", "-1,200"]
         );
         assert_eq!([None, Some(0.25), Some(1234.5)].map(rate), [NONE, "0.2", "1,235"]);
+    }
+
+    #[test]
+    fn only_the_escapes_of_printable_characters_are_decoded() {
+        assert_eq!(decode_escapes(r"\u8ba2\u5355 \uD83D\uDE00\u003c"), "订单 😀<");
+        for kept in [r"\\u8ba2", r"\u0022\u005c\u001b\n", r"\ud83d", r"\u8b订", "\\"] {
+            assert_eq!(decode_escapes(kept), kept);
+        }
     }
 }

@@ -31,6 +31,41 @@ impl Lag {
     }
 }
 
+/// The lag of a consumer group in one topic, with the time that a stuck queue has reached.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LagSum {
+    /// The number of messages that the group has not consumed yet.
+    pub messages: i64,
+    /// See [`Lag::consumed_to_ms`].
+    pub newest_ms: i64,
+    /// The oldest store time up to which a lagging queue is consumed. It is 0 if that time is unknown for
+    /// any lagging queue, and `None` if no queue lags.
+    pub oldest_ms: Option<i64>,
+}
+
+impl LagSum {
+    /// Adds the lag of one queue.
+    pub fn add(&mut self, offsets: &OffsetWrapper) {
+        let messages = (offsets.broker_offset - offsets.consumer_offset).max(0);
+        let newest_ms = offsets.last_timestamp;
+        self.merge(&Self { messages, newest_ms, oldest_ms: (messages > 0).then_some(newest_ms) });
+    }
+
+    /// Adds the lag of other queues.
+    pub fn merge(&mut self, other: &Self) {
+        self.messages += other.messages;
+        self.newest_ms = self.newest_ms.max(other.newest_ms);
+        self.oldest_ms = self.oldest_ms.into_iter().chain(other.oldest_ms).min();
+    }
+
+    /// Returns the store time up to which the group has consumed every queue, or 0 if it is unknown. The
+    /// newest time of all queues would hide a stuck queue.
+    pub fn consumed_to_ms(&self) -> i64 {
+        self.oldest_ms.unwrap_or(self.newest_ms)
+    }
+}
+
 /// The lag of POP groups, summed over brokers. Collect it from the results of
 /// [`Inspector::pop_lag`](crate::Inspector::pop_lag), with `None` for each broker that failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,5 +109,17 @@ mod tests {
         let counts = sum.lags.values().map(|it| (it.ready, it.in_flight, it.consumers.len()));
         assert_eq!((counts.collect::<Vec<_>>(), sum.is_complete), (vec![(5, 4, 1)], true));
         assert!(!PopLags::from_iter([popped, None]).is_complete);
+    }
+
+    #[test]
+    fn the_oldest_lagging_queue_determines_the_displayed_time() {
+        let mut lag = LagSum::default();
+        for (broker_offset, last_timestamp, expected) in
+            [(0, 10, 10), (5, 30, 30), (5, 20, 20), (5, 40, 20), (5, 0, 0)]
+        {
+            lag.add(&OffsetWrapper { broker_offset, last_timestamp, ..OffsetWrapper::default() });
+            assert_eq!(lag.consumed_to_ms(), expected);
+        }
+        assert_eq!(lag.newest_ms, 40);
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hotfire_client::health::{Report, Survey};
-use hotfire_client::{Lag, Master, RetryCounts};
+use hotfire_client::{LagSum, Master, RetryCounts};
 use protocol::body::{SubscriptionGroupConfig, TopicConfig, TopicStatsTable};
 use runtime::Monotonic;
 use serde::Serialize;
@@ -155,7 +155,7 @@ impl Groups {
 pub(super) struct BrokerGroups {
     pub(super) configs: BTreeMap<String, SubscriptionGroupConfig>,
     /// The lag by group and topic.
-    pub(super) lags: BTreeMap<(String, String), Lag>,
+    pub(super) lags: BTreeMap<(String, String), LagSum>,
     /// The messages delivered per second, by group.
     pub(super) rates: BTreeMap<String, f64>,
     pub(super) retries: RetryCounts,
@@ -169,7 +169,7 @@ pub(crate) struct Group {
     /// The name of each broker, with the group's configuration on that broker.
     pub(crate) configs: Vec<(String, SubscriptionGroupConfig)>,
     /// The group's lag in each topic that it has consumed.
-    pub(crate) topics: BTreeMap<String, Lag>,
+    pub(crate) topics: BTreeMap<String, LagSum>,
     /// The messages delivered per second during the last minute.
     pub(crate) rate: f64,
     /// The number of failed messages that await a retry, if it is known.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hotfire_client::definitions::{Definitions, Table};
-use hotfire_client::{Client, ClientError, Lag, Master, RetryCounts};
+use hotfire_client::{Client, ClientError, LagSum, Master, RetryCounts};
 use message::topic;
 use protocol::body::TopicConfig;
 
@@ -91,8 +91,12 @@ async fn fetch_groups(client: Client, master: Master) -> Result<BrokerGroups, Cl
         Definitions::read(&admin, &master.address, &[Table::Groups]).await.complete()?.groups;
     let progress = admin.progress_at(&master.address).await?;
     let retries = client.inspect(&master.address).retry_counts(None).await.unwrap_or_default();
-    let mut lags = BTreeMap::new();
-    Lag::add_all(&mut lags, &progress);
+    let mut lags = BTreeMap::<_, LagSum>::new();
+    for (group, topics) in progress.consume_stats_list.iter().flatten() {
+        for (queue, offsets) in topics.iter().flat_map(|stats| &stats.offset_table) {
+            lags.entry((group.clone(), queue.topic.clone())).or_default().add(offsets);
+        }
+    }
     let rates =
         progress.consume_stats_list.iter().flatten().map(|(group, topics)| {
             (group.clone(), topics.iter().map(|stats| stats.consume_tps).sum())
@@ -146,9 +150,7 @@ fn merge_groups(warnings: Vec<Text>, parts: Parts<BrokerGroups>) -> Groups {
             group.rate += part.rates.get(name).copied().unwrap_or(0.0);
         }
         for ((name, topic), lag) in &part.lags {
-            let sum = all.entry(name).or_default().topics.entry(topic.clone()).or_default();
-            sum.messages += lag.messages;
-            sum.consumed_to_ms = sum.consumed_to_ms.max(lag.consumed_to_ms);
+            all.entry(name).or_default().topics.entry(topic.clone()).or_default().merge(lag);
         }
     }
     let retries: RetryCounts = parts.values().map(|part| &part.retries).collect();

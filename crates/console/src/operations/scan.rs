@@ -16,6 +16,7 @@ use serde::Serialize;
 use super::message_info::MessageInfo;
 use crate::cluster::{CONSOLE_GROUP, Cluster, PAGE_TIMEOUT};
 use crate::error::Error;
+use crate::format;
 
 /// The maximum number of messages that one request examines.
 const SCANNED_MAX: u64 = 20_000;
@@ -103,7 +104,7 @@ impl Criteria {
             let searched =
                 body.as_ref().map(|it| it.bytes.to_ascii_lowercase()).unwrap_or_default();
             cost = cost.max(searched.len());
-            is_match = memchr::memmem::find(&searched, wanted.as_bytes()).is_some();
+            is_match = contains(&searched, wanted);
             is_inconclusive = !is_match && body.is_none_or(|body| !body.is_complete);
         }
         Examined {
@@ -115,6 +116,14 @@ impl Criteria {
                 .then(|| Box::new(MessageInfo::new(broker, stored, self.includes_content))),
         }
     }
+}
+
+/// Returns true if `body` contains `wanted`, either literally or with the escapes that many JSON
+/// libraries write. Both are in ASCII lower case.
+fn contains(body: &[u8], wanted: &str) -> bool {
+    let decoded = || format::decode_escapes(&String::from_utf8_lossy(body)).to_ascii_lowercase();
+    memchr::memmem::find(body, wanted.as_bytes()).is_some()
+        || memchr::memmem::find(body, b"\\u").is_some() && decoded().contains(wanted)
 }
 
 /// The state of the scan in one queue.

@@ -237,7 +237,7 @@ pub(crate) async fn show(cx: &Context) -> Result<TopicDetails> {
     let groups = lags.into_iter().map(|(name, lag)| Subscriber {
         name,
         lag: lag.map(|lag| lag.messages),
-        consumed_to_ms: lag.and_then(|lag| timestamp(lag.consumed_to_ms)),
+        consumed_to_ms: lag.and_then(|lag| timestamp(lag.consumed_to_ms())),
     });
     let others =
         brokers.masters().filter(|it| summary.brokers.iter().all(|at| at.broker != it.name));

@@ -37,8 +37,8 @@ pub(crate) fn render(content: &Content) -> Markup {
     }
 }
 
-/// Indents and highlights valid JSON. Tokens are copied unchanged, because parsing would reorder
-/// keys and round large numbers.
+/// Indents and highlights valid JSON. It is not parsed, because that would reorder keys and round
+/// large numbers.
 fn json(text: &str) -> Markup {
     let tokens = tokenize(text);
     let (mut depth, mut parts) = (0_usize, Vec::new());
@@ -58,8 +58,8 @@ fn json(text: &str) -> Markup {
             }
             "," => (None, format!(",{}", line(depth))),
             ":" => (None, ": ".to_owned()),
-            _ if next == ":" => (Some("key"), token.to_owned()),
-            _ if token.starts_with('"') => (Some("string"), token.to_owned()),
+            _ if next == ":" => (Some("key"), format::decode_escapes(token)),
+            _ if token.starts_with('"') => (Some("string"), format::decode_escapes(token)),
             _ => (Some("literal"), token.to_owned()),
         });
     }

@@ -119,6 +119,18 @@ fn a_long_search_stops_reports_its_limit_and_resumes() {
 }
 
 #[test]
+fn a_body_search_finds_text_that_json_has_escaped() {
+    run(64, LOOPBACK, None, async |fixture| {
+        for body in [r#"{"kind":"\u8ba2\u5355"}"#, r#"{"kind":"\u5355"}"#] {
+            fixture.send(Message::new(TOPIC, body)).await;
+        }
+        fixture.control.sleep(SECOND).await;
+        let url = format!("/messages?topic={TOPIC}&body=%E8%AE%A2%E5%8D%95");
+        assert_eq!(fixture.query(&url).await["items"].as_array().map(Vec::len), Some(1));
+    });
+}
+
+#[test]
 fn the_tail_returns_new_messages_and_counts_skipped_messages() {
     run(63, LOOPBACK, None, async |fixture| {
         let mut cursor = String::new();

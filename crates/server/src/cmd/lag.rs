@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use hotfire_client::Lag;
-use protocol::body::{ConsumerConnection, MessageModel, OffsetWrapper};
+use hotfire_client::LagSum;
+use protocol::body::{ConsumerConnection, MessageModel};
 use serde_json::json;
 use text::{grouped, utc};
 
@@ -34,26 +34,9 @@ pub(crate) struct LagArgs {
 /// The lag of a consumer group in one topic.
 #[derive(Default)]
 pub(super) struct TopicLag {
-    pub(super) total: Lag,
-    /// The oldest store time up to which a lagging queue is consumed. It is 0 if that time is
-    /// unknown for any lagging queue, and `None` if no queue lags.
-    oldest_ms: Option<i64>,
+    pub(super) total: LagSum,
     /// True if any broker has reported a message that awaits a retry.
     has_retries: bool,
-}
-
-impl TopicLag {
-    fn add_queue(&mut self, offsets: &OffsetWrapper) {
-        self.total.add(offsets);
-        if offsets.consumer_offset < offsets.broker_offset {
-            self.oldest_ms = Some(self.oldest_ms.unwrap_or(i64::MAX).min(offsets.last_timestamp));
-        }
-    }
-
-    /// Returns the time to display. The newest time of all queues would hide a stuck queue.
-    fn displayed_ms(&self) -> i64 {
-        self.oldest_ms.unwrap_or(self.total.consumed_to_ms)
-    }
 }
 
 /// Prints the lag of consumer groups.
@@ -100,8 +83,8 @@ async fn lags(session: &AdminSession, args: &LagArgs) -> Result<String, Failure>
                 "topic": topic,
                 "lag": lag.total.messages,
                 "awaitingRetry": awaiting.of_topic(group, topic),
-                "consumedToMs": lag.total.consumed_to_ms,
-                "oldestConsumedToMs": lag.oldest_ms.filter(|ms| *ms > 0),
+                "consumedToMs": lag.total.newest_ms,
+                "oldestConsumedToMs": lag.total.oldest_ms.filter(|ms| *ms > 0),
                 "pop": pop.lags.get(key).filter(|_| pop.is_complete),
             })
             .to_string()
@@ -137,7 +120,7 @@ pub(super) async fn progress(
         let Some(list) = session.or_skip(&master.name, response)? else { continue };
         for (group, topics) in list.consume_stats_list.iter().flatten() {
             for (queue, offsets) in topics.iter().flat_map(|stats| &stats.offset_table) {
-                lags.entry((group.clone(), queue.topic.clone())).or_default().add_queue(offsets);
+                lags.entry((group.clone(), queue.topic.clone())).or_default().total.add(offsets);
             }
         }
     }
@@ -154,7 +137,7 @@ async fn group_progress(
         let response = session.admin.progress_of_at(&master.address, group, None).await;
         let Some(stats) = session.or_skip(&master.name, response)? else { continue };
         for (queue, offsets) in &stats.offset_table {
-            lags.entry((group.to_owned(), queue.topic.clone())).or_default().add_queue(offsets);
+            lags.entry((group.to_owned(), queue.topic.clone())).or_default().total.add(offsets);
         }
     }
     Ok(lags)
@@ -185,7 +168,7 @@ pub(super) fn behind(lags: BTreeMap<(String, String), TopicLag>, all: bool) -> V
 
 /// Formats a lag entry as a table row.
 pub(super) fn row(((group, topic), lag): GroupLag) -> Vec<String> {
-    vec![group, topic, count(lag.total.messages), time(lag.displayed_ms())]
+    vec![group, topic, count(lag.total.messages), time(lag.total.consumed_to_ms())]
 }
 
 /// Formats a message count or an offset, showing negative values as 0.
@@ -198,26 +181,5 @@ pub(super) fn time(ms: i64) -> String {
     match u64::try_from(ms) {
         Ok(ms) if ms > 0 => utc(ms),
         _ => "-".to_owned(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_oldest_lagging_queue_determines_the_displayed_time() {
-        let mut lag = TopicLag::default();
-        for (broker_offset, last_timestamp, expected) in
-            [(0, 10, 10), (5, 30, 30), (5, 20, 20), (5, 40, 20), (5, 0, 0)]
-        {
-            lag.add_queue(&OffsetWrapper {
-                broker_offset,
-                last_timestamp,
-                ..OffsetWrapper::default()
-            });
-            assert_eq!(lag.displayed_ms(), expected);
-        }
-        assert_eq!(lag.total.consumed_to_ms, 40);
     }
 }
