@@ -246,11 +246,12 @@ async fn list(session: &AdminSession, args: &TopicListArgs) -> Result<String, Fa
                 queues(config),
                 format_permission(config.perm).to_owned(),
                 broker.clone(),
+                message_type(config),
                 size(name, broker).map_or("-".to_owned(), text::size),
             ]
         })
     });
-    Ok(table(&["TOPIC", "QUEUES", "PERMISSION", "BROKER", "SIZE"], rows))
+    Ok(table(&["TOPIC", "QUEUES", "PERMISSION", "BROKER", "TYPE", "SIZE"], rows))
 }
 
 /// Formats a topic's queue count, with separate write and read counts if they differ.
@@ -258,6 +259,15 @@ fn queues(config: &TopicConfig) -> String {
     match (config.write_queue_nums, config.read_queue_nums) {
         (write, read) if write == read => write.to_string(),
         (write, read) => format!("{write} write, {read} read"),
+    }
+}
+
+/// Formats a topic's message type. A topic with RocketMQ 4's order flag is a FIFO topic too.
+fn message_type(config: &TopicConfig) -> String {
+    match config.attributes.get("message.type") {
+        _ if is_fifo(config) => "fifo".to_owned(),
+        Some(name) => name.to_ascii_lowercase(),
+        None => "-".to_owned(),
     }
 }
 
@@ -272,19 +282,23 @@ fn as_json(config: &TopicConfig) -> serde_json::Value {
     })
 }
 
-/// Formats a topic's retention, with the broker names if the brokers disagree.
-fn retention(brokers: &BTreeMap<String, TopicConfig>) -> String {
-    let format = |it: &TopicConfig| it.retention().map_or("default".into(), text::format_duration);
-    let times: Vec<String> = brokers.values().map(format).collect();
-    match times.first() {
+fn retention(config: &TopicConfig) -> String {
+    config.retention().map_or("default".into(), text::format_duration)
+}
+
+/// Formats one setting of a topic, with the broker names if the brokers disagree.
+fn setting(brokers: &BTreeMap<String, TopicConfig>, format: fn(&TopicConfig) -> String) -> String {
+    let values: Vec<String> = brokers.values().map(format).collect();
+    let text = match values.first() {
         None => "unknown".to_owned(),
-        Some(first) if times.iter().all(|it| it == first) => first.clone(),
+        Some(first) if values.iter().all(|it| it == first) => first.clone(),
         Some(_) => {
             let named =
-                times.iter().zip(brokers.keys()).map(|(it, name)| format!("{it} on {name}"));
+                values.iter().zip(brokers.keys()).map(|(it, name)| format!("{it} on {name}"));
             named.collect::<Vec<_>>().join(", ")
         }
-    }
+    };
+    escape::line(&text)
 }
 
 async fn show(session: &AdminSession, args: &TopicNameArgs) -> Result<String, Failure> {
@@ -336,8 +350,10 @@ async fn show(session: &AdminSession, args: &TopicNameArgs) -> Result<String, Fa
     });
     let groups = if groups.is_empty() { "none".to_owned() } else { groups.join(", ") };
     let table = table(&["BROKER:QUEUE", "MESSAGES", "FIRST", "END", "LAST STORED"], rows);
-    let (retention, groups) = (retention(&brokers), escape::line(&groups));
-    Ok(format!("{table}retention: {}\nconsumed by: {groups}\n", escape::line(&retention)))
+    let message_type = setting(&brokers, message_type);
+    let retention = setting(&brokers, retention);
+    let groups = escape::line(&groups);
+    Ok(format!("{table}type: {message_type}\nretention: {retention}\nconsumed by: {groups}\n"))
 }
 
 /// Creates a topic, or updates an existing topic if `exists` is set.
@@ -460,6 +476,16 @@ async fn delete(session: &AdminSession, args: &TopicDeleteArgs) -> Result<String
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn formats_the_type_of_each_broker_if_they_differ() {
+        let attributes = [("message.type".to_owned(), "DELAY".to_owned())].into();
+        let brokers = [
+            ("a".to_owned(), TopicConfig { attributes, ..TopicConfig::default() }),
+            ("b".to_owned(), TopicConfig { order: true, ..TopicConfig::default() }),
+        ];
+        assert_eq!(setting(&brokers.into(), message_type), "delay on a, fifo on b");
+    }
 
     #[test]
     fn formats_permissions_as_letters() {

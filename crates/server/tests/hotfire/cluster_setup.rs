@@ -381,6 +381,22 @@ fn the_generator_extends_a_directory_without_a_record_and_keeps_its_edits() {
 }
 
 #[test]
+fn instructions_name_the_files_and_restarts_that_the_generator_cannot_provide() {
+    let operator = Operator::new();
+    operator.text("cluster init a b c --out prod");
+    let settings = json!({
+        "tierUrl": "s3://backups/prod",
+        "tierEndpoint": "https://s3.example",
+        "tierCredentialsFile": "bucket.keys",
+    });
+    operator.set_field("settings", settings);
+    let steps = operator.text("cluster add-group prod d e f --offline");
+    assert!(steps.contains("Copy prod/d to d, add bucket.keys from another host"), "{steps}");
+    let steps = operator.text("cluster rotate-ca prod prepare");
+    assert!(steps.contains("Restart the applications"), "{steps}");
+}
+
+#[test]
 fn invalid_changes_write_nothing() {
     let operator = Operator::new();
     operator.text("cluster init a b c --out prod");

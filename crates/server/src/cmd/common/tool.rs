@@ -21,6 +21,10 @@ use crate::failure::Failure;
 use crate::node::tls;
 use crate::term::output;
 
+/// The suggested fix when a name server knows no broker.
+const NO_BROKER: &str =
+    "start a broker or node, and check that its namesrvAddr lists this name server";
+
 /// The environment variable that contains the ACL access key.
 const ACCESS_KEY: &str = "HOTFIRE_ACCESS_KEY";
 /// The environment variable that contains the ACL secret key.
@@ -128,7 +132,7 @@ impl Tool {
                 failure.remedy(NO_GROUP)
             }
             ClientError::BrokerUnknown { broker_name, .. } if broker_name.is_empty() => {
-                failure.remedy(format!("start a broker: hotfire broker -n '{}'", self.namesrv))
+                failure.remedy(NO_BROKER)
             }
             ClientError::BrokerUnknown { .. } => failure.remedy(NO_MASTER),
             ClientError::Remoting(RemotingError::Closed { .. }) => failure.remedy(CLOSED),
@@ -201,16 +205,15 @@ impl Tool {
     /// that a broker is running.
     fn topic_not_found(&self, what: impl Into<String>, topic: &str, remedy: &str) -> Failure {
         let namesrv = &self.namesrv;
-        let start = format!("start a broker: hotfire broker -n '{namesrv}'");
         // Every broker hosts the system topics, so a missing system topic means that no broker is
         // registered.
         if topic::is_system(topic) {
             let cause = format!("no broker is registered at {namesrv}");
-            return Failure::new(what).because(cause).remedy(start);
+            return Failure::new(what).because(cause).remedy(NO_BROKER);
         }
         Failure::new(what)
             .because(format!("topic {topic} does not exist on any broker registered at {namesrv}"))
-            .remedy(format!("check its name; {remedy}. If its broker is down, {start}"))
+            .remedy(format!("check its name; {remedy}. If its broker is down, `hotfire cluster check` reports it"))
     }
 
     /// Converts a failed send into a failure with a suggested fix.

@@ -69,7 +69,7 @@ pub(crate) struct ProduceArgs {
     #[arg(long, value_name = "NUMBER",
           conflicts_with_all = ["delay", "at", "delay_level", "queue"])]
     pub(crate) priority: Option<u32>,
-    /// Print the ID of each stored message, for use with `query --id`
+    /// Print the ID of each stored message, for use with `hotfire message query --id`
     #[arg(long)]
     pub(crate) print_id: bool,
     /// Print one JSON object per stored message, with its ID, queue and offset

@@ -1,10 +1,13 @@
 //! Reports which hosts need a copy, a restart or their first startup.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use serde::Serialize;
+use server_config::properties::values;
 
 use super::directory::ClusterDirectory;
+use super::files::{BROKER_CONF, read_optional};
 use super::host::Host;
 use super::layout::LAYOUT;
 use super::plan::Plan;
@@ -34,6 +37,9 @@ pub(super) struct Change {
     pub(super) directory: String,
     pub(super) files: BTreeSet<String>,
     action: Action,
+    /// The files that the settings of a new node name, and that its directory lacks.
+    #[serde(rename = "missingFiles", skip_serializing_if = "Vec::is_empty")]
+    missing_files: Vec<String>,
 }
 
 impl Report {
@@ -49,7 +55,9 @@ impl Report {
                 let host = plan.server.host.clone();
                 let role = if plan.server.is_node() { "node" } else { "gateway" };
                 let directory = plan.path.display().to_string();
-                report.changes.push(Change { host, role, directory, files, action });
+                let missing_files =
+                    if action == Action::Start { missing_files(&plan.path) } else { Vec::new() };
+                report.changes.push(Change { host, role, directory, files, action, missing_files });
             }
         }
         // The check that follows a restart fails while a new group has not joined.
@@ -90,14 +98,28 @@ impl Report {
     }
 }
 
+/// Returns the files that the broker of `directory` needs for its bucket, unless a copy of the directory
+/// includes them. The generator cannot write those files.
+fn missing_files(directory: &Path) -> Vec<String> {
+    let text = read_optional(&directory.join(BROKER_CONF)).ok().flatten().unwrap_or_default();
+    let Ok(settings) = values(BROKER_CONF, &text) else { return Vec::new() };
+    let is_included = |file: &str| Path::new(file).is_relative() && directory.join(file).exists();
+    let named = ["tierCredentialsFile", "tierCaFile"].iter().filter_map(|key| settings.get(*key));
+    named.filter(|file| !file.is_empty() && !is_included(file)).cloned().collect()
+}
+
 impl Change {
     fn instruction(&self) -> String {
-        let Self { host, role, directory, files, action } = self;
+        let Self { host, role, directory, files, action, missing_files } = self;
         let paths =
             Vec::from_iter(files.iter().map(|file| format!("{directory}/{file}"))).join(" and ");
         match action {
             Action::Copy => format!("Copy {paths} to {host}."),
             Action::Restart => format!("Copy {paths} to {host}, and restart that {role}."),
+            Action::Start if !missing_files.is_empty() => format!(
+                "Copy {directory} to {host}, add {} from another host, and run it with `hotfire node`.",
+                missing_files.join(" and ")
+            ),
             Action::Start => format!("Copy {directory} to {host}, and run it with `hotfire node`."),
         }
     }

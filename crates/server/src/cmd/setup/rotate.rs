@@ -82,7 +82,11 @@ pub(crate) async fn ca(args: RotateArgs) -> Result<(), Failure> {
         }
     }
     let trusted = cluster.root.join(OPERATOR).join(CA_CERTIFICATE);
-    let note = format!("Give {} to all applications and tools that verify TLS.", trusted.display());
+    let mut note =
+        format!("Give {} to all applications and tools that verify TLS.", trusted.display());
+    if args.step == Step::Prepare {
+        note += " Restart the applications, because some SDKs read that file only once.";
+    }
     args.generate(name, &mut cluster, (args.step != Step::Switch).then_some(note))
 }
 
