@@ -1,10 +1,13 @@
 //! `hotfire cluster`: lists the replicas of all known brokers, or checks the cluster's health.
 
+use std::io::{self, IsTerminal};
+
 use clap::{Args, Subcommand};
-use hotfire_client::health::{Finding, Guarantee, Kind, Replica, format_metrics};
+use hotfire_client::health::{Guarantee, Kind, Replica, format_metrics};
 use serde_json::json;
 use text::grouped;
 
+use super::cluster_findings;
 use super::cluster_gateways::{self, ForgetGatewayArgs};
 use super::common::admin::AdminSession;
 use super::common::args::NameServers;
@@ -198,15 +201,16 @@ async fn check(session: &AdminSession, args: &ClusterCheckArgs) -> Result<String
         );
     }
     let findings = &report.findings;
+    let incidents = survey.incidents(findings);
     let text = match args {
         ClusterCheckArgs { prometheus: true, .. } => {
             format_metrics(findings, session.is_complete())
         }
-        ClusterCheckArgs { json: true, .. } => findings.iter().map(finding_line).collect(),
-        _ if !findings.is_empty() => {
-            let rows = findings.iter().cloned().map(finding_row);
-            table(&["SEVERITY", "KIND", "BROKER", "NAME", "DETAIL", "FIX"], rows)
+        ClusterCheckArgs { json: true, .. } => cluster_findings::json_lines(&incidents),
+        _ if !findings.is_empty() && io::stdout().is_terminal() => {
+            cluster_findings::blocks(&incidents)
         }
+        _ if !findings.is_empty() => cluster_findings::rows(&incidents),
         _ if session.is_complete() => "no problems found\n".to_owned(),
         _ => String::new(),
     };
@@ -224,24 +228,6 @@ async fn check(session: &AdminSession, args: &ClusterCheckArgs) -> Result<String
         1 => Err(Failure::new("the check found 1 error")),
         errors => Err(Failure::new(format!("the check found {errors} errors"))),
     }
-}
-
-fn finding_row(finding: Finding) -> Vec<String> {
-    let Finding { kind, broker, name, detail, fix, .. } = finding;
-    let broker = if broker.is_empty() { "-".to_owned() } else { broker };
-    vec![kind.severity().into(), kind.name().into(), broker, name, detail, fix]
-}
-
-fn finding_line(finding: &Finding) -> String {
-    let object = json!({
-        "severity": finding.kind.severity(),
-        "kind": finding.kind.name(),
-        "broker": finding.broker,
-        "name": finding.name,
-        "detail": finding.detail,
-        "fix": finding.fix,
-    });
-    format!("{object}\n")
 }
 
 fn guarantee_line(guarantee: &Guarantee) -> String {

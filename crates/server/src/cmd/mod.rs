@@ -8,6 +8,7 @@ pub(crate) mod broker;
 pub(crate) mod chaos;
 pub(crate) mod clients;
 pub(crate) mod cluster;
+mod cluster_findings;
 mod cluster_gateways;
 pub(crate) mod common;
 pub(crate) mod completion;

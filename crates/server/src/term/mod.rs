@@ -1,5 +1,6 @@
 //! Terminal input and output: tables, colour, prompts, progress bars and logging.
 
+pub(crate) mod block;
 pub(crate) mod colour;
 pub(crate) mod escape;
 pub(crate) mod input;

@@ -260,7 +260,9 @@ fn new_store_rejects_sends_until_an_operator_starts_a_new_history() {
         for _ in 0..2 {
             site.launch_tiering(0).await;
             let remark = site.try_send(0, 0, "rejected").await.remark;
-            assert!(remark.contains("store restore") && remark.contains("new-history"), "{remark}");
+            // `Finding::needs_restore` recognises this command.
+            assert!(remark.contains("hotfire store restore"), "{remark}");
+            assert!(remark.contains("new-history"), "{remark}");
         }
         assert!(site.findings(0).await.contains("tier-conflict"));
         assert_eq!(site.bucket.changes().len(), changes);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use protocol::replication::Standing;
 
 use super::finding::{Finding, Kind};
+use super::incidents::host_of;
 use super::known::KnownBroker;
 use super::survey::{Replica, Survey};
 
@@ -221,7 +222,7 @@ fn failing_tier(replica: &Replica) -> Option<Finding> {
 }
 
 /// Returns the findings that a replica reports about itself in its runtime statistics.
-fn reported(replica: &Replica) -> impl Iterator<Item = Finding> {
+pub(super) fn reported(replica: &Replica) -> impl Iterator<Item = Finding> {
     let field = |index: usize, name: &str| replica.stat(&format!("finding.{index}.{name}"));
     let kinds = (0..).map_while(move |index| Some((index, field(index, "kind")?)));
     kinds.filter_map(move |(index, kind)| {
@@ -237,7 +238,7 @@ fn is_voter(replica: &Replica) -> bool {
 }
 
 fn host(replica: &Replica) -> &str {
-    replica.address.rsplit_once(':').map_or(&replica.address, |(host, _)| host)
+    host_of(&replica.address)
 }
 
 fn quorum_in_one_zone(broker: &str, replicas: &[&Replica]) -> Option<Finding> {

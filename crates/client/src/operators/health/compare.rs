@@ -12,6 +12,7 @@ use protocol::body::{DecommissionState, SubscriptionGroupConfig};
 use protocol::settings::{REPLICATED, WAIT_FOR_JOIN};
 use runtime::Boxed;
 
+use super::availability;
 use super::finding::{Finding, Kind};
 use super::members::{self, Member};
 use super::report::Report;
@@ -298,17 +299,10 @@ fn compare_leaders(mut leaders: Vec<&Comparable<'_>>) -> Vec<Finding> {
     let mut findings = Vec::new();
     // A new broker differs in everything, and must not outvote the others.
     for new in leaders.extract_if(.., |it| total > 0 && topic_count(it) == Some(0)) {
-        let name = &new.replica.broker;
-        findings.push(Finding::new(
-            Kind::BrokerNotJoined,
-            name,
-            name,
-            "the broker has no user topic",
-        ));
+        findings.push(not_joined(new.replica, "the broker has no user topic"));
     }
     for new in leaders.extract_if(.., |it| it.waits_for_join) {
-        let (name, detail) = (&new.replica.broker, "the broker waits for its join");
-        findings.push(Finding::new(Kind::BrokerNotJoined, name, name, detail));
+        findings.push(not_joined(new.replica, "the broker waits for its join"));
     }
     let (retiring, staying): (Vec<_>, Vec<_>) =
         leaders.iter().copied().partition(|leader| leader.is_retiring_rocketmq(&leaders));
@@ -340,6 +334,16 @@ fn compare_leaders(mut leaders: Vec<&Comparable<'_>>) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Reports a leader that lacks the cluster's topics. A broker that has lost its store must not join,
+/// because producers would then be routed to a broker that rejects their sends.
+fn not_joined(leader: &Replica, detail: &str) -> Finding {
+    let finding = Finding::new(Kind::BrokerNotJoined, &leader.broker, &leader.broker, detail);
+    match availability::reported(leader).find(Finding::needs_restore) {
+        Some(cause) => Finding { fix: cause.fix, ..finding },
+        None => finding,
+    }
 }
 
 /// Compares the settings that the leaders of one cluster read from their own files.

@@ -14,6 +14,7 @@ mod compare;
 mod finding;
 mod gateways;
 mod groups;
+mod incidents;
 mod known;
 mod masters;
 mod members;
@@ -25,6 +26,7 @@ mod user_names;
 
 pub use finding::{Finding, Kind};
 pub use gateways::{Gateway, Gateways};
+pub use incidents::Incident;
 pub use known::{KnownBroker, KnownBrokers, Missed, Outcome};
 pub use members::Guarantee;
 pub use metrics::{METRICS, format_metrics};

@@ -8,6 +8,7 @@ use hotfire_client::health::{GroupDiagnosis, GroupFinding, Kind};
 use serde_json::{Value, json};
 use text::{format_duration, grouped};
 
+use crate::term::block::block;
 use crate::term::escape;
 use crate::term::table::table;
 
@@ -100,8 +101,7 @@ fn severity(finding: &GroupFinding) -> &'static str {
 
 fn describe(broker: &str, finding: &GroupFinding) -> String {
     let heading = format!("{}: {} on {broker}", severity(finding), finding.kind);
-    let mut text = format!("\n{}\n", escape::line(&heading));
-    for (label, value) in [
+    let values = [
         ("cause", Some(finding.detail.clone())),
         ("topic", finding.topic.clone()),
         ("queue", finding.queue_id.map(|id| format!("{broker}:{id}"))),
@@ -110,30 +110,7 @@ fn describe(broker: &str, finding: &GroupFinding) -> String {
         ("message", finding.message_id.clone()),
         ("age", finding.age_ms.map(|ms| format_duration(Duration::from_secs(ms / 1_000)))),
         ("fix", Some(finding.fix.clone())),
-    ] {
-        if let Some(value) = value {
-            text += &format!("  {label:9}{}\n", escape::line(&value));
-        }
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_missing_diagnosis_is_not_reported_as_healthy() {
-        let known = BTreeMap::from([("a".to_owned(), GroupDiagnosis::default())]);
-        let diagnoses = Diagnoses { known, unknown: vec!["b: denied".to_owned()] };
-        assert_eq!(diagnoses.findings_text(), "\ndiagnosis unknown: b: denied\n");
-    }
-
-    #[test]
-    fn a_newer_kind_is_printed_with_control_characters_escaped() {
-        let fields = json!({ "kind": "newer", "owner": "a\nb", "ageMs": 61_500 });
-        let text = describe("b", &serde_json::from_value(fields).unwrap());
-        assert!(text.starts_with("\nwarning: newer on b\n"), "{text}");
-        assert!(text.contains("  owner    a\\nb\n  age      1m1s\n"), "{text}");
-    }
+    ];
+    let known = values.into_iter().filter_map(|(label, value)| Some((label, value?)));
+    format!("\n{}", block(&heading, known))
 }

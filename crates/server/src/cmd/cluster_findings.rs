@@ -1,0 +1,60 @@
+//! Formats the findings of `cluster check`, each cause before its symptoms.
+
+use hotfire_client::health::{Finding, Incident};
+use serde_json::json;
+
+use crate::term::block::block;
+use crate::term::table::table;
+
+/// Formats one block per incident, for a terminal. A block has only the fix of its cause.
+pub(super) fn blocks(incidents: &[Incident]) -> String {
+    let describe = |Incident { cause, symptoms, .. }: &Incident| {
+        let mut values = vec![("cause", cause.detail.clone())];
+        for symptom in symptoms {
+            values.push(("symptom", format!("{}: {}", title(symptom), symptom.detail)));
+        }
+        values.push(("fix", cause.fix.clone()));
+        block(&format!("{}: {}", cause.kind.severity(), title(cause)), values)
+    };
+    Vec::from_iter(incidents.iter().map(describe)).join("\n")
+}
+
+fn title(Finding { kind, broker, name, .. }: &Finding) -> String {
+    match broker.as_str() {
+        "" => format!("{} ({name})", kind.name()),
+        _ if broker == name => format!("{} on {broker}", kind.name()),
+        _ => format!("{} on {broker} ({name})", kind.name()),
+    }
+}
+
+/// Formats one row per finding, for a pipe or a file.
+pub(super) fn rows(incidents: &[Incident]) -> String {
+    let row = |finding: &Finding| {
+        let Finding { kind, broker, name, detail, fix, .. } = finding.clone();
+        let broker = if broker.is_empty() { "-".to_owned() } else { broker };
+        vec![kind.severity().into(), kind.name().into(), broker, name, detail, fix]
+    };
+    let findings = incidents.iter().flat_map(Incident::findings);
+    table(&["SEVERITY", "KIND", "BROKER", "NAME", "DETAIL", "FIX"], findings.map(row))
+}
+
+/// Formats one JSON object per finding. A symptom names its cause.
+pub(super) fn json_lines(incidents: &[Incident]) -> String {
+    let identify = |Finding { kind, broker, name, .. }: &Finding| json!({ "kind": kind.name(), "broker": broker, "name": name });
+    let mut text = String::new();
+    for incident in incidents {
+        for (index, finding) in incident.findings().enumerate() {
+            let object = json!({
+                "severity": finding.kind.severity(),
+                "kind": finding.kind.name(),
+                "broker": finding.broker,
+                "name": finding.name,
+                "detail": finding.detail,
+                "fix": finding.fix,
+                "symptomOf": (index > 0).then(|| identify(&incident.cause)),
+            });
+            text += &format!("{object}\n");
+        }
+    }
+    text
+}
