@@ -193,20 +193,27 @@ impl<'a> Log<'a> {
     }
 
     /// Returns the log offsets at which other logs have left `path`: those of detached replicas, and
-    /// those that had replaced a tail which a promotion has brought back.
+    /// those of a pair's masters that served other records while `path` already had its own.
     pub(crate) fn forks(&self, path: &[&Written]) -> Vec<u64> {
         let is_on_path = |index| path.binary_search_by_key(&index, |written| written.index).is_ok();
         let is_fork = |written: &&Written| {
             let mut nodes =
                 written.copies.iter().map(|copy| &self.broker.copies[copy.replica].node);
-            let replaces = |older: &&Written| {
+            // The other master can also continue after both have written at that offset.
+            let is_outlived = |rival: &&Written| {
+                let is_later_write = |later: &Written| {
+                    later.copies[0].replica == written.copies[0].replica
+                        && later.record.address >= written.record.address
+                        && !is_on_path(later.index)
+                };
                 self.broker.replication != Replication::Raft
-                    && older.record.address == written.record.address
-                    && older.index < written.index
+                    && rival.record.address == written.record.address
+                    && self.tree.records[rival.index..].iter().any(is_later_write)
             };
             !is_on_path(written.index)
                 && written.parent.is_none_or(is_on_path)
-                && (nodes.any(|node| self.ledger.was_detached(node)) || path.iter().any(replaces))
+                && (nodes.any(|node| self.ledger.was_detached(node))
+                    || path.iter().any(is_outlived))
         };
         self.tree.records.iter().filter(is_fork).map(|written| written.record.address).collect()
     }

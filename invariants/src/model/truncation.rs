@@ -136,9 +136,13 @@ pub(super) fn before_fork(
     let earlier = &kept[..kept.partition_point(|it| it.index < fork.index)];
     let replaced = earlier.iter().rev().take_while(|it| Some(it.index) > fork.parent);
     let of_replaced = |written: &&Written| {
-        let is_own = written.copies[0].replica == fork.copies[0].replica;
-        let cause = if is_own { Cause::Crash } else { Cause::Failover };
-        of_record(written, broker, ledger).filter(|truncated| truncated.cause == cause)
+        let truncated = of_record(written, broker, ledger)?;
+        if written.copies[0].replica == fork.copies[0].replica {
+            return (truncated.cause == Cause::Crash).then_some(truncated);
+        }
+        // The writer can also lose its disk later, which `of_record` would report as the cause.
+        let (cause, permits) = (Cause::Failover, of_one_replica(broker));
+        is_superseded(written, broker, ledger).then_some(Truncated { cause, permits, ..truncated })
     };
     replaced.filter_map(of_replaced).collect()
 }
