@@ -605,3 +605,27 @@ fn pending_delayed_messages_are_copied_only_after_the_log_has_grown() {
         assert!(!tiered.has_first_segment(0));
     });
 }
+
+#[test]
+fn retry_is_stored_once_although_its_original_is_older_than_the_local_time() {
+    run(1, async |tiered| {
+        let config = BrokerConfig { duplicate_window_ms: 120_000, ..tiered.local_only() };
+        let config = tiered.configure(0, config);
+        tiered.restart(config.clone()).await;
+        let send = async |key: &str| {
+            let request = send_request(&send_header(&format!("UNIQ_KEY\x01{key}")), &body(0));
+            Sent::of(tiered.request(0, request).await).queue_offset()
+        };
+        for number in 0..40 {
+            assert_eq!(send(&number.to_string()).await, number);
+        }
+        tiered.sleep(40).await;
+        assert_eq!(send("0").await, 0);
+        tiered.restart(config).await;
+        assert_eq!(send("0").await, 0);
+        tiered.sleep(150).await;
+        let files = tiered.cluster.control.disk_image(&tiered.cluster.node(0)).cache;
+        let first_segment = format!("commitlog/{:020}", 0);
+        assert!(!files.keys().any(|path| path.ends_with(&first_segment)));
+    });
+}
