@@ -15,6 +15,9 @@ use crate::segment_set::Segment;
 
 /// The number of bytes allocated ahead of the tail of an idle log.
 pub(crate) const ALLOCATED_MIN: u64 = 1 << 20;
+/// The largest share of the free space that one allocation takes, in percent. The queues, the
+/// checkpoint and the snapshot need the rest.
+const FREE_PERCENT_MAX: u64 = 10;
 /// The backoff after a failed allocation.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
@@ -56,16 +59,21 @@ async fn allocate_ahead(log: &CommitLog, stop: Stop) {
 
 impl CommitLog {
     /// Returns how many bytes should be allocated ahead of the tail. This is the amount appended
-    /// since startup, capped at one segment, and at least twice the largest append that lacked
-    /// space. Allocation blocks writes to a segment while the device finds free blocks, so a busy
-    /// log allocates the next segment before reaching it.
+    /// since startup, capped at one segment and at a share of the free space, and at least twice the
+    /// largest append that lacked space. Allocation blocks writes to a segment while the device finds
+    /// free blocks, so a busy log allocates the next segment before reaching it.
     pub(super) fn allocated_ahead(&self) -> u64 {
         if self.config.warm {
             return self.config.segment_size;
         }
         let appended = self.appended.reached() - self.opened_at;
-        let most = self.config.segment_size.max(ALLOCATED_MIN);
-        appended.clamp(ALLOCATED_MIN, most).max(2 * self.wanted.reached())
+        let mut ahead = appended.min(self.config.segment_size);
+        if ahead > ALLOCATED_MIN
+            && let Ok(space) = self.disk.space_at(self.segments.directory())
+        {
+            ahead = ahead.min(space.available / 100 * FREE_PERCENT_MAX);
+        }
+        ahead.max(ALLOCATED_MIN).max(2 * self.wanted.reached())
     }
 
     /// Returns the segment that lacks blocks for `len` bytes at `tail`, and the offset to allocate

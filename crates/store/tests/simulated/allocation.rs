@@ -49,6 +49,25 @@ fn first_message_may_exceed_the_initial_allocation() {
     });
 }
 
+/// Retention needs free space for a checkpoint, although a segment is a large share of this disk.
+#[test]
+fn busy_log_does_not_allocate_the_free_space_of_a_small_disk() {
+    const CAPACITY: u64 = 50 << 20;
+    let world = World::new(3);
+    let node = world.node("store");
+    fault::full_disk::capacity(&world, &node, CAPACITY);
+    world.block_on(async {
+        let store = start(&world, &node).await;
+        let disk = world.runtime(&node).disk;
+        while store.appended().reached() < CAPACITY / 4 * 3 {
+            append_soon(&world, &node, &store, 100_000).await;
+            world.sleep(Duration::from_millis(100)).await;
+            let available = disk.space().expect("the disk works").available;
+            assert!(available > CAPACITY / 10, "only {available} bytes are free");
+        }
+    });
+}
+
 /// A long message lacks blocks in the next segment, and its producer does not retry. Short messages
 /// must still go into the current segment.
 #[test]
