@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use broker::{BrokerConfig, RestoreError, RestoreOptions, Role};
+use hotfire_client::{Client, ClientConfig, ScalingError};
 use protocol::body::{DeleteTierHistoryRequestBody, KvTable, TierReport};
 use protocol::header::PurgeTopicRequestHeader;
 use protocol::{RemotingCommand, RequestCode, ResponseCode};
@@ -270,6 +271,24 @@ fn new_store_rejects_sends_until_an_operator_starts_a_new_history() {
         assert_eq!(site.try_send(0, 0, "first").await.queue_offset(), 0);
         site.sleep(70).await;
         site.assert_restores(&lost, 0..30).await;
+    });
+}
+
+#[test]
+fn broker_that_has_lost_its_store_may_not_join() {
+    run(25, async |site| {
+        site.start_production().await;
+        site.wipe(0);
+        let config = BrokerConfig { namesrv: site.replica(0).namesrv, ..site.single(0) };
+        site.launch(0, config.clone()).await;
+        let node = site.control.node("client");
+        let runtime = site.control.runtime(&node);
+        let planning = async move {
+            let client = Client::start(&runtime, ClientConfig::new(config.namesrv));
+            client.admin().plan_join(&config.name, false).await.err()
+        };
+        let error = site.control.on(&node, planning).await.expect("the client is running");
+        assert!(matches!(error, Some(ScalingError::NeedsRestore(_))), "{error:?}");
     });
 }
 

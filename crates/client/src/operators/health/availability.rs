@@ -223,12 +223,24 @@ fn failing_tier(replica: &Replica) -> Option<Finding> {
 
 /// Returns the findings that a replica reports about itself in its runtime statistics.
 pub(super) fn reported(replica: &Replica) -> impl Iterator<Item = Finding> {
-    let field = |index: usize, name: &str| replica.stat(&format!("finding.{index}.{name}"));
+    replica.stats.iter().flat_map(|stats| reported_in(stats, &replica.broker, replica.label()))
+}
+
+/// Returns the findings in the runtime statistics of the replica `label` of `broker`.
+pub(crate) fn reported_in(
+    stats: &BTreeMap<String, String>,
+    broker: &str,
+    label: &str,
+) -> impl Iterator<Item = Finding> {
+    let field = |index: usize, name: &str| {
+        let value = stats.get(&format!("finding.{index}.{name}"))?;
+        Some(value.as_str()).filter(|value| !value.is_empty())
+    };
     let kinds = (0..).map_while(move |index| Some((index, field(index, "kind")?)));
     kinds.filter_map(move |(index, kind)| {
         let kind = Kind::from_name(kind)?;
-        let name = field(index, "name").unwrap_or(replica.label());
-        let finding = Finding::new(kind, &replica.broker, name, field(index, "detail")?);
+        let name = field(index, "name").unwrap_or(label);
+        let finding = Finding::new(kind, broker, name, field(index, "detail")?);
         Some(Finding { fix: field(index, "fix").map_or(finding.fix, str::to_owned), ..finding })
     })
 }

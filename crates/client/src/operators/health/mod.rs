@@ -24,6 +24,7 @@ mod settings;
 mod survey;
 mod user_names;
 
+pub(crate) use availability::reported_in;
 pub use finding::{Finding, Kind};
 pub use gateways::{Gateway, Gateways};
 pub use incidents::Incident;

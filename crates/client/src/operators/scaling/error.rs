@@ -3,6 +3,7 @@
 use protocol::ResponseCode;
 
 use crate::error::ClientError;
+use crate::operators::health::Finding;
 
 /// An error from adding or retiring a broker.
 #[derive(Debug, thiserror::Error)]
@@ -62,6 +63,9 @@ pub enum ScalingError {
     /// The broker with this name would take over, but it still waits for its join.
     #[error("broker {0} has not joined the cluster")]
     NotJoined(String),
+    /// The broker has lost its store, so it would reject the sends that a join routes to it.
+    #[error("{}", .0.detail)]
+    NeedsRestore(Box<Finding>),
 }
 
 impl ScalingError {

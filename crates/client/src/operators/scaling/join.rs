@@ -16,7 +16,7 @@ use super::steps::JoinAction::{Create, Skip};
 use super::steps::{JoinStep, PARTIAL, common_entries};
 use super::supported;
 use crate::operators::admin::{Admin, Master};
-use crate::operators::health::is_user_group;
+use crate::operators::health::{Finding, is_user_group, reported_in};
 use crate::operators::plan::{Change, Plan, is_fifo};
 
 /// The changes that make a broker part of its cluster, from [`Admin::plan_join`].
@@ -78,6 +78,10 @@ impl Admin {
         }
         if !target.is_in_service() {
             return Err(ScalingError::Decommissioning);
+        }
+        let stats = self.figures_at(&target.master.address).await?;
+        if let Some(finding) = reported_in(&stats, name, name).find(Finding::needs_restore) {
+            return Err(ScalingError::NeedsRestore(Box::new(finding)));
         }
         // Another broker that has not joined yet would have nothing in common with the cluster.
         let mut sources: Vec<&Inventory> = cluster.others.iter().collect();

@@ -1,8 +1,7 @@
 //! `hotfire broker join`: gives a new broker the definitions of its cluster.
 
 use clap::Args;
-use hotfire_client::health::Finding;
-use hotfire_client::{JoinAction, JoinStep, ScalingError};
+use hotfire_client::{JoinAction, JoinStep};
 use serde_json::json;
 
 use super::scaling_failure::explain;
@@ -49,7 +48,6 @@ pub(super) async fn run(args: JoinArgs) -> Result<(), Failure> {
 async fn join(session: &AdminSession, args: &JoinArgs) -> Result<(), Failure> {
     let name = &args.broker;
     let failed = |error| explain(&session.tool, "join", name, &error);
-    reject_unrestored(session, name).await?;
     let plan = session.admin.plan_join(name, args.include_fifo).await.map_err(failed)?;
     output::write(format_steps(&plan.steps, args).as_bytes())?;
     let [created, updated, skipped] = [JoinAction::Create, JoinAction::Update, JoinAction::Skip]
@@ -73,19 +71,6 @@ async fn join(session: &AdminSession, args: &JoinArgs) -> Result<(), Failure> {
         "{name} has joined: {created} created, {updated} updated, {skipped} skipped"
     ));
     Ok(())
-}
-
-/// Fails if the broker called `name` has lost its store, and would reject the sends that a join brings.
-async fn reject_unrestored(session: &AdminSession, name: &str) -> Result<(), Failure> {
-    let failed = |error| explain(&session.tool, "join", name, &ScalingError::Request(error));
-    let mut survey = session.admin.survey().await.map_err(failed)?;
-    survey.retain(name);
-    match survey.findings().into_iter().find(Finding::needs_restore) {
-        Some(cause) => Err(Failure::new(format!("failed to join {name}; nothing was changed"))
-            .because(cause.detail)
-            .remedy(cause.fix)),
-        None => Ok(()),
-    }
 }
 
 /// Explains why the broker called `name` would deny clients that RocketMQ accepts.

@@ -69,6 +69,7 @@ pub(super) fn explain(tool: &Tool, verb: &str, name: &str, error: &ScalingError)
             "create each of them on the hotfire broker without that attribute, or delete it".into()
         }
         ScalingError::NotJoined(other) => format!("run `hotfire broker join {other}` first"),
+        ScalingError::NeedsRestore(finding) => finding.fix.clone(),
         ScalingError::StillKnown(_) => {
             format!("stop its replicas, then run `hotfire broker forget {name}`")
         }
