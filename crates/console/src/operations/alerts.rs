@@ -3,7 +3,7 @@
 use hotfire_client::health::{self, Kind};
 use serde::Serialize;
 
-use super::finding_text::{ChineseAdvice, chinese_advice, title};
+use super::finding_text::{ChineseAdvice, chinese_advice, restore_advice, title};
 use crate::cluster::{Broker, Brokers};
 use crate::context::Context;
 use crate::error::Error;
@@ -137,7 +137,11 @@ pub(super) fn difference_alerts(findings: &[health::Finding]) -> Vec<Alert> {
 fn finding_alert(finding: &health::Finding) -> Alert {
     let health::Finding { kind, broker, name, detail, fix, .. } = finding.clone();
     let message = title(kind, &broker, &name);
-    let advice = chinese_advice(kind, &broker, &name);
+    let advice = if finding.needs_restore() {
+        Some(restore_advice())
+    } else {
+        chinese_advice(kind, &broker, &name)
+    };
     let category = match kind {
         _ if kind.is_about_consumers() => "consumption",
         Kind::BrokerMissing | Kind::NamesrvUnreachable => "unavailable",

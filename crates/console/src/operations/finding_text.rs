@@ -308,6 +308,15 @@ pub(super) fn chinese_advice(kind: Kind, broker: &str, name: &str) -> Option<Chi
     }
 }
 
+/// Returns the advice for a broker that has lost its store, whatever the kind of the finding.
+pub(super) fn restore_advice() -> ChineseAdvice {
+    ChineseAdvice {
+        cause: "该 Broker 的存储已丢失，但存储桶中有它的备份。恢复之前，所有发送都会被拒绝。",
+        remedy: "请用 `hotfire store restore` 恢复存储。`hotfire cluster check` 会列出完整的步骤。"
+            .to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,14 +6,19 @@ use serde_json::json;
 use crate::term::block::block;
 use crate::term::table::table;
 
-/// Formats one block per incident, for a terminal. A block has only the fix of its cause.
+/// Formats one block per incident, for a terminal. A block has the fix of its cause, and those of
+/// the other brokers that have the same problem.
 pub(super) fn blocks(incidents: &[Incident]) -> String {
     let describe = |Incident { cause, symptoms, .. }: &Incident| {
         let mut values = vec![("cause", cause.detail.clone())];
         for symptom in symptoms {
             values.push(("symptom", format!("{}: {}", title(symptom), symptom.detail)));
         }
-        values.push(("fix", cause.fix.clone()));
+        let has_own_fix =
+            |symptom: &&Finding| symptom.kind == cause.kind && symptom.fix != cause.fix;
+        for finding in std::iter::once(cause).chain(symptoms.iter().filter(has_own_fix)) {
+            values.push(("fix", finding.fix.clone()));
+        }
         block(&format!("{}: {}", cause.kind.severity(), title(cause)), values)
     };
     Vec::from_iter(incidents.iter().map(describe)).join("\n")

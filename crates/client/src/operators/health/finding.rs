@@ -272,7 +272,8 @@ impl PartialOrd for Kind {
 impl Finding {
     /// Returns true if the broker rejects all sends until its store is restored from the bucket.
     pub fn needs_restore(&self) -> bool {
-        self.kind == Kind::TierConflict && self.fix.contains("hotfire store restore")
+        matches!(self.kind, Kind::TierConflict | Kind::BrokerNotJoined)
+            && self.fix.contains("hotfire store restore")
     }
 
     pub(super) fn new(kind: Kind, broker: &str, name: &str, detail: impl Into<String>) -> Self {

@@ -52,7 +52,7 @@ impl Survey {
                     && matches!(other.kind, Kind::BrokerNotJoined | Kind::LostTail)
             }
             Kind::DiskStalled | Kind::DiskFull => {
-                is_same_broker && cause.name == other.name && other.kind == Kind::ReplicaOutOfSync
+                is_same_broker && cause.name == other.name && self.is_lag(other)
             }
             Kind::ReplicaOutOfSync => self.dead_host(cause).is_some_and(|host| {
                 self.dead_host(other) == Some(host) || namesrv_of(other).map(host_of) == Some(host)
@@ -62,14 +62,25 @@ impl Survey {
         }
     }
 
-    /// Returns the host of the replica that `finding` reports as down, if no replica there responds.
-    fn dead_host(&self, finding: &Finding) -> Option<&str> {
-        let is_reported = |replica: &&Replica| {
+    /// Returns true if `finding` reports a follower that is out of sync, and has no fix of its own.
+    fn is_lag(&self, finding: &Finding) -> bool {
+        let generic = Finding::new(Kind::ReplicaOutOfSync, &finding.broker, &finding.name, "");
+        let is_leader = self.replica_of(finding).is_some_and(Replica::is_leader);
+        finding.kind == generic.kind && finding.fix == generic.fix && !is_leader
+    }
+
+    /// Returns the replica that `finding` reports as out of sync.
+    fn replica_of(&self, finding: &Finding) -> Option<&Replica> {
+        self.replicas.iter().find(|replica| {
             finding.kind == Kind::ReplicaOutOfSync
                 && replica.broker == finding.broker
                 && replica.label() == finding.name
-        };
-        let host = host_of(&self.replicas.iter().find(is_reported)?.address);
+        })
+    }
+
+    /// Returns the host of the replica that `finding` reports as down, if no replica there responds.
+    fn dead_host(&self, finding: &Finding) -> Option<&str> {
+        let host = host_of(&self.replica_of(finding)?.address);
         let mut on_host = self.replicas.iter().filter(|replica| host_of(&replica.address) == host);
         on_host.all(Replica::is_down).then_some(host)
     }
@@ -168,5 +179,8 @@ mod tests {
         ];
         let expected = [(Kind::ReplicaOutOfSync, 0), (Kind::DiskFull, 1)];
         assert_eq!(summarize(Vec::new(), &findings), expected);
+        let outside = Finding { fix: "add the replica".to_owned(), ..findings[0].clone() };
+        let expected = [(Kind::ReplicaOutOfSync, 0), (Kind::DiskFull, 0)];
+        assert_eq!(summarize(Vec::new(), &[outside, findings[2].clone()]), expected);
     }
 }

@@ -114,3 +114,23 @@ fn describe(broker: &str, finding: &GroupFinding) -> String {
     let known = values.into_iter().filter_map(|(label, value)| Some((label, value?)));
     format!("\n{}", block(&heading, known))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_diagnosis_is_not_reported_as_healthy() {
+        let known = BTreeMap::from([("a".to_owned(), GroupDiagnosis::default())]);
+        let diagnoses = Diagnoses { known, unknown: vec!["b: denied".to_owned()] };
+        assert_eq!(diagnoses.findings_text(), "\ndiagnosis unknown: b: denied\n");
+    }
+
+    #[test]
+    fn a_newer_kind_is_printed_with_control_characters_escaped() {
+        let fields = json!({ "kind": "newer", "owner": "a\nb", "ageMs": 61_500 });
+        let text = describe("b", &serde_json::from_value(fields).unwrap());
+        assert!(text.starts_with("\nwarning: newer on b\n"), "{text}");
+        assert!(text.contains("  owner    a\\nb\n  age      1m1s\n"), "{text}");
+    }
+}
